@@ -22,7 +22,7 @@ def print_progress(text: str) -> None:
     sys.stderr.flush()
 
 
-def end_servers_when_terminated() -> None:
+def stop_servers_on_signal() -> None:
     """Make Ctrl+C and SIGTERM raise SystemExit, so that the context managers stop all servers.
 
     Otherwise the servers would keep running when a time limit terminates the benchmark. Further signals are ignored

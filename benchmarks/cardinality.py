@@ -20,8 +20,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from benchmarks._program import end_servers_when_terminated, installed_systems, machine, print_progress, write_results
-from benchmarks.tsbs.compare import VICTORIA_TOLERANCE, difference, difference_of_answers
+from benchmarks._program import installed_systems, machine, print_progress, stop_servers_on_signal, write_results
+from benchmarks.tsbs.compare import VICTORIA_TOLERANCE, difference, difference_of_responses
 from benchmarks.tsbs.generator import START_NS, Workload
 from benchmarks.tsbs.report import Line, markdown, table
 from benchmarks.tsbs.run import fresh_server
@@ -109,9 +109,9 @@ def run_query(system: System, connection: Connection, query: CardinalityQuery) -
     return system.get_result(connection, f"{path}?{urllib.parse.urlencode(parameters)}", query.name)
 
 
-def comparable(answer: bytes) -> Any:
+def comparable(response: bytes) -> Any:
     """Convert an InfluxDB or Prometheus response to a list of tag values, or to numbers keyed by ``kind``."""
-    document = json.loads(answer)
+    document = json.loads(response)
     if "results" not in document:
         data = document["data"]
         if isinstance(data, list):
@@ -124,7 +124,7 @@ def comparable(answer: bytes) -> Any:
 
 
 def measure(
-    system: System, worker: Worker, series: int, points: int, answers: dict[tuple[str, str], bytes]
+    system: System, worker: Worker, series: int, points: int, responses: dict[tuple[str, str], bytes]
 ) -> dict[str, float]:
     """Benchmark one system and return its results by name."""
     found: dict[str, float] = {}
@@ -157,10 +157,10 @@ def measure(
             taken_ms = []
             for _ in range(1 + _HOT_RUNS):
                 began_s = time.perf_counter()
-                answer = run_query(system, connection, query)
+                response = run_query(system, connection, query)
                 taken_ms.append((time.perf_counter() - began_s) * 1e3)
-            if answer is not None:
-                answers[system.name, query.name] = answer
+            if response is not None:
+                responses[system.name, query.name] = response
                 record(f"{query.name}: first, ms", taken_ms[0])
                 record(f"{query.name}: again, ms", sorted(taken_ms[1:])[_HOT_RUNS // 2])
     used = system.usage()
@@ -170,16 +170,16 @@ def measure(
     return found
 
 
-def compare(systems: tuple[str, ...], names: list[str], answers: dict[tuple[str, str], bytes]) -> list[str]:
+def compare(systems: tuple[str, ...], names: list[str], responses: dict[tuple[str, str], bytes]) -> list[str]:
     """Describe the query results that differ from the results of the first system."""
     found = []
     for name in names:
-        given = [system for system in systems if (system, name) in answers]
+        given = [system for system in systems if (system, name) in responses]
         for other in given[1:]:
-            left, right = answers[given[0], name], answers[other, name]
+            left, right = responses[given[0], name], responses[other, name]
             both_influx = all(issubclass(SYSTEMS[system], InfluxApi) for system in (given[0], other))
             verdict = (
-                difference_of_answers(left, right)
+                difference_of_responses(left, right)
                 if both_influx
                 else difference(comparable(left), comparable(right), VICTORIA_TOLERANCE)
             )
@@ -200,12 +200,12 @@ def main() -> None:
     parser.add_argument("--out", type=Path, default=Path("var/bench"), help="directory for the results")
     parser.add_argument("--work", type=Path, default=None, help="directory for the servers' files")
     options = parser.parse_args()
-    end_servers_when_terminated()
+    stop_servers_on_signal()
     systems = installed_systems(options.systems)
     where = machine()
     failures: list[str] = []
     figures: dict[str, dict[str, float]] = {}
-    answers: dict[tuple[str, str], bytes] = {}
+    responses: dict[tuple[str, str], bytes] = {}
     with tempfile.TemporaryDirectory(prefix="cardinality-", dir=options.work) as directory, Worker() as worker:
         first = Workload(options.series, 1, _INTERVAL_S)
         worker.make("new", "series", first, _BATCH_ROWS)
@@ -213,9 +213,9 @@ def main() -> None:
         worker.make("known", "series", rest, _BATCH_ROWS)
         for name in systems:
             with fresh_server(name, Path(directory) / name, options.quiet_s, failures) as system:
-                figures[name] = measure(system, worker, options.series, rest.ticks + 1, answers)
+                figures[name] = measure(system, worker, options.series, rest.ticks + 1, responses)
     names = [query.name for query in cardinality_queries(options.series, rest.ticks + 1)]
-    failures += compare(systems, names, answers)
+    failures += compare(systems, names, responses)
     title = f"{options.series:,} series, {rest.ticks + 1} points each; {where['date']}"
     every = dict.fromkeys(name for one in figures.values() for name in one)
     lines = [Line(name, {system: one[name] for system, one in figures.items() if name in one}) for name in every]

@@ -24,7 +24,7 @@ from pathlib import Path
 
 import pyarrow as pa
 
-from benchmarks._program import end_servers_when_terminated
+from benchmarks._program import stop_servers_on_signal
 from dsdbd.inputs.prometheus.messages import TimeSeries, WriteRequest
 from tests.helpers.control_group import ControlGroup
 from tests.live.daemons import Daemon, request
@@ -253,7 +253,7 @@ def main() -> int:
     options = parser.parse_args()
     if options.churn == "fields" and options.protocol != "line":
         parser.error("--churn fields requires --protocol line")
-    end_servers_when_terminated()
+    stop_servers_on_signal()
     with tempfile.TemporaryDirectory(prefix="dsdb-churn-") as root, ControlGroup(options.memory) as group:
         node = Daemon(Path(root), host=options.host, prefix=group.prefix)
         try:

@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from benchmarks._cluster import cpu_s, print_line
-from benchmarks._program import end_servers_when_terminated
+from benchmarks._program import stop_servers_on_signal
 from benchmarks.tsbs.systems import compile_modules
 from tests.live.daemons import Cluster, wait_until
 
@@ -90,7 +90,7 @@ def main() -> None:
     parser.add_argument("--rounds", type=int, default=5)
     parser.add_argument("--idle-s", type=float, default=10.0)
     options = parser.parse_args()
-    end_servers_when_terminated()
+    stop_servers_on_signal()
     compile_modules()
     print_line(f"load average before: {os.getloadavg()[0]:.1f} on {os.cpu_count()} processors")
     with tempfile.TemporaryDirectory() as name:

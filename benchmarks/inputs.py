@@ -24,7 +24,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from benchmarks._cluster import start_process
-from benchmarks._program import end_servers_when_terminated, installed_systems, print_progress
+from benchmarks._program import installed_systems, print_progress, stop_servers_on_signal
 from benchmarks.tsbs.report import markdown, number
 from benchmarks.tsbs.systems import HOST, Dsdb, InfluxApi, Influxdb
 from tests.live.daemons import free_port
@@ -181,8 +181,8 @@ def main() -> None:
     parser.add_argument("--seconds", type=float, default=10.0, help="duration of each load at its rate")
     parser.add_argument("--names", type=int, default=1_000)
     parser.add_argument("--only", default=",".join(LOADS), help="comma-separated loads to run")
-    asked = parser.parse_args()
-    end_servers_when_terminated()
+    arguments = parser.parse_args()
+    stop_servers_on_signal()
     classes = {one.name: one for one in (ListeningDsdb, ListeningInfluxdb)}
     rows = [
         [
@@ -196,15 +196,15 @@ def main() -> None:
             "its CPU, µs a line",
         ]
     ]
-    for load in asked.only.split(","):
-        for rate in map(int, asked.rates.split(",")):
-            for name in installed_systems(asked.systems):
+    for load in arguments.only.split(","):
+        for rate in map(int, arguments.rates.split(",")):
+            for name in installed_systems(arguments.systems):
                 with tempfile.TemporaryDirectory(prefix="inputs-") as directory:
                     system = classes[name](Path(directory))
                     system.has_template = load != "names"
                     with system:
                         system.create_database()
-                        rows.append(measure(system, load, asked.names, rate, asked.seconds))
+                        rows.append(measure(system, load, arguments.names, rate, arguments.seconds))
                 print_progress(" | ".join(rows[-1]))
     print(markdown(rows))
 

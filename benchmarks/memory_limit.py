@@ -22,7 +22,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
 
-from benchmarks._program import end_servers_when_terminated
+from benchmarks._program import stop_servers_on_signal
 from tests.helpers.control_group import ControlGroup
 from tests.live.daemons import Daemon, request
 
@@ -193,7 +193,7 @@ def main() -> int:
         batches, queries = history_batches(int(options.gigabytes * 1e9)), HISTORY_QUERIES
     else:
         batches, queries = household_batches(options.days), HOUSEHOLD_QUERIES
-    end_servers_when_terminated()
+    stop_servers_on_signal()
     with tempfile.TemporaryDirectory() as root, ControlGroup(options.memory_mib << 20) as group:
         outcome = run(Path(root), group, batches, queries, options.pause_s)
     sys.stdout.write(

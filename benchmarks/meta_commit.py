@@ -13,7 +13,7 @@ import tempfile
 from collections.abc import Sequence
 from pathlib import Path
 
-from benchmarks._program import end_servers_when_terminated
+from benchmarks._program import stop_servers_on_signal
 from tests.meta.raft.processes import Process, grow, leader_among
 
 IDLE_S = 5.0
@@ -64,7 +64,7 @@ def main() -> None:
     parser.add_argument("--size", type=int, default=1024)
     parser.add_argument("--count", type=int, default=2000)
     arguments = parser.parse_args()
-    end_servers_when_terminated()
+    stop_servers_on_signal()
     with tempfile.TemporaryDirectory(prefix="meta-commit-") as directory:
         print("\n".join(asyncio.run(measure(Path(directory), arguments.size, arguments.count))))
 

@@ -23,7 +23,7 @@ import time
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
-from benchmarks._program import end_servers_when_terminated, machine, print_progress
+from benchmarks._program import machine, print_progress, stop_servers_on_signal
 from benchmarks.household.data import MONDAY_NS, WEEK_S, bodies_by_series
 from benchmarks.tsbs.generator import Workload
 from benchmarks.tsbs.systems import HOST, Dsdb, InfluxApi, Influxdb, ServerFailed
@@ -50,9 +50,9 @@ def fill(server: Influxdb, workload: Workload, exported: Path) -> None:
         file.write(f"# DDL\nCREATE DATABASE {server.database}\n# DML\n# CONTEXT-DATABASE:{server.database}\n".encode())
         for body in bodies_by_series(workload, _BODY_ROWS):
             file.write(body.data)
-            answer = connection.post(f"/write?db={server.database}", bytes(body.data))
-            if answer.status != 204:
-                raise ServerFailed(f"{server.name}: {answer.status} {answer.body[:500]!r}")
+            response = connection.post(f"/write?db={server.database}", bytes(body.data))
+            if response.status != 204:
+                raise ServerFailed(f"{server.name}: {response.status} {response.body[:500]!r}")
     server.settle()
 
 
@@ -118,12 +118,14 @@ def report(seconds: dict[str, float]) -> Sequence[str]:
 
 def main() -> None:
     """Run the benchmark and print the results."""
-    asked = options()
-    end_servers_when_terminated()
+    arguments = options()
+    stop_servers_on_signal()
     machine()
-    ticks = asked.points // asked.items
-    workload = Workload(asked.items, ticks, asked.weeks * WEEK_S // ticks, start_ns=MONDAY_NS, seed=asked.seed)
-    with tempfile.TemporaryDirectory(prefix="moving-", dir=asked.work) as directory:
+    ticks = arguments.points // arguments.items
+    workload = Workload(
+        arguments.items, ticks, arguments.weeks * WEEK_S // ticks, start_ns=MONDAY_NS, seed=arguments.seed
+    )
+    with tempfile.TemporaryDirectory(prefix="moving-", dir=arguments.work) as directory:
         found = measure(workload, Path(directory))
     sys.stdout.write("\n".join(report(found)) + "\n")
 

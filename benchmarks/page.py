@@ -19,7 +19,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from benchmarks._cluster import cpu_s, print_line
-from benchmarks._program import end_servers_when_terminated
+from benchmarks._program import stop_servers_on_signal
 from tests.helpers.browser import Browser
 from tests.live.daemons import Daemon
 
@@ -95,7 +95,7 @@ def main() -> None:
     parser.add_argument("--rounds", type=int, default=10)
     parser.add_argument("--idle-s", type=float, default=60.0)
     options = parser.parse_args()
-    end_servers_when_terminated()
+    stop_servers_on_signal()
     print_line(f"load average before: {os.getloadavg()[0]:.1f} on {os.cpu_count()} processors")
     browser = Browser()
     with tempfile.TemporaryDirectory() as name:

@@ -23,7 +23,7 @@ from typing import TYPE_CHECKING
 
 import pyarrow as pa
 
-from benchmarks._program import end_servers_when_terminated, print_progress
+from benchmarks._program import print_progress, stop_servers_on_signal
 from benchmarks.tsbs.systems import HOST, SYSTEMS, Dsdb, ServerFailed, VictoriaMetrics
 from dsdbd.inputs.prometheus.messages import TimeSeries, WriteRequest
 
@@ -101,9 +101,9 @@ def send(system: System, requests: Sequence[bytes]) -> None:
     """Send requests sequentially over one connection, waiting for each response."""
     with system.connect() as connection:
         for request in requests:
-            answer = connection.exchange(request)
-            if answer.status not in (200, 204):
-                raise ServerFailed(f"{system.name}: {answer.status} {answer.body[:500]!r}")
+            response = connection.exchange(request)
+            if response.status not in (200, 204):
+                raise ServerFailed(f"{system.name}: {response.status} {response.body[:500]!r}")
 
 
 class _Dsdb(Dsdb):
@@ -113,7 +113,7 @@ class _Dsdb(Dsdb):
 
 def main() -> int:
     chosen = options()
-    end_servers_when_terminated()
+    stop_servers_on_signal()
     series = [
         TimeSeries(
             labels=[{"name": name.encode(), "value": value.encode()} for name, value in sorted(labels.items())]

@@ -37,7 +37,7 @@ from benchmarks._cluster import (
     start_process,
     write_at_full_speed,
 )
-from benchmarks._program import end_servers_when_terminated
+from benchmarks._program import stop_servers_on_signal
 from benchmarks.tsbs.bodies import moved
 from benchmarks.tsbs.client import BadAnswer, Connection
 from benchmarks.tsbs.generator import Workload, cpu_bodies
@@ -76,10 +76,10 @@ def cost_per_row(nodes: list[Daemon], options: argparse.Namespace) -> tuple[floa
     )
     assert pipe.recv() == "ready"
     pipe.send("go")
-    figures = pipe.recv()
+    stats = pipe.recv()
     process.join()
     wait_until_idle(nodes)
-    return (sum(map(cpu_s, nodes)) - before_s) / figures["rows"] * 1e6, figures["rows"] / figures["elapsed_s"]
+    return (sum(map(cpu_s, nodes)) - before_s) / stats["rows"] * 1e6, stats["rows"] / stats["elapsed_s"]
 
 
 def measure_cpu(root: Path, options: argparse.Namespace) -> None:
@@ -98,7 +98,7 @@ def measure_cpu(root: Path, options: argparse.Namespace) -> None:
     print_line(f"cpu: three copies at quorum take {found[1] / found[0]:.2f} times the processor time of one node")
 
 
-def measure_secrecy(root: Path, options: argparse.Namespace) -> None:
+def measure_encryption(root: Path, options: argparse.Namespace) -> None:
     """Measure the throughput and CPU time of the same load with and without encryption between nodes."""
     secret = root / "secret"
     secret.write_text("the secret of all nodes of a benchmark")
@@ -158,8 +158,8 @@ class RequestLoop:
             try:
                 if connection is None:
                     connection = Connection(self._node.host, self._node.http_port, 30.0)
-                answer = connection.get(path) if body is None else connection.post(path, body)
-                good = answer.status in (200, 204) and b'"error"' not in answer.body[-500:]
+                response = connection.get(path) if body is None else connection.post(path, body)
+                good = response.status in (200, 204) and b'"error"' not in response.body[-500:]
             except (OSError, BadAnswer):
                 good = False
                 if connection is not None:
@@ -227,7 +227,7 @@ def measure_switch(root: Path, options: argparse.Namespace) -> None:
             writers = [
                 RequestLoop(node, lambda n: (WRITE_PATH, bytes(bodies[n % len(bodies)].data)), 0.02) for node in others
             ]
-            readers = [RequestLoop(node, lambda n: (_question(asked[n % len(asked)]), None), 0.02) for node in others]
+            readers = [RequestLoop(node, lambda n: (_query_path(asked[n % len(asked)]), None), 0.02) for node in others]
             time.sleep(options.seconds / 2)
             fault_s = time.monotonic()
             assert victim.process is not None
@@ -247,7 +247,7 @@ def measure_switch(root: Path, options: argparse.Namespace) -> None:
         cluster.close()
 
 
-def _question(text: str) -> str:
+def _query_path(text: str) -> str:
     return "/query?" + urllib.parse.urlencode({"db": DATABASE, "q": text})
 
 
@@ -268,9 +268,9 @@ def measure_owner(root: Path, options: argparse.Namespace) -> None:
                     with Connection(node.host, node.http_port) as connection:
                         connection.get("/ping")
                         began_s = time.perf_counter()
-                        answer = connection.get(_question(one.influxql))
+                        response = connection.get(_query_path(one.influxql))
                         taken[name].append(time.perf_counter() - began_s)
-                    assert answer.status == 200 and b'"error"' not in answer.body[-500:], answer.body[:200]
+                    assert response.status == 200 and b'"error"' not in response.body[-500:], response.body[:200]
             here, there = (statistics.median(taken[name]) * 1e3 for name in ("owner", "other"))
             print_line(f"owner: {kind}: {here:.1f} ms at the owner, {there:.1f} ms elsewhere, {there / here:.2f} times")
     finally:
@@ -307,10 +307,10 @@ def measure_copy(root: Path, options: argparse.Namespace) -> None:
         found = wait_for_copies(nodes[0], began_s)
         used_s = {node.address: cpu_s(node) - used_s[node.address] for node in (*nodes[:2], fresh)}
         pipe.send("stop")
-        figures = pipe.recv()
+        stats = pipe.recv()
         process.join()
         report_copy(found, used_s.values(), [lost.root / "data", fresh.root / "data"])
-        report_write_latency(writer.stop(), began_s, found, figures)
+        report_write_latency(writer.stop(), began_s, found, stats)
     finally:
         cluster.close()
 
@@ -357,14 +357,14 @@ def report_copy(times: CopyTimes, used_s: Iterable[float], directories: list[Pat
     )
 
 
-def report_write_latency(samples: list[Sample], began_s: float, times: CopyTimes, figures: dict[str, Any]) -> None:
+def report_write_latency(samples: list[Sample], began_s: float, times: CopyTimes, stats: dict[str, Any]) -> None:
     """Print the write latency before and during the shard transfer."""
     before = [one.took_s for one in samples if one.began_s < began_s]
     during = [one.took_s for one in samples if began_s <= one.began_s < began_s + times.owners_s]
     print_line(
         f"copy: live writes at quorum: median {ms(before, 50):.1f} ms before, {ms(during, 50):.1f} ms meanwhile, "
         f"{ms(during, 50) / ms(before, 50):.2f} times; p99 {ms(before, 99):.0f} and {ms(during, 99):.0f} ms; "
-        f"{figures['rows'] / figures['elapsed_s']:,.0f} rows/s beside, "
+        f"{stats['rows'] / stats['elapsed_s']:,.0f} rows/s beside, "
         f"{sum(not one.good for one in samples)} of {len(samples)} failed"
     )
 
@@ -373,8 +373,8 @@ def fill(nodes: list[Daemon], options: argparse.Namespace) -> Workload:
     """Write ``--copy-rows`` rows without repeated values, which would compress to very small files."""
     workload = Workload(options.hosts, -(-options.copy_rows // options.hosts))
     for number, body in enumerate(cpu_bodies(workload, 5_000)):
-        answer = nodes[number % 3].write(bytes(body.data), timeout_s=60, db=DATABASE, consistency="quorum")
-        assert answer.status == 204, answer
+        response = nodes[number % 3].write(bytes(body.data), timeout_s=60, db=DATABASE, consistency="quorum")
+        assert response.status == 204, response
     return workload
 
 
@@ -406,8 +406,8 @@ def small_bodies(filled: Workload) -> Callable[[int], tuple[str, bytes | None]]:
 
 def apply_change(node: Daemon, change: dict[str, Any]) -> None:
     """Apply a cluster change such as a node replacement. Raise AssertionError with the reason if it is rejected."""
-    answer = request("POST", node.url("/cluster/apply"), json.dumps(change).encode(), timeout_s=60)
-    assert answer.status == 200, answer.body
+    response = request("POST", node.url("/cluster/apply"), json.dumps(change).encode(), timeout_s=60)
+    assert response.status == 200, response.body
 
 
 def main() -> None:
@@ -423,14 +423,14 @@ def main() -> None:
     parser.add_argument("--rounds", type=int, default=3, help="repetitions of the secrecy part")
     parser.add_argument("--unlimited", action="store_true", help="do not throttle shard transfers")
     options = parser.parse_args()
-    end_servers_when_terminated()
+    stop_servers_on_signal()
     print_line(f"load average before: {os.getloadavg()[0]:.1f} on {os.cpu_count()} processors")
     measures = {
         "cpu": measure_cpu,
         "switch": measure_switch,
         "owner": measure_owner,
         "copy": measure_copy,
-        "secrecy": measure_secrecy,
+        "secrecy": measure_encryption,
     }
     with tempfile.TemporaryDirectory() as name:
         for part in options.only.split(","):

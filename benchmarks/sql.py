@@ -22,7 +22,7 @@ import duckdb
 import psycopg
 
 from benchmarks._cluster import print_line
-from benchmarks._program import end_servers_when_terminated, machine
+from benchmarks._program import machine, stop_servers_on_signal
 from benchmarks.tsbs.generator import Workload, cpu_bodies
 from benchmarks.tsbs.queries import KINDS, Query, queries
 from tests.live.daemons import Daemon, free_port, wait_until
@@ -60,13 +60,13 @@ def fill(daemon: Daemon, workload: Workload) -> None:
     wait_until(lambda: daemon.metric("dsdb_storage_head_bytes") == 0, "points are written out", 60, 0.2)
 
 
-def median_ms(run: Callable[[Query], object], asked: list[Query]) -> float:
+def median_ms(run: Callable[[Query], object], selected: list[Query]) -> float:
     """Return the median query latency in milliseconds, excluding two warm-up queries."""
     times = []
-    for query in asked:
-        begin_s = time.perf_counter()
+    for query in selected:
+        start_s = time.perf_counter()
         run(query)
-        times.append((time.perf_counter() - begin_s) * 1e3)
+        times.append((time.perf_counter() - start_s) * 1e3)
     return statistics.median(times[2:])
 
 
@@ -80,20 +80,20 @@ def exported(daemon: Daemon, directory: Path) -> duckdb.DuckDBPyConnection:
     return connection
 
 
-def ask(daemon: Daemon, path: str, text: str, **parameters: str) -> None:
+def run_query(daemon: Daemon, path: str, text: str, **parameters: str) -> None:
     """Run a query and read the whole response."""
-    answer = daemon.get(path, q=text, db="telegraf", timeout_s=60, **parameters)
-    assert answer.status == 200, answer.body
+    response = daemon.get(path, q=text, db="telegraf", timeout_s=60, **parameters)
+    assert response.status == 200, response.body
 
 
-def compare_questions(daemon: Daemon, files: duckdb.DuckDBPyConnection, workload: Workload, runs: int) -> None:
+def compare_queries(daemon: Daemon, files: duckdb.DuckDBPyConnection, workload: Workload, runs: int) -> None:
     """Print the median latency of each query type in InfluxQL, in SQL and in DuckDB."""
     print_line(f"{'question':24}{'InfluxQL':>10}{'SQL':>10}{'files':>10}   SQL / InfluxQL, SQL / files")
     for kind in KINDS:
-        asked = queries(kind, workload, runs + 2)
-        influxql = median_ms(lambda query: ask(daemon, "/query", query.influxql, epoch="ns"), asked)
-        sql = median_ms(lambda query: ask(daemon, "/sql", in_sql(query), format="arrow"), asked)
-        parquet = median_ms(lambda query: files.sql(in_sql(query)).to_arrow_table(), asked)
+        selected = queries(kind, workload, runs + 2)
+        influxql = median_ms(lambda query: run_query(daemon, "/query", query.influxql, epoch="ns"), selected)
+        sql = median_ms(lambda query: run_query(daemon, "/sql", in_sql(query), format="arrow"), selected)
+        parquet = median_ms(lambda query: files.sql(in_sql(query)).to_arrow_table(), selected)
         ratios = f"{sql / influxql:.2f}, {sql / parquet:.2f}"
         print_line(f"{kind:24}{influxql:7.2f} ms{sql:7.2f} ms{parquet:7.2f} ms   {ratios}")
 
@@ -108,9 +108,9 @@ def measure_frames(daemon: Daemon, runs: int) -> None:
     for columns in ("time, hostname, usage_user", "time, hostname, usage_user, usage_system, usage_idle"):
         times = []
         for _ in range(runs):
-            begin_s = time.perf_counter()
+            start_s = time.perf_counter()
             frame = client.sql(f"SELECT {columns} FROM cpu LIMIT 1000000").polars()
-            times.append(time.perf_counter() - begin_s)
+            times.append(time.perf_counter() - start_s)
             assert len(frame) == _FRAME_ROWS
         print_line(f"{_FRAME_ROWS:,} rows of {columns} to Polars: {statistics.median(times) * 1e3:.0f} ms")
 
@@ -119,9 +119,9 @@ def measure_connections(port: int, runs: int) -> None:
     """Print how long it takes to connect to the PostgreSQL port."""
     times = []
     for _ in range(runs):
-        begin_s = time.perf_counter()
+        start_s = time.perf_counter()
         psycopg.connect(f"host=127.0.0.1 port={port} dbname=telegraf user=anna").close()
-        times.append((time.perf_counter() - begin_s) * 1e3)
+        times.append((time.perf_counter() - start_s) * 1e3)
     print_line(f"connecting with psycopg: {statistics.median(times):.1f} ms, the first time {times[0]:.1f} ms")
 
 
@@ -132,7 +132,7 @@ def main() -> None:
     parser.add_argument("--hours", type=float, default=28.0, help="hours of data to generate")
     parser.add_argument("--runs", type=int, default=20, help="repetitions of each query type")
     options = parser.parse_args()
-    end_servers_when_terminated()
+    stop_servers_on_signal()
     machine()
     workload = Workload(options.scale, round(options.hours * 360), 10, "float", seed=123)
     with tempfile.TemporaryDirectory() as name:
@@ -143,7 +143,7 @@ def main() -> None:
             measure_connections(daemon.pgsql_port, options.runs)
             measure_frames(daemon, options.runs)
             with exported(daemon, Path(name) / "files") as files:
-                compare_questions(daemon, files, workload, options.runs)
+                compare_queries(daemon, files, workload, options.runs)
         finally:
             daemon.kill()
 

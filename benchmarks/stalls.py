@@ -23,7 +23,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from benchmarks._cluster import DATABASE, cpu_s, create_database, print_line, start_process, write_at_full_speed
-from benchmarks._program import end_servers_when_terminated
+from benchmarks._program import stop_servers_on_signal
 from benchmarks.tsbs.client import Connection
 from benchmarks.tsbs.generator import Workload
 from benchmarks.tsbs.queries import queries
@@ -69,8 +69,8 @@ def run_queries(pipe: Pipe, addresses: list[str], workload: Workload, seconds: f
         began_s = time.monotonic()
         if began_s > end_s:
             break
-        answer = connection.get("/query?" + urllib.parse.urlencode({"db": DATABASE, "q": query.influxql}))
-        failed += answer.status != 200 or b'"error"' in answer.body[-500:]
+        response = connection.get("/query?" + urllib.parse.urlencode({"db": DATABASE, "q": query.influxql}))
+        failed += response.status != 200 or b'"error"' in response.body[-500:]
         taken_s.append(time.monotonic() - began_s)
     pipe.send({"asked": len(taken_s), "failed": failed, "median_s": statistics.median(taken_s), "max_s": max(taken_s)})
 
@@ -131,7 +131,7 @@ def main() -> None:
     parser.add_argument("--hosts", type=int, default=100)
     parser.add_argument("--connections", type=int, default=2)
     options = parser.parse_args()
-    end_servers_when_terminated()
+    stop_servers_on_signal()
     print_line(f"load average before: {os.getloadavg()[0]:.1f} on {os.cpu_count()} processors")
     with tempfile.TemporaryDirectory() as name:
         cluster = Cluster(Path(name))

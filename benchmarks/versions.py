@@ -24,9 +24,9 @@ from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
 
 from benchmarks._cluster import cpu_s, print_line
-from benchmarks._program import end_servers_when_terminated
+from benchmarks._program import stop_servers_on_signal
 from benchmarks.household.data import MONDAY_NS, WEEK_S, bodies_by_time
-from benchmarks.household.questions import Question, household_questions, measurements_questions
+from benchmarks.household.questions import QueryTemplate, household_queries, measurements_queries
 from benchmarks.sql import in_sql
 from benchmarks.tsbs.client import Connection
 from benchmarks.tsbs.generator import START_NS, Workload, cpu_bodies
@@ -172,12 +172,12 @@ def sql_suite() -> Suite:
     return Suite(cpu_bodies(workload, _ROWS), {"a constant": constants, **statements}, "/sql")
 
 
-def household_suite(items: int, weeks: int, points_a_week: int, questions: Sequence[Question] = ()) -> Suite:
+def household_suite(items: int, weeks: int, points_a_week: int, questions: Sequence[QueryTemplate] = ()) -> Suite:
     """Return a data set of ``benchmarks.household``; without ``questions``, with all queries about its items."""
     workload = Workload(items, weeks * points_a_week, WEEK_S // points_a_week, start_ns=MONDAY_NS)
     statements = {
         one.name: [one.text(workload, turn) for turn in range(_MAX_RUNS)]
-        for one in questions or household_questions(workload)
+        for one in questions or household_queries(workload)
     }
     # Versions before 0.3.0 omit the items without numbers, so only these statements have equal results in both.
     for function in ("last", "count"):
@@ -191,7 +191,7 @@ SUITES: dict[str, Callable[[], Suite]] = {
     "tsbs": tsbs_suite,
     "sql": sql_suite,
     "household": lambda: household_suite(400, 156, 14),
-    "measurements": lambda: household_suite(10_000, 1, 10, measurements_questions()),
+    "measurements": lambda: household_suite(10_000, 1, 10, measurements_queries()),
 }
 
 
@@ -250,7 +250,7 @@ def main() -> None:
     parser.add_argument("--rounds", type=int, default=12, help="repetitions of the cpu part")
     parser.add_argument("--budget-s", type=float, default=3.0, help="time budget for each query type")
     arguments = parser.parse_args()
-    end_servers_when_terminated()
+    stop_servers_on_signal()
     with tempfile.TemporaryDirectory() as directory:
         environ = install(arguments.commit, Path(directory))
         for name in arguments.only:

@@ -38,45 +38,45 @@ class Program(Enum):
 CLI_COMMANDS = frozenset(program.value for program in Program if program not in (Program.SHELL, Program.DAEMON))
 
 
-def _first_argument(words: Sequence[str], shell_flags: Mapping[str, Kind]) -> int:
+def _first_argument(args: Sequence[str], shell_flags: Mapping[str, Kind]) -> int:
     """Return the index of the first argument that is neither a shell flag nor a flag's value."""
     index = 0
-    while index < len(words) and (kind := shell_flags.get(flag_name(words[index]) or "")) is not None:
-        index += 1 if kind is Kind.SWITCH or "=" in words[index] else 2
+    while index < len(args) and (kind := shell_flags.get(flag_name(args[index]) or "")) is not None:
+        index += 1 if kind is Kind.SWITCH or "=" in args[index] else 2
     return index
 
 
-def command_first(words: Sequence[str], shell_flags: Mapping[str, Kind]) -> Sequence[str]:
+def command_first(args: Sequence[str], shell_flags: Mapping[str, Kind]) -> Sequence[str]:
     """Return the arguments with the command moved to the front: ``-ssl status`` becomes ``status -ssl``."""
-    index = _first_argument(words, shell_flags)
-    if index < len(words) and words[index] in DAEMON_COMMANDS | CLI_COMMANDS:
-        return [words[index], *words[:index], *words[index + 1 :]]
-    return words
+    index = _first_argument(args, shell_flags)
+    if index < len(args) and args[index] in DAEMON_COMMANDS | CLI_COMMANDS:
+        return [args[index], *args[:index], *args[index + 1 :]]
+    return args
 
 
-def choose_program(words: Sequence[str], shell_flags: Mapping[str, Kind]) -> Program:
+def choose_program(args: Sequence[str], shell_flags: Mapping[str, Kind]) -> Program:
     """Select the program from the first argument, or from a flag that only the daemon accepts.
 
     A flag's value is not treated as a flag, so ``-execute -config`` selects the shell.
     """
-    first = words[0] if words else ""
+    first = args[0] if args else ""
     if first in DAEMON_COMMANDS:
         return Program.DAEMON
     if first in CLI_COMMANDS:
         return Program(first)
-    index = _first_argument(words, shell_flags)
-    if index < len(words) and flag_name(words[index]) in DAEMON_FLAGS:
+    index = _first_argument(args, shell_flags)
+    if index < len(args) and flag_name(args[index]) in DAEMON_FLAGS:
         return Program.DAEMON
     return Program.SHELL
 
 
-def daemon_words(words: Sequence[str]) -> list[str]:
+def daemon_args(args: Sequence[str]) -> list[str]:
     """Translate arguments for the daemon: ``start`` becomes ``run``, and its ``-h`` flag becomes ``-hostname``."""
-    if words[:1] != [START]:
-        return list(words)
+    if args[:1] != [START]:
+        return list(args)
     # As the last argument, -h has no value and requests help.
-    named = [_HOST.sub("-hostname", word) for word in words[1:-1]]
-    return ["run", *named, *(re.sub(r"^--?h(ost)?=", "-hostname=", word) for word in words[1:][-1:])]
+    named = [_HOST.sub("-hostname", word) for word in args[1:-1]]
+    return ["run", *named, *(re.sub(r"^--?h(ost)?=", "-hostname=", word) for word in args[1:][-1:])]
 
 
 def daemon_candidates(program: str, executable: str, on_path: str | None) -> list[Path]:
@@ -106,12 +106,12 @@ def find_daemon(is_program: Callable[[Path], bool] = lambda path: os.access(path
     )
 
 
-def become_daemon(words: Sequence[str]) -> NoReturn:
+def exec_daemon(args: Sequence[str]) -> NoReturn:
     """Replace this process with the daemon, passing on the arguments. Raises ShellError on failure."""
     program = find_daemon()
     sys.stdout.flush()
     sys.stderr.flush()
     try:
-        os.execv(program, [DAEMON, *daemon_words(words)])  # noqa: S606 - the user requested this program
+        os.execv(program, [DAEMON, *daemon_args(args)])  # noqa: S606 - the user requested this program
     except OSError as error:
         raise ShellError(f"Cannot start {program}: {error.strerror}") from error

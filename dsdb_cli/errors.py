@@ -6,10 +6,10 @@
     └── ShellError              exit 1
         ├── UsageError          exit 2   the command line is invalid
         ├── ConnectionFailed             the server is unreachable
-        ├── BadAnswer                    the peer is not a DSDB or InfluxDB 1.x server
+        ├── BadResponse                    the peer is not a DSDB or InfluxDB 1.x server
         │   └── NeedsTls                 the server requires TLS
         ├── StaleResult                  the result may be out of date
-        └── RequestRefused               the server returned an error
+        └── RequestRejected               the server returned an error
 """
 
 from __future__ import annotations
@@ -54,13 +54,13 @@ class ConnectionFailed(ShellError):
     retryable = True
 
 
-class BadAnswer(ShellError):
+class BadResponse(ShellError):
     """The response did not come from a DSDB or InfluxDB 1.x server."""
 
     code = "bad_answer"
 
 
-class NeedsTls(BadAnswer):
+class NeedsTls(BadResponse):
     """A plain HTTP request was sent to a server that requires TLS."""
 
     code = "needs_tls"
@@ -73,7 +73,7 @@ class StaleResult(ShellError):
     retryable = True
 
 
-class RequestRefused(ShellError):
+class RequestRejected(ShellError):
     """The server returned an error response.
 
     ``status`` is the HTTP status and ``error_code`` is the error code in the response. ``retry_after_s`` is the delay

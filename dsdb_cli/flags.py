@@ -54,15 +54,15 @@ def flag_name(word: str) -> str | None:
     return word.removeprefix("-").removeprefix("-").partition("=")[0]
 
 
-def parse_flags(kinds: Mapping[str, Kind], words: Sequence[str]) -> Parsed:
-    """Split ``words`` into flags and the rest; a flag given twice keeps its last value.
+def parse_flags(kinds: Mapping[str, Kind], args: Sequence[str]) -> Parsed:
+    """Split ``args`` into flags and the rest; a flag given twice keeps its last value.
 
     Raises UsageError for an unknown flag, a missing value and a value of the wrong type.
     """
     values: dict[str, Value] = {}
     index = 0
-    while index < len(words):
-        word = words[index]
+    while index < len(args):
+        word = args[index]
         if word == "--":
             index += 1
             break
@@ -77,12 +77,12 @@ def parse_flags(kinds: Mapping[str, Kind], words: Sequence[str]) -> Parsed:
         if not equals and kind is Kind.SWITCH:
             raw = "true"
         elif not equals:
-            if index >= len(words):
+            if index >= len(args):
                 raise UsageError(f"flag needs an argument: -{name}")
-            raw = words[index]
+            raw = args[index]
             index += 1
         values[name] = _convert(name, kind, raw)
-    return Parsed(values, tuple(words[index:]))
+    return Parsed(values, tuple(args[index:]))
 
 
 def _convert(name: str, kind: Kind, raw: str) -> Value:

@@ -7,7 +7,7 @@ import os
 import sys
 from collections.abc import Iterable, Sequence
 
-from dsdb_cli.dispatch import Program, become_daemon, choose_program, command_first
+from dsdb_cli.dispatch import Program, choose_program, command_first, exec_daemon
 from dsdb_cli.errors import EXIT_INTERRUPTED, ShellError, UsageError
 from dsdb_cli.process_list import hide_passwords
 from dsdb_cli.server.client import Client
@@ -17,7 +17,7 @@ from dsdb_cli.shell.options import SHELL_FLAGS, ShellOptions, parse_shell
 from dsdb_cli.shell.session import Session, Settings, check_consistency, check_format, check_precision
 from dsdb_cli.shell.statements import group_lines, lines_of
 from dsdb_cli.terminal import shown_lines
-from dsdbd.text.typed_text import typed_words, unix_lines
+from dsdbd.text.typed_text import normalize_args, unix_lines
 from dsdbd.version import VERSION
 
 _USAGE_HINT = "Run 'dsdb{} -help' for usage."
@@ -31,22 +31,22 @@ def main() -> None:
     for stream, errors in ((sys.stdin, "surrogateescape"), (sys.stdout, _ESCAPE), (sys.stderr, _ESCAPE)):
         if isinstance(stream, io.TextIOWrapper):
             stream.reconfigure(errors=errors)
-    sys.exit(run(typed_words(sys.argv[1:])))
+    sys.exit(run(normalize_args(sys.argv[1:])))
 
 
-def run(words: Sequence[str]) -> int:
+def run(args: Sequence[str]) -> int:
     """Run ``dsdb`` and return the exit status: 0 on success, 1 on error, 2 for an invalid command line."""
-    words = command_first(words, SHELL_FLAGS)
+    args = command_first(args, SHELL_FLAGS)
     try:
-        status = _run_program(words)
+        status = _run_program(args)
         sys.stdout.flush()
         return status
     except ShellError as error:
         sys.stdout.flush()
         print(error.message, file=sys.stderr)
         if isinstance(error, UsageError):
-            has_help = choose_program(words, SHELL_FLAGS) not in (Program.SHELL, Program.DAEMON)
-            print(_USAGE_HINT.format(f" {words[0]}" if has_help else ""), file=sys.stderr)
+            has_help = choose_program(args, SHELL_FLAGS) not in (Program.SHELL, Program.DAEMON)
+            print(_USAGE_HINT.format(f" {args[0]}" if has_help else ""), file=sys.stderr)
         return error.exit_code
     except KeyboardInterrupt:
         return EXIT_INTERRUPTED
@@ -56,37 +56,37 @@ def run(words: Sequence[str]) -> int:
         return 1
 
 
-def _run_program(words: Sequence[str]) -> int:
-    program = choose_program(words, SHELL_FLAGS)
+def _run_program(args: Sequence[str]) -> int:
+    program = choose_program(args, SHELL_FLAGS)
     if program is Program.DAEMON:
-        become_daemon(words)
+        exec_daemon(args)
     if program is Program.STATUS:
         from dsdb_cli.commands.status import run_status
 
-        return run_status(words[1:], os.environ)
+        return run_status(args[1:], os.environ)
     if program is Program.TOP:
         from dsdb_cli.commands.top import run_top
 
-        return run_top(words[1:], os.environ)
+        return run_top(args[1:], os.environ)
     if program is Program.NODE:
         from dsdb_cli.commands.node import run_node
 
-        return run_node(words[1:], os.environ)
+        return run_node(args[1:], os.environ)
     if program is Program.IMPORT:
         # Arrow reads this when it is loaded. Its own allocator retains about 30 MB more.
         os.environ.setdefault("ARROW_DEFAULT_MEMORY_POOL", "system")
         from dsdb_cli.commands.import_data import run_import
 
-        return run_import(words[1:], os.environ)
+        return run_import(args[1:], os.environ)
     if program is Program.EXPORT:
         from dsdb_cli.commands.export_data import run_export
 
-        return run_export(words[1:], os.environ)
+        return run_export(args[1:], os.environ)
     if program is Program.DEMO:
         from dsdb_cli.commands.demo import run_demo
 
-        return run_demo(words[1:])
-    return run_shell(parse_shell(words, os.environ))
+        return run_demo(args[1:])
+    return run_shell(parse_shell(args, os.environ))
 
 
 def run_shell(options: ShellOptions) -> int:

@@ -10,9 +10,9 @@ from collections.abc import Mapping
 from typing import Any
 
 # Control characters, and the Unicode characters that change the text direction.
-_COMMANDS = r"\x00-\x1f\x7f-\x9f\u2028\u2029\u202a-\u202e\u2066-\u2069"
-_IN_CELL = re.compile(f"[{_COMMANDS}]")
-_IN_LINES = re.compile(rf"(?![\n\t])[{_COMMANDS}]")
+_CONTROL_CHARACTERS = r"\x00-\x1f\x7f-\x9f\u2028\u2029\u202a-\u202e\u2066-\u2069"
+_IN_CELL = re.compile(f"[{_CONTROL_CHARACTERS}]")
+_IN_LINES = re.compile(rf"(?![\n\t])[{_CONTROL_CHARACTERS}]")
 _NAMED = {"\t": "\\t", "\n": "\\n", "\r": "\\r"}
 
 

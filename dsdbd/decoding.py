@@ -14,7 +14,7 @@ from typing import Any, TypeVar, overload
 import msgspec
 
 _Kind = TypeVar("_Kind")
-_making = threading.Lock()
+_creation_lock = threading.Lock()
 _json: dict[tuple[Any, bool], msgspec.json.Decoder[Any]] = {}
 _msgpack: dict[Any, msgspec.msgpack.Decoder[Any]] = {}
 # The caches are bounded by the number of message types in the source code.
@@ -28,7 +28,7 @@ def json_decoder(kind: Any, *, strict: bool = True) -> msgspec.json.Decoder[Any]
     """Return the cached JSON decoder for a type. If ``strict`` is True, it rejects numbers given as strings."""
     found = _json.get((kind, strict))
     if found is None:
-        with _making:
+        with _creation_lock:
             found = _json[kind, strict] = msgspec.json.Decoder(kind, strict=strict)
     return found
 
@@ -41,7 +41,7 @@ def msgpack_decoder(kind: Any) -> msgspec.msgpack.Decoder[Any]:
     """Return the cached MessagePack decoder for a type."""
     found = _msgpack.get(kind)
     if found is None:
-        with _making:
+        with _creation_lock:
             found = _msgpack[kind] = msgspec.msgpack.Decoder(kind)
     return found
 

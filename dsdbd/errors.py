@@ -13,17 +13,17 @@
     │   ├── UnsupportedFormat     415 unsupported_format
     │   ├── Unauthenticated       401 unauthenticated
     │   └── Forbidden             403 forbidden
-    ├── MetaRefused               400 meta_refused          the metadata state machine rejected a command
-    ├── MembershipRefused         409 membership_refused    a node's join, leave or drop was rejected
+    ├── MetaRejected               400 meta_refused          the metadata state machine rejected a command
+    ├── MembershipRejected         409 membership_refused    a node's join, leave or drop was rejected
     │   ├── ForeignCluster        409 foreign_cluster
-    │   ├── SecretRefused         403 secret_refused
+    │   ├── SecretRejected         403 secret_refused
     │   └── NodeRemoved           410 node_removed
     ├── Unavailable               503 unavailable           nothing was stored; retrying is safe
     │   ├── NoLeader              503 no_leader
     │   ├── ShardUnavailable      503 shard_unavailable
     │   │   ├── NotOwner          503 not_owner
     │   │   ├── VersionBehind     503 version_behind
-    │   │   └── CopyBehind        503 copy_behind
+    │   │   └── ReplicaBehind        503 copy_behind
     │   ├── DiskFull              503 disk_full
     │   └── Overloaded            503 overloaded
     ├── OutcomeUnknown            504 outcome_unknown       may have been stored; retrying is safe
@@ -138,21 +138,21 @@ class ReadOnly(Forbidden):
     code = "read_only"
 
 
-class MetaRefused(DSDBError):
+class MetaRejected(DSDBError):
     """The metadata state machine rejected a command. The state is unchanged."""
 
     http_status = 400
     code = "meta_refused"
 
 
-class MembershipRefused(DSDBError):
+class MembershipRejected(DSDBError):
     """A request to join, remove or replace a node was rejected. The cluster membership is unchanged."""
 
     http_status = 409
     code = "membership_refused"
 
 
-class ForeignCluster(MembershipRefused):
+class ForeignCluster(MembershipRejected):
     """A node-to-node request has the ID of a different cluster."""
 
     code = "foreign_cluster"
@@ -165,7 +165,7 @@ INVITATION_ADVICE = (
 )
 
 
-class SecretRefused(MembershipRefused):
+class SecretRejected(MembershipRejected):
     """A node-to-node request is not signed with the cluster secret."""
 
     http_status = 403
@@ -177,7 +177,7 @@ class SecretRefused(MembershipRefused):
         self.file = file
 
 
-class NodeRemoved(MembershipRefused):
+class NodeRemoved(MembershipRejected):
     """The requesting node has been removed from the cluster."""
 
     http_status = 410
@@ -221,7 +221,7 @@ class VersionBehind(ShardUnavailable):
         self.seen = seen
 
 
-class CopyBehind(ShardUnavailable):
+class ReplicaBehind(ShardUnavailable):
     """The replica may be missing points, so the coordinator must read from another replica."""
 
     code = "copy_behind"

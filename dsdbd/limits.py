@@ -84,7 +84,7 @@ REQUEST_DEDUPE_CHUNK_BYTES = 64 << 10
 
 The table's 100 chunks take about 7 MB, unless individual results are larger.
 """
-MAX_TOMBSTONES = 1_000
+MAX_REMOVED_NODES = 1_000
 """Maximum removed nodes that the metadata remembers, in case one of them is restarted from an old disk."""
 MAX_ZONE_CHARACTERS = 64
 """Maximum length of a zone name, which appears in the metadata, in messages and in `dsdb node list`."""
@@ -240,7 +240,7 @@ MAX_CACHED_STATEMENT_CHARS = 2_000
 Longer queries rarely repeat, and are parsed each time.
 """
 
-MAX_CATALOG_EXPRESSION = 256 << 10
+MAX_CATALOG_EXPRESSION_CHARS = 256 << 10
 """Maximum length, in characters, of an expression after its PostgreSQL functions are rewritten for DuckDB.
 
 Nested function calls could otherwise make it grow without bound.
@@ -249,7 +249,7 @@ Nested function calls could otherwise make it grow without bound.
 # --- queries
 SMALL_QUERY_VALUES = 60_000
 """Maximum values in an in-memory query that runs on the event loop, not in a thread. This takes under a millisecond."""
-SMALL_ANSWER_CELLS = 16_000
+SMALL_RESPONSE_CELLS = 16_000
 """Maximum values in a response that is encoded and sent on the event loop. This takes one to three milliseconds."""
 MAX_QUERY_BUCKETS = 1_000_000
 """Maximum GROUP BY time buckets in one statement. It also limits groups × buckets after fill, at 8 bytes per column."""
@@ -290,7 +290,7 @@ INTO_ROWS = 20_000
 """Number of points that SELECT INTO writes per batch. Each batch is stored before the next batch is computed."""
 ENCODE_CELLS = 50_000
 """Number of values encoded in one batch for formats that need a Python object per value, such as MessagePack."""
-MAX_MSGPACK_ANSWER_BYTES = 64 << 20
+MAX_MSGPACK_RESPONSE_BYTES = 64 << 20
 """Maximum size of a MessagePack response. It is built in memory, because its arrays start with their lengths."""
 MAX_MSGPACK_BYTES_HELD = 256 << 20
 """Total size of the MessagePack responses that one node holds in memory. Additional requests are rejected with 503."""
@@ -314,7 +314,7 @@ The same number of unauthenticated connections is allowed in addition.
 """
 MAX_SQL_MESSAGE_BYTES = 4 << 20
 """Maximum size of a message from a PostgreSQL client: enough for a statement of ``MAX_QUERY_CHARS``."""
-MAX_SQL_ROWS_HELD = 256 << 20
+MAX_SQL_ROW_BYTES_HELD = 256 << 20
 """Total size of the unread SQL result rows that one node buffers for clients that have moved on to another request."""
 MAX_SQL_SETTINGS_CHARS = 64 << 10
 """Total length of a PostgreSQL session's settings.

@@ -20,19 +20,19 @@ from dsdbd.system.interpreter import TOOLS_MODULE, module_command, module_enviro
 from dsdbd.system.output import write_output
 from dsdbd.system.service_settings import lost_settings
 from dsdbd.system.signals import ignore_meaningless_signals
-from dsdbd.text.typed_text import typed_words
+from dsdbd.text.typed_text import normalize_args
 
 _TOOL_COMMANDS = frozenset({"backup", "restore", "import", "report", "doctor"})
 
 
 def main() -> int:
     """Run ``dsdbd`` and return the exit code. Expected errors are printed without a traceback."""
-    words = typed_words(sys.argv[1:])
+    args = normalize_args(sys.argv[1:])
     # SIGHUP reloads the configuration of a node, but the handler exists only once the node has started.
-    ignore_meaningless_signals(and_hangup=not words or words[0] == "run" or words[0].startswith("-"))
-    if words and words[0] in _TOOL_COMMANDS:
-        os.execve(sys.executable, [*module_command(TOOLS_MODULE), *words], module_environment())  # noqa: S606
-    exit_code = _obey(words)
+    ignore_meaningless_signals(and_hangup=not args or args[0] == "run" or args[0].startswith("-"))
+    if args and args[0] in _TOOL_COMMANDS:
+        os.execve(sys.executable, [*module_command(TOOLS_MODULE), *args], module_environment())  # noqa: S606
+    exit_code = _dispatch(args)
     if threading.active_count() > 1:
         # Do not wait for threads that are running a long query or replaying the WAL. All acknowledged points are
         # already on disk.
@@ -41,9 +41,9 @@ def main() -> int:
     return exit_code
 
 
-def _obey(words: Sequence[str]) -> int:
+def _dispatch(args: Sequence[str]) -> int:
     try:
-        invocation = command_line.with_discovered_config(command_line.parse(words), os.environ)
+        invocation = command_line.with_discovered_config(command_line.parse(args), os.environ)
         match invocation.command:
             case command_line.Command.HELP:
                 write_output(command_line.HELP)

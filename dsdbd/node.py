@@ -21,21 +21,21 @@ from dsdbd.cluster.local_store import LocalStore
 from dsdbd.cluster.membership.admission import Admission
 from dsdbd.cluster.membership.bootstrap import Bootstrap
 from dsdbd.cluster.membership.cluster_files import ClusterFiles
-from dsdbd.cluster.membership.disk_memory import ask_peers, catch_up
+from dsdbd.cluster.membership.disk_memory import catch_up, query_peer_memory
 from dsdbd.cluster.membership.failure_detector import FailureDetector
 from dsdbd.cluster.membership.meta_role import follow_setting
 from dsdbd.cluster.membership.removal_watch import RemovalWatch
-from dsdbd.cluster.membership.renaming.announcement import refuse_second_process
+from dsdbd.cluster.membership.renaming.announcement import reject_second_process
 from dsdbd.cluster.membership.renaming.member import Renaming
 from dsdbd.cluster.membership.voters import Voters
 from dsdbd.cluster.own_vote import OwnVote
-from dsdbd.cluster.rpc.secret import odd_secret
+from dsdbd.cluster.rpc.secret import secret_encoding_warning
 from dsdbd.cluster.secrets.cluster_file import stale_file_advice
 from dsdbd.cluster.secrets.invitations import Invitations
 from dsdbd.cluster.secrets.keyring import Keyring
 from dsdbd.coordinator.cluster_status import ClusterStatus
 from dsdbd.coordinator.figures.activity import Activity
-from dsdbd.coordinator.figures.node_figures import NodeFigures
+from dsdbd.coordinator.figures.node_figures import NodeMetrics
 from dsdbd.coordinator.health_checks import HealthChecks
 from dsdbd.coordinator.reads.replica_health import ReplicaHealth
 from dsdbd.coordinator.reads.running_queries import RunningQueries
@@ -64,7 +64,7 @@ from dsdbd.services.auth_requirement import watch_authentication
 from dsdbd.services.backups import Backups
 from dsdbd.services.continuous_queries import ContinuousQueries
 from dsdbd.services.dropped_cleanup import DroppedCleanup
-from dsdbd.services.leader_job import hand_over_lead
+from dsdbd.services.leader_job import transfer_leadership_on_shutdown
 from dsdbd.services.monitor import Monitor
 from dsdbd.services.placement.removals import Removals
 from dsdbd.services.placement.replication_factor import ReplicationFactor
@@ -75,11 +75,11 @@ from dsdbd.services.retention import Retention
 from dsdbd.services.subscriptions import Subscriptions
 from dsdbd.sql.engine import SqlEngine
 from dsdbd.startup import process
-from dsdbd.startup.local_node import make_local_node
-from dsdbd.startup.member import become_member, refuse_lone_start
+from dsdbd.startup.local_node import create_local_node
+from dsdbd.startup.member import become_member, check_single_node_join
 from dsdbd.startup.published_address import publish_address
-from dsdbd.startup.reload import Reloading
-from dsdbd.startup.storage import open_handoff, open_store, use_disks
+from dsdbd.startup.reload import ConfigReloader
+from dsdbd.startup.storage import monitor_disks, open_handoff, open_store
 from dsdbd.system import service_manager
 
 if TYPE_CHECKING:
@@ -94,7 +94,7 @@ if TYPE_CHECKING:
 
 log = structlog.get_logger("daemon")
 _STOP_TIMEOUT_S = 25.0
-_WRITE_OUT_S = 5.0
+_SHUTDOWN_FLUSH_TIMEOUT_S = 5.0
 """The part of the shutdown timeout for flushing in-memory rows. Unflushed rows are replayed from the WAL at startup."""
 
 
@@ -103,7 +103,7 @@ def run(invocation: Invocation, config: Config) -> int:
     return process.run(invocation, config, partial(serve, partial(process.read_config, invocation)))
 
 
-def make_services(node: LocalNode, marks: DiskMarks, forward: Forward | None = None) -> Services:
+def create_services(node: LocalNode, marks: DiskMarks, forward: Forward | None = None) -> Services:
     """Create all services and wire up their dependencies. ``forward`` is passed to ``PointsWriter``."""
     storage = LocalStore(node, marks)
     detector = FailureDetector(node, marks)
@@ -148,7 +148,7 @@ def make_services(node: LocalNode, marks: DiskMarks, forward: Forward | None = N
         health=health,
         activity=activity,
         status=ClusterStatus(node, detector, handoff, transfer, health, activity),
-        figures=NodeFigures(node, storage, detector, writer.stats, queries),
+        figures=NodeMetrics(node, storage, detector, writer.stats, queries),
     )
 
 
@@ -178,9 +178,9 @@ async def serve(read_config: Callable[[], Config], config: Config, marks: DiskMa
     """
     if not IS_COMPILED:
         log.warning("compiled reader of line protocol is missing, writes take many times the processor time")
-    node = await make_local_node(config)
+    node = await create_local_node(config)
     subscriptions = Subscriptions(node) if config.subscriber.enabled else None
-    services = make_services(node, marks, None if subscriptions is None else subscriptions.forward)
+    services = create_services(node, marks, None if subscriptions is None else subscriptions.forward)
     intake = Intake(node, services.writer)
     inputs = Inputs(node, intake)
     # Bind the inputs first, so that an optional address cannot take the port of a configured listener.
@@ -191,11 +191,11 @@ async def serve(read_config: Callable[[], Config], config: Config, marks: DiskMa
     node.statistics.register_tagged("certificate", lambda: [*network.certificates(), *inputs.certificates()])
     # Touch the directories only after binding the ports, because another process may be using them.
     if node.identity is None:
-        await asyncio.to_thread(marks.refuse_strangers)
+        await asyncio.to_thread(marks.reject_foreign_directories)
     else:
         await asyncio.to_thread(marks.load, node.identity)
-        memory = await ask_peers(node, marks)
-        await refuse_second_process(node, memory.addresses)
+        memory = await query_peer_memory(node, marks)
+        await reject_second_process(node, memory.addresses)
         await asyncio.to_thread(marks.open, node.identity, memory.number)
         await services.own_vote.yield_to_recovery(memory.recovered_ns)
     if Kind.HH not in marks.problems:
@@ -203,7 +203,7 @@ async def serve(read_config: Callable[[], Config], config: Config, marks: DiskMa
     loop = asyncio.get_running_loop()
     for number in (signal.SIGINT, signal.SIGTERM):
         loop.add_signal_handler(number, _on_signal, node)
-    reloading = Reloading(node, read_config, partial(_renew_certificates, network, inputs))
+    reloading = ConfigReloader(node, read_config, partial(_renew_certificates, network, inputs))
     loop.add_signal_handler(signal.SIGHUP, reloading.request)
     sql = SqlEngine(services)
     applications = Applications(services, intake, sql)
@@ -212,17 +212,19 @@ async def serve(read_config: Callable[[], Config], config: Config, marks: DiskMa
     try:
         await network.start(applications)
         await pgsql.start()
-        node.progress.on_change = lambda sentence: _tell(service_manager.status("waiting: " + sentence))
-        _tell(service_manager.READY + "\n" + service_manager.status("serving HTTP; joining the cluster"))
-        tasks.append(asyncio.create_task(_live(services, network, applications, inputs), name="live"))
+        node.progress.on_change = lambda message: _notify_service_manager(service_manager.status("waiting: " + message))
+        _notify_service_manager(
+            service_manager.READY + "\n" + service_manager.status("serving HTTP; joining the cluster")
+        )
+        tasks.append(asyncio.create_task(_run_member(services, network, applications, inputs), name="live"))
         tasks.append(asyncio.create_task(node.loop_lag.watch(), name="loop-lag"))
         tasks.append(asyncio.create_task(services.activity.run(), name="activity"))
         tasks.append(asyncio.create_task(services.detector.run(), name="detector"))
         tasks.append(asyncio.create_task(node.disks.watch(), name="disks"))
         tasks.append(asyncio.create_task(reloading.run(), name="reloading"))
-        await _until_the_end(node, tasks)
+        await _wait_for_shutdown(node, tasks)
     finally:
-        _tell(service_manager.STOPPING)
+        _notify_service_manager(service_manager.STOPPING)
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(_STOP_TIMEOUT_S):
                 await _stop(services, network, inputs, pgsql, subscriptions, tasks)
@@ -231,7 +233,7 @@ async def serve(read_config: Callable[[], Config], config: Config, marks: DiskMa
         log.info("stopped")
 
 
-async def _live(services: Services, network: Network, applications: Applications, inputs: Inputs) -> None:
+async def _run_member(services: Services, network: Network, applications: Applications, inputs: Inputs) -> None:
     """Join the cluster and run the background tasks of a member, until cancelled or until an error occurs."""
     node, marks, meta_dir = services.node, services.marks, services.node.config.meta.dir
     bootstrap = Bootstrap(
@@ -243,7 +245,7 @@ async def _live(services: Services, network: Network, applications: Applications
         progress=node.progress,
         may_found=node.may_found,
         is_patient=node.config.cluster_file is not None,
-        secret_note=odd_secret(node.config.meta.cluster_secret_file, meta_dir) or stale_file_advice(node),
+        secret_note=secret_encoding_warning(node.config.meta.cluster_secret_file, meta_dir) or stale_file_advice(node),
     )
     if node.identity is None:
         # Store nothing until the node has an identity, so that every directory with points has a known owner.
@@ -260,7 +262,7 @@ async def _live(services: Services, network: Network, applications: Applications
             group.create_task(open_store(services))
         group.create_task(become_member(node, services.own_vote, network, bootstrap))
     log.info("ready", cluster_id=node.cluster_id, meta_id=node.identity.meta_id, data_id=node.data_id)
-    _tell(service_manager.status(f"member of cluster {node.cluster_id}"))
+    _notify_service_manager(service_manager.status(f"member of cluster {node.cluster_id}"))
     await inputs.start(lambda destination: network.connections_of(applications.build_put(destination)))
     async with asyncio.TaskGroup() as group:
         for work in (
@@ -278,14 +280,14 @@ async def _live(services: Services, network: Network, applications: Applications
             use_new_formats(node),
             Renaming(node, services.own_vote, bootstrap).run(),
             follow_setting(node, services.membership),
-            use_disks(services),
+            monitor_disks(services),
             catch_up(node, marks),
-            refuse_lone_start(node),
+            check_single_node_join(node),
         ):
             group.create_task(work)
 
 
-async def _until_the_end(node: LocalNode, tasks: list[asyncio.Task[None]]) -> None:
+async def _wait_for_shutdown(node: LocalNode, tasks: list[asyncio.Task[None]]) -> None:
     """Wait until a signal resolves ``node.fatal`` with None, or raise the error that stops the daemon."""
     waiting: list[asyncio.Future[Any]] = [node.fatal, *tasks]
     await asyncio.wait(waiting, return_when=asyncio.FIRST_COMPLETED)
@@ -299,18 +301,18 @@ async def _until_the_end(node: LocalNode, tasks: list[asyncio.Task[None]]) -> No
             try:
                 task.result()
             except ExceptionGroup as group:
-                first = _first_of(group)
+                first = _primary_error(group)
                 raise first from first.__cause__
 
 
-def _first_of(group: ExceptionGroup[Exception]) -> Exception:
+def _primary_error(group: ExceptionGroup[Exception]) -> Exception:
     """Return the error that stopped a task group, preferring a DSDBError over unexpected exceptions."""
     first = group.exceptions[0]
     for error in group.exceptions:
         if isinstance(error, DSDBError):
             first = error
             break
-    return _first_of(first) if isinstance(first, ExceptionGroup) else first
+    return _primary_error(first) if isinstance(first, ExceptionGroup) else first
 
 
 def _renew_certificates(network: Network, inputs: Inputs) -> None:
@@ -336,7 +338,7 @@ async def _stop(
 ) -> None:
     """Shut down in order: leadership, listeners, background tasks, pending writes, Raft, and then the store."""
     node, store = services.node, services.storage.opened
-    await hand_over_lead(node)
+    await transfer_leadership_on_shutdown(node)
     node.metadata.stop_waiting()
     await asyncio.gather(network.stop(), inputs.stop(), pgsql.stop())
     for task in tasks:
@@ -350,9 +352,9 @@ async def _stop(
     if node.metadata.backend is not None:
         await node.metadata.backend.stop()
     if store is not None:
-        await asyncio.to_thread(store.close, _WRITE_OUT_S)
+        await asyncio.to_thread(store.close, _SHUTDOWN_FLUSH_TIMEOUT_S)
     await node.peers.close()
 
 
-def _tell(state: str) -> None:
+def _notify_service_manager(state: str) -> None:
     service_manager.notify(state, os.environ)

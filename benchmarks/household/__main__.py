@@ -21,7 +21,7 @@ import sys
 import tempfile
 from pathlib import Path
 
-from benchmarks._program import end_servers_when_terminated, installed_systems, machine, write_results
+from benchmarks._program import installed_systems, machine, stop_servers_on_signal, write_results
 from benchmarks.household.data import MONDAY_NS, WEEK_S
 from benchmarks.household.run import PARTS, Plan, Run
 from benchmarks.tsbs.generator import Workload
@@ -59,42 +59,42 @@ def options() -> argparse.Namespace:
     return parser.parse_args()
 
 
-def plan(asked: argparse.Namespace) -> Plan:
+def plan(arguments: argparse.Namespace) -> Plan:
     """Build the benchmark plan from the command-line options. Exit if a part or system is unknown."""
-    parts = tuple(asked.only.split(","))
+    parts = tuple(arguments.only.split(","))
     if strange := set(parts) - set(PARTS):
         sys.exit(f"no part is called {min(strange)}; there are {', '.join(PARTS)}")
 
     def items(number: int, weeks: int, points: int) -> Workload:
-        return Workload(number, weeks * points, WEEK_S // points, start_ns=MONDAY_NS, seed=asked.seed)
+        return Workload(number, weeks * points, WEEK_S // points, start_ns=MONDAY_NS, seed=arguments.seed)
 
     return Plan(
-        systems=installed_systems(asked.systems),
-        household=items(asked.items, asked.weeks, asked.points_a_week),
-        measurements=items(asked.measurements, 1, 10),
-        agents=Workload(100, max(1, asked.agent_rows // 900), seed=asked.seed),
-        sparse_fields=asked.fields,
+        systems=installed_systems(arguments.systems),
+        household=items(arguments.items, arguments.weeks, arguments.points_a_week),
+        measurements=items(arguments.measurements, 1, 10),
+        agents=Workload(100, max(1, arguments.agent_rows // 900), seed=arguments.seed),
+        sparse_fields=arguments.fields,
         parts=parts,
-        one_point_requests=asked.requests,
-        limit_s=asked.limit_s,
-        import_limit_s=asked.import_limit_s,
-        budget_s=asked.budget_s,
-        quiet_s=asked.quiet_s,
+        one_point_requests=arguments.requests,
+        limit_s=arguments.limit_s,
+        import_limit_s=arguments.import_limit_s,
+        budget_s=arguments.budget_s,
+        quiet_s=arguments.quiet_s,
     )
 
 
 def main() -> None:
     """Run the benchmark, compare the query results, print the report and write the result files."""
-    asked = options()
-    end_servers_when_terminated()
-    planned = plan(asked)
+    arguments = options()
+    stop_servers_on_signal()
+    planned = plan(arguments)
     where = machine()
-    with tempfile.TemporaryDirectory(prefix="household-", dir=asked.work) as directory, Worker() as worker:
+    with tempfile.TemporaryDirectory(prefix="household-", dir=arguments.work) as directory, Worker() as worker:
         run = Run(planned, Path(directory), worker)
         run.measure()
     failures = run.failures + run.differences()
     title = (
-        f"{asked.items:,} items, {asked.weeks} weeks, {asked.points_a_week} points a week; "
+        f"{arguments.items:,} items, {arguments.weeks} weeks, {arguments.points_a_week} points a week; "
         f"{where['processors']} processors, load average {where['load_average']:.1f} before, {where['date']}"
     )
     walls, cpus = (
@@ -104,7 +104,7 @@ def main() -> None:
     text = f"{title}\n\n{walls}\nProcessor time of the servers:\n\n{cpus}"
     text += "".join(f"\n- FAILED {failure}" for failure in failures) + ("\n" if failures else "")
     document = {"machine": where, "title": title, "figures": run.figures, "cpu": run.cpu_figures, "failures": failures}
-    write_results(asked.out, "household", document, text)
+    write_results(arguments.out, "household", document, text)
     sys.exit(1 if failures else 0)
 
 

@@ -15,7 +15,7 @@ _YEAR_S = 52 * WEEK_S
 
 
 @dataclass(frozen=True)
-class Question:
+class QueryTemplate:
     """A query template. ``{item}`` is replaced with a different numeric item in each repetition."""
 
     name: str
@@ -26,42 +26,42 @@ class Question:
         number = (7 + 13 * turn) % workload.hosts
         return self.statement.format(item=item_name(number - 2 if number % 10 > 7 else number))
 
-    def comparable(self, answer: bytes) -> bytes:
+    def comparable(self, response: bytes) -> bytes:
         """Remove the items without numbers from a result for all items, because InfluxDB 1.x omits them."""
         if not self.statement.endswith("FROM /.*/"):
-            return answer
-        document = json.loads(answer)
+            return response
+        document = json.loads(response)
         for result in document["results"]:
             result["series"] = [one for one in result.get("series", ()) if not one["name"].endswith(("8", "9"))]
         return json.dumps(document).encode()
 
 
-def household_questions(workload: Workload) -> list[Question]:
+def household_queries(workload: Workload) -> list[QueryTemplate]:
     """Return the queries for the home automation data set."""
 
     def since(span_s: int) -> str:
         return f"time >= {workload.end_ns - span_s * 10**9} AND time < {workload.end_ns}"
 
     return [
-        Question("newest value of one item", 'SELECT last(value) FROM "{item}"'),
-        Question("newest value of all items", "SELECT last(value) FROM /.*/"),
-        Question("newest point of one item, ORDER BY", 'SELECT * FROM "{item}" ORDER BY time DESC LIMIT 1'),
-        Question("SHOW TAG VALUES", "SHOW TAG VALUES WITH KEY = item"),
-        Question("SHOW SERIES", "SHOW SERIES"),
-        Question("SHOW MEASUREMENTS", "SHOW MEASUREMENTS"),
-        Question("SHOW FIELD KEYS", "SHOW FIELD KEYS"),
-        Question("count of all items", "SELECT count(value) FROM /.*/"),
-        Question(
+        QueryTemplate("newest value of one item", 'SELECT last(value) FROM "{item}"'),
+        QueryTemplate("newest value of all items", "SELECT last(value) FROM /.*/"),
+        QueryTemplate("newest point of one item, ORDER BY", 'SELECT * FROM "{item}" ORDER BY time DESC LIMIT 1'),
+        QueryTemplate("SHOW TAG VALUES", "SHOW TAG VALUES WITH KEY = item"),
+        QueryTemplate("SHOW SERIES", "SHOW SERIES"),
+        QueryTemplate("SHOW MEASUREMENTS", "SHOW MEASUREMENTS"),
+        QueryTemplate("SHOW FIELD KEYS", "SHOW FIELD KEYS"),
+        QueryTemplate("count of all items", "SELECT count(value) FROM /.*/"),
+        QueryTemplate(
             "one item by day over a year",
             f'SELECT mean(value) FROM "{{item}}" WHERE {since(_YEAR_S)} GROUP BY time(1d)',
         ),
-        Question("one item, points of a week", f'SELECT value FROM "{{item}}" WHERE {since(WEEK_S)}'),
+        QueryTemplate("one item, points of a week", f'SELECT value FROM "{{item}}" WHERE {since(WEEK_S)}'),
     ]
 
 
-def measurements_questions() -> list[Question]:
+def measurements_queries() -> list[QueryTemplate]:
     """Return the queries for the data set that has many measurements with few points."""
     return [
-        Question("newest value of all measurements", "SELECT last(value) FROM /.*/"),
-        Question("count of a tenth of the measurements", "SELECT count(value) FROM /^item_.*7$/"),
+        QueryTemplate("newest value of all measurements", "SELECT last(value) FROM /.*/"),
+        QueryTemplate("count of a tenth of the measurements", "SELECT count(value) FROM /^item_.*7$/"),
     ]

@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING, Any
 import numpy as np
 
 from benchmarks._program import print_progress
-from benchmarks.household.questions import Question, household_questions, measurements_questions
-from benchmarks.tsbs.compare import difference_of_answers
+from benchmarks.household.questions import QueryTemplate, household_queries, measurements_queries
+from benchmarks.tsbs.compare import difference_of_responses
 from benchmarks.tsbs.report import number
 from benchmarks.tsbs.run import FAILURES, fresh_server, note_failure
 from benchmarks.tsbs.systems import InfluxApi, ServerFailed, System
@@ -74,10 +74,18 @@ class Run:
         if "import" in plan.parts:
             self._each("household, by series", "household-by-series", household, self._import_and_stop)
         if "questions" in plan.parts:
-            self._each("household, by time", "household-by-time", household, self._ask, household_questions(household))
+            self._each(
+                "household, by time",
+                "household-by-time",
+                household,
+                self._import_and_query,
+                household_queries(household),
+            )
         if "measurements" in plan.parts:
             self._each("measurements, by series", "household-by-series", many, self._import_and_stop)
-            self._each("measurements, by time", "household-by-time", many, self._ask, measurements_questions())
+            self._each(
+                "measurements, by time", "household-by-time", many, self._import_and_query, measurements_queries()
+            )
         if "sparse" in plan.parts:
             fields = replace(plan.household, hosts=plan.sparse_fields, ticks=1)
             self._each("a field a line", "sparse", fields, self._import, rows=plan.sparse_fields)
@@ -132,7 +140,7 @@ class Run:
         self._record(system, f"{what}: stop right after, s", system.stop(self.plan.limit_s))
         self._record(system, f"{what}: start after that, s", system.start())
 
-    def _ask(self, system: System, what: str, rows: int, questions: Sequence[Question]) -> None:
+    def _import_and_query(self, system: System, what: str, rows: int, questions: Sequence[QueryTemplate]) -> None:
         """Import the data, wait for the flush, run the queries, and repeat the first query after a restart."""
         self._import(system, what, rows)
         before_s = system.usage().cpu_s
@@ -152,7 +160,7 @@ class Run:
         self._record(system, f"{what}: start, s", system.start())
         self._repeat(system, f"{what}: first after a start", questions[0], runs=1)
 
-    def _repeat(self, system: InfluxApi, what: str, question: Question, runs: int | None = None) -> None:
+    def _repeat(self, system: InfluxApi, what: str, question: QueryTemplate, runs: int | None = None) -> None:
         """Repeat a query until ``budget_s`` is used up. A timeout or an error is recorded as a failure."""
         name, taken_ms = f"{what}: {question.name}, ms", []
         began_s, began_cpu_s = time.perf_counter(), system.usage().cpu_s
@@ -190,6 +198,6 @@ class Run:
         for name, answers in self.answers.items():
             (first, left), *others = answers.items()
             for other, right in others:
-                if verdict := difference_of_answers(left, right):
+                if verdict := difference_of_responses(left, right):
                     found.append(f"{name}: {first} and {other} differ: {verdict}")
         return found

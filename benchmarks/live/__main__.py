@@ -18,7 +18,7 @@ import time
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from benchmarks._program import end_servers_when_terminated, machine, print_progress, write_results
+from benchmarks._program import machine, print_progress, stop_servers_on_signal, write_results
 from benchmarks.live.agents import Fleet
 from benchmarks.live.deployments import LAYOUTS, Layout
 from benchmarks.live.report import tables, verdicts
@@ -98,7 +98,7 @@ def _load_and_measure(run: Run, layouts: list[Layout], rounds: int) -> list[str]
 
 def main() -> None:
     options = _parse_options()
-    end_servers_when_terminated()
+    stop_servers_on_signal()
     layouts = _installed_layouts(options.systems)
     where = machine()
     if options.keep:

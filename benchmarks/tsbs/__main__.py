@@ -13,7 +13,7 @@ import sys
 import tempfile
 from pathlib import Path
 
-from benchmarks._program import end_servers_when_terminated, installed_systems, machine, print_progress, write_results
+from benchmarks._program import installed_systems, machine, print_progress, stop_servers_on_signal, write_results
 from benchmarks.tsbs.generator import Workload
 from benchmarks.tsbs.plot import plot
 from benchmarks.tsbs.report import comparison, lines, markdown, table
@@ -47,31 +47,31 @@ def options() -> argparse.Namespace:
 
 def main() -> None:
     """Run the benchmark, compare the query results, print the report and write the result files."""
-    asked = options()
-    end_servers_when_terminated()
-    ticks = max(1, round(asked.hours * 3600 / asked.interval_s))
+    arguments = options()
+    stop_servers_on_signal()
+    ticks = max(1, round(arguments.hours * 3600 / arguments.interval_s))
     plan = Plan(
-        systems=installed_systems(asked.systems),
-        workload=Workload(asked.scale, ticks, asked.interval_s, asked.values, seed=asked.seed),
-        phases=tuple(asked.phases or PHASES),
-        one_point_requests=asked.requests,
-        runs=asked.runs,
-        budget_s=asked.budget_s,
-        quiet_s=asked.quiet_s,
+        systems=installed_systems(arguments.systems),
+        workload=Workload(arguments.scale, ticks, arguments.interval_s, arguments.values, seed=arguments.seed),
+        phases=tuple(arguments.phases or PHASES),
+        one_point_requests=arguments.requests,
+        runs=arguments.runs,
+        budget_s=arguments.budget_s,
+        quiet_s=arguments.quiet_s,
     )
     where = machine()
-    with tempfile.TemporaryDirectory(prefix="tsbs-", dir=asked.work) as directory, Worker() as worker:
+    with tempfile.TemporaryDirectory(prefix="tsbs-", dir=arguments.work) as directory, Worker() as worker:
         run = Run(plan, Path(directory), worker)
         run.measure()
         compared = run.compared()
     title = (
-        f"{asked.scale} hosts, {asked.hours:g} h, a row each {asked.interval_s} s, {asked.values} values; "
+        f"{arguments.scale} hosts, {arguments.hours:g} h, a row each {arguments.interval_s} s, {arguments.values} values; "
         f"{where['processors']} processors, load average {where['load_average']:.1f} before, {where['date']}"
     )
     text = f"{title}\n\n{markdown(table(plan.systems, lines(run.figures)))}\n{comparison(compared, run.failures)}"
     document = {"machine": where, "title": title, "figures": run.figures, "answers": compared, "failures": run.failures}
-    write_results(asked.out, "tsbs", document, text)
-    if reason := plot(run.figures, title, asked.out / "tsbs.png"):
+    write_results(arguments.out, "tsbs", document, text)
+    if reason := plot(run.figures, title, arguments.out / "tsbs.png"):
         print_progress(reason)
     differs = any(verdict != "equal" for verdicts in compared.values() for verdict in verdicts.values())
     sys.exit(1 if differs or run.failures else 0)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import socket
 from dataclasses import dataclass
 
-_PIECE_BYTES = 1 << 18
+_RECEIVE_BYTES = 1 << 18
 
 
 class BadAnswer(Exception):
@@ -13,7 +13,7 @@ class BadAnswer(Exception):
 
 
 @dataclass(frozen=True)
-class HttpAnswer:
+class HttpResponse:
     """The status, the unparsed headers and the body of an HTTP response."""
 
     status: int
@@ -59,11 +59,11 @@ class Connection:
     def __exit__(self, *exception: object) -> None:
         self.close()
 
-    def get(self, target: str) -> HttpAnswer:
+    def get(self, target: str) -> HttpResponse:
         """Send a GET request and return the response."""
         return self.exchange(message("GET", target, self.host))
 
-    def post(self, target: str, body: bytes | bytearray = b"") -> HttpAnswer:
+    def post(self, target: str, body: bytes | bytearray = b"") -> HttpResponse:
         """Send a POST request without copying the body, and return the response."""
         head = f"POST {target} HTTP/1.1\r\nHost: {self.host}\r\nContent-Length: {len(body)}\r\n\r\n".encode()
         self._socket.sendall(head)
@@ -71,16 +71,16 @@ class Connection:
             self._socket.sendall(body)
         return self._read()
 
-    def exchange(self, request: bytes) -> HttpAnswer:
+    def exchange(self, request: bytes) -> HttpResponse:
         """Send a serialized request and return the response."""
         self._socket.sendall(request)
         return self._read()
 
     def _more(self) -> None:
-        piece = self._socket.recv(_PIECE_BYTES)
-        if not piece:
+        chunk = self._socket.recv(_RECEIVE_BYTES)
+        if not chunk:
             raise BadAnswer("the server closed the connection in the middle of an answer")
-        self._buffer += piece
+        self._buffer += chunk
 
     def _take(self, size: int) -> bytes:
         while len(self._buffer) < size:
@@ -94,7 +94,7 @@ class Connection:
             self._more()
         return self._take(end + 2)[:-2]
 
-    def _read(self) -> HttpAnswer:
+    def _read(self) -> HttpResponse:
         while (end := self._buffer.find(b"\r\n\r\n")) < 0:
             self._more()
         head = self._take(end + 4)[:-2]
@@ -102,15 +102,15 @@ class Connection:
             raise BadAnswer(f"not an HTTP answer: {head[:80]!r}")
         status = int(head[9:12])
         if status == 204:
-            return HttpAnswer(status, head, b"")
+            return HttpResponse(status, head, b"")
         if (length := header(head, "Content-Length")) is not None:
-            return HttpAnswer(status, head, self._take(int(length)))
+            return HttpResponse(status, head, self._take(int(length)))
         if header(head, "Transfer-Encoding") != "chunked":
             raise BadAnswer(f"an answer of unknown length: {head!r}")
-        pieces = []
+        chunks = []
         while size := int(self._take_line().partition(b";")[0], 16):
-            pieces.append(self._take(size))
+            chunks.append(self._take(size))
             self._take_line()
         while self._take_line():
             pass
-        return HttpAnswer(status, head, b"".join(pieces))
+        return HttpResponse(status, head, b"".join(chunks))

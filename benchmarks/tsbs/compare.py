@@ -44,7 +44,7 @@ def same(left: Any, right: Any, tolerance: float) -> bool:
     return type(left) is type(right) and left == right
 
 
-def difference_of_answers(left: bytes, right: bytes) -> str | None:
+def difference_of_responses(left: bytes, right: bytes) -> str | None:
     """Describe the first difference between two InfluxDB API responses, or return None if they are equal.
 
     The ``partial`` flag of a series is ignored, because InfluxDB 1.x leaves it set on a series of more than 10,000 rows
@@ -52,7 +52,7 @@ def difference_of_answers(left: bytes, right: bytes) -> str | None:
     """
     if left == right:
         return None
-    documents = [json.loads(answer) for answer in (left, right)]
+    documents = [json.loads(response) for response in (left, right)]
     for document in documents:
         for result in document.get("results", ()):
             for series in result.get("series", ()):
@@ -60,10 +60,10 @@ def difference_of_answers(left: bytes, right: bytes) -> str | None:
     return difference(*documents)
 
 
-def influx_points(query: Query, answer: bytes) -> dict[Point, float]:
+def influx_points(query: Query, response: bytes) -> dict[Point, float]:
     """Return the values in an InfluxDB API response, keyed by field, host and timestamp."""
     points: dict[Point, float] = {}
-    for series in json.loads(answer)["results"][0].get("series", ()):
+    for series in json.loads(response)["results"][0].get("series", ()):
         columns = series["columns"]
         fields = list(query.fields) or [name if name.startswith("usage_") else "" for name in columns[1:]]
         host_place = columns.index("hostname") if "hostname" in columns else None
@@ -80,10 +80,10 @@ def _time_ms(text: str) -> int:
     return round(datetime.fromisoformat(text.replace("Z", "+00:00")).astimezone(UTC).timestamp() * 1000)
 
 
-def prometheus_points(query: Query, answer: bytes) -> dict[Point, float]:
+def prometheus_points(query: Query, response: bytes) -> dict[Point, float]:
     """Return the values in a Prometheus API response, with timestamps shifted to match the InfluxQL result."""
     points: dict[Point, float] = {}
-    for series in json.loads(answer)["data"]["result"]:
+    for series in json.loads(response)["data"]["result"]:
         name = series["metric"]["__name__"].removeprefix("cpu_")
         host = series["metric"].get("hostname", "")
         if query.promql.step_s is None:

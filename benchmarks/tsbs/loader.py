@@ -28,7 +28,7 @@ _MAX_RETRIES = 1_000
 """The maximum total number of retries per load, so that the run ends if a server never recovers."""
 
 
-class Refused(Exception):
+class WriteRejected(Exception):
     """The server rejected a write, or kept responding with status 503."""
 
 
@@ -42,7 +42,7 @@ class Target:
 
 
 @dataclass
-class Loaded:
+class LoadStats:
     """The statistics of a load.
 
     ``client_cpu_s`` is the CPU time of the load generator, and ``latencies_ms`` has one entry per request.
@@ -98,14 +98,14 @@ class Load:
         self._stopped = threading.Event()
         self._taken_rows = 0
         self._failure: Exception | None = None
-        self.loaded = Loaded()
+        self.loaded = LoadStats()
         self._began_s = time.perf_counter()
         self._began_cpu_s = cpu_s()
         self._threads = [threading.Thread(target=self._run, daemon=True) for _ in range(connections)]
         for thread in self._threads:
             thread.start()
 
-    def wait(self) -> Loaded:
+    def wait(self) -> LoadStats:
         """Wait until all bodies are sent, and return the statistics. Re-raise the error of any failed thread."""
         for thread in self._threads:
             thread.join()
@@ -115,7 +115,7 @@ class Load:
         self.loaded.client_cpu_s = cpu_s() - self._began_cpu_s
         return self.loaded
 
-    def stop(self) -> Loaded:
+    def stop(self) -> LoadStats:
         """Stop sending new bodies, wait for the requests in flight, and return the statistics."""
         self._stopped.set()
         return self.wait()
@@ -144,10 +144,12 @@ class Load:
             with self._lock:
                 self.loaded.retries += 1
                 if self.loaded.retries > _MAX_RETRIES:
-                    raise Refused(f"{self._target.host}:{self._target.port} still answers 503 to {self._target.path}")
+                    raise WriteRejected(
+                        f"{self._target.host}:{self._target.port} still answers 503 to {self._target.path}"
+                    )
             time.sleep(retry_pause_s(answer.head))
         if answer.status != 204:
-            raise Refused(f"{self._target.path}: {answer.status} {answer.body[:500].decode(errors='replace')}")
+            raise WriteRejected(f"{self._target.path}: {answer.status} {answer.body[:500].decode(errors='replace')}")
         with self._lock:
             self.loaded.rows += body.rows
             self.loaded.values += body.values
@@ -174,7 +176,7 @@ class _OnePoint:
         piece = self.socket.recv(65_536)
         self.answer += piece
         if not piece or not (self.answer.startswith(_ACCEPTED) or _ACCEPTED.startswith(self.answer)):
-            raise Refused(f"a request of one line: {self.answer[:500].decode(errors='replace') or 'closed'}")
+            raise WriteRejected(f"a request of one line: {self.answer[:500].decode(errors='replace') or 'closed'}")
         return self.answer.endswith(b"\r\n\r\n")
 
 
@@ -189,12 +191,12 @@ def one_point_requests(bodies: Iterator[Body], count: int, target: Target) -> li
     return requests
 
 
-def load_one_by_one(target: Target, requests: Sequence[bytes], connections: int) -> Loaded:
+def load_one_by_one(target: Target, requests: Sequence[bytes], connections: int) -> LoadStats:
     """Send requests over several connections, with one request in flight per connection.
 
     A single thread serves all connections with a selector. Raises Refused for any status other than 204.
     """
-    loaded = Loaded()
+    loaded = LoadStats()
     began_s, began_cpu_s = time.perf_counter(), cpu_s()
     waiting = iter(requests)
     with selectors.DefaultSelector() as selector, contextlib.ExitStack() as opened:

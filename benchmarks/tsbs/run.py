@@ -12,7 +12,7 @@ import numpy as np
 
 from benchmarks._program import print_progress
 from benchmarks.tsbs.client import BadAnswer
-from benchmarks.tsbs.compare import difference_of_answers, difference_of_points
+from benchmarks.tsbs.compare import difference_of_points, difference_of_responses
 from benchmarks.tsbs.generator import ValueKind, Workload
 from benchmarks.tsbs.queries import KINDS, queries
 from benchmarks.tsbs.systems import SYSTEMS, ServerFailed, System
@@ -209,7 +209,7 @@ class Run:
                 elif other == "victoria-metrics":
                     verdict = difference_of_points(query, left, right) or "equal"
                 else:
-                    verdict = difference_of_answers(left, right) or "equal"
+                    verdict = difference_of_responses(left, right) or "equal"
                 found[kind][f"{base} and {other}"] = verdict
         return found
 

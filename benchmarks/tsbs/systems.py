@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import dsdbd
-from benchmarks.tsbs.client import Connection, HttpAnswer
+from benchmarks.tsbs.client import Connection, HttpResponse
 from benchmarks.tsbs.loader import Target
 from benchmarks.tsbs.processes import Usage, disk_bytes, files, usage
 from tests.live.daemons import Daemon, free_port
@@ -163,7 +163,7 @@ class System(ABC):
         """Open a connection to the server with a socket timeout of ``timeout_s``."""
         return Connection(self.host, self.port, timeout_s)
 
-    def get(self, path: str, **parameters: str) -> HttpAnswer:
+    def get(self, path: str, **parameters: str) -> HttpResponse:
         """Send a GET request on a new connection."""
         with self.connect() as connection:
             return connection.get(path + ("?" + urllib.parse.urlencode(parameters) if parameters else ""))
@@ -186,11 +186,11 @@ class System(ABC):
 
     def get_result(self, connection: Connection, path: str, what: str) -> bytes:
         """Send a GET request and return the body. On failure, raise ServerFailed, using ``what`` as the query name."""
-        answer = connection.get(path)
-        if answer.status != 200 or b'"error"' in answer.body[:200]:
-            text = answer.body[:500].decode(errors="replace")
-            raise ServerFailed(f"{self.name}: {what}: {answer.status} {text}")
-        return answer.body
+        response = connection.get(path)
+        if response.status != 200 or b'"error"' in response.body[:200]:
+            text = response.body[:500].decode(errors="replace")
+            raise ServerFailed(f"{self.name}: {what}: {response.status} {text}")
+        return response.body
 
     # --- files
 
@@ -233,8 +233,8 @@ class InfluxApi(System):
         """POST a statement and return its result. Raise ServerFailed with the server's error if it fails."""
         with self.connect() as connection:
             parameters = urllib.parse.urlencode({"q": text, "db": self.database})
-            answer = connection.post(f"/query?{parameters}")
-        document = json.loads(answer.body)
+            response = connection.post(f"/query?{parameters}")
+        document = json.loads(response.body)
         result = document.get("results", [{}])[0]
         if "error" in document or "error" in result:
             raise ServerFailed(f"{self.name}: {text}: {document.get('error') or result.get('error')}")

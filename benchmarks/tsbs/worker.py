@@ -110,10 +110,10 @@ class Worker:
         line = self._process.stdout.readline()
         if not line:
             raise WorkerFailed(f"{command}: the loader ended with {self._process.wait()}")
-        answer = json.loads(line)
-        if "error" in answer:
-            raise WorkerFailed(f"{command}: {answer['error']}")
-        return dict(answer)
+        response = json.loads(line)
+        if "error" in response:
+            raise WorkerFailed(f"{command}: {response['error']}")
+        return dict(response)
 
     def make(self, name: str, data: str, workload: Workload, rows: int) -> dict[str, Any]:
         """Generate the data set ``name`` in the load generator, and return its row, value and byte counts."""
@@ -147,10 +147,10 @@ def main() -> None:
     for line in sys.stdin.buffer:
         name, arguments = json.loads(line)
         try:
-            answer = getattr(commands, name)(**arguments)
+            response = getattr(commands, name)(**arguments)
         except Exception as error:  # reported to the calling process
-            answer = {"error": f"{type(error).__name__}: {error}"}
-        sys.stdout.write(json.dumps(answer) + "\n")
+            response = {"error": f"{type(error).__name__}: {error}"}
+        sys.stdout.write(json.dumps(response) + "\n")
         sys.stdout.flush()
 
 

@@ -18,7 +18,7 @@ from dsdb.column_types import is_number, is_text, is_time
 
 MOST_NAMED_ROWS = 20
 _TEXT = pa.large_string()  # 64-bit offsets, so that large batches cannot overflow
-_LARGEST = (1 << 63) - 1
+_MAX_INTEGER = (1 << 63) - 1
 _NAME = re.compile(r'(?:[^\x00-\x1f\\]|\\(?![ ,="]|\Z))+')
 _BAD_TAG_VALUE = r"[\r\n]|\\[ ,=]|\\$"
 
@@ -80,7 +80,7 @@ class Lines:
     def __init__(self, table: Any, layout: Layout) -> None:
         """Convert ``table``, which must have passed ``layout.check``. Rows are numbered from 0."""
         self.problems: dict[int, str] = {}
-        self._refused: Any = pa.scalar(False)
+        self._rejected: Any = pa.scalar(False)
         key = self._key(table, layout)
         times = self._times(table, layout)
         cells = [self._cell(field, _column(table, field.name)) for field in layout.fields(table.schema)]
@@ -89,14 +89,14 @@ class Lines:
         cells[0] = pc.if_else(has_none, pa.scalar("", _TEXT), cells[0])
         fields = _joined(*cells, between=",", null_handling="skip")
         lines = _joined(*key, " ", fields, " ", times, "\n")
-        self.texts = pc.if_else(pc.or_(has_none, self._refused), pa.scalar("\n", _TEXT), lines)
+        self.texts = pc.if_else(pc.or_(has_none, self._rejected), pa.scalar("\n", _TEXT), lines)
 
-    def _refuse(self, rows: Any, reason: str) -> None:
+    def _reject(self, rows: Any, reason: str) -> None:
         """Reject the rows selected by the boolean mask ``rows``, and record the reason."""
         if pc.any(rows).as_py():
             for row in pc.indices_nonzero(rows)[:MOST_NAMED_ROWS].to_pylist():
                 self.problems.setdefault(row, reason)
-            self._refused = pc.or_(self._refused, rows)
+            self._rejected = pc.or_(self._rejected, rows)
 
     def _key(self, table: Any, layout: Layout) -> list[Any]:
         """Return the string parts that form each row's series key when concatenated."""
@@ -112,7 +112,7 @@ class Lines:
                     f"tag {name!r} contains a line break, or a backslash before a space, a comma, = or the end of "
                     "the value"
                 )
-                self._refuse(pc.fill_null(bad.take(coded.indices), False), reason)
+                self._reject(pc.fill_null(bad.take(coded.indices), False), reason)
             for special in ",", " ", "=":
                 values = pc.replace_substring(values, special, f"\\{special}")
             prefix = f",{_escaped(name)}="
@@ -127,7 +127,7 @@ class Lines:
         if pa.types.is_date(times.type):
             times = pc.cast(times, pa.timestamp("s"))
         if times.null_count:
-            self._refuse(pc.is_null(times), f"column {layout.time!r} has no timestamp")
+            self._reject(pc.is_null(times), f"column {layout.time!r} has no timestamp")
             times = pc.fill_null(times, 0)
         return pc.cast(pc.cast(times, pa.int64()), _TEXT)
 
@@ -138,8 +138,8 @@ class Lines:
             texts = pc.cast(values, _TEXT)
         elif pa.types.is_integer(kind):
             if pa.types.is_uint64(kind):
-                is_large = pc.fill_null(pc.greater(values, pa.scalar(_LARGEST, pa.uint64())), False)
-                self._refuse(is_large, f"{field.name!r} exceeds the maximum integer, {_LARGEST}")
+                is_large = pc.fill_null(pc.greater(values, pa.scalar(_MAX_INTEGER, pa.uint64())), False)
+                self._reject(is_large, f"{field.name!r} exceeds the maximum integer, {_MAX_INTEGER}")
             texts, suffix = pc.cast(values, _TEXT), "i"
         elif is_text(kind):
             if pa.types.is_dictionary(kind):
@@ -149,7 +149,7 @@ class Lines:
         else:
             if not pa.types.is_float32(kind):
                 values = pc.cast(values, pa.float64())
-            self._refuse(pc.fill_null(pc.is_inf(values), False), f"{field.name!r} is infinite")
+            self._reject(pc.fill_null(pc.is_inf(values), False), f"{field.name!r} is infinite")
             texts = pc.cast(pc.if_else(pc.is_nan(values), None, values), _TEXT)
         return _joined(f"{_escaped(field.name)}=", texts, suffix)
 

@@ -18,9 +18,9 @@ from dsdb.errors import ConnectionFailed, Error, Unavailable
 
 PATIENCE_S = 60.0
 """How long a request with ``is_patient`` is retried. A node restart or a leader election takes less time."""
-_FIRST_PAUSE_S = 0.25
-_LONGEST_PAUSE_S = 5.0
-_CANNOT_NOW = (502, 503, 504)
+_INITIAL_BACKOFF_S = 0.25
+_MAX_BACKOFF_S = 5.0
+_UNAVAILABLE_STATUSES = (502, 503, 504)
 _OUTCOME_UNKNOWN = 504
 
 
@@ -39,7 +39,7 @@ class Nodes:
         self._headers = headers
         self._timeout_s = timeout_s
         self._tls = tls
-        self._answered_at: dict[Address, float] = {}
+        self._responded_at: dict[Address, float] = {}
         self._idle: dict[Address, list[Connection]] = defaultdict(list)
         # Use weak references, so that an abandoned response closes its connection.
         self._busy: WeakSet[Connection] = WeakSet()
@@ -60,20 +60,20 @@ class Nodes:
 
     def ask(self, request: Request) -> Answer:
         """Send a request and return the response. Raises ConnectionFailed or Unavailable if no node can serve it."""
-        give_up_at, pause_s = time.monotonic() + PATIENCE_S, _FIRST_PAUSE_S
+        give_up_at, pause_s = time.monotonic() + PATIENCE_S, _INITIAL_BACKOFF_S
         while True:
             failures: list[Error] = []
-            for address in sorted(self._addresses, key=lambda one: -self._answered_at.get(one, 0.0)):
+            for address in sorted(self._addresses, key=lambda one: -self._responded_at.get(one, 0.0)):
                 found = self._try(address, request)
                 if isinstance(found, Answer):
-                    self._answered_at[address] = time.monotonic()
+                    self._responded_at[address] = time.monotonic()
                     return found
                 failures.append(found)
             # If no node has ever responded, the addresses are probably wrong, so do not retry.
-            may_wait = request.is_patient and self._answered_at and time.monotonic() + pause_s < give_up_at
+            may_wait = request.is_patient and self._responded_at and time.monotonic() + pause_s < give_up_at
             if not may_wait or self._interrupted.wait(pause_s):
                 raise _one_of(failures)
-            pause_s = min(2 * pause_s, _LONGEST_PAUSE_S)
+            pause_s = min(2 * pause_s, _MAX_BACKOFF_S)
 
     def interrupt(self) -> None:
         """Cancel all requests in progress, including requests in other threads."""
@@ -105,8 +105,8 @@ class Nodes:
             if request.is_repeatable and not self._interrupted.is_set():
                 return error
             raise
-        self._answered_at.setdefault(address, 0.0)
-        if answer.status not in _CANNOT_NOW:
+        self._responded_at.setdefault(address, 0.0)
+        if answer.status not in _UNAVAILABLE_STATUSES:
             return answer
         refusal = Unavailable(answer.document()["error"])
         if answer.status == _OUTCOME_UNKNOWN and not request.is_repeatable:

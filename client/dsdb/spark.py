@@ -54,20 +54,20 @@ class DataSource(api.DataSource):  # type: ignore[misc]
 
     def schema(self) -> str:
         """Return the measurement's columns as a Spark DDL string."""
-        place = _Place(self.options)
+        place = _Target(self.options)
         with place.connect() as client:
             columns = client.sql(f"SELECT * FROM {place.table} LIMIT 0").arrow().schema  # noqa: S608
         return ", ".join(f"`{column.name.replace('`', '``')}` {_TYPES[str(column.type)]}" for column in columns)
 
     def reader(self, schema: Any) -> _Reader:
         """Return a reader for the columns in ``schema``."""
-        return _Reader(_Place(self.options), schema.fieldNames(), self.options)
+        return _Reader(_Target(self.options), schema.fieldNames(), self.options)
 
     def writer(self, schema: Any, overwrite: bool) -> _Writer:
         """Return a writer for rows with ``schema``. Raises ValueError for overwrite mode or a missing column."""
         if overwrite:
             raise ValueError('the dsdb format can only append rows: write with mode("append")')
-        place, names = _Place(self.options), schema.fieldNames()
+        place, names = _Target(self.options), schema.fieldNames()
         for name in (place.time, *place.tags):
             if name not in names:
                 raise ValueError(
@@ -77,7 +77,7 @@ class DataSource(api.DataSource):  # type: ignore[misc]
         return _Writer(place)
 
 
-class _Place:
+class _Target:
     """The measurement and connection settings given in a data source's options."""
 
     def __init__(self, options: Mapping[str, str]) -> None:
@@ -113,7 +113,7 @@ class _Reader(api.DataSourceReader):  # type: ignore[misc]
     one query would also apply to later queries that have no filters.
     """
 
-    def __init__(self, place: _Place, columns: Sequence[str], options: Mapping[str, str]) -> None:
+    def __init__(self, place: _Target, columns: Sequence[str], options: Mapping[str, str]) -> None:
         self._place = place
         self._columns = columns
         self._since, self._until = _timestamp(options, "since"), _timestamp(options, "until")
@@ -166,7 +166,7 @@ class _Written(api.WriterCommitMessage):  # type: ignore[misc]
 class _Writer(api.DataSourceArrowWriter):  # type: ignore[misc]
     """Writes the rows of each partition in batches as they arrive."""
 
-    def __init__(self, place: _Place) -> None:
+    def __init__(self, place: _Target) -> None:
         self._place = place
 
     def write(self, iterator: Iterator[Any]) -> Any:

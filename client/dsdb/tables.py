@@ -27,7 +27,7 @@ def batches_of(answer: Answer) -> Generator[Any, None, None]:
     """
     while not answer.at_end():
         reader = pa.ipc.open_stream(answer)
-        schema = _with_own_names(reader.schema)
+        schema = _with_unique_names(reader.schema)
         is_empty = len(schema) > 0
         for batch in reader:
             is_empty = False
@@ -36,7 +36,7 @@ def batches_of(answer: Answer) -> Generator[Any, None, None]:
             yield pa.RecordBatch.from_pylist([], schema=schema)
 
 
-def _with_own_names(schema: Any) -> Any:
+def _with_unique_names(schema: Any) -> Any:
     """Return the schema with unique column names, which data frames require."""
     names: dict[str, None] = {}
     for field in schema:

@@ -22,7 +22,7 @@ CELLS_PER_REQUEST = 200_000
 BYTES_PER_REQUEST = 8_000_000
 """The table bytes per request. By default, a node accepts up to 25 MB of line protocol."""
 _TOO_LARGE = 413
-_MOST_REASONS = 5
+_MAX_REASONS = 5
 _DROPPED = re.compile(r"partial write: (.*) dropped=(\d+)", re.DOTALL)
 """Matches a node's partial write error, which counts the dropped rows without identifying them."""
 
@@ -50,7 +50,7 @@ class TableWriter:
                 "rows with the same tags have no timestamps, so they would overwrite each other: pass time=…"
             )
         target = "/api/v3/write_lp?" + urlencode({**self._fields, "precision": layout.precision(table.schema)})
-        for first, lines in _made_ahead(table, layout):
+        for first, lines in _prefetched_batches(table, layout):
             self._rows |= {first + row: reason for row, reason in lines.problems.items()}
             self._send(target, lines.texts, first)
         if self._rows or self._parts:
@@ -61,7 +61,7 @@ class TableWriter:
         reasons += [
             f"{count} of the rows {first} to {last}: {reason}" for reason, (count, first, last) in self._parts.items()
         ]
-        return "; ".join(reasons[:_MOST_REASONS] + ["…"] * (len(reasons) > _MOST_REASONS))
+        return "; ".join(reasons[:_MAX_REASONS] + ["…"] * (len(reasons) > _MAX_REASONS))
 
     def _send(self, target: str, texts: Any, first: int) -> None:
         """Send a batch of lines. ``first`` is the index of the batch's first row in the table."""
@@ -101,7 +101,7 @@ def _series_count(table: Any, tags: Sequence[str]) -> int:
     return len(pa.table(columns).group_by(list(columns)).aggregate([])) if tags else 1
 
 
-def _made_ahead(table: Any, layout: Layout) -> Iterator[tuple[int, Lines]]:
+def _prefetched_batches(table: Any, layout: Layout) -> Iterator[tuple[int, Lines]]:
     """Yield each batch's first row index and its lines, while the next batch is converted in the background."""
     row_bytes = table.nbytes // max(len(table), 1) + 1
     step = max(1, min(CELLS_PER_REQUEST // table.num_columns, BYTES_PER_REQUEST // row_bytes))

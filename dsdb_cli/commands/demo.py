@@ -54,9 +54,9 @@ LOG_TAIL_LINES = 20
 _LOG_TAIL_BYTES = 64 << 10
 
 
-def run_demo(words: Sequence[str]) -> int:
+def run_demo(args: Sequence[str]) -> int:
     """Run a demo cluster until it is interrupted. Return 0, or 1 if every node has exited."""
-    parsed = parse_flags(FLAGS, words)
+    parsed = parse_flags(FLAGS, args)
     if parsed.rest:
         raise UsageError(f"unknown arguments: {' '.join(parsed.rest)}")
     if parsed.switch("h") or parsed.switch("help"):
@@ -95,8 +95,8 @@ def _run(cluster: Cluster, signals: Signals, *, keep: bool) -> int:
     if not signals.count:
         print("\n".join(welcome_lines(cluster.plans, cluster.process_ids, keep)), flush=True)
     while not signals.count:
-        for sentence in cluster.ended():
-            print(sentence, flush=True)
+        for message in cluster.ended():
+            print(message, flush=True)
         if not cluster.running:
             print("All nodes have exited.", flush=True)
             return 1
@@ -156,12 +156,12 @@ class Cluster:
     def _launch(self, plan: NodePlan) -> None:
         plan.directory.mkdir(mode=0o750)
         plan.config_path.write_text(config_text(plan), encoding="utf-8")
-        words = [str(self._daemon), "run", "-config", str(plan.config_path)]
+        args = [str(self._daemon), "run", "-config", str(plan.config_path)]
         if plan.number > 1:
-            words += ["-join", self.plans[0].meta_address]
+            args += ["-join", self.plans[0].meta_address]
         with plan.log_path.open("wb") as log:
             process = subprocess.Popen(  # noqa: S603 - the daemon executable, without a shell
-                words,
+                args,
                 stdin=subprocess.DEVNULL,
                 stdout=log,
                 stderr=subprocess.STDOUT,
@@ -195,13 +195,13 @@ class Cluster:
 
     def ended(self) -> list[str]:
         """Return a message for each node that has exited since the last call."""
-        sentences = []
+        messages = []
         for node in self._nodes:
             status = node.process.poll()
             if status is not None and not node.reported:
                 node.reported = True
-                sentences.append(f"Node {node.plan.number} exited with {_exit_text(status)}; log: {node.plan.log_path}")
-        return sentences
+                messages.append(f"Node {node.plan.number} exited with {_exit_text(status)}; log: {node.plan.log_path}")
+        return messages
 
     def stop(self) -> None:
         """Terminate all nodes, and kill any node that does not exit in time."""

@@ -46,9 +46,9 @@ Exit status: 0 success, 1 failure or an incomplete export, 2 invalid command lin
 _MAX_REPORTED_CAUSES = 20
 
 
-def run_export(words: Sequence[str], environ: Mapping[str, str]) -> int:
+def run_export(args: Sequence[str], environ: Mapping[str, str]) -> int:
     """Run `dsdb export` and return the exit status."""
-    options = parse_export(words, environ)
+    options = parse_export(args, environ)
     if options.show_help:
         print(USAGE, end="")
         return 0

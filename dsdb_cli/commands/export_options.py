@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from dsdb_cli.errors import UsageError
 from dsdb_cli.exporting.ranges import TimeRange
 from dsdb_cli.flags import Kind, Parsed, Value, parse_flags
-from dsdb_cli.importing.options import time_of
+from dsdb_cli.importing.options import parse_time_flag
 from dsdb_cli.server.options import SERVER_FLAGS, ServerOptions, server_options
 from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
 
@@ -42,11 +42,11 @@ class ExportOptions:
     show_help: bool
 
 
-def parse_export(words: Sequence[str], environ: Mapping[str, str]) -> ExportOptions:
+def parse_export(args: Sequence[str], environ: Mapping[str, str]) -> ExportOptions:
     """Parse the arguments of ``dsdb export``. Flags may also follow the target. Raises UsageError."""
     values: dict[str, Value] = {}
     targets: list[str] = []
-    unread = tuple(words)
+    unread = tuple(args)
     while unread:
         parsed = parse_flags(EXPORT_FLAGS, unread)
         values |= parsed.values
@@ -72,8 +72,8 @@ def parse_export(words: Sequence[str], environ: Mapping[str, str]) -> ExportOpti
         database=parsed.text("database"),
         policy=parsed.text("policy"),
         whole=TimeRange(
-            time_of("from", first, now_ns) if first else MIN_TIME_NS,
-            time_of("to", last, now_ns) if last else MAX_TIME_NS + 1,
+            parse_time_flag("from", first, now_ns) if first else MIN_TIME_NS,
+            parse_time_flag("to", last, now_ns) if last else MAX_TIME_NS + 1,
         ),
         overwrite=parsed.switch("overwrite"),
         allow_stale=parsed.switch("allow-stale"),

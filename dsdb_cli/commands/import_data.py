@@ -8,11 +8,11 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
 from dsdb_cli.commands.import_options import parse_import
-from dsdb_cli.dispatch import become_daemon
+from dsdb_cli.dispatch import exec_daemon
 from dsdb_cli.importing.dry_run import dry_run
 from dsdb_cli.importing.import_run import import_source
 from dsdb_cli.server.client import Credentials
-from dsdb_cli.server.connect import ask, open_client
+from dsdb_cli.server.connect import open_client, prompt_user
 
 USAGE = """\
 Usage of dsdb import:
@@ -69,24 +69,24 @@ Write flags:
 Rerun the same command to resume an interrupted import. At the end, the import queries the cluster to verify it.
 Exit status: 0 everything is stored, 1 something was rejected, is missing or failed, 2 invalid command line.
 """
-_COLLECTED_OBJECTS = 1_000_000
+_GC_THRESHOLD = 1_000_000
 """The garbage collection threshold. Rows are small acyclic lists, and scanning them takes a third of the CPU time."""
 
 
-def run_import(words: Sequence[str], environ: Mapping[str, str]) -> int:
+def run_import(args: Sequence[str], environ: Mapping[str, str]) -> int:
     """Import each source in turn and return the exit status."""
-    options = parse_import(words, environ)
+    options = parse_import(args, environ)
     if options.show_help:
         print(USAGE, end="")
         return 0
     if options.reads_nodes:
         # Only the daemon executable contains the storage engine.
-        become_daemon(["import", *words])
+        exec_daemon(["import", *args])
     # Handle SIGTERM, from a service manager or a timeout, like Ctrl-C: print the report and save the position.
     signal.signal(signal.SIGTERM, signal.default_int_handler)
-    gc.set_threshold(_COLLECTED_OBJECTS)
+    gc.set_threshold(_GC_THRESHOLD)
     if options.ask_source_password:
-        credentials = Credentials(options.source.credentials.username, ask("source password: ", True))
+        credentials = Credentials(options.source.credentials.username, prompt_user("source password: ", True))
         options = replace(options, source=replace(options.source, credentials=credentials))
     if options.dry_run:
         results = [dry_run(location, options.source) for location in options.locations]

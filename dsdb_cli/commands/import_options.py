@@ -11,7 +11,7 @@ from dsdb_cli.errors import UsageError
 from dsdb_cli.flags import Kind, Parsed, Value, parse_flags
 from dsdb_cli.importing.copier import CopyOptions
 from dsdb_cli.importing.node_directories import absolute_path, is_node_directory, reject_unreadable
-from dsdb_cli.importing.options import SourceOptions, time_of
+from dsdb_cli.importing.options import SourceOptions, parse_time_flag
 from dsdb_cli.server.client import Credentials
 from dsdb_cli.server.options import SERVER_FLAGS, ServerOptions, server_options
 from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS, PRECISION_NS
@@ -72,11 +72,11 @@ class ImportOptions:
     node: NodeOptions
 
 
-def parse_import(words: Sequence[str], environ: Mapping[str, str]) -> ImportOptions:
+def parse_import(args: Sequence[str], environ: Mapping[str, str]) -> ImportOptions:
     """Parse the arguments of ``dsdb import``. Flags may appear between and after the sources. Raises UsageError."""
     values: dict[str, Value] = {}
     locations: list[str] = []
-    unread = tuple(words)
+    unread = tuple(args)
     while unread:
         parsed = parse_flags(IMPORT_FLAGS, unread)
         values |= parsed.values
@@ -133,8 +133,8 @@ def _source_options(parsed: Parsed, environ: Mapping[str, str]) -> SourceOptions
     return SourceOptions(
         database=parsed.text("database"),
         retention_policy=parsed.text("policy"),
-        since_ns=time_of("since", since, now_ns) if since else MIN_TIME_NS,
-        to_ns=time_of("to", to, now_ns) if to else MAX_TIME_NS,
+        since_ns=parse_time_flag("since", since, now_ns) if since else MIN_TIME_NS,
+        to_ns=parse_time_flag("to", to, now_ns) if to else MAX_TIME_NS,
         precision=precision,
         measurement=parsed.text("measurement"),
         tags=tuple(tag.strip() for tag in parsed.text("tags").split(",") if tag.strip()),

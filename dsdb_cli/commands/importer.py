@@ -10,13 +10,13 @@ import time
 from collections.abc import Iterable
 from dataclasses import dataclass
 
-from dsdb_cli.errors import ConnectionFailed, RequestRefused, ShellError
+from dsdb_cli.errors import ConnectionFailed, RequestRejected, ShellError
 from dsdb_cli.importing.definitions import define
 from dsdb_cli.importing.kinds import open_source
 from dsdb_cli.importing.lines import each_line
 from dsdb_cli.importing.options import SourceOptions
-from dsdb_cli.importing.pace import Pace
-from dsdb_cli.importing.source import Definition, Item, Mistake, Note, Points
+from dsdb_cli.importing.pace import RateLimiter
+from dsdb_cli.importing.source import Definition, InputProblem, Item, Note, Points
 from dsdb_cli.importing.writes import BatchWriter
 from dsdb_cli.server.client import Client
 from dsdb_cli.terminal import shown_lines
@@ -42,7 +42,7 @@ class Importer:
         self._client = client
         self._writer = BatchWriter(client, options.consistency)
         self._options = options
-        self._pace = Pace(options.points_per_second)
+        self._pace = RateLimiter(options.points_per_second)
         self._started_ns = time.monotonic_ns()
         self._progress_at = PROGRESS_LINES
         self._refused_commands = 0
@@ -84,12 +84,12 @@ class Importer:
         elif isinstance(item, Definition):
             self.commands += 1
             told = define(self._client, item.statement)
-            if isinstance(told, Mistake):
+            if isinstance(told, InputProblem):
                 self._refused_commands += 1
                 _log(f"error: {told.cause}")
             elif told is not None:
                 _log(told.text)
-        elif isinstance(item, Mistake):
+        elif isinstance(item, InputProblem):
             self.failed += max(1, item.rows)
             _log(f"error: {item.place}: {item.cause}" + (f": {item.text}" if item.text else ""))
         elif isinstance(item, Note):
@@ -98,7 +98,7 @@ class Importer:
     def _insert(self, points: Points) -> None:
         try:
             written = self._writer.write(points)
-        except RequestRefused as refused:
+        except RequestRejected as refused:
             _log(f"error writing batch: {refused.message.strip() or f'HTTP status {refused.status}'}")
             lines = [line.text for line in each_line(points.body)]
             _print_lines(text for text in lines if text and not text.startswith(b"#"))

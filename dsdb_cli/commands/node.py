@@ -10,7 +10,7 @@ from typing import Any
 from dsdb_cli.commands.node_losses import LOSS_COMMANDS
 from dsdb_cli.commands.node_options import NodeOptions, parse_node
 from dsdb_cli.commands.node_secret import SECRET_COMMANDS
-from dsdb_cli.errors import BadAnswer, ConnectionFailed, RequestRefused, ShellError
+from dsdb_cli.errors import BadResponse, ConnectionFailed, RequestRejected, ShellError
 from dsdb_cli.output import exact_json
 from dsdb_cli.output.table import duration_text, size_text, table_lines, value_text
 from dsdb_cli.server.client import Client
@@ -48,7 +48,7 @@ TIMEOUT_S = 60.0
 POLL_S = 0.5
 MAX_OUTAGE_S = 60.0
 """How long to keep retrying failed requests, which allows for a node restart or a leader election."""
-_ONCE = frozenset({"add", "rebalance"})
+_SINGLE_ROUND_COMMANDS = frozenset({"add", "rebalance"})
 """Commands that run only one round of transfers. A slight imbalance afterwards does not justify another round."""
 _MOVE_NOTHING = frozenset({"cancel", "pause", "resume"})
 _LIST_HEADER = ("DATA", "META", "TCP", "STATE", "SHARDS", "INCOMING", "LEAVING", "BYTES", "HANDOFF")
@@ -64,15 +64,15 @@ _DONE = {
 }
 
 
-def run_node(words: Sequence[str], environ: Mapping[str, str]) -> int:
+def run_node(args: Sequence[str], environ: Mapping[str, str]) -> int:
     """Run ``dsdb node`` with the given arguments and return the exit status. Raises ShellError."""
-    options = parse_node(words, environ)
+    options = parse_node(args, environ)
     if options.show_help:
         print(USAGE, end="")
         return 0
     try:
         client, _ = open_client(options.server)
-    except (ConnectionFailed, BadAnswer) as error:
+    except (ConnectionFailed, BadResponse) as error:
         print(error.message, file=sys.stderr)
         return 2
     try:
@@ -198,7 +198,7 @@ class PlacementChange:
         """Reapply the change after each round of shard transfers until the cluster reports that it is complete."""
         while applied["done"] is not True:
             self._wait_for_copies({(move["shard"], move["to"]) for move in applied["moves"]})
-            if applied["moves"] and self._options.command in _ONCE:
+            if applied["moves"] and self._options.command in _SINGLE_ROUND_COMMANDS:
                 break
             applied = self._retry(lambda: self._post("/cluster/apply"))
 
@@ -233,19 +233,19 @@ class PlacementChange:
 
 
 def _require_document(client: Client, status: int, document: Any) -> Any:
-    """Return the JSON document of a successful response. Raises RequestRefused or BadAnswer for any other response."""
+    """Return the JSON document of a successful response. Raises RequestRejected or BadResponse for any other response."""
     url = client.endpoint.url
     if status == 200 and isinstance(document, Mapping):
         return document
     if status == 401:
-        raise RequestRefused(
+        raise RequestRejected(
             status,
             f"{url} requires authentication: pass -username and -password, or set DSDB_USERNAME and DSDB_PASSWORD.",
         )
     reason = document.get("error") if isinstance(document, Mapping) else None
     if reason is None:
-        raise BadAnswer(f"{url} returned status {status}: it is not a DSDB node, or it runs a different version.")
-    raise RequestRefused(status, str(reason))
+        raise BadResponse(f"{url} returned status {status}: it is not a DSDB node, or it runs a different version.")
+    raise RequestRejected(status, str(reason))
 
 
 def plan_lines(plan: Mapping[str, Any]) -> list[str]:
@@ -265,7 +265,9 @@ def plan_lines(plan: Mapping[str, Any]) -> list[str]:
     surplus += _leaving_lines(plan)
     if not moves:
         return surplus if plan.get("removals") else ["no shards need to move", *surplus]
-    lines = [f"{_copies(len(moves))}, {size_text(int(plan['bytes']))}, about {duration_text(float(plan['seconds']))}:"]
+    lines = [
+        f"{_transfer_count_text(len(moves))}, {size_text(int(plan['bytes']))}, about {duration_text(float(plan['seconds']))}:"
+    ]
     for move in moves:
         replaced = f", in place of data node {move['replaces']}" if move.get("replaces") else ""
         shard = f"shard {move['shard']} of {move['database']}.{move['retention_policy']}"
@@ -292,7 +294,7 @@ def _leaving_lines(plan: Mapping[str, Any]) -> list[str]:
     return lines
 
 
-def _copies(count: int) -> str:
+def _transfer_count_text(count: int) -> str:
     return "1 shard transfer" if count == 1 else f"{count} shard transfers"
 
 
@@ -305,6 +307,6 @@ def progress_line(moves: Sequence[Mapping[str, Any]], total_copies: int) -> str:
     total_bytes = sum(int(move["total_bytes"]) for move in moves)
     active = sum(1 for move in moves if move["state"] not in ("waiting", "failed"))
     errors = [str(move["error"]) for move in moves if move.get("error")]
-    line = f"{total_copies - len(moves)} of {_copies(total_copies)} complete, {active} in progress"
+    line = f"{total_copies - len(moves)} of {_transfer_count_text(total_copies)} complete, {active} in progress"
     line += f": {size_text(min(done_bytes, total_bytes))} of {size_text(total_bytes)}" if active else ""
     return line + (f"; {errors[0]}" if errors else "")

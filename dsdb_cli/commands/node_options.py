@@ -46,11 +46,11 @@ class NodeOptions:
     show_help: bool
 
 
-def parse_node(words: Sequence[str], environ: Mapping[str, str]) -> NodeOptions:
+def parse_node(args: Sequence[str], environ: Mapping[str, str]) -> NodeOptions:
     """Parse the arguments of ``dsdb node``. Flags may appear between and after the arguments. Raises UsageError."""
     values: dict[str, Value] = {}
     arguments: list[str] = []
-    unread = tuple(words)
+    unread = tuple(args)
     while unread:
         parsed = parse_flags(NODE_FLAGS, unread)
         values |= parsed.values
@@ -62,7 +62,7 @@ def parse_node(words: Sequence[str], environ: Mapping[str, str]) -> NodeOptions:
     if not show_help and command not in NODE_COMMANDS:
         wrong = f'unknown command "{command}" for dsdb node' if command else "dsdb node needs a command"
         raise UsageError(f"{wrong}: expected one of {', '.join(NODE_COMMANDS)}")
-    numbers = [] if show_help else [_node_number(text) for text in texts]
+    numbers = [] if show_help else [_node_id(text) for text in texts]
     if not show_help and len(numbers) != NODE_COMMANDS[command]:
         raise UsageError(f"dsdb node {command} takes {_ID_COUNTS[NODE_COMMANDS[command]]}, not {len(numbers)}")
     if "for" in values and command != "pause":
@@ -84,7 +84,7 @@ def parse_node(words: Sequence[str], environ: Mapping[str, str]) -> NodeOptions:
     )
 
 
-def _node_number(text: str) -> int:
+def _node_id(text: str) -> int:
     if not text.isdecimal() or not 0 < int(text) < 1 << 63:
         raise UsageError(f'"{text}" is not a valid node ID: dsdb node list shows the IDs')
     return int(text)

@@ -7,13 +7,13 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from dsdb_cli.errors import BadAnswer, ConnectionFailed
+from dsdb_cli.errors import BadResponse, ConnectionFailed
 from dsdb_cli.flags import parse_flags
 from dsdb_cli.output import exact_json
 from dsdb_cli.output.table import duration_text, join_cells, padded_rows, size_text, value_text
-from dsdb_cli.server.cluster_status import STATUS_PATH, refusal
+from dsdb_cli.server.cluster_status import STATUS_PATH, status_error_message
 from dsdb_cli.server.connect import open_client
-from dsdb_cli.server.options import SERVER_FLAGS, ServerOptions, refuse_arguments, server_options, text_or_json
+from dsdb_cli.server.options import SERVER_FLAGS, ServerOptions, reject_arguments, server_options, text_or_json
 from dsdb_cli.terminal import shown_document, shown_lines
 
 USAGE = """\
@@ -24,7 +24,7 @@ Prints the state of the cluster as reported by one node.
 Exit status: 0 healthy, 1 something needs attention, 2 the status could not be retrieved.
 """
 TIMEOUT_S = 10.0
-EXIT_PASS, EXIT_DEGRADED, EXIT_NO_ANSWER = 0, 1, 2
+EXIT_PASS, EXIT_DEGRADED, EXIT_UNREACHABLE = 0, 1, 2
 
 _COLOURS = {"pass": "32", "up": "32", "warn": "33", "unknown": "33", "fail": "31", "down": "31"}
 _HEADER = ("NODE", "ROLES", "ID", "HTTP", "META HTTP", "TCP", "STATE", "LEADER", "APPLIED", "LAG", "CONTACT", "VERSION")
@@ -40,17 +40,17 @@ class StatusOptions:
     show_help: bool
 
 
-def parse_status(words: Sequence[str], environ: Mapping[str, str]) -> StatusOptions:
+def parse_status(args: Sequence[str], environ: Mapping[str, str]) -> StatusOptions:
     """Parse the arguments of ``dsdb status``. Raises UsageError."""
-    parsed = parse_flags(SERVER_FLAGS, words)
-    refuse_arguments(parsed)
+    parsed = parse_flags(SERVER_FLAGS, args)
+    reject_arguments(parsed)
     output_format = text_or_json(parsed, "status")
     return StatusOptions(server_options(parsed, environ), output_format, parsed.switch("h") or parsed.switch("help"))
 
 
-def run_status(words: Sequence[str], environ: Mapping[str, str]) -> int:
+def run_status(args: Sequence[str], environ: Mapping[str, str]) -> int:
     """Print the cluster status. Return 0 for pass, 1 for warn or fail, and 2 if the status cannot be retrieved."""
-    options = parse_status(words, environ)
+    options = parse_status(args, environ)
     if options.show_help:
         print(USAGE, end="")
         return EXIT_PASS
@@ -61,12 +61,12 @@ def run_status(words: Sequence[str], environ: Mapping[str, str]) -> int:
             url = client.endpoint.url
         finally:
             client.close()
-    except (ConnectionFailed, BadAnswer) as error:
+    except (ConnectionFailed, BadResponse) as error:
         print(error.message, file=sys.stderr)
-        return EXIT_NO_ANSWER
+        return EXIT_UNREACHABLE
     if not isinstance(document, Mapping) or "status" not in document:
-        print(shown_lines(refusal(url, code, document)), file=sys.stderr)
-        return EXIT_NO_ANSWER
+        print(shown_lines(status_error_message(url, code, document)), file=sys.stderr)
+        return EXIT_UNREACHABLE
     if options.output_format == "json":
         print(exact_json.encode(document, "    "))
     else:
@@ -83,7 +83,7 @@ def status_lines(document: Mapping[str, Any], *, colours: bool) -> list[str]:
         f"status     {_coloured(value_text(document.get('status')), colours)}",
         f"leader     {_leader(document)}",
         f"shards     {_shards(document.get('shards') or {})}",
-        *_losses(document.get("losses_borne") or {}),
+        *_fault_tolerance_lines(document.get("losses_borne") or {}),
         *_activity(document),
         *_encryption(nodes),
         "",
@@ -117,7 +117,7 @@ def _shards(shards: Mapping[str, Any]) -> str:
     return f"{total} in {groups} groups, {unavailable} unavailable"
 
 
-def _losses(borne: Mapping[str, Any]) -> list[str]:
+def _fault_tolerance_lines(tolerance: Mapping[str, Any]) -> list[str]:
     """Return lines that show how many node failures metadata changes, reads and writes can tolerate.
 
     The list is empty if the server is too old to report its fault tolerance.
@@ -127,17 +127,17 @@ def _losses(borne: Mapping[str, Any]) -> list[str]:
         "reads": "reads",
         "writes": "writes",
     }
-    known = {what: int(borne[what]) for what in ends if borne.get(what) is not None}
+    known = {what: int(tolerance[what]) for what in ends if tolerance.get(what) is not None}
     if known.get("reads") == known.get("writes") and "reads" in known:
         ends["reads"] = "reads and writes"
         del known["writes"]
     return [
-        f"{'' if number else 'tolerance':<10} {_loss(spare, ends[what])}"
+        f"{'' if number else 'tolerance':<10} {_tolerance_text(spare, ends[what])}"
         for number, (what, spare) in enumerate(known.items())
     ]
 
 
-def _loss(spare: int, end: str) -> str:
+def _tolerance_text(spare: int, end: str) -> str:
     if spare < 0:
         return f"{end} are unavailable because too many nodes are down"
     if not spare:

@@ -7,11 +7,11 @@ import time
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
-from dsdb_cli.errors import BadAnswer, ConnectionFailed, RequestRefused, UsageError
+from dsdb_cli.errors import BadResponse, ConnectionFailed, RequestRejected, UsageError
 from dsdb_cli.flags import Kind, parse_flags
 from dsdb_cli.output import exact_json
 from dsdb_cli.server.connect import open_client
-from dsdb_cli.server.options import SERVER_FLAGS, ServerOptions, refuse_arguments, server_options, text_or_json
+from dsdb_cli.server.options import SERVER_FLAGS, ServerOptions, reject_arguments, server_options, text_or_json
 from dsdb_cli.top.cluster import ClusterSource
 from dsdb_cli.top.screen import TIME_FORMAT, View, plain_text, screen_lines
 
@@ -31,7 +31,7 @@ Keys: q quit, s sort the nodes by the next column, up and down select a query, k
 Exit status: 0 success, 2 the status could not be retrieved.
 """
 FLAGS: Mapping[str, Kind] = {**SERVER_FLAGS, "interval": Kind.TEXT, "n": Kind.INTEGER, "batch": Kind.SWITCH}
-EXIT_NO_ANSWER = 2
+EXIT_UNREACHABLE = 2
 _LONGEST_INTERVAL_S = 3600.0
 
 
@@ -46,10 +46,10 @@ class TopOptions:
     show_help: bool
 
 
-def parse_top(words: Sequence[str], environ: Mapping[str, str]) -> TopOptions:
+def parse_top(args: Sequence[str], environ: Mapping[str, str]) -> TopOptions:
     """Parse the arguments of ``dsdb top``. Raises UsageError."""
-    parsed = parse_flags(FLAGS, words)
-    refuse_arguments(parsed)
+    parsed = parse_flags(FLAGS, args)
+    reject_arguments(parsed)
     output_format = text_or_json(parsed, "top")
     count = parsed.integer("n", int(parsed.switch("batch") or output_format == "json"))
     if count < 0 or ("n" in parsed.values and not count):
@@ -73,9 +73,9 @@ def _interval_s(text: str) -> float:
     return interval_s
 
 
-def run_top(words: Sequence[str], environ: Mapping[str, str]) -> int:
+def run_top(args: Sequence[str], environ: Mapping[str, str]) -> int:
     """Show or print the cluster's activity. Return 0, or 2 if the activity cannot be retrieved."""
-    options = parse_top(words, environ)
+    options = parse_top(args, environ)
     if options.show_help:
         print(USAGE, end="")
         return 0
@@ -90,9 +90,9 @@ def run_top(words: Sequence[str], environ: Mapping[str, str]) -> int:
             from dsdb_cli.top.live import LiveScreen  # imported late because the import is slow
 
             LiveScreen(source, options.interval_s, colours=not environ.get("NO_COLOR")).run()
-    except (ConnectionFailed, BadAnswer, RequestRefused) as error:
+    except (ConnectionFailed, BadResponse, RequestRejected) as error:
         print(error.message, file=sys.stderr)
-        return EXIT_NO_ANSWER
+        return EXIT_UNREACHABLE
     return 0
 
 

@@ -19,8 +19,8 @@ from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS, PRECISION_NS, parse
 
 _INTERNAL = "_internal"
 _SHOW_GROUPS = "SHOW SHARD GROUPS"
-_FOR_ADMINISTRATORS = "requires admin privilege"
-_ALWAYS = TimeRange(MIN_TIME_NS, MAX_TIME_NS + 1)
+_ADMIN_REQUIRED_ERROR = "requires admin privilege"
+_ALL_TIME = TimeRange(MIN_TIME_NS, MAX_TIME_NS + 1)
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,10 +36,10 @@ class Measurement:
         """True if any field of the measurement has more than one type."""
         return any(len(types) > 1 for _, types in self.fields)
 
-    def parts(self, most_fields: int) -> Iterator[Measurement]:
-        """Yield copies of the measurement that each contain at most ``most_fields`` of its fields."""
-        for start in range(0, len(self.fields), most_fields):
-            yield replace(self, fields=self.fields[start : start + most_fields])
+    def parts(self, max_fields: int) -> Iterator[Measurement]:
+        """Yield copies of the measurement that each contain at most ``max_fields`` of its fields."""
+        for start in range(0, len(self.fields), max_fields):
+            yield replace(self, fields=self.fields[start : start + max_fields])
 
 
 @dataclass(frozen=True, slots=True)
@@ -130,7 +130,7 @@ def _literal(duration: str) -> str:
 def _with_contents(
     client: Client, policy: Policy, groups: Mapping[tuple[str, str], list[TimeRange]] | None, stale: StaleResults
 ) -> Policy:
-    own = [_ALWAYS] if groups is None else groups.get((policy.database, policy.name), [])
+    own = [_ALL_TIME] if groups is None else groups.get((policy.database, policy.name), [])
     measurements = list(_measurements(client, policy.database, policy.name, stale)) if own else []
     changed = next((one.name for one in measurements if one.types_differ and groups is None), "")
     if changed:
@@ -144,7 +144,7 @@ def _with_contents(
 def _shard_groups(client: Client) -> dict[tuple[str, str], list[TimeRange]] | None:
     """Return the shard group time ranges by database and retention policy, or None if the user cannot list them."""
     response = retry(lambda: client.query(_SHOW_GROUPS))
-    if _FOR_ADMINISTRATORS in (response.first_error() or ""):
+    if _ADMIN_REQUIRED_ERROR in (response.first_error() or ""):
         return None
     groups: dict[tuple[str, str], list[TimeRange]] = {}
     for _, owner, name, start, stop, *_ in _rows(client, _SHOW_GROUPS):

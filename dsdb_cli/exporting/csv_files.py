@@ -33,7 +33,7 @@ class CsvFiles(MeasurementFiles):
     def __init__(self, directory: Path, *, escaped: bool) -> None:
         super().__init__(directory)
         self.escaped = escaped
-        self._begins: dict[Path, tuple[TimeRange, int]] = {}
+        self._range_offsets: dict[Path, tuple[TimeRange, int]] = {}
 
     def write_one(self, policy: Policy, measurement: Measurement, span: TimeRange, batches: Iterator[Any]) -> None:
         """Append the rows of one measurement in one time range to its CSV file."""
@@ -45,10 +45,10 @@ class CsvFiles(MeasurementFiles):
         schema = pa.schema([pa.field("time", pa.string()), *fields])
         path = self.paths[policy.database, policy.name, measurement.name]
         path.parent.mkdir(parents=True, exist_ok=True)
-        before, size = self._begins.get(path, (span, 0))
+        before, size = self._range_offsets.get(path, (span, 0))
         if before != span:
             size = path.stat().st_size
-        self._begins[path] = span, size
+        self._range_offsets[path] = span, size
         with path.open("r+b" if size else "wb") as file:
             file.truncate(size)
             file.seek(size)

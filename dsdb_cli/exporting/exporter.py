@@ -11,15 +11,15 @@ from typing import Any
 from dsdb_cli.errors import ShellError
 from dsdb_cli.exporting.catalog import Catalog, Measurement, Policy
 from dsdb_cli.exporting.point_reader import read_points
-from dsdb_cli.exporting.ranges import TimeRange, divide, rounded_up, split
+from dsdb_cli.exporting.ranges import TimeRange, query_ranges, rounded_up, split
 from dsdb_cli.exporting.stale_results import StaleResults
 from dsdb_cli.exporting.target import Target
 from dsdb_cli.importing.report import Report
 from dsdb_cli.server.client import Client
 from dsdb_cli.server.retry import retry
 
-REQUESTS_AT_ONCE = 4
-MAX_TOGETHER = 100
+MAX_CONCURRENT_QUERIES = 4
+MAX_MEASUREMENTS_PER_QUERY = 100
 MAX_FIELDS = 1_000
 """The maximum number of fields per query. The server's limit is a few thousand."""
 Task = tuple[Policy, Sequence[Measurement], Sequence[TimeRange]]
@@ -33,7 +33,7 @@ class Exporter:
         self._open_client = open_client
         self._target = target
         self._report = report
-        self._own = threading.local()
+        self._thread_local = threading.local()
         self._clients: list[Client] = []
         self._stopped = threading.Event()
         self._done = 0
@@ -49,7 +49,7 @@ class Exporter:
         tasks = [self._tasks(policy, part) for policy in policies for part in split(whole, policy.periods)]
         self._ranges = sum(len(ranges) for of_policy in tasks for _, _, ranges in of_policy)
         points = 0
-        pool = ThreadPoolExecutor(REQUESTS_AT_ONCE, thread_name_prefix="dsdb-export")
+        pool = ThreadPoolExecutor(MAX_CONCURRENT_QUERIES, thread_name_prefix="dsdb-export")
         try:
             # One retention policy and period at a time, because a heading in line protocol applies to all later lines.
             for of_policy in tasks:
@@ -71,53 +71,53 @@ class Exporter:
         """
         tasks: list[Task] = []
         groups = rounded_up(policy.groups)
-        for bunch in bunched(policy.measurements, takes_parts=self._target.takes_parts):
-            ranges = divide(groups, whole, len(policy.measurements), types_differ=bunch[0].types_differ)
+        for group in group_measurements(policy.measurements, takes_parts=self._target.takes_parts):
+            ranges = query_ranges(groups, whole, len(policy.measurements), types_differ=group[0].types_differ)
             if self._target.in_sequence:
-                tasks.append((policy, bunch, ranges))
+                tasks.append((policy, group, ranges))
             else:
-                tasks += [(policy, bunch, (span,)) for span in ranges]
+                tasks += [(policy, group, (span,)) for span in ranges]
         return tasks
 
-    def _write(self, policy: Policy, bunch: Sequence[Measurement], ranges: Sequence[TimeRange]) -> int:
-        if not hasattr(self._own, "client"):
-            self._own.client = self._open_client()
-            self._clients.append(self._own.client)
+    def _write(self, policy: Policy, group: Sequence[Measurement], ranges: Sequence[TimeRange]) -> int:
+        if not hasattr(self._thread_local, "client"):
+            self._thread_local.client = self._open_client()
+            self._clients.append(self._thread_local.client)
         points = 0
         for span in ranges:
-            points += retry(lambda span=span: self._write_range(policy, bunch, span), self._tell_retry)  # type: ignore[misc]
+            points += retry(lambda span=span: self._write_range(policy, group, span), self._report_retry)  # type: ignore[misc]
             self._done += 1
         return points
 
-    def _write_range(self, policy: Policy, bunch: Sequence[Measurement], span: TimeRange) -> int:
+    def _write_range(self, policy: Policy, group: Sequence[Measurement], span: TimeRange) -> int:
         points = 0
 
         def counted() -> Iterator[Any]:
             nonlocal points
-            for batch in read_points(self._own.client, policy, bunch, span, self._stale):
+            for batch in read_points(self._thread_local.client, policy, group, span, self._stale):
                 if self._stopped.is_set():
                     raise ShellError("The export was stopped.")
                 points += batch.num_rows
                 yield batch
 
-        self._target.write(policy, bunch, span, counted())
+        self._target.write(policy, group, span, counted())
         return points
 
-    def _tell_retry(self, error: ShellError) -> None:
+    def _report_retry(self, error: ShellError) -> None:
         self._report.say(f"{error.message}\nRetrying this part of the export.")
 
 
-def bunched(measurements: Sequence[Measurement], *, takes_parts: bool) -> Iterator[Sequence[Measurement]]:
+def group_measurements(measurements: Sequence[Measurement], *, takes_parts: bool) -> Iterator[Sequence[Measurement]]:
     """Yield groups of measurements that can each be read with a single query.
 
     If there are few measurements, each is queried separately. Otherwise, measurements with identical columns are
     grouped.
     """
-    size = min(MAX_TOGETHER, max(1, len(measurements) // MAX_TOGETHER))
+    size = min(MAX_MEASUREMENTS_PER_QUERY, max(1, len(measurements) // MAX_MEASUREMENTS_PER_QUERY))
     alike = defaultdict(list)
     for one in measurements:
         for part in one.parts(MAX_FIELDS) if takes_parts else (one,):
             alike[part.tags, part.fields].append(part)
-    for bunch in alike.values():
-        for start in range(0, len(bunch), size):
-            yield bunch[start : start + size]
+    for group in alike.values():
+        for start in range(0, len(group), size):
+            yield group[start : start + size]

@@ -16,8 +16,8 @@ from dsdb_cli.importing.heading_values import heading_value
 from dsdb_cli.output.table_points import exact_lines
 from dsdb_cli.shell.command_parser import quote_identifier
 
-_GZIP = 31
-_FAST = 3
+_GZIP_WBITS = 31
+_COMPRESSION_LEVEL = 3
 
 
 class LineFile:
@@ -33,7 +33,7 @@ class LineFile:
     def __init__(self, file: BinaryIO, *, packed: bool) -> None:
         self.skipped: Counter[str] = Counter()
         self._file = file
-        self._packed = packed
+        self._compressed = packed
         self._lock = threading.Lock()
         self._policy: Policy | None = None
         self._periods: dict[tuple[str, str], Sequence[Period]] = {}
@@ -95,4 +95,4 @@ class LineFile:
             self._file.write(self._encoded(headings.encode()))
 
     def _encoded(self, text: bytes) -> bytes:
-        return zlib.compress(text, _FAST, wbits=_GZIP) if self._packed else text
+        return zlib.compress(text, _COMPRESSION_LEVEL, wbits=_GZIP_WBITS) if self._compressed else text

@@ -45,12 +45,12 @@ def read_points(
 
 def by_name(batches: Iterable[Any]) -> Iterator[tuple[str, Iterator[Any]]]:
     """Group record batches by measurement, and remove the column that contains the measurement name."""
-    pieces = (piece for batch in batches for piece in _pieces_of(batch))
-    for name, own in groupby(pieces, key=itemgetter(0)):
+    slices = (part for batch in batches for part in _split_by_measurement(batch))
+    for name, own in groupby(slices, key=itemgetter(0)):
         yield name, map(itemgetter(1), own)
 
 
-def _pieces_of(batch: Any) -> Iterator[tuple[str, Any]]:
+def _split_by_measurement(batch: Any) -> Iterator[tuple[str, Any]]:
     names = batch.column(0)
     codes = np.asarray(names.indices)
     bounds = [0, *(np.flatnonzero(np.diff(codes)) + 1).tolist(), len(codes)]

@@ -28,7 +28,9 @@ class TimeRange(NamedTuple):
     stop: int
 
 
-def divide(groups: Sequence[TimeRange], whole: TimeRange, measurements: int, *, types_differ: bool) -> list[TimeRange]:
+def query_ranges(
+    groups: Sequence[TimeRange], whole: TimeRange, measurements: int, *, types_differ: bool
+) -> list[TimeRange]:
     """Return time ranges that cover every shard group within ``whole``.
 
     The more ``measurements`` the retention policy has, the more shard groups are combined into one range. If

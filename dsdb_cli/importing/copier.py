@@ -8,14 +8,14 @@ from collections.abc import Generator
 from concurrent.futures import Future, ThreadPoolExecutor
 from dataclasses import dataclass, replace
 
-from dsdb_cli.errors import ConnectionFailed, RequestRefused, ShellError
+from dsdb_cli.errors import ConnectionFailed, RequestRejected, ShellError
 from dsdb_cli.importing.definitions import check_default_policy, define, run
-from dsdb_cli.importing.pace import Pace
+from dsdb_cli.importing.pace import RateLimiter
 from dsdb_cli.importing.reconciling.ledger import Ledger
 from dsdb_cli.importing.report import Report
 from dsdb_cli.importing.saved_position import Progress, SavedPosition
-from dsdb_cli.importing.source import Definition, Mistake, Note, Points, Skipped, Source
-from dsdb_cli.importing.writes import BatchWriter, Written, error_text, explained
+from dsdb_cli.importing.source import Definition, InputProblem, Note, Points, Skipped, Source
+from dsdb_cli.importing.writes import BatchWriter, WriteResult, error_text, with_remedy
 from dsdb_cli.server.client import Client
 from dsdb_cli.server.pool import ClientPool
 from dsdb_cli.server.retry import retry_wait_s
@@ -39,7 +39,7 @@ class _Write:
 
     points: Points
     malformed: int
-    future: Future[Written]
+    future: Future[WriteResult]
 
 
 class Copier:
@@ -56,7 +56,7 @@ class Copier:
         self._ledger = ledger
         self._pending: deque[_Write] = deque()
         self._databases: set[str] = set()
-        self._pace = Pace(options.points_per_second)
+        self._pace = RateLimiter(options.points_per_second)
         self._share_at_start = -1.0
         self._next_retry_report_s = 0.0
         self.progress = Progress()
@@ -74,12 +74,12 @@ class Copier:
         tries = 0
         while True:
             self.progress, self.unconfirmed = replace(self._checkpoint), 0
-            begun = self.progress.position
+            start_position = self.progress.position
             try:
-                self._copy_from(source, begun)
+                self._copy_from(source, start_position)
                 break
             except ConnectionFailed as error:
-                tries = 1 if self.progress.position != begun else tries + 1
+                tries = 1 if self.progress.position != start_position else tries + 1
                 wait_s = retry_wait_s(tries, None)
                 if wait_s is None:
                     raise
@@ -93,11 +93,11 @@ class Copier:
         try:
             for item in items:
                 if isinstance(item, Points):
-                    for piece in self._pace.pieces(item):
-                        self._submit(pool, piece)
+                    for batch in self._pace.pieces(item):
+                        self._submit(pool, batch)
                 else:
                     self._wait_for(0)
-                    self._take(item)
+                    self._handle_item(item)
             self._wait_for(0)
         except BaseException:
             pool.shutdown(cancel_futures=True)
@@ -122,20 +122,20 @@ class Copier:
                 self.unconfirmed += write.points.count
         self._pending.clear()
 
-    def _take(self, item: Definition | Note | Mistake | Skipped) -> None:
+    def _handle_item(self, item: Definition | Note | InputProblem | Skipped) -> None:
         if isinstance(item, Note):
             self._report.say(item.text)
         elif isinstance(item, Skipped):
             self.progress.skip(item.reason, item.rows)
-        elif isinstance(item, Mistake):
+        elif isinstance(item, InputProblem):
             self.progress.reject(item.rows)
-            self._report.mistake(item.place, item.cause, item.text, max(1, item.rows))
+            self._report.print_error(item.place, item.cause, item.text, max(1, item.rows))
         else:
-            told = define(self._client, item.statement)
+            result = define(self._client, item.statement)
             warning = check_default_policy(self._client, item.statement) if item.names_default else None
-            for remark in (told, warning):
+            for remark in (result, warning):
                 if remark is not None:
-                    self._take(remark)
+                    self._handle_item(remark)
 
     def _submit(self, pool: ThreadPoolExecutor, points: Points) -> None:
         valid = self._ledger.add(points) if self._ledger else points.count
@@ -147,18 +147,18 @@ class Copier:
             self._databases.add(points.database)
         self._pending.append(_Write(points, points.count - valid, pool.submit(self._write, points)))
 
-    def _write(self, points: Points) -> Written:
+    def _write(self, points: Points) -> WriteResult:
         with self._clients.client() as client:
             try:
                 return BatchWriter(client, self._options.consistency, self._report_retry).write(points)
-            except RequestRefused as refusal:
-                raise explained(refusal, points) from refusal
+            except RequestRejected as rejection:
+                raise with_remedy(rejection, points) from rejection
 
     def _report_retry(self, error: ShellError) -> None:
         """Report why writes are being retried, at most twice a minute."""
         if time.monotonic() >= self._next_retry_report_s:
             self._next_retry_report_s = time.monotonic() + _RETRY_REPORT_INTERVAL_S
-            cause = error_text(error) if isinstance(error, RequestRefused) else error.message.partition("\n")[0]
+            cause = error_text(error) if isinstance(error, RequestRejected) else error.message.partition("\n")[0]
             self._report.say(f"{cause.rstrip('.')}. Retrying; press Ctrl-C to stop, and run the same command later.")
 
     def _wait_for(self, left: int) -> None:
@@ -182,10 +182,10 @@ class Copier:
         self.progress.rejected += written.refused
         self.progress.rejected_points += max(0, written.refused - write.malformed)
         for line in written.lines:
-            self._report.mistake(line.place, line.cause, line.text.decode("utf-8", errors="replace"))
+            self._report.print_error(line.place, line.cause, line.text.decode("utf-8", errors="replace"))
         if written.refused > len(written.lines):
-            self._report.mistake("rejected", written.lines[-1].cause, count=written.refused - len(written.lines))
+            self._report.print_error("rejected", written.lines[-1].cause, count=written.refused - len(written.lines))
 
 
-def _succeeded(future: Future[Written]) -> bool:
+def _succeeded(future: Future[WriteResult]) -> bool:
     return future.done() and not future.cancelled() and future.exception() is None

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from typing import Any
 
-from dsdb_cli.importing.source import Mistake, Note
+from dsdb_cli.importing.source import InputProblem, Note
 from dsdb_cli.server.client import Client
 from dsdb_cli.server.retry import retry
 from dsdb_cli.shell.command_parser import quote_identifier
@@ -25,21 +25,21 @@ _NOT_AN_ADMINISTRATOR = "requires admin privilege"
 _CONFLICT = "retention policy conflicts with an existing policy"
 
 
-def define(client: Client, statement: str) -> Note | Mistake | None:
+def define(client: Client, statement: str) -> Note | InputProblem | None:
     """Run a statement. An existing object is left unchanged, with a note if it differs from the statement.
 
     An export can contain ``CREATE DATABASE d WITH NAME p`` once for each retention policy. If the database exists, the
     retention policy is added to it. If the database of a retention policy is missing, it is created. A retention policy
     without REPLICATION gets the replication factor of the default retention policy.
     """
-    error = run(client, _with_copies(client, statement))
+    error = run(client, _with_replication(client, statement))
     if error.startswith(_NO_DATABASE) and (parts := _ANY_POLICY.match(statement)):
-        error = run(client, f"CREATE DATABASE {parts[2]}") or run(client, _with_copies(client, statement))
+        error = run(client, f"CREATE DATABASE {parts[2]}") or run(client, _with_replication(client, statement))
     if error == _CONFLICT and (parts := _WITH_POLICY.fullmatch(statement)):
-        database, duration, copies, shards, consistency, policy = parts.groups()
+        database, duration, replicas, shards, consistency, policy = parts.groups()
         added = f"CREATE RETENTION POLICY {policy} ON {database} DURATION {duration or 'INF'}"
-        added += (f" REPLICATION {copies}" if copies else "") + (f" SHARD DURATION {shards}" if shards else "")
-        error = run(client, _with_copies(client, added + (consistency or "")))
+        added += (f" REPLICATION {replicas}" if replicas else "") + (f" SHARD DURATION {shards}" if shards else "")
+        error = run(client, _with_replication(client, added + (consistency or "")))
     if not error:
         return None
     shown = without_password(statement)
@@ -48,7 +48,7 @@ def define(client: Client, statement: str) -> Note | Mistake | None:
     if _NOT_AN_ADMINISTRATOR in error and (_WITH_POLICY.fullmatch(statement) or _ANY_POLICY.match(statement)):
         # A user who may only write can import into existing retention policies. If one is missing, the write fails.
         return Note(f"Skipped because only an administrator can run it: {shown}")
-    return Mistake(shown, error)
+    return InputProblem(shown, error)
 
 
 def without_password(statement: str) -> str:
@@ -84,13 +84,13 @@ def run(client: Client, statement: str) -> str:
     return retry(lambda: client.query(statement)).first_error() or ""
 
 
-def _with_copies(client: Client, statement: str) -> str:
+def _with_replication(client: Client, statement: str) -> str:
     """Add the default retention policy's replication factor to a CREATE RETENTION POLICY statement that has none."""
     parts = _POLICY.fullmatch(statement)
     if parts is None:
         return statement
-    begin, _, database, shards = parts.groups()
-    return f"{begin} REPLICATION {_default_policy(client, database).get('replicaN', 1)}{shards or ''}"
+    prefix, _, database, shards = parts.groups()
+    return f"{prefix} REPLICATION {_default_policy(client, database).get('replicaN', 1)}{shards or ''}"
 
 
 def _default_policy(client: Client, database: str) -> dict[str, Any]:

@@ -13,7 +13,7 @@ from dsdb_cli.importing.reconciling.ledger import Ledger
 from dsdb_cli.importing.reconciling.outcome import Outcome, summary
 from dsdb_cli.importing.report import Report
 from dsdb_cli.importing.saved_position import Progress
-from dsdb_cli.importing.source import Countable, Definition, Mistake, Note, Points
+from dsdb_cli.importing.source import Countable, Definition, InputProblem, Note, Points
 from dsdbd.errors import DSDBError
 from dsdbd.model.line_protocol.parser import parse_lines
 from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS, format_rfc3339nano
@@ -37,9 +37,9 @@ def dry_run(location: str, options: SourceOptions) -> bool:
                 progress.rejected += item.count - valid
                 if valid < item.count:
                     _report_malformed(report, item, item.count - valid)
-            elif isinstance(item, Mistake):
+            elif isinstance(item, InputProblem):
                 progress.reject(item.rows)
-                report.mistake(item.place, item.cause, item.text, max(1, item.rows))
+                report.print_error(item.place, item.cause, item.text, max(1, item.rows))
             elif isinstance(item, Definition):
                 report.say(without_password(item.statement))
             elif isinstance(item, Note):
@@ -63,9 +63,9 @@ def _report_malformed(report: Report, points: Points, count: int) -> None:
     except DSDBError:
         errors = ()
     for error in errors:
-        report.mistake(points.place(error.line_number - 1, error.line_number - 1), error.reason, error.text)
+        report.print_error(points.place(error.line_number - 1, error.line_number - 1), error.reason, error.text)
     if count > len(errors):
-        report.mistake("rejected", "invalid line protocol", count=count - len(errors))
+        report.print_error("rejected", "invalid line protocol", count=count - len(errors))
 
 
 class _Preview:

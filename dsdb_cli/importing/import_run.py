@@ -7,7 +7,7 @@ import re
 from dataclasses import replace
 from pathlib import Path
 
-from dsdb_cli.errors import BadAnswer, RequestRefused, ShellError, UsageError
+from dsdb_cli.errors import BadResponse, RequestRejected, ShellError, UsageError
 from dsdb_cli.importing.copier import Copier, CopyOptions
 from dsdb_cli.importing.kinds import open_source
 from dsdb_cli.importing.options import SourceOptions
@@ -75,11 +75,11 @@ class _Run:
         try:
             is_verified = self._verify(progress)
         except ShellError as error:
-            self._say(summary(progress, None, "accepted"))
-            self._say(f"warning: the stored points could not be verified: {error.message}")
+            self._print(summary(progress, None, "accepted"))
+            self._print(f"warning: the stored points could not be verified: {error.message}")
             # Importing requires only the WRITE privilege, and works with servers that have no Arrow responses.
-            is_forbidden = isinstance(error, RequestRefused) and error.status in (401, 403)
-            is_verified = ledger is not None and (is_forbidden or isinstance(error, BadAnswer))
+            is_forbidden = isinstance(error, RequestRejected) and error.status in (401, 403)
+            is_verified = ledger is not None and (is_forbidden or isinstance(error, BadResponse))
         return is_verified and not progress.rejected and not progress.errors
 
     def _check_resume(self, start: Progress) -> Progress:
@@ -87,15 +87,15 @@ class _Run:
         if not start.position or not start.accepted:
             return Progress(started_ns=start.started_ns)
         rows = counted(start.accepted, "row")
-        self._say(f"an earlier import stopped after {rows}. Checking that they are still stored.")
+        self._print(f"an earlier import stopped after {rows}. Checking that they are still stored.")
         reason = "the cluster no longer has all of these rows"
         try:
             if self._holds_earlier_part(start):
-                self._say(f"resuming after {rows}. To start over instead, delete {self._saved.path}.")
+                self._print(f"resuming after {rows}. To start over instead, delete {self._saved.path}.")
                 return start
-        except (RequestRefused, BadAnswer) as error:
+        except (RequestRejected, BadResponse) as error:
             reason = f"the check failed ({error.message})"
-        self._say(f"{reason}, so the import starts from the beginning.")
+        self._print(f"{reason}, so the import starts from the beginning.")
         self._saved.clear()
         return Progress(started_ns=start.started_ns)
 
@@ -120,15 +120,15 @@ class _Run:
             verdict = (
                 f" The source and the cluster differ in {counted(different, 'measurement')}." if different else verdict
             )
-            self._say(summary(progress, None, "written") + verdict)
+            self._print(summary(progress, None, "written") + verdict)
             return not different
         count = self._ledger.count_stored(self._client, progress.rejected_points)
         outcome = Outcome.of(progress, count)
-        self._say(summary(progress, outcome))
+        self._print(summary(progress, outcome))
         if count.warning:
-            self._say(f"warning: {count.warning}.")
+            self._print(f"warning: {count.warning}.")
         if outcome.missing:
-            self._say(
+            self._print(
                 f"the cluster accepted {counted(outcome.missing, 'point')} that it does not return. They were deleted "
                 "or expired during the import, or their nodes are down. Check dsdb status and repeat the import."
             )
@@ -137,20 +137,20 @@ class _Run:
     def _report_stop(self, error: BaseException, copier: Copier) -> None:
         """Report what is stored after an import has stopped early."""
         self._report.say(error.message if isinstance(error, ShellError) else "Interrupted.")
-        self._say(f"the import is incomplete. {summary(copier.progress, None, 'written')}")
+        self._print(f"the import is incomplete. {summary(copier.progress, None, 'written')}")
         if copier.unconfirmed and _may_have_written(error):
             rows_sent = counted(copier.unconfirmed, "more row")
-            self._say(f"not counted above: {rows_sent} that the cluster did not confirm, but may have stored.")
+            self._print(f"not counted above: {rows_sent} that the cluster did not confirm, but may have stored.")
         rows = self._saved.load().accepted
-        self._say(f"run the same command to {f'resume after {rows:,} of these rows' if rows else 'start over'}.")
+        self._print(f"run the same command to {f'resume after {rows:,} of these rows' if rows else 'start over'}.")
 
-    def _say(self, text: str) -> None:
+    def _print(self, text: str) -> None:
         self._report.say(f"{self._name}: {text}")
 
 
 def _may_have_written(error: BaseException) -> bool:
     """Return whether a write that failed with this error may still have stored points."""
-    return not isinstance(error, RequestRefused) or error.status >= 500
+    return not isinstance(error, RequestRejected) or error.status >= 500
 
 
 def _key(client: Client, location: str, options: SourceOptions) -> tuple[str, ...]:

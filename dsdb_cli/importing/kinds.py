@@ -91,8 +91,8 @@ def _head(path: Path) -> bytes:
     head = b""
     with open_text(path) as text:
         try:
-            while len(head) < HEAD_BYTES and (piece := text.read()):
-                head += piece
+            while len(head) < HEAD_BYTES and (chunk := text.read()):
+                head += chunk
         except SourceError as error:
             if not isinstance(error.__cause__, TextError):
                 raise

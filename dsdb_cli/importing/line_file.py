@@ -24,14 +24,22 @@ from dsdb_cli.importing.definitions import alter_shard_duration
 from dsdb_cli.importing.heading_values import name_in_heading
 from dsdb_cli.importing.implausible_times import implausible_time, modern_unit
 from dsdb_cli.importing.kinds import Input
-from dsdb_cli.importing.lines import complete_lines, each_line, parse_body, parse_plain, times_of, with_times, within
+from dsdb_cli.importing.lines import (
+    complete_lines,
+    each_line,
+    parse_body,
+    parse_plain,
+    times_of,
+    with_timestamps,
+    within,
+)
 from dsdb_cli.importing.options import SourceOptions
 from dsdb_cli.importing.source import (
     NOT_SELECTED,
     OUTSIDE_TIME_RANGE,
     Definition,
+    InputProblem,
     Item,
-    Mistake,
     Note,
     Points,
     Skipped,
@@ -55,9 +63,9 @@ _STATEMENT = re.compile(rb"(CREATE|ALTER|DROP|GRANT|REVOKE|SET|DELETE|SHOW|KILL|
 def recognise(found: Input) -> bool:
     """Return True if the input starts with a heading or a statement, or has a point among its first lines."""
     texts = [line.text for line in islice(each_line(found.head + b"\n"), _EXAMINED_LINES) if line.text]
-    begins = bool(texts) and (_HEADING.fullmatch(texts[0]) or _STATEMENT.match(texts[0]))
+    has_preamble = bool(texts) and (_HEADING.fullmatch(texts[0]) or _STATEMENT.match(texts[0]))
     are_points = [_is_point(text) for text in texts if not text.startswith(b"#")]
-    if begins or 2 * sum(are_points) > len(are_points):
+    if has_preamble or 2 * sum(are_points) > len(are_points):
         return True
     # A line above the header of a table, such as "Station elevation=38", can be a valid point.
     return any(are_points) and not looks_like_table(found.head.decode(errors="replace"))
@@ -70,7 +78,7 @@ def open_source(found: Input, options: SourceOptions) -> LineFile:
 
 
 @dataclass(slots=True)
-class _Place:
+class _ReadPosition:
     """The read position in a line protocol file, and the context set by the headings up to that position."""
 
     offset: int = 0
@@ -89,26 +97,26 @@ class LineFile:
         self._precision = options.precision or "ns"
         self._now = str(options.now_ns // PRECISION_NS[self._precision]).encode()
         self._has_warned = self._has_time_field = False
-        self._place = _Place()
+        self._place = _ReadPosition()
         self._found = False
         self._others: set[str] = set()
 
     def read(self, after: str = "") -> Iterator[Item]:
         """Yield the statements and points of the file, resuming after the position ``after``."""
-        self._place = _Place(*json.loads(after)) if after else _Place()
+        self._place = _ReadPosition(*json.loads(after)) if after else _ReadPosition()
         self._has_warned = False
         with open_text(self._path) as text:
             text.skip(self._place.offset)
             rest = b""
-            while piece := text.read():
-                block, rest = complete_lines(rest + piece)
+            while chunk := text.read():
+                block, rest = complete_lines(rest + chunk)
                 yield from self._items(block, text.share_read)
             if rest:
                 yield from self._items(rest + b"\n", 1.0)
         if self._others and not self._found and not after:
             wanted = ".".join(filter(None, (self._options.database, self._options.retention_policy)))
             others = ", ".join(sorted(self._others))
-            yield Mistake(str(self._path), f"it contains no points for {wanted}, only for {others}")
+            yield InputProblem(str(self._path), f"it contains no points for {wanted}, only for {others}")
 
     def _items(self, block: bytes, share: float) -> Iterator[Item]:
         """Yield the statements and points in a block of complete lines."""
@@ -191,7 +199,7 @@ class LineFile:
             yield Skipped(NOT_SELECTED, count)
             return
         self._found = True
-        body = with_times(body, self._now) if parsed is None else body
+        body = with_timestamps(body, self._now) if parsed is None else body
         if not options.all_times:
             body, inside = within(body, options.since_ns, options.to_ns, PRECISION_NS[self._precision])
             if inside < count:

@@ -73,7 +73,7 @@ def each_line(block: bytes) -> Iterator[Line]:
         at = end
 
 
-def with_times(body: bytes, now: bytes) -> bytes:
+def with_timestamps(body: bytes, now: bytes) -> bytes:
     """Append the timestamp ``now`` to each point that has none, so that resending the points is idempotent."""
     parts = []
     for line in each_line(body):

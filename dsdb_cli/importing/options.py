@@ -54,7 +54,7 @@ class SourceOptions:
         return self.since_ns <= MIN_TIME_NS and self.to_ns >= MAX_TIME_NS
 
 
-def time_of(flag: str, text: str, now_ns: int) -> int:
+def parse_time_flag(flag: str, text: str, now_ns: int) -> int:
     """Parse a time flag: a date, an RFC 3339 timestamp, or an age such as ``30d``. Raises UsageError."""
     if ago := _AGO.fullmatch(text):
         return now_ns - int(ago[1]) * _HOURS[ago[2]] * _HOUR_NS

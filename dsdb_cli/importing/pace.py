@@ -10,7 +10,7 @@ from dsdb_cli.importing.lines import each_line
 from dsdb_cli.importing.source import Points
 
 
-class Pace:
+class RateLimiter:
     """A rate limiter that releases ``points_per_second`` points at an even pace. A rate of 0 means no limit."""
 
     def __init__(
@@ -29,13 +29,13 @@ class Pace:
         if self._rate <= 0:
             yield points
             return
-        for piece in _parts(points, self._rate) if points.count > self._rate else (points,):
+        for part in _parts(points, self._rate) if points.count > self._rate else (points,):
             now_s = self._clock_s()
             if self._due_s > now_s:
                 self._sleep(self._due_s - now_s)
             # Do not catch up after a delay, because the purpose of the limit is to protect the servers.
-            self._due_s = max(self._due_s, now_s) + piece.count / self._rate
-            yield piece
+            self._due_s = max(self._due_s, now_s) + part.count / self._rate
+            yield part
 
 
 def _parts(points: Points, size: int) -> Iterator[Points]:

@@ -10,7 +10,7 @@ from typing import TextIO
 from dsdb_cli.output.table import duration_text
 from dsdb_cli.terminal import shown_lines
 
-MAX_NAMED = 50
+MAX_PRINTED_ERRORS = 50
 """The maximum number of errors that are printed individually. Further errors are only counted."""
 _INTERVAL_S = 10.0
 _TERMINAL_INTERVAL_S = 1.0
@@ -35,10 +35,10 @@ class Report:
             self._has_progress_line = False
         print(shown_lines(text), file=self._out, flush=True)
 
-    def mistake(self, place: str, cause: str, text: str = "", count: int = 1) -> None:
-        """Print an error about rejected input, or only count it once ``MAX_NAMED`` errors have been printed."""
+    def print_error(self, place: str, cause: str, text: str = "", count: int = 1) -> None:
+        """Print an error about rejected input, or only count it once ``MAX_PRINTED_ERRORS`` errors have been printed."""
         self._has_type_conflict |= cause.startswith("field type conflict")
-        if self._named < MAX_NAMED:
+        if self._named < MAX_PRINTED_ERRORS:
             self._named += 1
             detail = f": {_shortened(text)}" if text else f" ({count:,} rows)" if count > 1 else ""
             self.say(f"{place}: {cause}{detail}")

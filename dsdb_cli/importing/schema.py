@@ -97,12 +97,16 @@ def define_databases(databases: Iterable[Database]) -> Iterator[Definition]:
     for database in databases:
         name = quote_identifier(database.name)
         default = next((policy for policy in database.policies if policy.name == database.default_policy), None)
-        options = f" WITH {_kept(default)}{_shards(default)} NAME {quote_identifier(default.name)}" if default else ""
+        options = (
+            f" WITH {_duration_clause(default)}{_shard_duration_clause(default)} NAME {quote_identifier(default.name)}"
+            if default
+            else ""
+        )
         yield Definition(f"CREATE DATABASE {name}{options}", names_default=True)
         for policy in database.policies:
             if policy is not default:
-                begin = f"CREATE RETENTION POLICY {quote_identifier(policy.name)} ON {name}"
-                yield Definition(f"{begin} {_kept(policy)}{_shards(policy)}")
+                prefix = f"CREATE RETENTION POLICY {quote_identifier(policy.name)} ON {name}"
+                yield Definition(f"{prefix} {_duration_clause(policy)}{_shard_duration_clause(policy)}")
 
 
 def define_queries_and_users(databases: Iterable[Database], users: Iterable[User]) -> Iterator[Definition | Note]:
@@ -211,9 +215,9 @@ def earlier_durations(policy: Policy) -> dict[int, int]:
     return {number: min(duration_ns, policy.duration_ns or duration_ns) for number, duration_ns in found.items()}
 
 
-def _kept(policy: Policy) -> str:
+def _duration_clause(policy: Policy) -> str:
     return f"DURATION {policy.duration_ns // _SECOND_NS}s" if policy.duration_ns else "DURATION INF"
 
 
-def _shards(policy: Policy) -> str:
+def _shard_duration_clause(policy: Policy) -> str:
     return f" SHARD DURATION {policy.shard_duration_ns // _SECOND_NS}s" if policy.shard_duration_ns else ""

@@ -77,7 +77,7 @@ class Note:
 
 
 @dataclass(frozen=True, slots=True)
-class Mistake:
+class InputProblem:
     """An error about rejected input, with its location (such as ``house.csv:17``) and its cause.
 
     ``rows`` is the number of rejected rows, or 0 if that is unknown or the error is not about rows. ``text`` is the
@@ -101,7 +101,7 @@ class Skipped:
 WITHOUT_VALUES = "without values"
 OUTSIDE_TIME_RANGE = "outside the time range"
 NOT_SELECTED = "in other databases or retention policies"
-Item = Definition | Points | Note | Mistake | Skipped
+Item = Definition | Points | Note | InputProblem | Skipped
 
 
 class Source(Protocol):

@@ -14,9 +14,9 @@ from dsdb_cli.importing.source import SourceError
 from dsdbd.text.typed_text import TextError, utf8_chunks
 
 _GZIP = b"\x1f\x8b"
-_PIECE_BYTES = 1 << 20
+_CHUNK_BYTES = 1 << 20
 _LINE_MARK = b"\n" + codecs.BOM_UTF8
-_BEGUN_MARK = re.compile(rb"\n(\xef\xbb?)\Z")
+_PARTIAL_BOM = re.compile(rb"\n(\xef\xbb?)\Z")
 
 
 class TextInput:
@@ -27,7 +27,7 @@ class TextInput:
         self._file: BufferedReader = path.open("rb")
         self._size_bytes = path.stat().st_size
         self._text = gzip.GzipFile(fileobj=self._file) if self._file.peek(2).startswith(_GZIP) else self._file
-        self._pieces = _without_marks(utf8_chunks(iter(lambda: self._text.read(_PIECE_BYTES), b"")))
+        self._chunks = _without_boms(utf8_chunks(iter(lambda: self._text.read(_CHUNK_BYTES), b"")))
         self._ahead = b""
 
     def __enter__(self) -> TextInput:
@@ -45,10 +45,10 @@ class TextInput:
     def read(self) -> bytes:
         """Return the next chunk of about 1 MB, or b"" at the end. Raise SourceError if the file is corrupt."""
         if self._ahead:
-            piece, self._ahead = self._ahead, b""
-            return piece
+            chunk, self._ahead = self._ahead, b""
+            return chunk
         try:
-            return next(self._pieces, b"")
+            return next(self._chunks, b"")
         except (EOFError, zlib.error, gzip.BadGzipFile) as error:
             raise SourceError(f"{self._path} is a corrupt gzip file: {error}. Copy the file again.") from error
         except TextError as error:
@@ -56,24 +56,24 @@ class TextInput:
 
     def skip(self, size_bytes: int) -> None:
         """Skip ``size_bytes`` bytes of the decoded text."""
-        while size_bytes > 0 and (piece := self.read()):
-            self._ahead = piece[size_bytes:]
-            size_bytes -= len(piece)
+        while size_bytes > 0 and (chunk := self.read()):
+            self._ahead = chunk[size_bytes:]
+            size_bytes -= len(chunk)
 
 
-def _without_marks(pieces: Iterator[bytes]) -> Iterator[bytes]:
+def _without_boms(chunks: Iterator[bytes]) -> Iterator[bytes]:
     """Yield the chunks without byte-order marks at the start of lines, which occur in concatenated files."""
-    held, begins_line = b"", False
-    for piece in pieces:
-        text = held + piece
-        if begins_line:
+    held, at_line_start = b"", False
+    for chunk in chunks:
+        text = held + chunk
+        if at_line_start:
             text = text.removeprefix(codecs.BOM_UTF8)
-        begun = _BEGUN_MARK.search(text, max(0, len(text) - 3))
-        text, held = (text[: begun.start(1)], begun[1]) if begun else (text, b"")
+        partial = _PARTIAL_BOM.search(text, max(0, len(text) - 3))
+        text, held = (text[: partial.start(1)], partial[1]) if partial else (text, b"")
         if b"\xef" in text:
             text = text.replace(_LINE_MARK, b"\n")
         if text:
-            begins_line = text.endswith(b"\n")
+            at_line_start = text.endswith(b"\n")
             yield text
     if held:
         yield held

@@ -7,13 +7,13 @@ import re
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
-from dsdb_cli.errors import RequestRefused, ShellError
+from dsdb_cli.errors import RequestRejected, ShellError
 from dsdb_cli.importing.lines import Line, each_line
 from dsdb_cli.importing.source import Points
 from dsdb_cli.server.client import Client
 from dsdb_cli.server.retry import retry
 
-MAX_NAMED = 20
+MAX_LOCATED_LINES = 20
 """The maximum number of rejected lines per batch that are located. For the rest, the server's count is used."""
 _DROPPED = re.compile(r"dropped=(\d+)\s*\Z")
 _MORE = re.compile(r"^(\d+) more lines like these", re.MULTILINE)
@@ -31,7 +31,7 @@ class RefusedLine:
 
 
 @dataclass(slots=True)
-class Written:
+class WriteResult:
     """The result of writing a batch: the numbers of stored and rejected points, and the first rejected lines."""
 
     stored: int = 0
@@ -49,39 +49,39 @@ class BatchWriter:
         self._on_retry = on_retry
         self._consistency = consistency
 
-    def write(self, points: Points) -> Written:
+    def write(self, points: Points) -> WriteResult:
         """Write a batch, retrying while the server is overloaded or unreachable.
 
-        Retries are safe because every point has a timestamp. Raises RequestRefused if the server rejects the request as
+        Retries are safe because every point has a timestamp. Raises RequestRejected if the server rejects the request as
         a whole, for example because of the database or the user.
         """
         try:
             self._send(points, points.body)
-        except RequestRefused as refusal:
-            if not _is_about_lines(refusal):
+        except RequestRejected as rejection:
+            if not _is_about_lines(rejection):
                 raise
-            written = Written()
+            written = WriteResult()
             lines: list[tuple[int, int, Line]] = []
             number = 0
             for line in each_line(points.body):
                 if line.text and not line.text.startswith(b"#"):
                     lines.append((number, len(lines), line))
                 number += line.newlines
-            self._find(points, lines, refusal, written)
+            self._find(points, lines, rejection, written)
             return written
-        return Written(points.count)
+        return WriteResult(points.count)
 
     def _find(
-        self, points: Points, lines: list[tuple[int, int, Line]], refusal: RequestRefused, written: Written
+        self, points: Points, lines: list[tuple[int, int, Line]], rejection: RequestRejected, written: WriteResult
     ) -> None:
         """Bisect and resend a rejected set of lines until each invalid line is isolated."""
         if len(lines) == 1:
             number, index, line = lines[0]
             written.refused += 1
-            written.lines.append(RefusedLine(number, points.place(number, index), line.text, cause_of(refusal)))
+            written.lines.append(RefusedLine(number, points.place(number, index), line.text, cause_of(rejection)))
             return
-        if len(written.lines) >= MAX_NAMED and refusal.status != _TOO_LARGE:
-            refused = min(len(lines), _refused_count(error_text(refusal)))
+        if len(written.lines) >= MAX_LOCATED_LINES and rejection.status != _TOO_LARGE:
+            refused = min(len(lines), _rejected_count(error_text(rejection)))
             written.refused += refused
             written.stored += len(lines) - refused
             return
@@ -90,7 +90,7 @@ class BatchWriter:
             try:
                 self._send(points, b"".join(points.body[line.start : line.end] for *_, line in half))
                 written.stored += len(half)
-            except RequestRefused as again:
+            except RequestRejected as again:
                 if not _is_about_lines(again):
                     raise
                 self._find(points, half, again, written)
@@ -108,20 +108,20 @@ class BatchWriter:
         )
 
 
-def error_text(refusal: RequestRefused) -> str:
+def error_text(rejection: RequestRejected) -> str:
     """Return the error message from the server's response."""
     try:
-        return str(json.loads(refusal.message)["error"])
+        return str(json.loads(rejection.message)["error"])
     except (ValueError, KeyError, TypeError):
-        return refusal.message.strip() or f"HTTP status {refusal.status}"
+        return rejection.message.strip() or f"HTTP status {rejection.status}"
 
 
-def explained(refusal: RequestRefused, points: Points) -> RequestRefused:
+def with_remedy(rejection: RequestRejected, points: Points) -> RequestRejected:
     """Return an error that includes the target database of a rejected write and a suggested remedy."""
-    text = error_text(refusal).rstrip(".")
-    if refusal.status == 401:
+    text = error_text(rejection).rstrip(".")
+    if rejection.status == 401:
         remedy = "Log in with -username and -password."
-    elif refusal.status == 403:
+    elif rejection.status == 403:
         remedy = "Use a user who has the WRITE privilege on this database."
     elif text.startswith("database not found"):
         remedy = "Only an administrator can create it, with CREATE DATABASE."
@@ -129,22 +129,22 @@ def explained(refusal: RequestRefused, points: Points) -> RequestRefused:
         remedy = "Create it with CREATE RETENTION POLICY, or correct -policy."
     else:
         remedy = "Check the cluster with dsdb status."
-    return RequestRefused(refusal.status, f"Cannot write to the database {points.database}: {text}. {remedy}")
+    return RequestRejected(rejection.status, f"Cannot write to the database {points.database}: {text}. {remedy}")
 
 
-def cause_of(refusal: RequestRefused) -> str:
+def cause_of(rejection: RequestRejected) -> str:
     """Return the reason why a single line was rejected, without the line text and the server's prefix and suffix."""
-    text = _DROPPED.sub("", error_text(refusal).removeprefix("partial write: ")).strip()
+    text = _DROPPED.sub("", error_text(rejection).removeprefix("partial write: ")).strip()
     return text.rpartition("': ")[2] if text.startswith("unable to parse '") else text
 
 
-def _is_about_lines(refusal: RequestRefused) -> bool:
-    text = error_text(refusal)
-    return refusal.status == _TOO_LARGE or (
-        refusal.status == 400 and text.startswith(("partial write", "unable to parse"))
+def _is_about_lines(rejection: RequestRejected) -> bool:
+    text = error_text(rejection)
+    return rejection.status == _TOO_LARGE or (
+        rejection.status == 400 and text.startswith(("partial write", "unable to parse"))
     )
 
 
-def _refused_count(text: str) -> int:
+def _rejected_count(text: str) -> int:
     dropped, more = _DROPPED.search(text), _MORE.search(text)
     return text.count("unable to parse '") + int(dropped[1] if dropped else 0) + int(more[1] if more else 0)

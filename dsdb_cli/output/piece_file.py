@@ -7,11 +7,11 @@ from collections.abc import Iterator
 from typing import Any
 
 
-class PieceFile(io.RawIOBase):
+class ChunkFile(io.RawIOBase):
     """A read-only binary file that reads from an iterator of byte chunks."""
 
-    def __init__(self, pieces: Iterator[bytes]) -> None:
-        self._pieces = pieces
+    def __init__(self, chunks: Iterator[bytes]) -> None:
+        self._chunks = chunks
         self._ahead = b""
 
     def readable(self) -> bool:
@@ -20,7 +20,7 @@ class PieceFile(io.RawIOBase):
 
     def readinto(self, buffer: Any) -> int:
         """Copy bytes from the current chunk into ``buffer`` and return the number of bytes copied."""
-        self._ahead = self._ahead or next(self._pieces, b"")
+        self._ahead = self._ahead or next(self._chunks, b"")
         count = min(len(buffer), len(self._ahead))
         buffer[:count] = self._ahead[:count]
         self._ahead = self._ahead[count:]

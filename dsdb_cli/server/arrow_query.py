@@ -10,8 +10,8 @@ from urllib.parse import urlencode
 
 import pyarrow as pa
 
-from dsdb_cli.errors import BadAnswer, ConnectionFailed, RequestRefused
-from dsdb_cli.output.piece_file import PieceFile
+from dsdb_cli.errors import BadResponse, ConnectionFailed, RequestRejected
+from dsdb_cli.output.piece_file import ChunkFile
 from dsdb_cli.server.client import Client
 
 ARROW = "application/vnd.apache.arrow.stream"
@@ -34,10 +34,10 @@ def query_batches(client: Client, statements: str) -> tuple[str, Iterator[Any]]:
     if response.headers.get_content_type() != ARROW:
         text = b"".join(pieces)
         if response.status == 200:
-            raise BadAnswer(f"{client.endpoint.url} does not support Arrow responses: use a node of this version.")
-        raise RequestRefused(response.status, _reason(text))
+            raise BadResponse(f"{client.endpoint.url} does not support Arrow responses: use a node of this version.")
+        raise RequestRejected(response.status, _reason(text))
     warning = response.headers.get("X-DSDB-Warning", "")
-    return warning, _batches(client, io.BufferedReader(PieceFile(pieces), 1 << 20))
+    return warning, _batches(client, io.BufferedReader(ChunkFile(pieces), 1 << 20))
 
 
 def _reason(body: bytes) -> str:

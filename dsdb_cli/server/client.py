@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from typing import Any
 from urllib.parse import urlencode
 
-from dsdb_cli.errors import BadAnswer, ConnectionFailed, NeedsTls, RequestRefused
+from dsdb_cli.errors import BadResponse, ConnectionFailed, NeedsTls, RequestRejected
 from dsdb_cli.output import exact_json
 from dsdb_cli.output.results import Response, Result, Series, merge_documents
 from dsdb_cli.server.endpoint import Endpoint
@@ -53,7 +53,7 @@ _NOT_TLS = ("WRONG_VERSION_NUMBER", "RECORD_LAYER_FAILURE")
 class Client:
     """A client for the HTTP API of one server.
 
-    Every method raises ConnectionFailed if the server is unreachable, and BadAnswer if the peer is not a DSDB or
+    Every method raises ConnectionFailed if the server is unreachable, and BadResponse if the peer is not a DSDB or
     InfluxDB 1.x server. The client reconnects if the server has closed an idle connection, but never sends a write
     twice.
     """
@@ -71,15 +71,15 @@ class Client:
 
     def ping(self) -> str:
         """Ping the server without authentication and return its version."""
-        answer = self.open("GET", "/ping", timeout_s=PING_TIMEOUT_S)
-        body = self._body(answer)
+        http_response = self.open("GET", "/ping", timeout_s=PING_TIMEOUT_S)
+        body = self._body(http_response)
         # Servers and proxies word this error in many ways, or redirect the client to the https URL.
-        if not self.endpoint.use_ssl and b"https" in body.lower() + answer.headers.get("Location", "").encode():
+        if not self.endpoint.use_ssl and b"https" in body.lower() + http_response.headers.get("Location", "").encode():
             raise NeedsTls(f"{self.endpoint.address} requires HTTPS, but the request used HTTP: use -ssl.")
-        version = answer.headers.get("X-DSDB-Version") or answer.headers.get("X-Influxdb-Version")
-        if answer.status not in (200, 204) or version is None:
-            raise BadAnswer(
-                f"{self.endpoint.url} responded to /ping with {answer.status} {answer.reason} and no version: it "
+        version = http_response.headers.get("X-DSDB-Version") or http_response.headers.get("X-Influxdb-Version")
+        if http_response.status not in (200, 204) or version is None:
+            raise BadResponse(
+                f"{self.endpoint.url} responded to /ping with {http_response.status} {http_response.reason} and no version: it "
                 "is neither DSDB nor InfluxDB 1.x. Check host and port."
             )
         return version
@@ -106,40 +106,42 @@ class Client:
         target = "/query?" + _form(parameters)
         body = _form({"q": text}).encode()
         headers = {"Content-Type": "application/x-www-form-urlencoded"}
-        answer = self.open("POST", target.rstrip("?"), body, headers, timeout_s)
-        response = self._documents(answer)
-        if answer.status == 401:
+        http_response = self.open("POST", target.rstrip("?"), body, headers, timeout_s)
+        response = self._documents(http_response)
+        if http_response.status == 401:
             response.hint = (
                 'Provide a user name and password with "auth", with -username and -password, or in '
                 "DSDB_USERNAME and DSDB_PASSWORD."
             )
-        elif answer.status == 503:
-            wait_s = answer.headers.get("Retry-After")
+        elif http_response.status == 503:
+            wait_s = http_response.headers.get("Retry-After")
             response.hint = "Nothing was changed; try again" + (f" in {wait_s} s." if wait_s else " later.")
         return response
 
     def sql(self, text: str, *, database: str = "", epoch: str | None = None) -> Response:
         """Run a SQL statement and return the response, which includes any server error. See ``query`` for ``epoch``."""
         body = json.dumps({"q": text, "db": database, "epoch": epoch or ""}).encode()
-        answer = self.open("POST", "/sql", body, {"Content-Type": "application/json"}, None)
-        status, document = self._document(answer)
+        http_response = self.open("POST", "/sql", body, {"Content-Type": "application/json"}, None)
+        status, document = self._document(http_response)
         if not isinstance(document, Mapping):
-            raise BadAnswer(
+            raise BadResponse(
                 f"{self.endpoint.url} responded to /sql with status {status}: only newer versions of DSDB support SQL."
             )
         columns = [column["name"] for column in document.get("columns", ())]
-        messages = [("warning", warning)] if (warning := answer.headers.get("X-DSDB-Warning")) else []
+        messages = [("warning", warning)] if (warning := http_response.headers.get("X-DSDB-Warning")) else []
         results = [Result([Series("", {}, columns, document["rows"])], messages)] if columns else []
         return Response(results, document.get("error"))
 
     def write(self, body: bytes, *, database: str, retention_policy: str, precision: str, consistency: str) -> None:
-        """Write line protocol. Raises RequestRefused unless the server accepts all lines."""
+        """Write line protocol. Raises RequestRejected unless the server accepts all lines."""
         parameters = {"db": database, "rp": retention_policy, "precision": precision, "consistency": consistency}
         target = "/write?" + _form(parameters)
-        answer = self.open("POST", target, body, {"Content-Type": "text/plain; charset=utf-8"}, WRITE_TIMEOUT_S)
-        text = self._text(answer)
-        if answer.status // 100 != 2:
-            raise RequestRefused(answer.status, text, retry_after_s=_seconds(answer.headers.get("Retry-After")))
+        http_response = self.open("POST", target, body, {"Content-Type": "text/plain; charset=utf-8"}, WRITE_TIMEOUT_S)
+        text = self._text(http_response)
+        if http_response.status // 100 != 2:
+            raise RequestRejected(
+                http_response.status, text, retry_after_s=_seconds(http_response.headers.get("Retry-After"))
+            )
 
     def get_document(self, path: str, timeout_s: float) -> tuple[int, Any]:
         """Send a GET request and return the status and the JSON body, or None as the body if it is not JSON."""
@@ -150,15 +152,15 @@ class Client:
         body, headers = json.dumps(value).encode(), {"Content-Type": "application/json"}
         return self._document(self.open("POST", path, body, headers, timeout_s))
 
-    def _document(self, answer: http.client.HTTPResponse) -> tuple[int, Any]:
+    def _document(self, http_response: http.client.HTTPResponse) -> tuple[int, Any]:
         try:
-            (document,) = exact_json.decode_documents(self._text(answer))
+            (document,) = exact_json.decode_documents(self._text(http_response))
         except (ValueError, RecursionError):
             document = None
-        return answer.status, document
+        return http_response.status, document
 
-    def _documents(self, answer: http.client.HTTPResponse) -> Response:
-        text = self._text(answer)
+    def _documents(self, http_response: http.client.HTTPResponse) -> Response:
+        text = self._text(http_response)
         try:
             documents = exact_json.decode_documents(text)
             if not documents:
@@ -166,8 +168,8 @@ class Client:
             return merge_documents(documents)
         except (ValueError, AttributeError, TypeError, RecursionError) as error:
             shown = " ".join(text[:_SHOWN_CHARS].split()) or "nothing"
-            raise BadAnswer(
-                f"{self.endpoint.url} returned {answer.status} {answer.reason} with a body that is not a query "
+            raise BadResponse(
+                f"{self.endpoint.url} returned {http_response.status} {http_response.reason} with a body that is not a query "
                 f"result: {shown}"
             ) from error
 
@@ -246,16 +248,16 @@ class Client:
                 connection.sock.setsockopt(socket.IPPROTO_TCP, getattr(socket, name), value)
         return connection
 
-    def _text(self, answer: http.client.HTTPResponse) -> str:
-        return self._body(answer).decode("utf-8", errors="replace")
+    def _text(self, http_response: http.client.HTTPResponse) -> str:
+        return self._body(http_response).decode("utf-8", errors="replace")
 
-    def _body(self, answer: http.client.HTTPResponse) -> bytes:
-        return b"".join(self.pieces(answer))
+    def _body(self, http_response: http.client.HTTPResponse) -> bytes:
+        return b"".join(self.pieces(http_response))
 
-    def pieces(self, answer: http.client.HTTPResponse, size_bytes: int = _READ_BYTES) -> Iterator[bytes]:
+    def pieces(self, http_response: http.client.HTTPResponse, size_bytes: int = _READ_BYTES) -> Iterator[bytes]:
         """Yield the decompressed response body in chunks. The connection is closed unless the body is fully read."""
         try:
-            yield from _decoded(answer, size_bytes)
+            yield from _decoded(http_response, size_bytes)
         except (OSError, http.client.HTTPException, zlib.error) as error:
             self.close()
             raise ConnectionFailed(
@@ -265,7 +267,7 @@ class Client:
         except BaseException:
             self.close()
             raise
-        if answer.will_close:
+        if http_response.will_close:
             self.close()
 
 
@@ -284,14 +286,16 @@ def _form(parameters: Mapping[str, str]) -> str:
     return urlencode({name: value for name, value in parameters.items() if value}, errors="surrogateescape")
 
 
-def _decoded(answer: http.client.HTTPResponse, size_bytes: int) -> Iterator[bytes]:
-    inflate = zlib.decompressobj(wbits=31) if answer.headers.get("Content-Encoding", "").lower() == "gzip" else None
+def _decoded(http_response: http.client.HTTPResponse, size_bytes: int) -> Iterator[bytes]:
+    inflate = (
+        zlib.decompressobj(wbits=31) if http_response.headers.get("Content-Encoding", "").lower() == "gzip" else None
+    )
     received = False
-    while piece := answer.read(size_bytes):
+    while chunk := http_response.read(size_bytes):
         received = True
-        yield piece if inflate is None else inflate.decompress(piece)
+        yield chunk if inflate is None else inflate.decompress(chunk)
     # http.client detects truncation only in chunked responses.
-    if answer.length or (inflate is not None and received and not inflate.eof):
+    if http_response.length or (inflate is not None and received and not inflate.eof):
         raise http.client.IncompleteRead(b"")
 
 

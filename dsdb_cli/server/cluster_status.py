@@ -8,7 +8,7 @@ from typing import Any
 STATUS_PATH = "/cluster/status"
 
 
-def refusal(url: str, code: int, document: Any) -> str:
+def status_error_message(url: str, code: int, document: Any) -> str:
     """Return the error message for a response that does not contain the cluster status."""
     if code == 401:
         return f"{url} requires authentication: pass -username and -password, or set DSDB_USERNAME and DSDB_PASSWORD."

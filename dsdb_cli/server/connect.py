@@ -7,7 +7,7 @@ import sys
 from collections.abc import Iterator
 from dataclasses import replace
 
-from dsdb_cli.errors import BadAnswer, ConnectionFailed, NeedsTls, ShellError
+from dsdb_cli.errors import BadResponse, ConnectionFailed, NeedsTls, ShellError
 from dsdb_cli.server.client import Client, Credentials
 from dsdb_cli.server.endpoint import DEFAULT_PORT, FALLBACK_PORT, Endpoint
 from dsdb_cli.server.options import ServerOptions
@@ -16,25 +16,25 @@ _START_SERVER_HINT = "To start a server, use 'dsdb run' or 'dsdbd'; plain 'dsdb'
 
 
 def open_client(server: ServerOptions, *, hint: bool = False) -> tuple[Client, str]:
-    """Return a connected client and the server's version. Raises ConnectionFailed or BadAnswer.
+    """Return a connected client and the server's version. Raises ConnectionFailed or BadResponse.
 
     If ``hint`` is True and there is no terminal, the error explains how to start a server, because a plain `dsdb` in a
     script may have been intended to start the daemon.
     """
     credentials = server.credentials
     if server.ask_password:
-        credentials = Credentials(credentials.username, ask("password: ", True))
+        credentials = Credentials(credentials.username, prompt_user("password: ", True))
     try:
         return connect(
             server.host, server.port, use_ssl=server.use_ssl, unsafe_ssl=server.unsafe_ssl, credentials=credentials
         )
-    except (ConnectionFailed, BadAnswer) as error:
+    except (ConnectionFailed, BadResponse) as error:
         if hint and not (sys.stdin.isatty() and sys.stdout.isatty()):
             raise type(error)(f"{error.message}\n{_START_SERVER_HINT}") from error
         raise
 
 
-def ask(prompt: str, hidden: bool) -> str:
+def prompt_user(prompt: str, hidden: bool) -> str:
     """Prompt for a user name or password on the terminal. Raises ShellError if the user cancels the prompt."""
     import getpass  # imported here to keep startup fast
 
@@ -50,9 +50,9 @@ def connect(
     """Return a client for a server that responds to a ping, and the server's version.
 
     Without a port, the default port is tried first and then InfluxDB's port. For localhost, the local node's configured
-    address is also tried. Raises ConnectionFailed or BadAnswer if no server responds.
+    address is also tried. Raises ConnectionFailed or BadResponse if no server responds.
     """
-    failures: dict[Endpoint, ConnectionFailed | BadAnswer] = {}
+    failures: dict[Endpoint, ConnectionFailed | BadResponse] = {}
     reported: Endpoint | None = None
     for endpoint, is_configured in _candidates(Endpoint(host, port or DEFAULT_PORT, use_ssl, unsafe_ssl), port):
         if endpoint in failures:
@@ -60,7 +60,7 @@ def connect(
         client = Client(endpoint, credentials)
         try:
             return client, client.ping()
-        except (ConnectionFailed, BadAnswer) as error:
+        except (ConnectionFailed, BadResponse) as error:
             client.close()
             failures[endpoint] = error
             reported = endpoint if reported is None or is_configured else reported

@@ -13,7 +13,7 @@ from dsdb_cli.server.endpoint import DEFAULT_PORT, Endpoint, split_address
 from dsdbd.errors import ConfigError
 from dsdbd.system.config_discovery import discover, find_service
 from dsdbd.text.typed_text import COMMENT_LINES, decode_text
-from dsdbd.text.typed_toml import meant_toml
+from dsdbd.text.typed_toml import repair_toml
 
 _ALL_INTERFACES = ("", "*", "0.0.0.0", "::")  # noqa: S104 - compared, not bound
 _UNUSABLE = (OSError, ValueError, AttributeError, TypeError, ConfigError)
@@ -33,7 +33,7 @@ def local_endpoints(environ: Mapping[str, str], root: Path = Path("/")) -> Itera
         if sources.path is None:
             return
         text = decode_text(sources.path.read_bytes(), comments=COMMENT_LINES)
-        http = _lower_keys(_lower_keys(tomllib.loads(meant_toml(text))).get("http", {}))
+        http = _lower_keys(_lower_keys(tomllib.loads(repair_toml(text))).get("http", {}))
         variables = {**sources.variables, **environ}
         address, uses_tls = (
             str(variables.get(f"DSDB_HTTP_{name}") or variables.get(f"INFLUXDB_HTTP_{name}") or http.get(key) or "")

@@ -39,7 +39,7 @@ class ServerOptions:
     ask_password: bool
 
 
-def refuse_arguments(parsed: Parsed) -> None:
+def reject_arguments(parsed: Parsed) -> None:
     """Raise UsageError if any arguments follow the flags."""
     if parsed.rest:
         raise UsageError(f"unknown arguments: {' '.join(parsed.rest)}. Statements go after -execute.")

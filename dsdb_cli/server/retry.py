@@ -6,11 +6,11 @@ import time
 from collections.abc import Callable
 from typing import TypeVar
 
-from dsdb_cli.errors import RequestRefused, ShellError
+from dsdb_cli.errors import RequestRejected, ShellError
 
 MAX_TRIES = 10
 MAX_WAIT_S = 30.0
-_Answer = TypeVar("_Answer")
+_Result = TypeVar("_Answer")
 
 
 def retry_wait_s(tries: int, asked_s: float | None) -> float | None:
@@ -24,7 +24,7 @@ def retry_wait_s(tries: int, asked_s: float | None) -> float | None:
     return min(MAX_WAIT_S, asked_s if asked_s is not None else 0.25 * 2 ** (tries - 1))
 
 
-def retry(request: Callable[[], _Answer], on_retry: Callable[[ShellError], object] = lambda _: None) -> _Answer:
+def retry(request: Callable[[], _Result], on_retry: Callable[[ShellError], object] = lambda _: None) -> _Result:
     """Return the result of an idempotent request, calling ``on_retry`` with the error before each retry.
 
     Raises the last error after MAX_TRIES attempts. An error that is not retryable is raised immediately.
@@ -35,7 +35,7 @@ def retry(request: Callable[[], _Answer], on_retry: Callable[[ShellError], objec
         try:
             return request()
         except ShellError as error:
-            wait_s = retry_wait_s(tries, error.retry_after_s if isinstance(error, RequestRefused) else None)
+            wait_s = retry_wait_s(tries, error.retry_after_s if isinstance(error, RequestRejected) else None)
             if wait_s is None or not error.retryable:
                 raise
             on_retry(error)

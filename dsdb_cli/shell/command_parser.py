@@ -48,7 +48,7 @@ class Use:
     database: str | None
     retention_policy: str | None
 
-    def as_meant(self) -> Command:
+    def normalized(self) -> Command:
         """Return the command with typographic quotes and spaces outside quoted names converted to ASCII.
 
         This is the fallback if the database does not exist under the name as typed.
@@ -64,7 +64,7 @@ class Insert:
     retention_policy: str | None
     point: str
 
-    def as_meant(self) -> Insert:
+    def normalized(self) -> Insert:
         """Return a copy with typographic quotes and spaces outside strings converted to ASCII.
 
         This is the fallback if the server rejects the point as typed.

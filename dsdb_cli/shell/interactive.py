@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterable
 
 from dsdb_cli.errors import ShellError
 from dsdb_cli.server.client import Client, Credentials
-from dsdb_cli.server.connect import ask
+from dsdb_cli.server.connect import prompt_user
 from dsdb_cli.shell.completion import MAX_NAMES, Names, complete
 from dsdb_cli.shell.history import HistoryFile, default_path
 from dsdb_cli.shell.session import Session, Settings
@@ -26,7 +26,7 @@ NAMES_TIMEOUT_S = 1.0
 def run_interactive(client: Client, settings: Settings) -> int:
     """Read and run input until the user exits, then return exit status 0."""
     history = HistoryFile(default_path())
-    session = Session(client, settings, sys.stdout, ask=ask, history=lambda: history.entries)
+    session = Session(client, settings, sys.stdout, ask=prompt_user, history=lambda: history.entries)
     if os.environ.get("TERM", "dumb") in ("", "dumb"):
         read = _plain_reader(history)
     else:

@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
 from dsdb_cli.flags import Kind, parse_flags
-from dsdb_cli.server.options import SERVER_FLAGS, ServerOptions, refuse_arguments, server_options
+from dsdb_cli.server.options import SERVER_FLAGS, ServerOptions, reject_arguments, server_options
 
 SHELL_FLAGS: Mapping[str, Kind] = {
     **SERVER_FLAGS,
@@ -44,10 +44,10 @@ class ShellOptions:
     show_help: bool
 
 
-def parse_shell(words: Sequence[str], environ: Mapping[str, str]) -> ShellOptions:
+def parse_shell(args: Sequence[str], environ: Mapping[str, str]) -> ShellOptions:
     """Parse the shell's command line. Raises UsageError."""
-    parsed = parse_flags(SHELL_FLAGS, words)
-    refuse_arguments(parsed)
+    parsed = parse_flags(SHELL_FLAGS, args)
+    reject_arguments(parsed)
     return ShellOptions(
         server=server_options(parsed, environ),
         database=parsed.text("database"),

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import TextIO
 
-from dsdb_cli.errors import RequestRefused, ShellError
+from dsdb_cli.errors import RequestRejected, ShellError
 from dsdb_cli.output.formats import FORMATS, render
 from dsdb_cli.output.results import Response
 from dsdb_cli.output.tabwriter import align
@@ -172,7 +172,7 @@ class Session:
         policy = command.retention_policy or settings.retention_policy
         refused = self._write(command, database, policy)
         if refused is not None and "unable to parse" in refused.message:
-            meant = command.as_meant()
+            meant = command.normalized()
             if meant != command and self._write(meant, database, policy) is None:
                 refused = None
         if refused is not None:
@@ -189,7 +189,7 @@ class Session:
             settings.retention_policy = policy
             self._print(f"Using retention policy {policy}")
 
-    def _write(self, command: Insert, database: str, policy: str) -> RequestRefused | None:
+    def _write(self, command: Insert, database: str, policy: str) -> RequestRejected | None:
         """Write a point. Return the error if the server rejects the point, otherwise None."""
         settings = self.settings
         point, unit = command.with_unit(settings.precision)
@@ -201,7 +201,7 @@ class Session:
                 precision=unit,
                 consistency=settings.consistency,
             )
-        except RequestRefused as refused:
+        except RequestRejected as refused:
             return refused
         return None
 
@@ -212,7 +212,7 @@ class Session:
         name, policy = command.database, command.retention_policy
         databases = self._names("SHOW DATABASES")
         if databases is not None and name not in databases:
-            meant = command.as_meant()
+            meant = command.normalized()
             if isinstance(meant, Use) and meant != command:
                 self._use(meant)
                 return

@@ -37,12 +37,12 @@ class Cell(NamedTuple):
 
 def table(columns: Sequence[Column], rows: Sequence[Sequence[Cell]], width: int | None) -> list[Line]:
     """Return the header line and the rows, fitted to ``width``. If ``width`` is None, the width is unlimited."""
-    places = [place for place, column in enumerate(columns) if width is None or width >= column.from_width]
-    kept = [columns[place] for place in places]
-    cells = [[Cell(shown(row[place].text), row[place].style) for place in places] for row in rows]
+    places = [index for index, column in enumerate(columns) if width is None or width >= column.from_width]
+    kept = [columns[index] for index in places]
+    cells = [[Cell(shown(row[index].text), row[index].style) for index in places] for row in rows]
     widths = [
-        max([text_width(column.title), *(text_width(row[place].text) for row in cells)])
-        for place, column in enumerate(kept)
+        max([text_width(column.title), *(text_width(row[index].text) for row in cells)])
+        for index, column in enumerate(kept)
     ]
     if width is not None:
         _narrow(widths, kept, width - len(_GAP) * (len(kept) - 1))
@@ -53,10 +53,10 @@ def table(columns: Sequence[Column], rows: Sequence[Sequence[Cell]], width: int 
 def _narrow(widths: list[int], columns: Sequence[Column], width: int) -> None:
     """Shrink the widest truncatable column repeatedly until all columns fit."""
     while sum(widths) > width:
-        able = [place for place, column in enumerate(columns) if column.least and widths[place] > column.least]
+        able = [index for index, column in enumerate(columns) if column.least and widths[index] > column.least]
         if not able:
             return
-        widths[max(able, key=lambda place: widths[place])] -= 1
+        widths[max(able, key=lambda index: widths[index])] -= 1
 
 
 def _line(row: Sequence[Cell], columns: Sequence[Column], widths: Sequence[int]) -> Line:
@@ -71,13 +71,13 @@ def _line(row: Sequence[Cell], columns: Sequence[Column], widths: Sequence[int])
     return line
 
 
-def beside(left: Sequence[Line], right: Sequence[Line], width: int) -> list[Line]:
+def side_by_side(left: Sequence[Line], right: Sequence[Line], width: int) -> list[Line]:
     """Place two tables side by side, with the right table starting at screen column ``width``."""
     lines = []
-    for place in range(max(len(left), len(right))):
-        line = list(left[place]) if place < len(left) else []
+    for index in range(max(len(left), len(right))):
+        line = list(left[index]) if index < len(left) else []
         used = sum(text_width(text) for _, text in line)
-        lines.append([*line, ("", " " * (width - used)), *(right[place] if place < len(right) else [])])
+        lines.append([*line, ("", " " * (width - used)), *(right[index] if index < len(right) else [])])
     return lines
 
 

@@ -7,9 +7,9 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from dsdb_cli.errors import BadAnswer, ConnectionFailed, RequestRefused
+from dsdb_cli.errors import BadResponse, ConnectionFailed, RequestRejected
 from dsdb_cli.server.client import Client
-from dsdb_cli.server.cluster_status import STATUS_PATH, refusal
+from dsdb_cli.server.cluster_status import STATUS_PATH, status_error_message
 from dsdb_cli.server.endpoint import Endpoint, split_address
 
 PATH = f"{STATUS_PATH}?activity=1"
@@ -134,11 +134,11 @@ class ClusterSource:
         Raises ConnectionFailed if no known node is reachable, and another ShellError if the request fails.
         """
         try:
-            cluster = self._ask()
+            cluster = self._fetch()
         except ConnectionFailed:
-            if not self._ask_other():
+            if not self._fail_over():
                 raise
-            cluster = self._ask()
+            cluster = self._fetch()
         first = self._client.endpoint
         for node in cluster.nodes:
             host, port = split_address(node.http_addr)
@@ -147,25 +147,25 @@ class ClusterSource:
                 self._others.append(endpoint)
         return cluster
 
-    def _ask(self) -> Cluster:
+    def _fetch(self) -> Cluster:
         code, document = self._client.get_document(PATH, _TIMEOUT_S)
         if code != 200 or document is None:
-            raise RequestRefused(code, refusal(self._client.endpoint.url, code, document))
+            raise RequestRejected(code, status_error_message(self._client.endpoint.url, code, document))
         self.document = document
         try:
             return msgspec.convert(document, Cluster, strict=False)  # numbers were decoded as strings
         except msgspec.ValidationError as error:
-            raise BadAnswer(
+            raise BadResponse(
                 f"{self._client.endpoint.url} returned an unexpected response to {PATH}: {error}"
             ) from error
 
-    def _ask_other(self) -> bool:
+    def _fail_over(self) -> bool:
         """Switch to the next reachable node. Return False if no other node is reachable."""
         for endpoint in self._others:
             client = Client(endpoint, self._client.credentials)
             try:
                 client.ping()
-            except (ConnectionFailed, BadAnswer):
+            except (ConnectionFailed, BadResponse):
                 client.close()
                 continue
             self._others.remove(endpoint)

@@ -23,7 +23,7 @@ from dsdb_cli.top.cells import Line
 from dsdb_cli.top.cluster import Cluster, ClusterSource, RunningQuery
 from dsdb_cli.top.screen import RED, SELECTED, TIME_FORMAT, Order, View, cut, is_same, screen_lines
 
-_SHOWN_S = 6.0
+_MESSAGE_DURATION_S = 6.0
 
 
 class _Reader(threading.Thread):
@@ -53,7 +53,7 @@ class _Reader(threading.Thread):
     def outcome(self) -> str:
         """The outcome of the last key press. It is cleared after a few seconds."""
         text, told_s = self._outcome
-        return text if time.monotonic() - told_s < _SHOWN_S else ""
+        return text if time.monotonic() - told_s < _MESSAGE_DURATION_S else ""
 
     @outcome.setter
     def outcome(self, text: str) -> None:
@@ -93,7 +93,7 @@ class LiveScreen:
     def __init__(self, source: ClusterSource, interval_s: float, *, colours: bool) -> None:
         self._order = Order.ADDRESS
         self._selected: RunningQuery | None = None
-        self._asks = False
+        self._is_confirming = False
         """True while the user is being prompted to confirm killing the selected query."""
         control = FormattedTextControl(self._text, focusable=True, show_cursor=False)
         self._app: Application[None] = Application(
@@ -113,7 +113,7 @@ class LiveScreen:
 
     def _keys(self) -> KeyBindings:
         keys = KeyBindings()
-        asks = Condition(lambda: self._asks)
+        asks = Condition(lambda: self._is_confirming)
 
         def bind(action: Callable[[], None], *names: str, while_asking: bool = False) -> None:
             def handler(_: KeyPressEvent) -> None:
@@ -128,9 +128,9 @@ class LiveScreen:
         bind(self._pause, "p", "P", "space")
         bind(lambda: self._select(-1), "up")
         bind(lambda: self._select(1), "down")
-        bind(self._ask, "k", "K", "delete")
-        bind(self._end_query, "y", "Y", while_asking=True)
-        bind(self._keep_query, "<any>", while_asking=True)
+        bind(self._prompt_kill, "k", "K", "delete")
+        bind(self._confirm_kill, "y", "Y", while_asking=True)
+        bind(self._cancel_kill, "<any>", while_asking=True)
         keys.add("c-c")(lambda event: event.app.exit())
         return keys
 
@@ -146,22 +146,22 @@ class LiveScreen:
         if queries:
             self._selected = queries[0 if place is None else max(0, min(place + step, len(queries) - 1))]
 
-    def _ask(self) -> None:
+    def _prompt_kill(self) -> None:
         queries = [] if self._reader.cluster is None else self._reader.cluster.queries()
         if self._selected is None:
             self._select(0)
-        self._asks = any(is_same(one, self._selected) for one in queries)
-        if not self._asks:
+        self._is_confirming = any(is_same(one, self._selected) for one in queries)
+        if not self._is_confirming:
             self._reader.outcome = "the selected query has finished" if self._selected else "no queries are running"
             self._selected = None
 
-    def _end_query(self) -> None:
-        self._asks = False
+    def _confirm_kill(self) -> None:
+        self._is_confirming = False
         if self._selected is not None:
             self._reader.kill(self._selected)
 
-    def _keep_query(self) -> None:
-        self._asks = False
+    def _cancel_kill(self) -> None:
+        self._is_confirming = False
 
     # --- the screen
 
@@ -182,7 +182,7 @@ class LiveScreen:
     def _last_line(self) -> Line:
         """Return the status line: a confirmation prompt, an error or message, or the key help."""
         reader, selected = self._reader, self._selected
-        if self._asks and selected is not None:
+        if self._is_confirming and selected is not None:
             query, user = selected.query, selected.query.user or selected.query.address or "-"
             question = f"Kill query {query.qid} from {user} on {selected.host}? y/n "
             return [(SELECTED, shown(question)), ("", " " + shown(" ".join(query.text.split())))]

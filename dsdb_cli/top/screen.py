@@ -8,38 +8,38 @@ from enum import Enum
 
 from dsdb_cli.output.table import size_text
 from dsdb_cli.terminal import shown
-from dsdb_cli.top.cells import Cell, Column, Line, beside, fitted, number_text, table, text_width, time_text
+from dsdb_cli.top.cells import Cell, Column, Line, fitted, number_text, side_by_side, table, text_width, time_text
 from dsdb_cli.top.cluster import Activity, Cluster, Node, RunningQuery
 
 RED, YELLOW, GREEN, SELECTED = "ansired", "ansiyellow", "ansigreen", "reverse"
 _STATE_STYLES = {"pass": GREEN, "warn": YELLOW, "fail": RED, "up": GREEN, "unknown": YELLOW, "down": RED}
-_WIDE = 110
+_WIDE_SCREEN_COLUMNS = 110
 """The minimum terminal width at which the optional columns are shown."""
 _NODE_COLUMNS = (
     Column("NODE", least=12),
     Column("ROLES"),
     Column("STATE"),
     Column("POINTS/S", to_right=True),
-    Column("WRITES/S", to_right=True, from_width=_WIDE),
+    Column("WRITES/S", to_right=True, from_width=_WIDE_SCREEN_COLUMNS),
     Column("QUERIES/S", to_right=True),
     Column("CPU", to_right=True),
     Column("MEM", to_right=True),
-    Column("MEMORY", to_right=True, from_width=_WIDE),
+    Column("MEMORY", to_right=True, from_width=_WIDE_SCREEN_COLUMNS),
     Column("DISK", to_right=True),
-    Column("FREE", to_right=True, from_width=_WIDE),
-    Column("UP", to_right=True, from_width=_WIDE),
+    Column("FREE", to_right=True, from_width=_WIDE_SCREEN_COLUMNS),
+    Column("UP", to_right=True, from_width=_WIDE_SCREEN_COLUMNS),
 )
 _QUERY_COLUMNS = (
     Column("TIME", to_right=True),
     Column("ID", to_right=True),
-    Column("NODE", least=12, from_width=_WIDE),
+    Column("NODE", least=12, from_width=_WIDE_SCREEN_COLUMNS),
     Column("USER", least=8),
     Column("DATABASE", least=8),
     Column("QUERY", least=10),
 )
 _ALMOST_FULL = 0.9
 TIME_FORMAT = "%H:%M:%S"
-_PROBLEMS = 3
+_MAX_PROBLEM_LINES = 3
 
 
 class Order(Enum):
@@ -80,7 +80,7 @@ class View:
 def screen_lines(cluster: Cluster, view: View, width: int | None, height: int | None) -> list[Line]:
     """Return the screen's lines, limited to ``width`` and ``height``. A limit of None means unlimited."""
     queries, measurements, writers = cluster.queries(), cluster.measurements(), cluster.writers()
-    lines = [_summary(cluster, view.time), *_problems(cluster, _PROBLEMS if height else None)]
+    lines = [_summary(cluster, view.time), *_problems(cluster, _MAX_PROBLEM_LINES if height else None)]
     wanted = [len(cluster.nodes), len(queries), max(len(measurements), len(writers))]
     if height is not None:
         # Each table needs a blank line and a header line.
@@ -100,9 +100,9 @@ def shares(space: int, wanted: Sequence[int]) -> list[int]:
     """Distribute ``space`` lines evenly among the tables, without giving any table more than it wants."""
     given = [0] * len(wanted)
     while space > 0 and given != list(wanted):
-        for place, most in enumerate(wanted):
-            if given[place] < most and space > 0:
-                given[place] += 1
+        for index, most in enumerate(wanted):
+            if given[index] < most and space > 0:
+                given[index] += 1
                 space -= 1
     return given
 
@@ -202,8 +202,8 @@ def _used(activity: Activity) -> float:
 
 def _first_shown(queries: Sequence[RunningQuery], selected: RunningQuery | None, most: int) -> int:
     """Return the index of the first query to display, so that the selected query is visible."""
-    place = next((place for place, one in enumerate(queries) if is_same(one, selected)), 0)
-    return max(0, place - most + 1)
+    index = next((index for index, one in enumerate(queries) if is_same(one, selected)), 0)
+    return max(0, index - most + 1)
 
 
 def is_same(one: RunningQuery, other: RunningQuery | None) -> bool:
@@ -246,4 +246,4 @@ def _rates(
     ]
     left, right = tables
     widest = max(sum(text_width(text) for _, text in line) for line in left)
-    return beside(left, right, (half or widest) + 2)
+    return side_by_side(left, right, (half or widest) + 2)

@@ -7,7 +7,7 @@ from urllib.parse import urlencode
 
 import msgspec
 
-from dsdb_cli.errors import BadAnswer, RequestRefused
+from dsdb_cli.errors import BadResponse, RequestRejected
 from dsdb_cli.server.connect import open_client
 from dsdb_cli.server.retry import retry
 from dsdbd.decoding import decode_json
@@ -23,12 +23,12 @@ if TYPE_CHECKING:
 
 _TIMEOUT_S = 900.0
 """The read timeout. It is long because the node may be waiting for an owner to flush and read a whole shard."""
-_PIECE_BYTES = 1 << 20
+_CHUNK_BYTES = 1 << 20
 _T = TypeVar("_T")
 
 
 class BackupClient:
-    """A connection to one node's backup API. Methods raise ConnectionFailed, BadAnswer and RequestRefused."""
+    """A connection to one node's backup API. Methods raise ConnectionFailed, BadResponse and RequestRejected."""
 
     def __init__(self, server: ServerOptions, report: Callable[[str], None]) -> None:
         self._client: Client = open_client(server)[0]
@@ -54,7 +54,7 @@ class BackupClient:
         try:
             return decode_json(raw, kind)
         except msgspec.MsgspecError as error:
-            raise BadAnswer(f"{self.url} returned an unexpected response to {path}: {error}") from error
+            raise BadResponse(f"{self.url} returned an unexpected response to {path}: {error}") from error
 
     def send(self, method: str, path: str, parameters: Mapping[str, object]) -> None:
         """Send a request without retries, and ignore the response body."""
@@ -65,30 +65,30 @@ class BackupClient:
     ) -> None:
         """Download a file, pass its bytes to ``write``, and verify them against the trailing digest.
 
-        Raises BadAnswer if the file is truncated or was corrupted in transit.
+        Raises BadResponse if the file is truncated or was corrupted in transit.
         """
-        answer = self._client.open("GET", _target(path, parameters), timeout_s=_TIMEOUT_S)
-        if answer.status != 200:
-            raise _refusal(answer, b"".join(self._client.pieces(answer)))
+        response = self._client.open("GET", _target(path, parameters), timeout_s=_TIMEOUT_S)
+        if response.status != 200:
+            raise _response_error(response, b"".join(self._client.pieces(response)))
         digest, left_bytes, trailer = new_digest(), size_bytes, b""
-        for piece in self._client.pieces(answer, _PIECE_BYTES):
-            content, rest = piece[:left_bytes], piece[left_bytes:]
+        for chunk in self._client.pieces(response, _CHUNK_BYTES):
+            content, rest = chunk[:left_bytes], chunk[left_bytes:]
             left_bytes -= len(content)
             trailer += rest
             if content:
                 digest.update(content)
                 write(content)
         if left_bytes or len(trailer) != DIGEST_BYTES:
-            raise BadAnswer(f"{self.url} sent {size_bytes - left_bytes} of the {size_bytes} bytes of a file")
+            raise BadResponse(f"{self.url} sent {size_bytes - left_bytes} of the {size_bytes} bytes of a file")
         if trailer != digest.digest():
-            raise BadAnswer(f"{self.url} sent a file that does not match its owner's checksum")
+            raise BadResponse(f"{self.url} sent a file that does not match its owner's checksum")
 
     def _exchange(self, method: str, target: str, body: bytes) -> bytes:
         headers = {"Content-Type": "application/octet-stream"} if body else {}
-        answer = self._client.open(method, target, body or None, headers, _TIMEOUT_S)
-        raw = b"".join(self._client.pieces(answer))
-        if answer.status // 100 != 2:
-            raise _refusal(answer, raw)
+        response = self._client.open(method, target, body or None, headers, _TIMEOUT_S)
+        raw = b"".join(self._client.pieces(response))
+        if response.status // 100 != 2:
+            raise _response_error(response, raw)
         return raw
 
 
@@ -97,15 +97,15 @@ def _target(path: str, parameters: Mapping[str, object] | None) -> str:
     return path + ("?" + urlencode(given) if given else "")
 
 
-def _refusal(answer: HTTPResponse, raw: bytes) -> RequestRefused:
+def _response_error(response: HTTPResponse, raw: bytes) -> RequestRejected:
     """Return the error for a failed response, with advice if the API is missing or requires an administrator."""
     try:
         document: Any = msgspec.json.decode(raw)
         message, code = str(document["error"]), str(document.get("code", ""))
     except (msgspec.MsgspecError, KeyError, TypeError, AttributeError):
-        message, code = f"the node returned {answer.status} {answer.reason}", ""
-    if answer.status == 404 and not code:
+        message, code = f"the node returned {response.status} {response.reason}", ""
+    if response.status == 404 and not code:
         message = "the server has no backup API: is it a DSDB node of this version?"
-    if answer.status in (401, 403):
+    if response.status in (401, 403):
         message += "; this command requires an administrator: pass -username and -password"
-    return RequestRefused(answer.status, message, error_code=code)
+    return RequestRejected(response.status, message, error_code=code)

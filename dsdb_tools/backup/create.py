@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, NamedTuple
 import pyarrow.parquet as pq
 from msgspec.structs import replace
 
-from dsdb_cli.errors import BadAnswer, ConnectionFailed, RequestRefused, ShellError
+from dsdb_cli.errors import BadResponse, ConnectionFailed, RequestRejected, ShellError
 from dsdb_tools.backup.directory import BackupDirectory, Removal, manifest_name
 from dsdb_tools.backup.files.destination import open_destination
 from dsdb_tools.backup.retention import BackupAge, expendable, newest_whole
@@ -38,7 +38,7 @@ if TYPE_CHECKING:
     from dsdb_tools.backup.flags import BackupOptions
     from dsdbd.coordinator.backup.manifest import ListedFile
 
-_TRIES = 3
+_MAX_SHARD_ATTEMPTS = 3
 """The maximum attempts to copy a shard. Each attempt reopens the shard, possibly on a different owner."""
 
 
@@ -72,7 +72,7 @@ class Backup:
         self._rate = RateLimiter(options.rate_bytes)
         self._copied_files = 0
         self._copied_bytes = 0
-        self._has_made_room = False
+        self._has_freed_space = False
 
     def run(self) -> None:
         """Take the backup. Raises ShellError, CorruptData or OSError.
@@ -86,13 +86,13 @@ class Backup:
         if self._options.after_ns is not None:
             self._require_backup_of(self._options.after_ns)
         with self._directory.files.locked():
-            shards = self._write_making_room(contents)
+            shards = self._write_freeing_space(contents)
             if self._options.keep:
                 self._report_removal(self._directory.remove_outdated(self._options.keep, self._options.every_ns))
-        self._tell_node()
+        self._notify_node()
         self._summarize(shards)
 
-    def _write_making_room(self, contents: Contents) -> list[ShardRecord]:
+    def _write_freeing_space(self, contents: Contents) -> list[ShardRecord]:
         """Write the backup. If the destination is full, apply retention early and retry."""
         files, keep = self._directory.files, self._options.keep
         while True:
@@ -101,7 +101,7 @@ class Backup:
             except (OSError, ShellError) as error:
                 if not (keep and files.is_full(error)):
                     raise
-                if obstacle := self._make_room(contents):
+                if obstacle := self._free_space(contents):
                     cause = error.message if isinstance(error, ShellError) else f"{files.place} is full"
                     raise ShellError(f"{cause}; {obstacle}") from error
 
@@ -117,7 +117,7 @@ class Backup:
             raise
         return shards
 
-    def _make_room(self, contents: Contents) -> str:
+    def _free_space(self, contents: Contents) -> str:
         """Remove the backups that this backup would make obsolete. If none can be removed, return the reason."""
         options, ages = self._options, self._directory.ages()
         planned = BackupAge(options.scope, contents.taken_ns, options.since_ns is None)
@@ -127,16 +127,16 @@ class Backup:
             if last is not None and any(number < last and age.scope == options.scope for number, age in ages.items()):
                 return "retention keeps all remaining backups: add space, or lower -keep ([backup] keep)"
             return "retention never removes the last backup: add space, or use a larger destination"
-        if damage := self._first_damage(last):
+        if damage := self._first_integrity_error(last):
             return f"older backups are kept, because the newest one is not intact: {damage}; add space"
         removal = self._directory.remove(numbers)
         if not removal.removed:
             return f"{_names(removal.in_use)} cannot be removed during a restore or verification: retry afterwards"
         self._report(f"{self._directory.files.place} is full: removed {_names(removal.removed)} early, and retrying")
-        self._has_made_room = True
+        self._has_freed_space = True
         return ""
 
-    def _first_damage(self, number: int) -> str:
+    def _first_integrity_error(self, number: int) -> str:
         """Check the files of a backup; return the first problem, or an empty string."""
         files, shards = self._directory.files, self._directory.read(number).shards
         if files.keeps_content:
@@ -173,17 +173,17 @@ class Backup:
             copied = "the copied files were removed"
         except (OSError, ShellError):
             copied = "the next backup will remove the copied files"
-        earlier = "the remaining" if self._has_made_room else "earlier"
+        earlier = "the remaining" if self._has_freed_space else "earlier"
         self._report(f"no backup was made: {copied}, and {earlier} backups are unchanged")
 
     def _contents(self, parameters: dict[str, object]) -> Contents:
         """Fetch the cluster's metadata and its list of shards. Raises the errors of ``BackupClient``."""
         try:
             contents = self._client.call("GET", "/cluster/backup", Contents, parameters)
-        except RequestRefused as error:
+        except RequestRejected as error:
             if error.error_code != NoLeader.code:
                 raise
-            raise RequestRefused(
+            raise RequestRejected(
                 error.status,
                 f"{error.message}; pass -stale to back up the local metadata of {self._client.url}",
             ) from error
@@ -215,9 +215,9 @@ class Backup:
         self._report(f"backing up metastore to {self._directory.shown(self._number)}")
         self._directory.finish(self._number, manifest)
 
-    def _tell_node(self) -> None:
+    def _notify_node(self) -> None:
         """Report the completed backup to the node. Errors are ignored, because version 0.1.0 has no such endpoint."""
-        with contextlib.suppress(ConnectionFailed, BadAnswer, RequestRefused):
+        with contextlib.suppress(ConnectionFailed, BadResponse, RequestRejected):
             self._client.send("POST", "/cluster/backup", {})
 
     def _read_earlier_manifests(self, cluster_id: str) -> None:
@@ -277,7 +277,7 @@ class Backup:
                 opened = self._client.call(
                     "POST", resource, OpenedShard, {"prefer": 0 if earlier is None else earlier.owner}
                 )
-            except RequestRefused as error:
+            except RequestRejected as error:
                 if (error.status, error.error_code) != (404, NotFound.code) or self._options.scope.shard:
                     raise
                 self._report(f"shard {entry.id} was dropped during the backup; skipped")
@@ -285,9 +285,11 @@ class Backup:
             try:
                 record = self._copy_shard(entry, opened, name)
                 self._verify(record)
-            except (CorruptData, ConnectionFailed, BadAnswer, RequestRefused) as error:
+            except (CorruptData, ConnectionFailed, BadResponse, RequestRejected) as error:
                 self._directory.files.remove_tree(name)
-                if tries == _TRIES or (isinstance(error, RequestRefused) and error.status not in (404, 503, 504)):
+                if tries == _MAX_SHARD_ATTEMPTS or (
+                    isinstance(error, RequestRejected) and error.status not in (404, 503, 504)
+                ):
                     raise
                 self._report(f"copying shard {entry.id} again: {error.message.splitlines()[0]}")
                 self._stored = {identity: file for identity, file in self._stored.items() if identity.shard != entry.id}
@@ -324,7 +326,7 @@ class Backup:
         """Release the lease on the owner's files. If the request fails, the lease expires automatically."""
         try:
             self._client.send("DELETE", resource, lease)
-        except (ConnectionFailed, BadAnswer, RequestRefused) as error:
+        except (ConnectionFailed, BadResponse, RequestRejected) as error:
             self._report(
                 "cannot release the lease, so the owner keeps the files until it expires: "
                 f"{error.message.splitlines()[0]}"

@@ -16,7 +16,7 @@ import re
 from typing import TYPE_CHECKING, NamedTuple
 
 from dsdb_tools.backup.retention import BackupAge, age_of, outdated, referenced_paths
-from dsdbd.coordinator.backup.manifest import decode_manifest, encode_manifest, number_of
+from dsdbd.coordinator.backup.manifest import decode_manifest, encode_manifest, manifest_number
 from dsdbd.errors import CorruptData, NotFound
 from dsdbd.storage.path_names import escape_name
 
@@ -31,7 +31,7 @@ PENDING = ".pending"
 _SHARD_DIRECTORY = re.compile(r".+\.[0-9]{5,20}\.([0-9]{2,6})(\.pending)?")
 """Version 0.1.0 wrote to directories that end in ``.pending`` until a shard was complete."""
 _PENDING_MANIFEST = re.compile(r"meta\.[0-9]{2,6}\.pending")
-_PIECE_BYTES = 1 << 20
+_CHUNK_BYTES = 1 << 20
 
 
 class Removal(NamedTuple):
@@ -49,7 +49,7 @@ class BackupDirectory:
 
     def numbers(self) -> list[int]:
         """Return the backup numbers, oldest first."""
-        return sorted(number for name in self.files.names() if (number := number_of(name)) is not None)
+        return sorted(number for name in self.files.names() if (number := manifest_number(name)) is not None)
 
     def shown(self, number: int) -> str:
         """Return the path of a backup's manifest, for use in messages."""
@@ -162,10 +162,10 @@ class BackupDirectory:
 
         ``near`` maps each path in the backup to a local path.
         """
-        found = (self._damage(file, near[file.path]) for file in shard.files if file.path)
+        found = (self._integrity_error(file, near[file.path]) for file in shard.files if file.path)
         return [damage for damage in found if damage]
 
-    def _damage(self, file: FileRecord, path: Path) -> str:
+    def _integrity_error(self, file: FileRecord, path: Path) -> str:
         shown = self.files.shown(file.path)
         try:
             size_bytes, sha256 = checksum(path)
@@ -198,7 +198,7 @@ def checksum(path: Path) -> tuple[int, str]:
         # Drop the cached pages, because reading from the page cache would hide a failed write.
         if hasattr(os, "posix_fadvise"):
             os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
-        while piece := file.read(_PIECE_BYTES):
+        while piece := file.read(_CHUNK_BYTES):
             digest.update(piece)
             size_bytes += len(piece)
     return size_bytes, digest.hexdigest()

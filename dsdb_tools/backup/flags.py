@@ -96,7 +96,7 @@ Restores all or part of the newest backup in the directory PATH or in s3://BUCKE
 )
 DEFAULT_RATE_BYTES = 20 << 20
 """The default backup rate. A megabyte costs a node about 20 ms of CPU time, so this uses at most half a core."""
-_LEAST_RATE_BYTES = 64 << 10
+_MIN_RATE_BYTES = 64 << 10
 """The minimum backup rate. A slower download could outlast the lease on the owner's files."""
 _CONSISTENCIES = ("any", "one", "quorum", "all")
 _TIME = re.compile(r"(\d{4}-\d\d-\d\d)[Tt ](\d\d:\d\d(?::\d\d)?)(?:(?<=:\d\d:\d\d)\.(\d{1,9}))?([Zz]|[+-]\d\d:\d\d)?")
@@ -142,9 +142,9 @@ class RestoreOptions(msgspec.Struct, frozen=True):
     at_ns: int | None = None
 
 
-def parse_backup(words: Sequence[str], environ: Mapping[str, str]) -> BackupOptions | None:
+def parse_backup(args: Sequence[str], environ: Mapping[str, str]) -> BackupOptions | None:
     """Parse the arguments of ``dsdb backup``, or return None if they request help. Raises ShellError."""
-    parsed = parse_flags(BACKUP_FLAGS, words)
+    parsed = parse_flags(BACKUP_FLAGS, args)
     if parsed.switch("h") or parsed.switch("help"):
         return None
     destination = _destination(parsed, "backup destination path required")
@@ -164,9 +164,9 @@ def parse_backup(words: Sequence[str], environ: Mapping[str, str]) -> BackupOpti
     )
 
 
-def parse_restore(words: Sequence[str], environ: Mapping[str, str]) -> RestoreOptions | None:
+def parse_restore(args: Sequence[str], environ: Mapping[str, str]) -> RestoreOptions | None:
     """Parse the arguments of ``dsdb restore``, or return None if they request help. Raises ShellError."""
-    parsed = parse_flags(RESTORE_FLAGS, words)
+    parsed = parse_flags(RESTORE_FLAGS, args)
     if parsed.switch("h") or parsed.switch("help"):
         return None
     destination = _destination(parsed, "path with backup files required")
@@ -238,7 +238,7 @@ def _rate(parsed: Parsed) -> int:
         rate_bytes = parse_size(text)
     except ValueError as error:
         raise UsageError(f'invalid value "{text}" for flag -rate: {error}') from error
-    if 0 < rate_bytes < _LEAST_RATE_BYTES:
+    if 0 < rate_bytes < _MIN_RATE_BYTES:
         raise UsageError(
             f'invalid value "{text}" for flag -rate: the minimum is 64k, or the lease on the files could expire'
         )

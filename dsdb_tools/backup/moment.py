@@ -42,7 +42,7 @@ class ShardPart(NamedTuple):
         return points.select(np.flatnonzero(kept))
 
 
-class Moment(NamedTuple):
+class RestorePoint(NamedTuple):
     """The newest backup that has no data after the target time, and the following backup, if any."""
 
     number: int
@@ -56,7 +56,9 @@ class Moment(NamedTuple):
         return [self.number] if self.later_number is None else [self.number, self.later_number]
 
 
-def find_moment(numbers: Sequence[int], read: Callable[[int], Manifest], scope: Scope, at_ns: int) -> Moment | None:
+def find_restore_point(
+    numbers: Sequence[int], read: Callable[[int], Manifest], scope: Scope, at_ns: int
+) -> RestorePoint | None:
     """Return the complete backups of ``scope`` before and after ``at_ns``, or None if no backup precedes it."""
     later, later_number = None, None
     for number in sorted(numbers, reverse=True):
@@ -64,12 +66,12 @@ def find_moment(numbers: Sequence[int], read: Callable[[int], Manifest], scope: 
         if not _covers(manifest.scope, scope) or not all(shard.whole for shard in manifest.shards):
             continue
         if _newest_ns(manifest) <= at_ns:
-            return Moment(number, manifest, later, later_number)
+            return RestorePoint(number, manifest, later, later_number)
         later, later_number = manifest, number
     return None
 
 
-def parts_at(moment: Moment, scope: Scope, at_ns: int | None) -> list[ShardPart]:
+def parts_at(moment: RestorePoint, scope: Scope, at_ns: int | None) -> list[ShardPart]:
     """Return the shard parts to restore from both backups, or the whole earlier backup if ``at_ns`` is None.
 
     Raises NotFound if the earlier backup does not contain ``scope``.
@@ -79,9 +81,9 @@ def parts_at(moment: Moment, scope: Scope, at_ns: int | None) -> list[ShardPart]
         return [ShardPart(record) for record in earlier]
     known = {record.id: record for record in earlier}
     shards = () if moment.later is None else moment.later.shards
-    later = {record.id: record for record in shards if _covers(scope, _place(record))}
+    later = {record.id: record for record in shards if _covers(scope, _scope_of(record))}
     return [
-        *(ShardPart(record, at_ns, _deletions(later.get(record.id), at_ns)) for record in earlier),
+        *(ShardPart(record, at_ns, _tombstones_until(later.get(record.id), at_ns)) for record in earlier),
         *(
             ShardPart(record, at_ns)
             for number, record in later.items()
@@ -90,7 +92,7 @@ def parts_at(moment: Moment, scope: Scope, at_ns: int | None) -> list[ShardPart]
     ]
 
 
-def databases_at(moment: Moment) -> list[DatabaseEntry]:
+def databases_at(moment: RestorePoint) -> list[DatabaseEntry]:
     """Return the earlier backup's databases, plus the databases, retention policies and fields added later."""
     if moment.later is None:
         return moment.earlier.databases
@@ -114,7 +116,7 @@ def _with_fields(policy: Policy, later: Policy) -> Policy:
     return replace(policy, fields=fields)
 
 
-def _deletions(later: ShardRecord | None, at_ns: int) -> tuple[Tombstone, ...]:
+def _tombstones_until(later: ShardRecord | None, at_ns: int) -> tuple[Tombstone, ...]:
     if later is None:
         return ()
     return tuple(one for one in decode_tombstones(bytes(later.tombstones)) if one.version <= at_ns)
@@ -130,7 +132,7 @@ def _newest_ns(manifest: Manifest) -> int:
     )
 
 
-def _place(record: ShardRecord) -> Scope:
+def _scope_of(record: ShardRecord) -> Scope:
     return Scope(record.database, record.policy, record.id)
 
 

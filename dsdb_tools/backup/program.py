@@ -25,18 +25,18 @@ if TYPE_CHECKING:
 _NICENESS = 10
 
 
-def run(words: Sequence[str], environ: Mapping[str, str]) -> int:
+def run(args: Sequence[str], environ: Mapping[str, str]) -> int:
     """Run ``backup`` or ``restore``. Return 0 on success, 1 on error, and 2 for an invalid command line.
 
     Progress is written to standard error, as in InfluxDB 1.x.
     """
-    program, words = words[0], words[1:]
+    program, args = args[0], args[1:]
     command = _run_backup if program == "backup" else _run_restore
-    return run_program(program, lambda: command(words, environ), "a backup file")
+    return run_program(program, lambda: command(args, environ), "a backup file")
 
 
-def _run_backup(words: Sequence[str], environ: Mapping[str, str]) -> int:
-    options = parse_backup(words, environ)
+def _run_backup(args: Sequence[str], environ: Mapping[str, str]) -> int:
+    options = parse_backup(args, environ)
     if options is None:
         sys.stdout.write(BACKUP_USAGE)
         return 0
@@ -55,8 +55,8 @@ def _run_backup(words: Sequence[str], environ: Mapping[str, str]) -> int:
     return 0
 
 
-def _run_restore(words: Sequence[str], environ: Mapping[str, str]) -> int:
-    options = parse_restore(words, environ)
+def _run_restore(args: Sequence[str], environ: Mapping[str, str]) -> int:
+    options = parse_restore(args, environ)
     if options is None:
         sys.stdout.write(RESTORE_USAGE)
         return 0
@@ -84,7 +84,7 @@ def _report(line: str) -> None:
     sys.stderr.flush()
 
 
-def main(words: Sequence[str]) -> int:
+def main(args: Sequence[str]) -> int:
     """Run the command line with this process's environment, and return the exit code.
 
     The process lowers its priority, because verification uses a whole core and a node may run on the same host. SIGTERM
@@ -92,4 +92,4 @@ def main(words: Sequence[str]) -> int:
     """
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     os.nice(_NICENESS)
-    return run(words, os.environ)
+    return run(args, os.environ)

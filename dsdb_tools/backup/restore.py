@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
     from dsdb_tools.backup.client import BackupClient
     from dsdb_tools.backup.flags import RestoreOptions
-    from dsdb_tools.backup.moment import Moment, ShardPart
+    from dsdb_tools.backup.moment import RestorePoint, ShardPart
     from dsdbd.coordinator.backup.manifest import Digests, ShardRecord
     from dsdbd.storage.shard.replica import Replica
 
@@ -71,7 +71,7 @@ class Restore:
         with open_backup(self._directory, self._options, self._report) as moment:
             self._restore(moment)
 
-    def _restore(self, moment: Moment) -> None:
+    def _restore(self, moment: RestorePoint) -> None:
         options = self._options
         parts = parts_at(moment, options.scope, options.at_ns)
         shards = [part.record for part in parts]
@@ -126,7 +126,7 @@ class Restore:
                 "earlier backup"
             )
 
-    def _prepare(self, moment: Moment, shards: list[ShardRecord]) -> None:
+    def _prepare(self, moment: RestorePoint, shards: list[ShardRecord]) -> None:
         """Create the databases, retention policies, continuous queries and users that the cluster does not have."""
         scope = self._options.scope
         policies = {shard.policy for shard in shards} if scope.shard else {scope.retention} - {""}

@@ -12,7 +12,7 @@ from dsdb_cli.importing.influxdb_files.directories import find_files
 from dsdb_cli.importing.node_directories import is_node_directory
 from dsdb_tools.backup.directory import BackupDirectory, manifest_name
 from dsdb_tools.backup.files.destination import open_destination
-from dsdb_tools.backup.moment import Moment, find_moment, parts_at
+from dsdb_tools.backup.moment import RestorePoint, find_restore_point, parts_at
 from dsdb_tools.backup.shard import open_shard, paths_of
 from dsdbd.coordinator.backup.manifest import Scope, differing, grid_digests
 from dsdbd.errors import CorruptData, NotFound
@@ -28,7 +28,9 @@ if TYPE_CHECKING:
 
 
 @contextlib.contextmanager
-def open_backup(directory: BackupDirectory, options: RestoreOptions, report: Callable[[str], None]) -> Iterator[Moment]:
+def open_backup(
+    directory: BackupDirectory, options: RestoreOptions, report: Callable[[str], None]
+) -> Iterator[RestorePoint]:
     """Choose a backup, and protect it from retention during the block. Raises NotFound, CorruptData, ShellError."""
     moment = choose_backup(directory, options, report)
     with directory.protect(moment.numbers) as problem:
@@ -45,7 +47,7 @@ def open_backup(directory: BackupDirectory, options: RestoreOptions, report: Cal
             raise
 
 
-def _require_backups(directory: BackupDirectory, moment: Moment) -> None:
+def _require_backups(directory: BackupDirectory, moment: RestorePoint) -> None:
     """Raise NotFound if a backup has been removed since it was chosen."""
     if removed := set(moment.numbers) - set(directory.numbers()):
         raise NotFound(
@@ -55,7 +57,7 @@ def _require_backups(directory: BackupDirectory, moment: Moment) -> None:
         )
 
 
-def choose_backup(directory: BackupDirectory, options: RestoreOptions, report: Callable[[str], None]) -> Moment:
+def choose_backup(directory: BackupDirectory, options: RestoreOptions, report: Callable[[str], None]) -> RestorePoint:
     """Select the backup given by ``-number``, the two backups around ``-at``, or the newest backup.
 
     The selection is passed to ``report``. Raises NotFound, CorruptData or ShellError.
@@ -73,12 +75,12 @@ def choose_backup(directory: BackupDirectory, options: RestoreOptions, report: C
             else f"; the newest backup of the whole cluster is {manifest_name(older)} (-number {older})"
         )
         report(f"{manifest_name(number)} is a backup of {scope_text(manifest.scope)} only{hint}")
-    return Moment(number, manifest, None)
+    return RestorePoint(number, manifest, None)
 
 
-def _choose_moment(directory: BackupDirectory, scope: Scope, at_ns: int, report: Callable[[str], None]) -> Moment:
+def _choose_moment(directory: BackupDirectory, scope: Scope, at_ns: int, report: Callable[[str], None]) -> RestorePoint:
     directory.newest()
-    found = find_moment(directory.numbers(), directory.read, scope, at_ns)
+    found = find_restore_point(directory.numbers(), directory.read, scope, at_ns)
     if found is None:
         raise NotFound(
             f"{directory.files.place} holds no complete backup of {scope_text(scope)} from before "

@@ -9,7 +9,7 @@ import msgspec
 
 from dsdb_cli.errors import UsageError
 from dsdb_cli.flags import Kind, Parsed, Value, parse_flags
-from dsdb_cli.server.options import SERVER_FLAGS, ServerOptions, refuse_arguments, server_options, text_or_json
+from dsdb_cli.server.options import SERVER_FLAGS, ServerOptions, reject_arguments, server_options, text_or_json
 from dsdbd.config import Flags
 
 LOG_FILE = Path("/var/log/dsdb/dsdb.log")
@@ -78,11 +78,11 @@ class DoctorOptions(msgspec.Struct, frozen=True):
     output_format: str
 
 
-def parse_report(words: Sequence[str], environ: Mapping[str, str]) -> ReportOptions | None:
+def parse_report(args: Sequence[str], environ: Mapping[str, str]) -> ReportOptions | None:
     """Parse the arguments of ``dsdb report``, or return None if they request help. Raises UsageError."""
     values: dict[str, Value] = {}
     files: list[str] = []
-    unread = tuple(words)
+    unread = tuple(args)
     while unread:
         parsed = parse_flags(REPORT_FLAGS, unread)
         values |= parsed.values
@@ -102,12 +102,12 @@ def parse_report(words: Sequence[str], environ: Mapping[str, str]) -> ReportOpti
     )
 
 
-def parse_doctor(words: Sequence[str]) -> DoctorOptions | None:
+def parse_doctor(args: Sequence[str]) -> DoctorOptions | None:
     """Parse the arguments of ``dsdb doctor``, or return None if they request help. Raises UsageError."""
-    parsed = parse_flags(DOCTOR_FLAGS, words)
+    parsed = parse_flags(DOCTOR_FLAGS, args)
     if parsed.switch("h") or parsed.switch("help"):
         return None
-    refuse_arguments(parsed)
+    reject_arguments(parsed)
     output_format = text_or_json(parsed, "doctor")
     return DoctorOptions(
         _path(parsed.text("config")), Flags(parsed.text("join"), parsed.text("hostname")), output_format

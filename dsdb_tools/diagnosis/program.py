@@ -19,28 +19,28 @@ from dsdbd.diagnostics.node_files import json_text
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
-EXIT_ATTENTION, EXIT_MISTAKES = 1, 2
+EXIT_ATTENTION, EXIT_INVALID_CONFIG = 1, 2
 
 
-def main(words: Sequence[str]) -> int:
+def main(args: Sequence[str]) -> int:
     """Run the command line with this process's environment, and return the exit code."""
     hide_passwords()
     for stream in (sys.stdout, sys.stderr):
         if isinstance(stream, io.TextIOWrapper):
             # The terminal's encoding may not include the arrow that precedes advice.
             stream.reconfigure(errors="backslashreplace")
-    return run(words, os.environ)
+    return run(args, os.environ)
 
 
-def run(words: Sequence[str], environ: Mapping[str, str]) -> int:
+def run(args: Sequence[str], environ: Mapping[str, str]) -> int:
     """Run ``report`` or ``doctor``. The exit code is 1 on error, and 2 for an invalid command line."""
-    program, words = words[0], words[1:]
+    program, args = args[0], args[1:]
     command = _report if program == "report" else _doctor
-    return run_program(program, lambda: command(words, environ))
+    return run_program(program, lambda: command(args, environ))
 
 
-def _report(words: Sequence[str], environ: Mapping[str, str]) -> int:
-    options = parse_report(words, environ)
+def _report(args: Sequence[str], environ: Mapping[str, str]) -> int:
+    options = parse_report(args, environ)
     if options is None:
         sys.stdout.write(REPORT_USAGE)
         return 0
@@ -49,8 +49,8 @@ def _report(words: Sequence[str], environ: Mapping[str, str]) -> int:
     return 0
 
 
-def _doctor(words: Sequence[str], environ: Mapping[str, str]) -> int:
-    options = parse_doctor(words)
+def _doctor(args: Sequence[str], environ: Mapping[str, str]) -> int:
+    options = parse_doctor(args)
     if options is None:
         sys.stdout.write(DOCTOR_USAGE)
         return 0
@@ -61,5 +61,5 @@ def _doctor(words: Sequence[str], environ: Mapping[str, str]) -> int:
     else:
         sys.stdout.write("".join(f"{shown_lines(line)}\n" for line in finding_lines(findings)))
     if not is_configured:
-        return EXIT_MISTAKES
+        return EXIT_INVALID_CONFIG
     return 0 if findings[0].urgency is Urgency.PASS else EXIT_ATTENTION

@@ -29,19 +29,19 @@ if TYPE_CHECKING:
     from dsdb_tools.offline.survey import SourceShard
 
 
-def main(words: Sequence[str]) -> int:
+def main(arguments: Sequence[str]) -> int:
     """Run the import with the given arguments. SIGTERM is handled like Ctrl-C, so temporary files are removed."""
     hide_passwords()
     signal.signal(signal.SIGTERM, signal.default_int_handler)
-    return run(words, os.environ)
+    return run(arguments, os.environ)
 
 
-def run(words: Sequence[str], environ: Mapping[str, str]) -> int:
+def run(arguments: Sequence[str], environ: Mapping[str, str]) -> int:
     """Run the import and return its exit status.
 
     The status is 0 on success, 1 if any data was not read or not stored, and 2 for an invalid command line.
     """
-    return run_program("import", lambda: _run(parse_import(words, environ)))
+    return run_program("import", lambda: _run(parse_import(arguments, environ)))
 
 
 def _run(options: ImportOptions) -> int:

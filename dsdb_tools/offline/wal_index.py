@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 from dsdbd.storage.bad_sectors import read_around_bad_sectors
 from dsdbd.storage.problems import CORRUPT_DIR
 from dsdbd.storage.wal.checkpoint import LOG_ID_FILE
-from dsdbd.storage.wal.format import Damage, RecordKind, read_record, read_records
+from dsdbd.storage.wal.format import CorruptionReport, RecordKind, read_record, read_records
 from dsdbd.storage.wal.log import log_files
 
 if TYPE_CHECKING:
@@ -56,7 +56,7 @@ class WalIndex:
 
     def _add_file(self, number: int, path: Path, findings: Findings) -> None:
         data, unreadable_at = read_around_bad_sectors(path)
-        damage = Damage()
+        damage = CorruptionReport()
         for offset, record in read_records(memoryview(data), damage, last_file=number == self.last_file):
             if record.kind is RecordKind.DROP:
                 self._offsets.pop(record.key, None)

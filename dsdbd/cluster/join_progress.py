@@ -12,7 +12,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
 log = structlog.get_logger("formation")
-_SAY_AGAIN_S = 30.0
+_LOG_INTERVAL_S = 30.0
 _MAX_REMEMBERED = 64
 """The maximum number of messages tracked to suppress repeated log lines."""
 
@@ -25,20 +25,20 @@ class JoinProgress(msgspec.Struct):
     on_change: Callable[[str], None] | None = None
     _said_s: dict[str, float] = msgspec.field(default_factory=dict)
 
-    def say(self, sentence: str) -> None:
+    def say(self, message: str) -> None:
         """Report why the node is waiting, logging each message immediately and then at most every 30 s.
 
         The limit applies per message, because a node that contacts three peers gets three reasons in every round.
         """
         now_s = asyncio.get_running_loop().time()
-        if sentence != self.waiting:
-            self.waiting = sentence
+        if message != self.waiting:
+            self.waiting = message
             if self.on_change is not None:
-                self.on_change(sentence)
-        if now_s - self._said_s.get(sentence, -_SAY_AGAIN_S) < _SAY_AGAIN_S:
+                self.on_change(message)
+        if now_s - self._said_s.get(message, -_LOG_INTERVAL_S) < _LOG_INTERVAL_S:
             return
-        self._said_s.pop(sentence, None)
+        self._said_s.pop(message, None)
         if len(self._said_s) >= _MAX_REMEMBERED:
             del self._said_s[next(iter(self._said_s))]
-        self._said_s[sentence] = now_s
-        log.info("waiting", reason=sentence)
+        self._said_s[message] = now_s
+        log.info("waiting", reason=message)

@@ -18,8 +18,8 @@ if TYPE_CHECKING:
 _FIRST_TIMEOUT_S = 2.0
 _FIRST_PROBES_S = 1.0
 _CONFIRM_TIMEOUT_S = 5.0
-_AGAIN_S = 5.0
-_LOOK_S = 0.05
+_RETRY_DELAY_S = 5.0
+_POLL_INTERVAL_S = 0.05
 
 
 async def reach_index(node: LocalNode, index: int, timeout_s: float) -> None:
@@ -73,7 +73,7 @@ class MetadataCatchUp:
     async def _catch_up_metadata(self) -> int | None:
         """Try to catch up; return the detector's absence counter on success, otherwise None."""
         node, now_s = self._node, asyncio.get_running_loop().time()
-        if now_s - self._tried_s < _AGAIN_S and node.metadata.state.index and not node.metadata.leader():
+        if now_s - self._tried_s < _RETRY_DELAY_S and node.metadata.state.index and not node.metadata.leader():
             return None
         absence = self._detector.absence()
         try:
@@ -94,11 +94,11 @@ class MetadataCatchUp:
         while True:
             left_s = deadline_s - asyncio.get_running_loop().time()
             try:
-                return await self._node.metadata.barrier(max(left_s, _LOOK_S))
+                return await self._node.metadata.barrier(max(left_s, _POLL_INTERVAL_S))
             except NoLeader:
-                if left_s <= _LOOK_S:
+                if left_s <= _POLL_INTERVAL_S:
                     raise
-            await asyncio.sleep(_LOOK_S)
+            await asyncio.sleep(_POLL_INTERVAL_S)
 
     async def newer(self) -> bool:
         """Apply every change committed so far, and return True if there were any. Raises NoLeader."""

@@ -126,7 +126,7 @@ class MetadataFollower:
     def _nodes(self) -> list[str]:
         # Some meta nodes are not voters; they reject the request immediately.
         known = [node.tcp_addr for node in self._metadata.state.meta_nodes if node.tcp_addr != self._own_address]
-        known.sort(key=lambda address: (self._peers.lately_away(address), address != self._leader))
+        known.sort(key=lambda address: (self._peers.recently_unreachable(address), address != self._leader))
         return list(dict.fromkeys((*(known or self._first_nodes), *self._join)))
 
     async def _follow(self) -> None:

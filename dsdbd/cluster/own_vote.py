@@ -19,7 +19,7 @@ import msgspec
 import structlog
 
 from dsdbd.cluster.metadata_follower import MetadataFollower
-from dsdbd.errors import DSDBError, MembershipRefused, StartError, StorageCorrupt
+from dsdbd.errors import DSDBError, MembershipRejected, StartError, StorageCorrupt
 from dsdbd.meta.identity import Phase, replace_member
 from dsdbd.meta.raft import RaftNode, RaftTimings
 from dsdbd.meta.raft_backend import MetadataStateMachine, RaftBackend, creates_objects
@@ -73,15 +73,15 @@ class OwnVote:
         if identity.follows or (identity.meta_id is None if is_member else not self._node.config.meta.enabled):
             await self._make_follower(identity.voters).start()
         else:
-            self._refuse_lost_log(identity)
+            self._check_raft_log_exists(identity)
             await self._start_raft()
-            self._refuse_half_recovery(identity)
+            self._check_recovery_complete(identity)
         self._started.set()
 
     async def take(self, voters: tuple[str, ...], recovered_ns: int) -> None:
         """Start Raft as a learner of ``voters``, which are about to promote this node; idempotent.
 
-        Raises MembershipRefused if this node may not vote, and any error that ``start`` raises.
+        Raises MembershipRejected if this node may not vote, and any error that ``start`` raises.
         """
         # The node serves requests while it starts, and an offer at that time would start a second Raft instance.
         await self._started.wait()
@@ -90,9 +90,9 @@ class OwnVote:
         async with self._changing:
             node, raft = self._node, self._node.metadata.raft
             if recovered_ns < self._identity.recovered_ns:
-                raise MembershipRefused(f"{node.addresses.tcp} already follows metadata from a later recovery")
+                raise MembershipRejected(f"{node.addresses.tcp} already follows metadata from a later recovery")
             if not node.config.meta.enabled or self._identity.meta_id is None:
-                raise MembershipRefused(f"{node.addresses.tcp} cannot vote: [meta] enabled is false on that node")
+                raise MembershipRejected(f"{node.addresses.tcp} cannot vote: [meta] enabled is false on that node")
             if raft is not None and not raft.status().removed:
                 # A node that is changing its address is a learner already, and must now keep its log.
                 self._offered_s = time.monotonic()
@@ -101,7 +101,7 @@ class OwnVote:
                 follows=True, voters=voters, recovered_ns=recovered_ns, tcp_addr=node.addresses.tcp
             )
             await self._end_backend(node.metadata.backend)
-            await asyncio.to_thread(self._lay_aside)
+            await asyncio.to_thread(self._archive_raft_log)
             await self._start_raft()
             # From here on a missing log is an error, because it will hold votes.
             await node.update_identity(follows=False)
@@ -173,7 +173,7 @@ class OwnVote:
             await node.update_identity(follows=True, recovered_ns=recovered_ns)
             follower = None if ended is None else self._make_follower(identity.voters)
             await self._end_backend(ended)
-            place = await asyncio.to_thread(self._lay_aside)
+            place = await asyncio.to_thread(self._archive_raft_log)
             log.warning("metadata were recovered at another node, following that", former_log=str(place))
             if follower is not None:
                 await follower.start()
@@ -204,7 +204,7 @@ class OwnVote:
         if backend is not None:
             await backend.stop()
 
-    def _lay_aside(self) -> Path | None:
+    def _archive_raft_log(self) -> Path | None:
         """Rename the obsolete Raft directory and return its new path, or None if there is no journal."""
         directory = self._node.config.meta.dir / "raft"
         if not (directory / "raft.journal").exists():
@@ -256,12 +256,12 @@ class OwnVote:
             locate=node.peers.current,
             security=node.peers.security,
         )
-        await _start_whole(raft)
+        await _start_shielded(raft)
         node.metadata.backend = RaftBackend(raft)
         assert self._listener is not None
         self._listener.open_raft(raft)
 
-    def _refuse_lost_log(self, identity: Identity) -> None:
+    def _check_raft_log_exists(self, identity: Identity) -> None:
         """Raise StorageCorrupt if a voter's Raft log is missing, because it could vote twice in one term."""
         directory = self._node.config.meta.dir / "raft"
         if identity.phase is Phase.MEMBER and not (directory / "raft.journal").exists():
@@ -271,7 +271,7 @@ class OwnVote:
                 f"{replace_member(identity.meta_id, identity.data_id)}."
             )
 
-    def _refuse_half_recovery(self, identity: Identity) -> None:
+    def _check_recovery_complete(self, identity: Identity) -> None:
         """Raise StartError if the identity records a recovery that the Raft log does not reflect."""
         raft, state = self._node.metadata.raft, self._node.metadata.state
         votes = raft is not None and identity.tcp_addr in raft.status().voters
@@ -279,7 +279,7 @@ class OwnVote:
             raise StartError("the recovery of this node was interrupted: run dsdbd recover once more, then start it")
 
 
-async def _start_whole(raft: RaftNode) -> None:
+async def _start_shielded(raft: RaftNode) -> None:
     """Start a Raft node; if cancelled, let the startup finish and then stop the node.
 
     An interrupted startup would leave connections attached to a thread that no longer exists.

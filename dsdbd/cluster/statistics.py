@@ -9,7 +9,7 @@ Counters = Mapping[str, int]
 TaggedCounters = list[tuple[dict[str, str], Mapping[str, int | float]]]
 
 
-class Figures(NamedTuple):
+class StatisticsRow(NamedTuple):
     """One row of statistics. ``name`` identifies the kind of object, and ``tags`` identify the instance."""
 
     name: str
@@ -36,7 +36,7 @@ class Statistics:
         """Return a snapshot of the untagged counters of each service."""
         return {service: dict(counters) for service, counters in self._services.items()}
 
-    def figures(self) -> list[Figures]:
+    def figures(self) -> list[StatisticsRow]:
         """Return a snapshot of all counters, with untagged rows before tagged rows."""
-        whole = [Figures(service, {}, counters) for service, counters in self.services().items()]
-        return whole + [Figures(service, *row) for service, rows in self._tagged.items() for row in rows()]
+        whole = [StatisticsRow(service, {}, counters) for service, counters in self.services().items()]
+        return whole + [StatisticsRow(service, *row) for service, rows in self._tagged.items() for row in rows()]

@@ -13,8 +13,8 @@ setting to ``schema/removed.py``, so that old files still load.
 from dsdbd.config.advertised_host import AdvertisedHost, advertised_address, advertised_host
 from dsdbd.config.directories import directories_of
 from dsdbd.config.load import PACKAGED_BASE, Flags, cluster_file_digest, cluster_file_secret, load_config
-from dsdbd.config.readable_secrets import hiding_command, readable_secret_warnings
-from dsdbd.config.reload import Reload, take_over
+from dsdbd.config.readable_secrets import readable_secret_warnings, restrict_access_command
+from dsdbd.config.reload import Reload, apply_reload
 from dsdbd.config.render import changed_settings, render_config, shown_settings
 from dsdbd.config.schema.sections import ClusterFile, Config
 from dsdbd.config.values import join_address, split_address
@@ -28,16 +28,16 @@ __all__ = [
     "Reload",
     "advertised_address",
     "advertised_host",
+    "apply_reload",
     "changed_settings",
     "cluster_file_digest",
     "cluster_file_secret",
     "directories_of",
-    "hiding_command",
     "join_address",
     "load_config",
     "readable_secret_warnings",
     "render_config",
+    "restrict_access_command",
     "shown_settings",
     "split_address",
-    "take_over",
 ]

@@ -13,10 +13,10 @@ if TYPE_CHECKING:
 
 ALIAS, ADMIN = "[http] alias-bind-address", "[admin] bind-address"
 PGSQL = "[sql] pgsql-bind-address"
-FURTHER_SETTINGS = (ALIAS, ADMIN, PGSQL)
+OPTIONAL_ADDRESS_SETTINGS = (ALIAS, ADMIN, PGSQL)
 
 
-class FurtherAddress(msgspec.Struct, frozen=True):
+class OptionalAddress(msgspec.Struct, frozen=True):
     """An optional listener address. If it cannot be bound, the node runs without it."""
 
     setting: str
@@ -25,7 +25,7 @@ class FurtherAddress(msgspec.Struct, frozen=True):
     """True if the setting specifies a host, instead of inheriting the host of ``[http] bind-address``."""
 
 
-def further_addresses(config: Config) -> list[FurtherAddress]:
+def extra_http_addresses(config: Config) -> list[OptionalAddress]:
     """Return the enabled additional addresses of the HTTP API. The list is empty if the API is disabled."""
     http, admin = config.http, config.admin
     if not http.enabled:
@@ -39,7 +39,7 @@ def further_addresses(config: Config) -> list[FurtherAddress]:
     return found
 
 
-def pgsql_address(config: Config) -> FurtherAddress | None:
+def pgsql_address(config: Config) -> OptionalAddress | None:
     """Return the address for PostgreSQL clients, or None if that listener is disabled."""
     if not (config.sql.enabled and config.sql.pgsql_bind_address):
         return None
@@ -48,12 +48,12 @@ def pgsql_address(config: Config) -> FurtherAddress | None:
     return _address(PGSQL, config.sql.pgsql_bind_address, default_host)
 
 
-def optional_addresses(config: Config) -> list[FurtherAddress]:
+def optional_addresses(config: Config) -> list[OptionalAddress]:
     """Return all enabled optional addresses, for both HTTP and PostgreSQL."""
     pgsql = pgsql_address(config)
-    return [*further_addresses(config), *([] if pgsql is None else [pgsql])]
+    return [*extra_http_addresses(config), *([] if pgsql is None else [pgsql])]
 
 
-def _address(setting: str, written: str, default_host: str) -> FurtherAddress:
+def _address(setting: str, written: str, default_host: str) -> OptionalAddress:
     host, port = split_address(written)
-    return FurtherAddress(setting, join_address(host or default_host, port), bool(host))
+    return OptionalAddress(setting, join_address(host or default_host, port), bool(host))

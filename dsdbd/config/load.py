@@ -13,7 +13,7 @@ import msgspec
 from msgspec.structs import replace
 
 from dsdbd.config import rules
-from dsdbd.config.cluster_file.own_machine import own_part
+from dsdbd.config.cluster_file.own_machine import local_settings
 from dsdbd.config.cluster_file.precedence import drop_defaults
 from dsdbd.config.cluster_file.reader import MachinesFile, read_machines
 from dsdbd.config.ineffective import ineffective_settings
@@ -92,7 +92,7 @@ def load_config(
     sources = [file, read_environment(environ, entries), read_flags(overrides.settings)]
     shared = None
     if machines is not None and cluster is not None:
-        source, shared = own_part(machines, cluster, sources)
+        source, shared = local_settings(machines, cluster, sources)
         drop_defaults(file, text, source)
         sources.insert(0, source)
     return replace(_Builder(sources, environ, base).build(entries), source=path, cluster_file=shared)
@@ -232,9 +232,9 @@ class _Builder:
         given = self._given.get(key_path)
         if given is None:
             return self._default(key_path, setting)
-        return self._whole_path(key_path, given.value) if isinstance(given.value, Path) else given.value
+        return self._expand_path(key_path, given.value) if isinstance(given.value, Path) else given.value
 
-    def _whole_path(self, key_path: KeyPath, path: Path) -> Path:
+    def _expand_path(self, key_path: KeyPath, path: Path) -> Path:
         """Return ``path`` with "~" and environment variables expanded."""
         text = str(path)
         for found in _PLACEHOLDER.finditer(text):

@@ -46,10 +46,10 @@ def _exposure(path: Path, secret: str) -> str:
         return ""
     if not mode & stat.S_IROTH:
         return ""
-    return f"every user on this host can read {secret} in {path}; run: {hiding_command(path)}"
+    return f"every user on this host can read {secret} in {path}; run: {restrict_access_command(path)}"
 
 
-def hiding_command(path: Path) -> str:
+def restrict_access_command(path: Path) -> str:
     """Return a shell command that hides a file from other users but keeps it readable for the current user."""
     found, named = path.stat(), shlex.quote(str(path))
     groups = {os.getegid(), *os.getgroups()}

@@ -26,7 +26,7 @@ class Reload(NamedTuple):
     need_restart: tuple[str, ...]
 
 
-def take_over(running: Config, read: Config) -> Reload:
+def apply_reload(running: Config, read: Config) -> Reload:
     """Apply the reloadable changes in ``read`` to ``running``, and list the changes that require a restart."""
     taken: list[str] = []
     need_restart: list[str] = []

@@ -14,7 +14,7 @@ from dsdbd.config.line_numbers import KeyPath, locate_keys
 from dsdbd.config.schema.removed import RELEASED_DEFAULTS, RENAMED_SECTIONS, SECTIONS_WITHOUT_EFFECT
 from dsdbd.config.schema.table import SECTIONS, TOP, Section
 from dsdbd.config.sources import RANK_FILE, SECRET_KEY, Problem, Source, key_name, nearest, shown_setting
-from dsdbd.text.typed_toml import meant_toml
+from dsdbd.text.typed_toml import repair_toml
 
 MAX_ARRAY_ENTRIES = 100
 """The maximum number of listeners per protocol. Each needs its own port, so a longer list must be an error."""
@@ -22,7 +22,7 @@ MAX_ARRAY_ENTRIES = 100
 
 def read_toml(text: str, name: str) -> Source:
     """Parse the text of a configuration file. ``name`` is the file name to use in error messages."""
-    source, text = Source(), meant_toml(text)
+    source, text = Source(), repair_toml(text)
     document = parse_toml(text, name, source, RANK_FILE)
     if document is not None:
         read_settings(source, name, locate_keys(text), _without_released_defaults(document, text), RANK_FILE)
@@ -196,10 +196,10 @@ def _unknown_key(section: Section, key_path: KeyPath, raw: object) -> str:
     # The string value of an unknown key may be a secret.
     hidden = SECRET_KEY.search(close) or (not close and isinstance(raw, str))
     shown = f"{where} {key}" if hidden else shown_setting(f"{where} {key}", key, raw)
-    return f"{shown}: unknown key; {_meant_key(section, key, known)}"
+    return f"{shown}: unknown key; {_suggest_key(section, key, known)}"
 
 
-def _meant_key(section: Section, key: str, known: Iterable[str]) -> str:
+def _suggest_key(section: Section, key: str, known: Iterable[str]) -> str:
     """Suggest a fix for an unknown key: a different spelling or a different section."""
     if section.name == "hinted-handoff" and key == "retry-max":
         return "did you mean retry-max-interval?"

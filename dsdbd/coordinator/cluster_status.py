@@ -11,14 +11,14 @@ import msgspec
 
 from dsdbd.cluster.health import FAIL, PASS, WARN
 from dsdbd.cluster.membership.closed_nodes import full_nodes
-from dsdbd.cluster.membership.messages import StatusAnswer
-from dsdbd.coordinator.health_checks import ABOUT_OTHERS, count_shards
+from dsdbd.cluster.membership.messages import StatusResponse
+from dsdbd.coordinator.health_checks import PEER_CHECK_NAMES, count_shards
 from dsdbd.coordinator.open_access import notices
 from dsdbd.coordinator.zone_shortages import nodes_without_zone, shortages
 from dsdbd.decoding import decode_json
 from dsdbd.errors import DSDBError
 from dsdbd.meta import recovery
-from dsdbd.meta.placement.votes import losses_borne
+from dsdbd.meta.placement.votes import failures_tolerated
 from dsdbd.meta.state import authentication, backups, lookups
 from dsdbd.replication.transfer.pauses import time_left
 from dsdbd.version import VERSION
@@ -34,7 +34,7 @@ if TYPE_CHECKING:
     from dsdbd.replication.handoff.service import HintedHandoff
     from dsdbd.replication.transfer.receiver import ShardReceiver
 
-_ASK_TIMEOUT_S = 1.0
+_STATUS_TIMEOUT_S = 1.0
 
 
 class ClusterStatus:
@@ -56,19 +56,19 @@ class ClusterStatus:
         self._checks = checks
         self._activity = activity
 
-    def own(self, *, with_activity: bool = False) -> StatusAnswer:
+    def own(self, *, with_activity: bool = False) -> StatusResponse:
         """Return this node's status, for the node that is collecting the cluster status."""
         node = self._node
         raft = node.metadata.raft
         status = None if raft is None else raft.status()
-        return StatusAnswer(
+        return StatusResponse(
             uuid=node.uuid,
             version=VERSION,
             applied_index=node.metadata.state.index,
             commit_index=0 if status is None else status.commit_index,
             term=0 if status is None else status.term,
             leader=node.metadata.leader(),
-            problems=tuple(check.message for check in node.health.failed() if check.name not in ABOUT_OTHERS),
+            problems=tuple(check.message for check in node.health.failed() if check.name not in PEER_CHECK_NAMES),
             notices=(*notices(node.config, node.metadata.state), *node.health.notices()),
             silent=tuple(sorted(self._detector.down_reasons())),
             kept_bytes=self._handoff.counters["bytes"],
@@ -88,29 +88,35 @@ class ClusterStatus:
         node = self._node
         state, now_ns = node.metadata.state, node.clock.now_ns()
         rows = _registered(state, now_ns)
-        answers = await asyncio.gather(*(self._ask(uuid, row["tcp_addr"], with_activity) for uuid, row in rows.items()))
+        responses = await asyncio.gather(
+            *(self._fetch_status(uuid, row["tcp_addr"], with_activity) for uuid, row in rows.items())
+        )
         silent: list[str] = []
         problems: list[str] = []
         notes: list[str] = [*recovery.notices(state, now_ns), *nodes_without_zone(state)]
         unreached: list[tuple[str, str]] = []
         leader_addr = node.metadata.leader()
-        newest = max([answer.applied_index for answer in answers if isinstance(answer, StatusAnswer)], default=0)
-        contacts = {address: round(age_s, 1) for address, age_s in self._detector.answer_ages_s().items()}
-        for (uuid, row), answer in zip(rows.items(), answers, strict=True):
+        newest = max(
+            [response.applied_index for response in responses if isinstance(response, StatusResponse)], default=0
+        )
+        contacts = {address: round(age_s, 1) for address, age_s in self._detector.response_ages_s().items()}
+        for (uuid, row), response in zip(rows.items(), responses, strict=True):
             row["is_leader"] = row["tcp_addr"] == leader_addr and "meta" in row["roles"]
             if with_activity:
-                row["activity"] = answer.activity if isinstance(answer, StatusAnswer) else None
-            if isinstance(answer, StatusAnswer):
-                row.update(_answered(answer, newest, is_self=uuid == node.uuid))
-                problems += [f"{row['tcp_addr']}: {problem}" for problem in answer.problems]
-                notes += [f"{row['tcp_addr']}: {notice}" for notice in answer.notices]
-                unreached += [(row["tcp_addr"], address) for address in answer.silent]
+                row["activity"] = response.activity if isinstance(response, StatusResponse) else None
+            if isinstance(response, StatusResponse):
+                row.update(_reachable_node_fields(response, newest, is_self=uuid == node.uuid))
+                problems += [f"{row['tcp_addr']}: {problem}" for problem in response.problems]
+                notes += [f"{row['tcp_addr']}: {notice}" for notice in response.notices]
+                unreached += [(row["tcp_addr"], address) for address in response.silent]
             else:
-                row.update(state="down", message=answer, last_contact_s=contacts.get(row["tcp_addr"]))
+                row.update(state="down", message=response, last_contact_s=contacts.get(row["tcp_addr"]))
                 if not row["paused_s"]:
-                    silent.append(_silence(row, answer))
-        notes += [_pause(row) for row in rows.values() if row["paused_s"]]
-        _set_waiting(rows.values(), [answer.kept_for for answer in answers if isinstance(answer, StatusAnswer)])
+                    silent.append(_unreachable_message(row, response))
+        notes += [_pause_notice(row) for row in rows.values() if row["paused_s"]]
+        _set_waiting(
+            rows.values(), [response.kept_for for response in responses if isinstance(response, StatusResponse)]
+        )
         set_clocks(rows.values(), self._detector.clocks_ahead_s())
         problems += _broken_links(unreached, rows.values())
         problems += [check.message for check in node.health.failed() if not rows]
@@ -132,28 +138,31 @@ class ClusterStatus:
             "problems": _distinct(problems),
             "notices": notes,
             "leader": None if leader is None else {"meta_id": leader.id, "tcp_addr": leader.tcp_addr},
-            **_progress([answer for answer in answers if isinstance(answer, StatusAnswer)]),
+            **_progress([response for response in responses if isinstance(response, StatusResponse)]),
             "nodes": sorted(rows.values(), key=lambda row: row["meta_id"] or row["data_id"] or row["query_id"]),
-            "losses_borne": {"metadata": _set_votes(answers, rows.values(), node.peers.current), **shards.to_spare()},
-            "shards": _numbers(shards),
+            "losses_borne": {
+                "metadata": _set_votes(responses, rows.values(), node.peers.current),
+                **shards.failures_tolerated(),
+            },
+            "shards": _shard_summary(shards),
             "moves": _moves(state, rows.values()),
             "handoff_bytes": sum(row["kept_bytes"] or 0 for row in rows.values()),
             "backup": None if (last := backups.last_backup(state, now_ns)) is None else last._asdict(),
         }
 
-    async def _ask(self, uuid: str, address: str, with_activity: bool) -> StatusAnswer | str:
+    async def _fetch_status(self, uuid: str, address: str, with_activity: bool) -> StatusResponse | str:
         if uuid == self._node.uuid:
             return self.own(with_activity=with_activity)
         known = self._detector.down_reasons()
         if address in known:
             return known[address]
         try:
-            async with asyncio.timeout(_ASK_TIMEOUT_S):
+            async with asyncio.timeout(_STATUS_TIMEOUT_S):
                 path = "/cluster/state?activity=1&databases=1" if with_activity else "/cluster/state"
-                raw = await self._node.peers.call(address, "GET", path, timeout_s=_ASK_TIMEOUT_S)
-            return decode_json(raw, StatusAnswer)
+                raw = await self._node.peers.call(address, "GET", path, timeout_s=_STATUS_TIMEOUT_S)
+            return decode_json(raw, StatusResponse)
         except TimeoutError:
-            return f"no response within {_ASK_TIMEOUT_S:g}s"
+            return f"no response within {_STATUS_TIMEOUT_S:g}s"
         except (DSDBError, msgspec.MsgspecError) as error:
             return str(error)
 
@@ -170,21 +179,21 @@ def _broken_links(unreached: Iterable[tuple[str, str]], rows: Collection[dict[st
 
 
 def _set_votes(
-    answers: Iterable[StatusAnswer | str], rows: Iterable[dict[str, Any]], current: Callable[[str], str]
+    responses: Iterable[StatusResponse | str], rows: Iterable[dict[str, Any]], current: Callable[[str], str]
 ) -> int | None:
     """Mark the voters in ``rows``, and return how many more can fail without losing the Raft quorum.
 
     The result is None if no voter responded, and negative if the quorum is already lost.
     """
-    told = [one for one in answers if isinstance(one, StatusAnswer) and one.voters]
-    if not told:
+    voter_responses = [one for one in responses if isinstance(one, StatusResponse) and one.voters]
+    if not voter_responses:
         return None
     # The Raft configuration may still list a voter under its previous address.
-    voters, there = {current(one) for one in max(told, key=lambda one: one.commit_index).voters}, 0
+    voters, there = {current(one) for one in max(voter_responses, key=lambda one: one.commit_index).voters}, 0
     for row in rows:
         row["votes"] = row["tcp_addr"] in voters
         there += row["votes"] and row["state"] == "up"
-    return losses_borne(len(voters), there)
+    return failures_tolerated(len(voters), there)
 
 
 def _registered(state: MetaState, now_ns: int) -> dict[str, dict[str, Any]]:
@@ -231,18 +240,18 @@ def set_clocks(rows: Collection[dict[str, Any]], ahead_s: Mapping[str, float]) -
             row["clock_ahead_s"] = round(known[row["tcp_addr"]] - middle_s, 3)
 
 
-def _answered(answer: StatusAnswer, newest: int, *, is_self: bool) -> dict[str, Any]:
+def _reachable_node_fields(response: StatusResponse, newest: int, *, is_self: bool) -> dict[str, Any]:
     """Return the status fields of a reachable node. ``newest`` is the highest metadata index in the cluster."""
     return {
         "state": "up",
         # Version 0.2.0 reports itself as 0.1.0. Unlike the real 0.1.0, it reports whether it encrypts.
-        "version": "0.2.0" if answer.version == "0.1.0" and answer.encrypts is not None else answer.version,
-        "applied_index": answer.applied_index,
-        "lag": newest - answer.applied_index,
-        "message": "; ".join(answer.problems),
-        "kept_bytes": answer.kept_bytes,
-        "copied_bytes": answer.copied_bytes,
-        "encrypts": answer.encrypts,
+        "version": "0.2.0" if response.version == "0.1.0" and response.encrypts is not None else response.version,
+        "applied_index": response.applied_index,
+        "lag": newest - response.applied_index,
+        "message": "; ".join(response.problems),
+        "kept_bytes": response.kept_bytes,
+        "copied_bytes": response.copied_bytes,
+        "encrypts": response.encrypts,
         # The node has just responded, even if the failure detector has not probed it yet.
         "last_contact_s": None if is_self else 0.0,
     }
@@ -253,14 +262,14 @@ def _distinct(problems: Collection[str]) -> list[str]:
     return [one for one in dict.fromkeys(problems) if one.partition(": ")[2] not in problems]
 
 
-def _silence(row: Mapping[str, Any], reason: str) -> str:
+def _unreachable_message(row: Mapping[str, Any], reason: str) -> str:
     """Return the problem message for an unreachable node."""
     number = row["data_id"] or row["meta_id"]
     end = f"dsdb node replace {number} NEW" if number else f"dsdb node remove {row['query_id']}"
     return f"{row['tcp_addr']} is unreachable: {reason}; start it, or if it is permanently lost, run: {end}"
 
 
-def _pause(row: Mapping[str, Any]) -> str:
+def _pause_notice(row: Mapping[str, Any]) -> str:
     """Return the notice for a paused node."""
     now = "and is unreachable" if row["state"] == "down" else "and receives no new shards"
     return (
@@ -269,11 +278,11 @@ def _pause(row: Mapping[str, Any]) -> str:
     )
 
 
-def _progress(answers: Collection[StatusAnswer]) -> dict[str, int | None]:
+def _progress(responses: Collection[StatusResponse]) -> dict[str, int | None]:
     """Return the highest Raft term and commit index, or None for each if only non-voters (which report 0) responded."""
     return {
-        "term": max((answer.term for answer in answers), default=0) or None,
-        "commit_index": max((answer.commit_index for answer in answers), default=0) or None,
+        "term": max((response.term for response in responses), default=0) or None,
+        "commit_index": max((response.commit_index for response in responses), default=0) or None,
     }
 
 
@@ -305,7 +314,7 @@ def _row(tcp_addr: str) -> dict[str, Any]:
     }
 
 
-def _numbers(shards: ShardCounts) -> dict[str, int]:
+def _shard_summary(shards: ShardCounts) -> dict[str, int]:
     return {
         "groups": shards.groups,
         "total": shards.total,
@@ -316,7 +325,7 @@ def _numbers(shards: ShardCounts) -> dict[str, int]:
 
 def _moves(state: MetaState, rows: Iterable[dict[str, Any]]) -> dict[str, Any]:
     """Summarize shard movement: running transfers, bytes copied, missing and surplus replicas, draining nodes."""
-    missing, surplus = unassigned_copies(state)
+    missing, surplus = unassigned_replicas(state)
     return {
         "copies": sum(len(place.shard.incoming) for place in lookups.stored_shards(state)),
         "copied_bytes": sum(row["copied_bytes"] or 0 for row in rows),
@@ -326,7 +335,7 @@ def _moves(state: MetaState, rows: Iterable[dict[str, Any]]) -> dict[str, Any]:
     }
 
 
-def unassigned_copies(state: MetaState) -> tuple[int, int]:
+def unassigned_replicas(state: MetaState) -> tuple[int, int]:
     """Return how many replicas must still be assigned and removed to match the current replication factors."""
     missing = surplus = 0
     most = len(state.data_nodes)

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from dsdbd.cluster.membership.failure_detector import FailureDetector
     from dsdbd.meta.state.meta_state import MetaState
 
-ABOUT_OTHERS = frozenset(("peers", "partition", "shards", "authentication", "backup", "machines", "tls"))
+PEER_CHECK_NAMES = frozenset(("peers", "partition", "shards", "authentication", "backup", "machines", "tls"))
 """The checks that concern other nodes. The cluster status omits them because it detects those problems itself."""
 
 
@@ -42,7 +42,7 @@ class ShardCounts(NamedTuple):
     writes_to_spare: int | None = None
     unwritable: Sequence[int] = ()
 
-    def to_spare(self) -> dict[str, int | None]:
+    def failures_tolerated(self) -> dict[str, int | None]:
         """Return how many more data nodes can fail with all shards still readable, and with all still writable.
 
         Both values are None if there are no shards.
@@ -90,10 +90,10 @@ def count_shards(state: MetaState, down: Collection[int], paused: Collection[int
         owners = place.shard.owners
         # A paused node receives no new replicas, so a replica that only it could take is not missing yet.
         wanted = min(place.policy.replica_n, most - len(paused_ids.difference(owners)))
-        answering = sum(owner not in down for owner in owners)
-        reads.append(answering - 1)
-        writes.append(answering - _needed(place.policy.consistency, len(owners)))
-        if not answering:
+        reachable = sum(owner not in down for owner in owners)
+        reads.append(reachable - 1)
+        writes.append(reachable - _needed(place.policy.consistency, len(owners)))
+        if not reachable:
             unavailable.append(place.shard.id)
         elif sum(owner not in down or owner in paused for owner in owners) < wanted:
             under_replicated.append(place.shard.id)
@@ -131,7 +131,7 @@ class HealthChecks:
             yield Check("leader", WARN if self._detector.expects_leader() else FAIL, self.no_leader())
         for problem in (*node.warnings, *readable_secret_warnings(node.config)):
             yield Check("configuration", WARN, problem)
-        yield from self._about_others()
+        yield from self._peer_checks()
         for problem in authentication.problems(node.metadata.state):
             yield Check("authentication", WARN, problem)
         for problem in self._detector.protection_gaps():
@@ -145,14 +145,14 @@ class HealthChecks:
         for peer, reason in node.refused_peers.current({peer.address for peer in peers if peer.connected}).items():
             yield Check("refused", WARN, f"{peer}: {reason}")
 
-    def _about_others(self) -> Iterator[Check]:
+    def _peer_checks(self) -> Iterator[Check]:
         """Yield warnings about unreachable nodes and the shards that they affect."""
         silent = self._detector.down_reasons()
         if not silent:
             return
         state, paused = self._node.metadata.state, self._node.paused_nodes()
         if self._detector.is_cut_off() and silent.keys() - paused.values():
-            others = len(self._detector.answer_ages_s())
+            others = len(self._detector.response_ages_s())
             yield Check(
                 "partition",
                 WARN,
@@ -180,10 +180,10 @@ class HealthChecks:
             )
         missing = [peer.address for peer in status.peers if not peer.connected and peer.address in status.voters]
         have = len(status.voters) - len(missing)
-        sentence = f"the meta nodes have no leader: {have} of {len(status.voters)} voters are reachable"
+        message = f"the meta nodes have no leader: {have} of {len(status.voters)} voters are reachable"
         if not missing:
-            return f"{sentence}; an election is in progress"
-        return f"{sentence}; start the missing nodes or check the network: {', '.join(missing)}"
+            return f"{message}; an election is in progress"
+        return f"{message}; start the missing nodes or check the network: {', '.join(missing)}"
 
     def why_not_ready(self, purpose: str) -> str:
         """Return the reason why this node is not ready for requests, or an empty string if it is ready.

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from dsdbd.cluster.rpc.secret import is_loopback
 from dsdbd.config import split_address
-from dsdbd.config.further_addresses import further_addresses, pgsql_address
+from dsdbd.config.further_addresses import extra_http_addresses, pgsql_address
 from dsdbd.meta.state import lookups
 
 if TYPE_CHECKING:
@@ -40,7 +40,7 @@ def notices(config: Config, state: MetaState) -> Iterator[str]:
             "user. Generate a longer secret with 'openssl rand -hex 32'"
         )
     # An address without an explicit host binds to the HTTP API's host.
-    further = {one.setting: one.address for one in further_addresses(config) if one.has_own_host}
+    further = {one.setting: one.address for one in extra_http_addresses(config) if one.has_own_host}
     open_to_all = _beyond_loopback(("[http] bind-address", http.bind_address), *further.items())
     where = " and ".join(open_to_all.values())
     if where and is_open:

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from dsdbd.cluster.secrets.keyring import Keyring
     from dsdbd.coordinator.cluster_status import ClusterStatus
     from dsdbd.coordinator.figures.activity import Activity
-    from dsdbd.coordinator.figures.node_figures import NodeFigures
+    from dsdbd.coordinator.figures.node_figures import NodeMetrics
     from dsdbd.coordinator.health_checks import HealthChecks
     from dsdbd.coordinator.reads.running_queries import RunningQueries
     from dsdbd.coordinator.reads.select_executor import SelectExecutor
@@ -57,4 +57,4 @@ class Services(msgspec.Struct, frozen=True):
     health: HealthChecks
     activity: Activity
     status: ClusterStatus
-    figures: NodeFigures
+    figures: NodeMetrics

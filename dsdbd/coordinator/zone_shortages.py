@@ -12,7 +12,7 @@ if TYPE_CHECKING:
 
     from dsdbd.meta.state import MetaState
 
-_MOST_POLICIES = 3
+_MAX_LISTED_POLICIES = 3
 
 
 def shortages(state: MetaState, full: Collection[int]) -> Iterator[str]:
@@ -37,10 +37,10 @@ def shortages(state: MetaState, full: Collection[int]) -> Iterator[str]:
     for (zone, needed), policies in short.items():
         crowded = [str(node.id) for node in staying if node.zone == zone and node.id in full]
         remedy = f"free disk space on data node {', '.join(crowded)}, or " if crowded else ""
-        more = f" and {len(policies) - _MOST_POLICIES} more" if len(policies) > _MOST_POLICIES else ""
+        more = f" and {len(policies) - _MAX_LISTED_POLICIES} more" if len(policies) > _MAX_LISTED_POLICIES else ""
         yield (
             f"zone {zone} has space for replicas on {able[zone]} of its {nodes[zone]} data nodes, but should hold "
-            f"{needed} of the replicas of each shard of {', '.join(policies[:_MOST_POLICIES])}{more}, so those "
+            f"{needed} of the replicas of each shard of {', '.join(policies[:_MAX_LISTED_POLICIES])}{more}, so those "
             f"replicas are concentrated in other zones; {remedy}add a data node to the zone"
         )
 

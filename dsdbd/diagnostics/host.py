@@ -63,14 +63,14 @@ def compiled_modules() -> dict[str, bool]:
     return {purpose: importlib.util.find_spec(name) is not None for purpose, name in _COMPILED.items()}
 
 
-def clock_is_kept() -> bool | None:
+def is_clock_synchronized() -> bool | None:
     """Return whether a time service synchronizes the system clock, or None if that cannot be determined."""
     ask = getattr(ctypes.CDLL(None, use_errno=True), "adjtimex", None)
     state = -1 if ask is None else ask(ctypes.create_string_buffer(_TIMEX_BYTES))
     return None if state < 0 else state != _CLOCK_ERROR
 
 
-def machine_facts() -> dict[str, Any]:
+def host_facts() -> dict[str, Any]:
     """Return diagnostic information about this host, excluding its name and addresses."""
     system = platform.uname()
     facts: dict[str, Any] = {
@@ -85,7 +85,7 @@ def machine_facts() -> dict[str, Any]:
         "memory_bytes": available_memory()[0],
         "memory": _memory(),
         "load": os.getloadavg(),
-        "clock_is_kept": clock_is_kept(),
+        "clock_is_kept": is_clock_synchronized(),
         "limits": {
             name.removeprefix("RLIMIT_").lower(): resource.getrlimit(getattr(resource, name))
             for name in ("RLIMIT_NOFILE", "RLIMIT_NPROC", "RLIMIT_AS", "RLIMIT_FSIZE", "RLIMIT_CORE")

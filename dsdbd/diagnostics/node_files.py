@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any
 import msgspec
 
 from dsdbd.config import changed_settings, directories_of, render_config
-from dsdbd.diagnostics.host import compiled_modules, file_system, machine_facts
+from dsdbd.diagnostics.host import compiled_modules, file_system, host_facts
 from dsdbd.limits import MAX_REPORTED_FILES
 from dsdbd.system.free_space import space_of
 from dsdbd.version import VERSION
@@ -34,14 +34,14 @@ def node_files(config: Config, log: Iterable[str]) -> dict[str, str]:
         "configuration.toml": render_config(config, secrets=False),
         "changed-settings.txt": changed_settings(config) or "none\n",
         "disks.json": json_text({name: _directory(name, path) for name, path in directories_of(config).items()}),
-        **machine_files(log),
+        **host_files(log),
     }
 
 
-def machine_files(log: Iterable[str]) -> dict[str, str]:
+def host_files(log: Iterable[str]) -> dict[str, str]:
     """Return the report files that do not depend on the node's configuration."""
     return {
-        "machine.json": json_text(machine_facts()),
+        "machine.json": json_text(host_facts()),
         "versions.json": json_text(_versions()),
         LOG: "".join(f"{line}\n" for line in log),
     }

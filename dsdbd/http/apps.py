@@ -18,20 +18,20 @@ from dsdbd.http.api.loss_admin import LossAdmin
 from dsdbd.http.api.prometheus.remote_read import RemoteReadHandler
 from dsdbd.http.api.prometheus.remote_write import RemoteWriteHandler
 from dsdbd.http.api.sql.handler import SqlHandler
-from dsdbd.http.api.v2.handlers import V2Routes, refuse_unknown
+from dsdbd.http.api.v2.handlers import V2Routes, reject_unsupported
 from dsdbd.http.api.writes.formats import V2Format
 from dsdbd.http.api.writes.handler import LINE_PROTOCOL, WriteHandler
 from dsdbd.http.api.writes.opentsdb import PutHandler
 from dsdbd.http.api.writes.otlp import OtlpFormat
 from dsdbd.http.api.writes.v3 import V3Format
 from dsdbd.http.auth.authorizer import Authorizer
-from dsdbd.http.auth.browser_requests import refuse_other_sites
+from dsdbd.http.auth.browser_requests import cross_site_middleware
 from dsdbd.http.auth.node_signature import NodeSignatures
 from dsdbd.http.fast_path.connection import FastPath
 from dsdbd.http.internal.routes import NodeApi
 from dsdbd.http.page.assets import PageFiles
 from dsdbd.http.private_socket import private_socket
-from dsdbd.http.server.middleware import access_log, answer_errors, refuse_plain
+from dsdbd.http.server.middleware import access_log, handle_errors, reject_plaintext
 from dsdbd.http.server.request_stats import RequestStats
 from dsdbd.http.server.responses import REALM, add_common_headers, header_text
 from dsdbd.http.sockets.services import API, Service
@@ -107,10 +107,10 @@ class Applications:
         log: Any = access_log(
             self._stats, signatures.check_head, enabled=http.log_enabled, tracing=config.meta.cluster_tracing
         )
-        guards: list[Any] = [refuse_plain(signatures.is_for_nodes)] if tls else []
+        guards: list[Any] = [reject_plaintext(signatures.is_for_nodes)] if tls else []
         if wanted & API:
-            guards.append(refuse_other_sites(self.auth))
-        app = web.Application(middlewares=[log, answer_errors, *guards], client_max_size=http.max_body_size_bytes)
+            guards.append(cross_site_middleware(self.auth))
+        app = web.Application(middlewares=[log, handle_errors, *guards], client_max_size=http.max_body_size_bytes)
         app[REALM] = self._realm
         app.on_response_prepare.append(add_common_headers)
         known: set[tuple[str, str]] = set()
@@ -128,7 +128,7 @@ class Applications:
         """Build the application that serves OpenTSDB's HTTP API for one listener."""
         config = self._node.config.http
         log: Any = access_log(self._stats, self.signatures.check_head, enabled=config.log_enabled, tracing=False)
-        app = web.Application(middlewares=[log, answer_errors], client_max_size=config.max_body_size_bytes)
+        app = web.Application(middlewares=[log, handle_errors], client_max_size=config.max_body_size_bytes)
         app.on_response_prepare.append(add_common_headers)
         app.router.add_post("/api/put", PutHandler(self._write, destination, self._write.max_body_bytes))
         return app
@@ -148,7 +148,7 @@ class Applications:
         if Service.NODE in services:
             routes += node_api.node_routes()
         if not services & API:
-            refuse = wrong_address.refusal(self._node.config, self._node.addresses.tcp)
+            refuse = wrong_address.rejecting_handler(self._node.config, self._node.addresses.tcp)
             routes += [web.get("/", self._metadata_or(refuse)), *wrong_address.routes(self._client_routes(), refuse)]
         return routes
 
@@ -174,7 +174,7 @@ class Applications:
             web.post("/query", self._query),
             web.get("/sql", self._sql, allow_head=False),
             web.post("/sql", self._sql),
-            web.route("*", "/api/{generation:v[23]}/{path:.*}", refuse_unknown),
+            web.route("*", "/api/{generation:v[23]}/{path:.*}", reject_unsupported),
         ]
 
     def _metadata_or(self, page: Handler) -> Handler:

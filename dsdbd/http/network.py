@@ -13,7 +13,7 @@ from aiohttp import web
 
 from dsdbd import limits
 from dsdbd.config import join_address, split_address
-from dsdbd.config.further_addresses import ADMIN, further_addresses
+from dsdbd.config.further_addresses import ADMIN, extra_http_addresses
 from dsdbd.errors import AddressError, ConfigError
 from dsdbd.http.internal.node_connection import NodeConnection
 from dsdbd.http.server.aiohttp_connection import AiohttpConnection, track_requests
@@ -58,7 +58,7 @@ class Network:
         self._servers: list[FastPath | web.Server] = []
         self._node_connections: NodeConnections | None = None
         self._accepting = AcceptThread()
-        self._certificate_ends_s: dict[Path, int] = {}
+        self._certificate_expiry_s: dict[Path, int] = {}
 
     def bind(self) -> None:
         """Bind every address. Raises AddressError. Connections are accepted after ``start``."""
@@ -101,7 +101,7 @@ class Network:
         """Add the API's optional addresses unless they are already served, and return the setting behind each one."""
         has_tls = self._config.http.https_enabled or self._config.admin.https_enabled
         settings: dict[ListenAddress, str] = {}
-        for one in further_addresses(self._config):
+        for one in extra_http_addresses(self._config):
             # Without TLS one endpoint is enough.
             service = Service.ADMIN if has_tls and one.setting == ADMIN else Service.PUBLIC
             try:
@@ -232,7 +232,7 @@ class Network:
 
     def certificates(self) -> TaggedCounters:
         """Return the path and expiry time of each certificate in use, for the node's statistics."""
-        return [({"path": str(path)}, {"validUntil": end_s}) for path, end_s in self._certificate_ends_s.items()]
+        return [({"path": str(path)}, {"validUntil": end_s}) for path, end_s in self._certificate_expiry_s.items()]
 
     def open_raft(self, raft: RaftNode) -> None:
         """Start passing Raft connections on the node-to-node address to ``raft``."""
@@ -282,7 +282,7 @@ class Network:
             )
         context = server_tls(certificate, key)
         with contextlib.suppress(OSError, ValueError):
-            self._certificate_ends_s[certificate] = valid_until_s(certificate)
+            self._certificate_expiry_s[certificate] = valid_until_s(certificate)
         return context
 
 

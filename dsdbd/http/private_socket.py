@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 from aiohttp import web
 
 from dsdbd.http.auth.authorizer import IS_PRIVATE
-from dsdbd.http.server.middleware import answer_errors
+from dsdbd.http.server.middleware import handle_errors
 from dsdbd.http.server.responses import add_common_headers
 
 if TYPE_CHECKING:
@@ -26,7 +26,7 @@ async def private_socket(routes: Iterable[web.RouteDef]) -> AsyncIterator[Path]:
 
     Only the daemon's account can access the directory that contains the socket.
     """
-    errors: Any = answer_errors
+    errors: Any = handle_errors
     app = web.Application(middlewares=[errors])
     app[IS_PRIVATE] = True
     app.on_response_prepare.append(add_common_headers)

@@ -46,7 +46,7 @@ _CONSTANTS: Final = frozenset(
         UnsignedLiteral,
     }
 )
-_INNER: Final = frozenset({BinaryExpr, ParenExpr, Call})
+_COMPOUND_NODES: Final = frozenset({BinaryExpr, ParenExpr, Call})
 _COMPARE: Final[dict[str, Callable[[float, float], bool]]] = {
     "=": operator.eq,
     "!=": operator.ne,
@@ -70,7 +70,7 @@ def fold_constants(expr: Expr, now_ns: int | None = None, zone: tzinfo | None = 
 
 
 def _fold(expr: Expr, now_ns: int | None, zone: tzinfo | None) -> Expr:
-    if type(expr) not in _INNER:
+    if type(expr) not in _COMPOUND_NODES:
         return expr
     match expr:
         case BinaryExpr("+" | "-" as op, Call("today", ()), DurationLiteral(span_ns)) if (

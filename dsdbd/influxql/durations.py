@@ -17,7 +17,7 @@ UNIT_NS: Final = {
     "w": 604_800_000_000_000,
 }
 """The length of each duration unit in nanoseconds."""
-_PRINTED = ("w", "d", "h", "m", "s", "ms", "u", "ns")
+_FORMAT_UNITS = ("w", "d", "h", "m", "s", "ms", "u", "ns")
 _PART = re.compile(r"([0-9]+)(ns|ms|[uµsmhdw])")
 _MAX_NS = 2**63 - 1
 
@@ -46,5 +46,5 @@ def format_duration(value_ns: int) -> str:
     """Format a duration in the largest unit that divides it evenly. Zero is formatted as ``0s``."""
     if value_ns == 0:
         return "0s"
-    unit = next(unit for unit in _PRINTED if value_ns % UNIT_NS[unit] == 0)
+    unit = next(unit for unit in _FORMAT_UNITS if value_ns % UNIT_NS[unit] == 0)
     return f"{value_ns // UNIT_NS[unit]}{unit}"

@@ -86,10 +86,10 @@ def referenced_databases(statements: Iterable[ast.Statement], database: str) -> 
 
 
 def _select(select: ast.Select, database: str | None = None) -> tuple[RequiredPrivilege, ...]:
-    demands = _sources(select.sources, database)
+    privileges = _sources(select.sources, database)
     if select.target is not None:
-        demands += (RequiredPrivilege(ast.Privilege.WRITE, select.target.database or database),)
-    return _unique(demands)
+        privileges += (RequiredPrivilege(ast.Privilege.WRITE, select.target.database or database),)
+    return _unique(privileges)
 
 
 def _continuous_query(statement: ast.CreateContinuousQuery) -> tuple[RequiredPrivilege, ...]:
@@ -98,14 +98,14 @@ def _continuous_query(statement: ast.CreateContinuousQuery) -> tuple[RequiredPri
 
 
 def _sources(sources: tuple[ast.Source, ...], database: str | None) -> tuple[RequiredPrivilege, ...]:
-    demands: tuple[RequiredPrivilege, ...] = ()
+    privileges: tuple[RequiredPrivilege, ...] = ()
     for source in sources:
         if isinstance(source, ast.SubQuery):
-            demands += _select(source.statement, database)
+            privileges += _select(source.statement, database)
         else:
-            demands += (RequiredPrivilege(ast.Privilege.READ, source.database or database),)
-    return demands
+            privileges += (RequiredPrivilege(ast.Privilege.READ, source.database or database),)
+    return privileges
 
 
-def _unique(demands: tuple[RequiredPrivilege, ...]) -> tuple[RequiredPrivilege, ...]:
-    return tuple(dict.fromkeys(demands))
+def _unique(privileges: tuple[RequiredPrivilege, ...]) -> tuple[RequiredPrivilege, ...]:
+    return tuple(dict.fromkeys(privileges))

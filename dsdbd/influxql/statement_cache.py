@@ -168,13 +168,13 @@ def _binder(node: Any, slots: dict[object, int]) -> _Binder | None:
     if not isinstance(node, tuple | msgspec.Struct):
         return None
     children = list(node if isinstance(node, tuple) else msgspec.structs.astuple(node))
-    binders = [(place, found) for place, child in enumerate(children) if (found := _binder(child, slots)) is not None]
+    binders = [(index, found) for index, child in enumerate(children) if (found := _binder(child, slots)) is not None]
     kind: Any = type(node)
 
     def bind(values: Sequence[str]) -> Any:
         bound = children.copy()
-        for place, binder in binders:
-            bound[place] = binder(values)
+        for index, binder in binders:
+            bound[index] = binder(values)
         return tuple(bound) if kind is tuple else kind(*bound)
 
     return bind if binders else None

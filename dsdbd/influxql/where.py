@@ -117,12 +117,12 @@ def split_by_time(condition: Expr | None, now_ns: int | None, zone: tzinfo | Non
     if condition is None:
         return _EVERYTHING
     try:
-        return (TimePart(*_without_brackets(_split_expr(condition, now_ns, zone))),)
+        return (TimePart(*_strip_parentheses(_split_expr(condition, now_ns, zone))),)
     except _SeveralRanges:
         return _ranges_of(condition, now_ns, zone)
 
 
-def _without_brackets(split: tuple[Expr | None, TimeRange]) -> tuple[Expr | None, TimeRange]:
+def _strip_parentheses(split: tuple[Expr | None, TimeRange]) -> tuple[Expr | None, TimeRange]:
     remaining, times = split
     if isinstance(remaining, ParenExpr):
         remaining = remaining.expr
@@ -146,8 +146,8 @@ def _split_expr(expr: Expr, now_ns: int | None, zone: tzinfo | None) -> tuple[Ex
             left, left_times = _split_expr(lhs, now_ns, zone)
             right, right_times = _split_expr(rhs, now_ns, zone)
             if op == "OR" and not (
-                (left_times is ALL_TIMES and (right_times is ALL_TIMES or _bounds_all(rhs, right)))
-                or (right_times is ALL_TIMES and _bounds_all(lhs, left))
+                (left_times is ALL_TIMES and (right_times is ALL_TIMES or _time_range_applies_to_all(rhs, right)))
+                or (right_times is ALL_TIMES and _time_range_applies_to_all(lhs, left))
             ):
                 raise _SeveralRanges
             times = left_times.intersect(right_times)
@@ -177,7 +177,7 @@ def _split_expr(expr: Expr, now_ns: int | None, zone: tzinfo | None) -> tuple[Ex
             raise RequestError(f"invalid condition expression: {to_text(expr)}")
 
 
-def _bounds_all(operand: Expr, remaining: Expr | None) -> bool:
+def _time_range_applies_to_all(operand: Expr, remaining: Expr | None) -> bool:
     """Return True if the time range in one OR operand also applies to the operands that have no time range.
 
     InfluxDB 1.x interprets ``host = 'a' OR host = 'b' AND time > 0`` this way, and dashboards rely on it. A time range
@@ -200,7 +200,7 @@ def _ranges_of(condition: Expr, now_ns: int | None, zone: tzinfo | None) -> tupl
         # If one range covers all timestamps, keep its lower bound to show that the query has a time condition.
         low = None if start == _MIN_INT64 and end < _MAX_INT64 else start
         times = TimeRange(low, None if end == _MAX_INT64 else end)
-        parts.append(TimePart(*_without_brackets((remaining, times))))
+        parts.append(TimePart(*_strip_parentheses((remaining, times))))
     if len(parts) > MAX_TIME_RANGES:
         raise RequestError(
             f"WHERE joins {len(parts)} time ranges with OR, the limit is {MAX_TIME_RANGES}; send several statements"
@@ -226,15 +226,15 @@ def _steps_of(expr: Expr, now_ns: int | None, zone: tzinfo | None) -> _Steps:
 
 
 def _steps_of_any(operands: list[Expr], now_ns: int | None, zone: tzinfo | None) -> _Steps:
-    """Return the step function of operands joined with OR, applying the rule described in ``_bounds_all``."""
+    """Return the step function of operands joined with OR, applying the rule described in ``_time_range_applies_to_all``."""
     factors = [[_steps_of(factor, now_ns, zone) for factor in _factors(operand)] for operand in operands]
     one_has_no_time = any(all(len(steps) == 1 for steps in own) for own in factors)
     bounds: list[_Steps] = []
-    for place, own in enumerate(factors):
+    for index, own in enumerate(factors):
         others = [steps for steps in own if len(steps) == 1 or any(one not in (_TRUE, _FALSE) for _, one in steps)]
-        if one_has_no_time and others and isinstance(operands[place], BinaryExpr):
+        if one_has_no_time and others and isinstance(operands[index], BinaryExpr):
             bounds += [steps for steps in own if steps not in others]
-            factors[place] = others
+            factors[index] = others
     return _join_all("AND", [_join_all("OR", [_join_all("AND", own) for own in factors]), *bounds])
 
 
@@ -274,7 +274,7 @@ def _join_steps(op: str, left: _Steps, right: _Steps) -> _Steps:
         remaining = join_conditions(op, left[at[0]][1], right[at[1]][1])
         if not joined or joined[-1][1] != remaining:
             joined.append((start, remaining))
-        following = [side[place + 1][0] for side, place in zip((left, right), at, strict=True) if place + 1 < len(side)]
+        following = [side[index + 1][0] for side, index in zip((left, right), at, strict=True) if index + 1 < len(side)]
         if not following:
             return joined
         start = min(following)
@@ -310,7 +310,7 @@ def _time_range(op: str, time_ns: int) -> TimeRange:
             raise RequestError(f"invalid time comparison operator: {op}")
 
 
-def _text_value(text: str, zone: tzinfo | None) -> int:
+def _parse_time_string(text: str, zone: tzinfo | None) -> int:
     try:
         time_ns = parse_time(text, zone)
     except ValueError as error:
@@ -323,7 +323,7 @@ def _time_value(value: Expr, now_ns: int | None, zone: tzinfo | None) -> int:
     if type(value) is DurationLiteral:
         return value.value_ns
     if isinstance(value, StringLiteral) and looks_like_time(value.value):
-        return _text_value(value.value, zone)
+        return _parse_time_string(value.value, zone)
     reduced = fold_constants(value, now_ns, zone)
     match reduced:
         case TimeLiteral(time_ns):

@@ -7,7 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import TYPE_CHECKING, NamedTuple
 
 from dsdbd.coordinator.writes.backpressure import check_cardinality, wait_for_memory
-from dsdbd.coordinator.writes.points_writer import Together
+from dsdbd.coordinator.writes.points_writer import CombinedWriteOutcome
 from dsdbd.meta.commands import CreateDatabase
 from dsdbd.model.line_protocol.parser import IS_COMPILED
 from dsdbd.model.memo import SERIES_MEMOS
@@ -97,13 +97,13 @@ class Intake:
 
     async def store_together(
         self, parsed: Parsed, destination: Destination, requests: Sequence[tuple[str, int]]
-    ) -> Together:
+    ) -> CombinedWriteOutcome:
         """Call ``PointsWriter.store_together``. ``requests`` has the sender and the row count of each request."""
         database, policy, level = destination
         result = await self._writer.store_together(
             database=database, policy=policy, points=parsed.points, consistency=level, requests=len(requests)
         )
-        if result is Together.STORED:
+        if result is CombinedWriteOutcome.STORED:
             counts = self._writer.recent.senders.now
             for sender, rows in requests:
                 counts[sender] += rows

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from dsdbd.inputs.series_names import refusal
+from dsdbd.inputs.series_names import rejection_reason
 from dsdbd.limits import MAX_COLUMNS_PER_WRITE
 from dsdbd.model.line_protocol.measurement_rows import MeasurementRows
 from dsdbd.model.line_protocol.parsed import Parsed, Refused
@@ -33,7 +33,7 @@ class RowCollector:
         """Add a point, applying the same validation and error messages as a line protocol write."""
         key = series.key()
         cells = list(fields)
-        reason = refusal(series, key)
+        reason = rejection_reason(series, key)
         tags = tuple([tag_key for tag_key, _ in series.tags])
         new_tags = 0 if tags in self._tag_sets else len(tags)
         if reason is None and max(self._columns + len(cells), self._tag_keys + new_tags) > MAX_COLUMNS_PER_WRITE:

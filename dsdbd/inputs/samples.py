@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 import numpy as np
 
-from dsdbd.inputs.series_names import refusal, series_of
+from dsdbd.inputs.series_names import rejection_reason, series_of
 from dsdbd.model.line_protocol.parsed import Parsed, Refused
 from dsdbd.model.samples import Samples, Target
 
@@ -26,7 +26,7 @@ def target_of(measurement: str, tags: Mapping[str, str]) -> Target:
     """Return the target series for a measurement and its tags. Raises BadSample if the series is invalid."""
     series = series_of(measurement, tags)
     key = series.key()
-    reason = refusal(series, key)
+    reason = rejection_reason(series, key)
     if reason is not None:
         raise BadSample(reason)
     return Target(series.measurement, key)

@@ -27,7 +27,7 @@ def _expressible(text: str) -> str:
     return text.replace("\n", " ").replace("\r", " ").rstrip("\\")
 
 
-def refusal(series: Series, key: bytes) -> str | None:
+def rejection_reason(series: Series, key: bytes) -> str | None:
     """Return the reason why a series is invalid, or None if it is valid. ``key`` is its series key."""
     if not series.measurement:
         return "missing measurement"

@@ -12,7 +12,7 @@ import uuid
 from typing import TYPE_CHECKING, Protocol
 
 from dsdbd import limits
-from dsdbd.errors import DiskFull, MetaRefused, NoLeader, OutcomeUnknown, RequestError
+from dsdbd.errors import DiskFull, MetaRejected, NoLeader, OutcomeUnknown, RequestError
 from dsdbd.meta.commands import Command
 from dsdbd.meta.envelope import Envelope, encode_envelope
 from dsdbd.meta.raft.node import RaftNode
@@ -142,7 +142,7 @@ class Metadata:
     async def propose(self, command: Command, *, timeout_s: float = 5.0) -> Result:
         """Commit a command and return its successful result; this node's ``state`` then includes the change.
 
-        Raises MetaRefused if the state machine rejects the command, and NoLeader or DiskFull if it was definitely not
+        Raises MetaRejected if the state machine rejects the command, and NoLeader or DiskFull if it was definitely not
         committed. Raises OutcomeUnknown if it may have been committed, or was committed but not applied locally in
         time. All attempts use the same request ID, so the command is applied at most once.
         """
@@ -156,7 +156,7 @@ class Metadata:
         result = decode_result(raw)
         applied = await self.wait_index(result.index, _CATCH_UP_S)
         if result.error is not None:
-            raise MetaRefused(result.error.message)
+            raise MetaRejected(result.error.message)
         if not applied:
             raise OutcomeUnknown(
                 f"the metadata change is committed (index {result.index}), but this node has not applied it yet "

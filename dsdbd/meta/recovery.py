@@ -37,7 +37,7 @@ skips the IDs that were assigned after an earlier recovery which the surviving n
 _SKIPPED_NODES = 16
 """The number of node IDs that a recovery skips. It is small because write versions hold only ten bits of the ID."""
 
-_TOLD_NS = 7 * 86_400 * 10**9
+_NOTICE_DURATION_NS = 7 * 86_400 * 10**9
 
 
 class Witness(msgspec.Struct, frozen=True):
@@ -155,7 +155,7 @@ def notices(state: MetaState, now_ns: int) -> list[str]:
             "dropped users and databases, revoked privileges and old passwords may have reappeared"
         )
         for one in state.recoveries
-        if now_ns - one.at_ns < _TOLD_NS
+        if now_ns - one.at_ns < _NOTICE_DURATION_NS
     ]
 
 

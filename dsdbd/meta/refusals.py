@@ -25,7 +25,7 @@ class Refusal(Exception):
         self.message = message
 
 
-SENTENCES = {
+MESSAGES = {
     "name_invalid": "invalid name",
     "name_too_long": "name too long",
     "retention_policy_exists": "retention policy already exists",
@@ -54,7 +54,7 @@ SENTENCES = {
 
 def refusal(code: str) -> Refusal:
     """Return the Refusal for ``code``, with its fixed message."""
-    return Refusal(code, SENTENCES[code])
+    return Refusal(code, MESSAGES[code])
 
 
 def shard_list(shard_ids: Sequence[int]) -> str:

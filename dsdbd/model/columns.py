@@ -106,12 +106,12 @@ def concat_columns(parts: list[Column]) -> Column:
     return Column(first.type, values, np.concatenate(valid))
 
 
-def with_values(fields: Mapping[str, Column]) -> dict[str, Column]:
+def non_empty_columns(fields: Mapping[str, Column]) -> dict[str, Column]:
     """Return the columns that contain at least one value."""
     return {key: column for key, column in fields.items() if column.valid is None or bool(column.valid.any())}
 
 
-def own_series(series: Sequence[bytes], series_index: Int32s) -> tuple[Sequence[bytes], Int32s]:
+def used_series(series: Sequence[bytes], series_index: Int32s) -> tuple[Sequence[bytes], Int32s]:
     """Return only the series keys that ``series_index`` references, and the index renumbered to match."""
     if len(series) == 1 and len(series_index):
         return series, series_index
@@ -156,15 +156,15 @@ class Points(msgspec.Struct, frozen=True):
 
     def select(self, rows: Int64s) -> Points:
         """Return the rows at the given indices, in that order, dropping unused series and empty fields."""
-        series, index = own_series(self.series, self.series_index[rows])
-        fields = with_values({key: column.take(rows) for key, column in self.fields.items()})
+        series, index = used_series(self.series, self.series_index[rows])
+        fields = non_empty_columns({key: column.take(rows) for key, column in self.fields.items()})
         versions = None if self.versions is None else self.versions[rows]
         return Points(self.measurement, series, index, self.time_ns[rows], fields, versions)
 
     def slice(self, start: int, stop: int) -> Points:
         """Return the rows in the half-open range [``start``, ``stop``), dropping unused series and empty fields."""
-        series, index = own_series(self.series, self.series_index[start:stop])
-        fields = with_values({key: column.slice(start, stop) for key, column in self.fields.items()})
+        series, index = used_series(self.series, self.series_index[start:stop])
+        fields = non_empty_columns({key: column.slice(start, stop) for key, column in self.fields.items()})
         versions = None if self.versions is None else self.versions[start:stop]
         return Points(self.measurement, series, index, self.time_ns[start:stop], fields, versions)
 

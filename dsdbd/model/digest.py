@@ -36,8 +36,8 @@ CELLS = TIME_RANGES * SERIES_BUCKETS
 """The number of cells in a digest. A cell's index is time interval * SERIES_BUCKETS + series bucket."""
 
 _BUCKET_SHIFT = np.uint64(59)
-_GOLDEN = np.uint64(0x9E3779B97F4A7C15)
-_BY_VERSION = np.uint64(0xD1B54A32D192ED03)
+_GOLDEN_GAMMA = np.uint64(0x9E3779B97F4A7C15)
+_VERSION_MULTIPLIER = np.uint64(0xD1B54A32D192ED03)
 _STEP_ROWS = 65_536
 """The number of rows hashed per step, chosen so that a step fits in the CPU cache and takes under 1 ms.
 
@@ -83,13 +83,13 @@ class Grid(msgspec.Struct, frozen=True):
 
 def total_of(measurement: str, cells: UInt64s) -> int:
     """Return a single hash of a measurement's name and cells. The hashes of several measurements can be added."""
-    whole = np.add.reduce(cells, keepdims=True) + text_hashes(pa.array([measurement.encode()], pa.binary()))
+    whole = np.add.reduce(cells, keepdims=True) + string_hashes(pa.array([measurement.encode()], pa.binary()))
     return int(_mix(whole)[0])
 
 
 def totals_of(measurements: Sequence[str], sums: UInt64s) -> list[int]:
     """Return ``total_of`` for many measurements in one call, given the sum of each measurement's cells."""
-    totals: list[int] = _mix(sums + text_hashes(pa.array(measurements, pa.string()))).tolist()
+    totals: list[int] = _mix(sums + string_hashes(pa.array(measurements, pa.string()))).tolist()
     return totals
 
 
@@ -108,10 +108,10 @@ def _mix(values: UInt64s) -> UInt64s:
 
 def series_hashes(keys: Sequence[bytes] | Any) -> UInt64s:
     """Return the uint64 hash of each canonical series key, given as bytes or as an Arrow string or binary array."""
-    return text_hashes(keys if isinstance(keys, pa.Array) else pa.array(keys, pa.large_binary()))
+    return string_hashes(keys if isinstance(keys, pa.Array) else pa.array(keys, pa.large_binary()))
 
 
-def text_hashes(texts: Any) -> UInt64s:
+def string_hashes(texts: Any) -> UInt64s:
     """Return the uint64 hash of each entry of an Arrow string or binary array. Hashes of nulls are unspecified."""
     large = pa.types.is_large_string(texts.type) or pa.types.is_large_binary(texts.type)
     _, offsets, data = texts.buffers()
@@ -122,12 +122,12 @@ def text_hashes(texts: Any) -> UInt64s:
     every = np.frombuffer(offsets, np.int64 if large else np.int32)
     bounds = every[texts.offset : texts.offset + count + 1].astype(np.int64)
     letters = np.frombuffer(data, np.uint8) if data is not None else np.empty(0, np.uint8)
-    for start, stop in _text_steps(bounds):
-        found[start:stop] = _hash_texts(bounds[start : stop + 1], letters)
+    for start, stop in _string_steps(bounds):
+        found[start:stop] = _hash_strings(bounds[start : stop + 1], letters)
     return found
 
 
-def _text_steps(bounds: Int64s) -> Iterator[tuple[int, int]]:
+def _string_steps(bounds: Int64s) -> Iterator[tuple[int, int]]:
     start, count = 0, len(bounds) - 1
     while start < count:
         fitting = int(np.searchsorted(bounds, bounds[start] + _STEP_BYTES, side="right")) - 1
@@ -136,7 +136,7 @@ def _text_steps(bounds: Int64s) -> Iterator[tuple[int, int]]:
         start = stop
 
 
-def _hash_texts(bounds: Int64s, letters: npt.NDArray[np.uint8]) -> UInt64s:
+def _hash_strings(bounds: Int64s, letters: npt.NDArray[np.uint8]) -> UInt64s:
     """Hash the concatenated strings in ``letters`` eight bytes at a time, mixing in each word's position."""
     low, high = int(bounds[0]), int(bounds[-1])
     padded = np.zeros(high - low + 8, dtype=np.uint8)
@@ -150,9 +150,9 @@ def _hash_texts(bounds: Int64s, letters: npt.NDArray[np.uint8]) -> UInt64s:
     text = np.repeat(np.arange(len(lengths)), counts)
     words = words_at[(bounds[:-1] - low)[text] + 8 * place]
     words &= _LAST_BYTES[np.minimum(lengths[text] - 8 * place, 8)]
-    words += (place + 1).astype(np.uint64) * _GOLDEN
+    words += (place + 1).astype(np.uint64) * _GOLDEN_GAMMA
     _mix(words)
-    found = lengths.astype(np.uint64) * _GOLDEN
+    found = lengths.astype(np.uint64) * _GOLDEN_GAMMA
     filled = np.flatnonzero(counts)
     if len(filled):
         found[filled] += np.add.reduceat(words, (ends - counts)[filled])
@@ -174,7 +174,7 @@ def _words(column: Column) -> UInt64s:
     """Return one uint64 per row: the bit pattern of a number or boolean, or the hash of a string."""
     if column.type is FieldType.STRING:
         values = column.values
-        return text_hashes(values.cast(pa.string()) if pa.types.is_dictionary(values.type) else values)
+        return string_hashes(values.cast(pa.string()) if pa.types.is_dictionary(values.type) else values)
     if column.type is FieldType.BOOLEAN:
         words: UInt64s = column.values.astype(np.uint64)
     else:
@@ -185,7 +185,7 @@ def _words(column: Column) -> UInt64s:
 @lru_cache(4_096)
 def field_seed(field: str, kind: FieldType) -> int:
     """Return a seed derived from the field key and type, so that equal values in two fields hash differently."""
-    return int((text_hashes(pa.array([digest_key(field).encode()], pa.binary())) + _TYPES[kind])[0])
+    return int((string_hashes(pa.array([digest_key(field).encode()], pa.binary())) + _TYPES[kind])[0])
 
 
 def add_hashes(sums: UInt64s, keys: UInt64s, words: UInt64s, seed: int, valid: UInt8s | None) -> None:
@@ -213,8 +213,8 @@ def row_sums(series: UInt64s, time_ns: Int64s, versions: Int64s, fields: Mapping
     sums: UInt64s = np.zeros(len(time_ns), dtype=np.uint64)
     for start in range(0, len(time_ns), _STEP_ROWS):
         rows = slice(start, start + _STEP_ROWS)
-        key = _mix(series[rows] + time_ns[rows].view(np.uint64) * _GOLDEN)
-        key += versions[rows].view(np.uint64) * _BY_VERSION
+        key = _mix(series[rows] + time_ns[rows].view(np.uint64) * _GOLDEN_GAMMA)
+        key += versions[rows].view(np.uint64) * _VERSION_MULTIPLIER
         _mix(key)
         for name, column in fields.items():
             valid = None if column.valid is None else column.valid[rows].view(np.uint8)
@@ -229,8 +229,8 @@ def word_sums(words: UInt64s, seeds: UInt64s, series: UInt64s, time_ns: Int64s, 
     For each value, ``words`` holds its bit pattern (or its hash, for a string), ``seeds`` the seed of its field, and
     ``series`` the hash of its series.
     """
-    key = _mix(series + time_ns.view(np.uint64) * _GOLDEN)
-    key += versions.view(np.uint64) * _BY_VERSION
+    key = _mix(series + time_ns.view(np.uint64) * _GOLDEN_GAMMA)
+    key += versions.view(np.uint64) * _VERSION_MULTIPLIER
     found = _mix(words + seeds)
     found += _mix(key)
     return _mix(found)

@@ -8,7 +8,7 @@ from typing import Any, NamedTuple
 import numpy as np
 import pyarrow as pa
 
-from dsdbd.model.columns import Column, Int32s, Int64s, Points, own_series
+from dsdbd.model.columns import Column, Int32s, Int64s, Points, used_series
 from dsdbd.model.field_type import FieldType
 
 MOST_CELLS = 4
@@ -46,7 +46,7 @@ def points_of(measurement: str, series: Sequence[bytes], parts: Sequence[Part]) 
         return [_joined(measurement, series, parts, rows)]
     if len(names) < sum([len(part.fields) for part in parts]):
         parts = _in_order(parts)
-    return [Points(measurement, *own_series(series, part.series_index), part.time_ns, part.fields) for part in parts]
+    return [Points(measurement, *used_series(series, part.series_index), part.time_ns, part.fields) for part in parts]
 
 
 def _joined(measurement: str, series: Sequence[bytes], parts: Sequence[Part], rows: int) -> Points:

@@ -14,12 +14,12 @@ import numpy as np
 import numpy.typing as npt
 import pyarrow as pa
 
-from dsdbd.model.columns import Bools, Int32s, Int64s, Points, own_series
+from dsdbd.model.columns import Bools, Int32s, Int64s, Points, used_series
 from dsdbd.model.field_type import FieldType
 from dsdbd.model.row_parts import Part, points_of
 from dsdbd.model.words import NO_TEXTS, column_of, words_of
 
-_LEAST_COLUMNS, _VALUES_EACH = 8, 64
+_MIN_COLUMNS, _MAX_VALUES_PER_COLUMN = 8, 64
 """A write uses ``Samples`` if it has at least this many columns and at most this many values per column."""
 _MAX_BODIES = 8
 
@@ -147,8 +147,8 @@ class Samples(Sequence[Points]):
     def _cut(self, samples: Int64s, bounds: Int64s) -> Iterator[Samples]:
         """Select the samples at the given indices and yield them in partitions delimited by ``bounds``."""
         part_of = np.repeat(np.arange(len(bounds) - 1), np.diff(bounds))
-        keys, key_bounds, key_of = _own_places(self.key_of[samples], part_of, len(bounds) - 1)
-        fields, field_bounds, field_of = _own_places(self.field_of[samples], part_of, len(bounds) - 1)
+        keys, key_bounds, key_of = _renumber_by_partition(self.key_of[samples], part_of, len(bounds) - 1)
+        fields, field_bounds, field_of = _renumber_by_partition(self.field_of[samples], part_of, len(bounds) - 1)
         times, words = self.time_ns[samples], self.words[samples]
         begins = None if self.begins is None else self.begins[samples]
         is_text = np.array([field.type is FieldType.STRING for field in self.fields], np.bool_)
@@ -214,7 +214,7 @@ class Samples(Sequence[Points]):
         return self._tables
 
 
-def _own_places(places: Int32s, part_of: Int64s, parts: int) -> tuple[list[int], list[int], Int32s]:
+def _renumber_by_partition(places: Int32s, part_of: Int64s, parts: int) -> tuple[list[int], list[int], Int32s]:
     """Renumber indices separately within each partition.
 
     Return the indices that the partitions use (concatenated), the boundaries of each partition in that list, and each
@@ -246,7 +246,7 @@ def _tables_of(samples: Samples) -> list[Points]:
     tables: list[Points] = []
     for measurement, parts in by_measurement.items():
         rows = np.sort(np.concatenate([points for _, points in parts]))
-        series, series_index = own_series(keys, key_of[rows])
+        series, series_index = used_series(keys, key_of[rows])
         tables += points_of(
             measurement,
             series,
@@ -275,7 +275,7 @@ def are_small(columns: int, values: int, bodies: int = 1) -> bool:
     When a few ``bodies`` are parsed together, the threshold is scaled so that they get the same representation as each
     would alone.
     """
-    return columns >= _LEAST_COLUMNS and values <= _VALUES_EACH * columns * min(bodies, _MAX_BODIES)
+    return columns >= _MIN_COLUMNS and values <= _MAX_VALUES_PER_COLUMN * columns * min(bodies, _MAX_BODIES)
 
 
 def count_rows(points: Iterable[Points]) -> int:

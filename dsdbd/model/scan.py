@@ -19,9 +19,9 @@ from dsdbd.model.predicate import TagPredicate
 from dsdbd.model.series import Series, parse_key
 from dsdbd.model.string_dictionary import StringDictionary
 
-_FEW = 64
+_MAX_SERIES_WITHOUT_ARROW = 64
 """The maximum number of series to process in plain Python, which is faster than calling Arrow for small sets."""
-_MARK_STEP = 1 << 16
+_SERIES_PER_STEP = 1 << 16
 """The number of series to examine per step. One step usually finds all values of a low-cardinality tag."""
 
 
@@ -44,12 +44,12 @@ class TagColumn(msgspec.Struct, frozen=True):
 
     def distinct(self) -> Any:
         """Return the tag values in use, unordered, as an Arrow ``large_string`` array (a list for small sets)."""
-        if len(self.codes) <= _FEW:
+        if len(self.codes) <= _MAX_SERIES_WITHOUT_ARROW:
             return [self.values[code] for code in dict.fromkeys(self.codes.tolist()) if code >= 0]
         marks = np.zeros(len(self.values) + 1, dtype=np.bool_)
-        for start in range(0, len(self.codes), _MARK_STEP):
-            marks[self.codes[start : start + _MARK_STEP]] = True  # -1 sets the extra last entry
-            if len(marks) <= _MARK_STEP and marks[:-1].all():
+        for start in range(0, len(self.codes), _SERIES_PER_STEP):
+            marks[self.codes[start : start + _SERIES_PER_STEP]] = True  # -1 sets the extra last entry
+            if len(marks) <= _SERIES_PER_STEP and marks[:-1].all():
                 break
         return StringDictionary.of(self.values).take(np.flatnonzero(marks[:-1]))
 
@@ -115,14 +115,14 @@ class SeriesSet(msgspec.Struct, frozen=True):
     def series_keys(self) -> list[bytes]:
         """Return the canonical key of each series as a list of bytes."""
         keys = self.all_keys
-        if isinstance(keys, KeyColumn) and len(self) > _FEW:
+        if isinstance(keys, KeyColumn) and len(self) > _MAX_SERIES_WITHOUT_ARROW:
             found: list[bytes] = self.key_array().cast(pa.large_binary()).to_pylist()
             return found
         return [keys[number] for number in self.numbers.tolist()]
 
     def distinct_keys(self) -> Any:
         """Return the canonical keys as an Arrow ``large_string`` array, or as a list of strings for a small set."""
-        if len(self) <= _FEW:
+        if len(self) <= _MAX_SERIES_WITHOUT_ARROW:
             return [self.all_keys[number].decode() for number in self.numbers.tolist()]
         return self.key_array()
 
@@ -154,7 +154,7 @@ class SeriesSet(msgspec.Struct, frozen=True):
         if column is None:
             return [""] * len(self)
         values = column.values
-        if isinstance(values, StringDictionary) and len(self) > _FEW:
+        if isinstance(values, StringDictionary) and len(self) > _MAX_SERIES_WITHOUT_ARROW:
             texts: list[str] = pc.fill_null(column.to_arrow(), "").to_pylist()
             return texts
         return [values[code] if code >= 0 else "" for code in column.codes.tolist()]
@@ -182,7 +182,7 @@ def runs_of(mask: Bools, run_starts: Int64s) -> tuple[Int64s, Int64s]:
     return runs, (np.cumsum(counts) - counts)[runs]
 
 
-class Piece(msgspec.Struct, frozen=True):
+class ScanChunk(msgspec.Struct, frozen=True):
     """A chunk of the rows returned by a scan, organised in runs: consecutive rows of one series, sorted by time.
 
     A scan returns each (series, timestamp) pair once. A series may have runs in several chunks, in any time order.
@@ -208,14 +208,14 @@ class Piece(msgspec.Struct, frozen=True):
         """Return the number of rows in each run."""
         return np.diff(np.append(self.run_starts, len(self.time_ns)))
 
-    def where(self, mask: Bools) -> Piece:
+    def where(self, mask: Bools) -> ScanChunk:
         """Return the rows for which ``mask`` is True. The mask must select at least one row."""
         rows = np.flatnonzero(mask)
         if len(rows) == len(mask):
             return self
         runs, starts = runs_of(mask, self.run_starts)
         fields = {key: column.take(rows) for key, column in self.fields.items()}
-        return Piece(self.series, self.run_series[runs], starts, self.time_ns[rows], fields)
+        return ScanChunk(self.series, self.run_series[runs], starts, self.time_ns[rows], fields)
 
     def spread(self, per_series: Int32s) -> Int32s:
         """Expand an array with one value per series into an array with one value per row."""
@@ -250,7 +250,7 @@ class ScanRequest(msgspec.Struct, frozen=True, kw_only=True):
         return bool(self.fields) and not self.every_row
 
 
-class ManyRequest(msgspec.Struct, frozen=True, kw_only=True):
+class MultiScanRequest(msgspec.Struct, frozen=True, kw_only=True):
     """A request for the rows of many measurements whose series match ``predicate``, in an inclusive time range.
 
     Only rows with at least one value are returned.

@@ -7,8 +7,8 @@ from typing import Any, overload
 
 import pyarrow as pa
 
-_SLICE = 1 << 14
-_LISTED = 1 << 12
+_ITERATION_BATCH_SIZE = 1 << 14
+_MAX_CACHED_STRINGS = 1 << 12
 """The maximum size of a dictionary that is cached as a Python list on first access."""
 
 
@@ -34,7 +34,7 @@ class StringDictionary(Sequence[str]):
     @overload
     def __getitem__(self, index: slice) -> list[str]: ...
     def __getitem__(self, index: int | slice) -> str | list[str]:
-        if self._list is None and len(self.array) <= _LISTED:
+        if self._list is None and len(self.array) <= _MAX_CACHED_STRINGS:
             self._list = self.array.to_pylist()
         if self._list is not None:
             return self._list[index]
@@ -43,8 +43,8 @@ class StringDictionary(Sequence[str]):
         return text
 
     def __iter__(self) -> Iterator[str]:
-        for start in range(0, len(self.array), _SLICE):
-            yield from self.array[start : start + _SLICE].to_pylist()
+        for start in range(0, len(self.array), _ITERATION_BATCH_SIZE):
+            yield from self.array[start : start + _ITERATION_BATCH_SIZE].to_pylist()
 
     def take(self, positions: Any) -> Any:
         """Return the strings at the given non-negative NumPy indices as an Arrow ``large_string`` array."""

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Any, Protocol
 
 from dsdbd.pgsql.messages import server
 from dsdbd.pgsql.messages.client import binary_flags
-from dsdbd.pgsql.row_stream import as_told, columns_changed, has_open_scales
+from dsdbd.pgsql.row_stream import cast_to_described, columns_changed, has_open_scales
 from dsdbd.pgsql.values.copy import BINARY_END, BINARY_HEADER, encode_copy, header_line
 from dsdbd.pgsql.values.rows import COPY_DATA, encode_lines, encode_rows
 from dsdbd.pgsql.values.types import modifier_of
@@ -17,11 +17,11 @@ if TYPE_CHECKING:
 
     from dsdbd.pgsql.values.copy import CopyFormat
 
-_HEAD_BYTES = 5
+_HEADER_BYTES = 5
 """The size of a message header: the type byte and the length."""
 
 
-class AnswerForm(Protocol):
+class ResultEncoder(Protocol):
     """Encodes the rows of one statement, and the messages that precede and follow them."""
 
     def begin(self) -> bytes:
@@ -34,7 +34,7 @@ class AnswerForm(Protocol):
         """Return the messages to send after the last row."""
 
 
-def told_columns(schema: Any, formats: Sequence[int]) -> bytes:
+def row_description(schema: Any, formats: Sequence[int]) -> bytes:
     """Return the RowDescription message for an Arrow schema."""
     types = schema.types
     kinds = [postgres_type(one) for one in types]
@@ -42,7 +42,7 @@ def told_columns(schema: Any, formats: Sequence[int]) -> bytes:
     return server.columns(schema.names, kinds, modifiers, binary_flags(formats, len(types)))
 
 
-class Rows:
+class DataRowEncoder:
     """Encodes each row as a DataRow message.
 
     ``told`` is the schema that was described to the client, and ``formats`` holds the format codes that the client
@@ -50,11 +50,11 @@ class Rows:
     added.
     """
 
-    def __init__(self, schema: Any, told: Any, formats: Sequence[int], zone: str) -> None:
-        if schema.names != told.names:
+    def __init__(self, schema: Any, described: Any, formats: Sequence[int], zone: str) -> None:
+        if schema.names != described.names:
             raise columns_changed()
-        self._told = told
-        self._flags = binary_flags(formats, len(told))
+        self._described = described
+        self._flags = binary_flags(formats, len(described))
         self._zone = zone
 
     def begin(self) -> bytes:
@@ -63,14 +63,14 @@ class Rows:
 
     def rows(self, batch: Any) -> Any:
         """Encode a batch as DataRow messages."""
-        return encode_rows(as_told(batch, self._told), self._flags, self._zone)
+        return encode_rows(cast_to_described(batch, self._described), self._flags, self._zone)
 
     def end(self) -> bytes:
         """Return no bytes, because DataRow messages need no trailer."""
         return b""
 
 
-class BinaryFile:
+class BinaryCopyEncoder:
     """Encodes rows as the output of a binary COPY."""
 
     def __init__(self, column_count: int) -> None:
@@ -79,7 +79,7 @@ class BinaryFile:
 
     def begin(self) -> bytes:
         """Return the CopyOutResponse message."""
-        return server.copy_begins(self._column_count, is_binary=True)
+        return server.copy_out_response(self._column_count, is_binary=True)
 
     def rows(self, batch: Any) -> Any:
         """Encode a batch as CopyData messages.
@@ -90,8 +90,8 @@ class BinaryFile:
         if not self._header:
             return encoded
         data = encoded.to_pybytes()
-        first_end = 1 + int.from_bytes(data[1:_HEAD_BYTES], "big")
-        return server.copy_data(self._take_header() + data[_HEAD_BYTES:first_end]) + data[first_end:]
+        first_end = 1 + int.from_bytes(data[1:_HEADER_BYTES], "big")
+        return server.copy_data(self._take_header() + data[_HEADER_BYTES:first_end]) + data[first_end:]
 
     def _take_header(self) -> bytes:
         header, self._header = self._header, b""
@@ -102,7 +102,7 @@ class BinaryFile:
         return server.copy_data(self._take_header() + BINARY_END) + server.COPY_DONE
 
 
-class TextFile:
+class TextCopyEncoder:
     """Encodes rows as the output of a COPY in text or CSV format."""
 
     def __init__(self, names: Sequence[str], form: CopyFormat, zone: str) -> None:
@@ -112,7 +112,7 @@ class TextFile:
 
     def begin(self) -> bytes:
         """Return the CopyOutResponse message, followed by the header line if the client requested one."""
-        begins = server.copy_begins(len(self._names), is_binary=False)
+        begins = server.copy_out_response(len(self._names), is_binary=False)
         return begins + (server.copy_data(header_line(self._names, self._form)) if self._form.has_header else b"")
 
     def rows(self, batch: Any) -> Any:

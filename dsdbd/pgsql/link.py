@@ -109,9 +109,9 @@ class ClientLink(asyncio.Protocol):
         await self._arrived.wait()
         self._resumed_s = time.monotonic()
 
-    def trust(self) -> None:
+    def mark_authenticated(self) -> None:
         """Raise the message size limit after the client has authenticated."""
-        self._reader.trust()
+        self._reader.mark_authenticated()
 
     async def start_tls(self, context: ssl.SSLContext) -> None:
         """Upgrade the connection to TLS. Raises OSError or ProtocolViolation."""

@@ -14,11 +14,11 @@ from dsdbd.config import join_address, split_address
 from dsdbd.config.further_addresses import pgsql_address
 from dsdbd.errors import AddressError, DSDBError, Unavailable
 from dsdbd.http.sockets.idle_connections import IdleConnections
-from dsdbd.limits import MAX_LOGGED_HEADER_CHARS, MAX_SQL_CONNECTIONS, MAX_SQL_ROWS_HELD, PREAMBLE_TIMEOUT_S
+from dsdbd.limits import MAX_LOGGED_HEADER_CHARS, MAX_SQL_CONNECTIONS, MAX_SQL_ROW_BYTES_HELD, PREAMBLE_TIMEOUT_S
 from dsdbd.pgsql.link import ClientLink
 from dsdbd.pgsql.login import log_in
 from dsdbd.pgsql.messages import client, server
-from dsdbd.pgsql.questions import Questions
+from dsdbd.pgsql.questions import QueryGateway
 from dsdbd.pgsql.row_stream import RowMemory
 from dsdbd.pgsql.session import Session
 from dsdbd.pgsql.session_settings import SessionSettings
@@ -39,7 +39,7 @@ if TYPE_CHECKING:
 
 log = structlog.get_logger("pgsql")
 _COUNTERS = ("authFail", "bytesTx", "connsActive", "connsHandled", "errors", "rowsTx", "statements")
-_PART_OF_FILES = 4
+_FILE_LIMIT_DIVISOR = 4
 """Sessions may use only a quarter of the open file limit, because storage and the HTTP API also need files."""
 _MAX_ENCRYPTION_REQUESTS = 4
 """A client sends one request for each encryption method that it supports."""
@@ -60,18 +60,20 @@ class PgsqlListener:
         tls: Callable[[], ssl.SSLContext | None],
     ) -> None:
         self._node = node
-        self._questions = Questions(node, engine, catch_up)
+        self._queries = QueryGateway(node, engine, catch_up)
         self._auth = auth
         self._catch_up = catch_up
         self._tls = tls
         self._servers: list[asyncio.Server] = []
         self._links: set[ClientLink] = set()
-        self._unknown = IdleConnections(MAX_SQL_CONNECTIONS)
+        self._unauthenticated = IdleConnections(MAX_SQL_CONNECTIONS)
         """The connections that have not authenticated yet."""
         self._sessions: dict[int, tuple[int, Session]] = {}
         """The secret key and the session for each process ID. Only the session's client knows the ID and the key."""
-        self._max_sessions = min(MAX_SQL_CONNECTIONS, resource.getrlimit(resource.RLIMIT_NOFILE)[0] // _PART_OF_FILES)
-        self._row_memory = RowMemory(min(MAX_SQL_ROWS_HELD, node.memory.limit_bytes(Share.QUERIES, 0.5)))
+        self._max_sessions = min(
+            MAX_SQL_CONNECTIONS, resource.getrlimit(resource.RLIMIT_NOFILE)[0] // _FILE_LIMIT_DIVISOR
+        )
+        self._row_memory = RowMemory(min(MAX_SQL_ROW_BYTES_HELD, node.memory.limit_bytes(Share.QUERIES, 0.5)))
         node.memory.track(Share.QUERIES, lambda: self._row_memory.total_bytes)
         self._is_stopping = False
         self._counters = dict.fromkeys(_COUNTERS, 0)
@@ -115,13 +117,13 @@ class PgsqlListener:
     async def _serve(self, link: ClientLink) -> None:
         """Serve one connection from the startup message until it closes."""
         self._links.add(link)
-        self._unknown.add(link.address, link, link.abort)
+        self._unauthenticated.add(link.address, link, link.abort)
         self._counters["connsHandled"] += 1
         self._counters["connsActive"] += 1
         ending = contextlib.ExitStack()
         try:
             async with asyncio.timeout(PREAMBLE_TIMEOUT_S):
-                session = await self._begin(link, ending)
+                session = await self._authenticate(link, ending)
             if session is not None:
                 await session.run()
         except DSDBError as error:
@@ -137,11 +139,11 @@ class PgsqlListener:
                 link.send(server.error(stopping, "FATAL"))
             self._counters["connsActive"] -= 1
             self._counters["bytesTx"] += link.sent_bytes
-            self._unknown.remove(link.address, link)
+            self._unauthenticated.remove(link.address, link)
             self._links.discard(link)
             link.close()
 
-    async def _begin(self, link: ClientLink, ending: contextlib.ExitStack) -> Session | None:
+    async def _authenticate(self, link: ClientLink, ending: contextlib.ExitStack) -> Session | None:
         """Authenticate the client and return its session, or None if the client did not request a session.
 
         A callback that unregisters the session is added to ``ending``. Raises DSDBError or OSError.
@@ -165,15 +167,15 @@ class PgsqlListener:
                 needs_tls=self._tls() is not None,
             )
         except PgsqlError as error:
-            self._refuse(link, startup, error)
+            self._log_rejection(link, startup, error)
             raise
-        self._unknown.remove(link.address, link)
+        self._unauthenticated.remove(link.address, link)
         if len(self._sessions) >= self._max_sessions:
             raise PgsqlError(
                 SqlState.TOO_MANY_CONNECTIONS, f"this node has reached its limit of {self._max_sessions} SQL sessions"
             )
-        link.trust()
-        return await self._welcome(link, startup, login, ending)
+        link.mark_authenticated()
+        return await self._open_session(link, startup, login, ending)
 
     async def _startup(self, link: ClientLink) -> client.Startup | None:
         """Negotiate encryption and return the startup message.
@@ -195,14 +197,14 @@ class PgsqlListener:
                         await link.start_tls(context)
         return None
 
-    async def _welcome(
+    async def _open_session(
         self, link: ClientLink, startup: client.Startup, login: Login, ending: contextlib.ExitStack
     ) -> Session:
         """Create the session, and send AuthenticationOk, the settings, the cancel key and ReadyForQuery."""
         name = startup.parameters.get("user", "")
         dialect = self._node.config.sql.pgsql_dialect
         settings = SessionSettings(startup.parameters, name, is_admin=login.is_admin, dialect=dialect)
-        runner = StatementRunner(self._questions, settings, login, link.send, self._row_memory)
+        runner = StatementRunner(self._queries, settings, login, link.send, self._row_memory)
         session = Session(link, runner, self._counters)
         process, key = self._register(session)
         runner.process_id = process
@@ -217,7 +219,7 @@ class PgsqlListener:
             log.info("connected", address=link.address, user=login.user or "-", database=login.database)
         return session
 
-    def _refuse(self, link: ClientLink, startup: client.Startup, error: PgsqlError) -> None:
+    def _log_rejection(self, link: ClientLink, startup: client.Startup, error: PgsqlError) -> None:
         self._counters["authFail"] += error.state in (SqlState.WRONG_PASSWORD, SqlState.NOT_AUTHORIZED)
         user = startup.parameters.get("user", "")[:MAX_LOGGED_HEADER_CHARS]
         log.info("connection refused", address=link.address, user=user, reason=error.message[:MAX_LOGGED_HEADER_CHARS])

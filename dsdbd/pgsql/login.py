@@ -19,9 +19,9 @@ if TYPE_CHECKING:
     from dsdbd.meta.state import MetaState, User
     from dsdbd.pgsql.link import ClientLink
 
-_WITHOUT_MEASUREMENTS = "postgres"
+_MAINTENANCE_DATABASE = "postgres"
 """The database that clients connect to in order to list the available databases."""
-_MAX_NAMED = 10
+_MAX_DATABASES_IN_HINT = 10
 
 
 async def log_in(
@@ -51,9 +51,9 @@ async def log_in(
     if database in databases:
         if not login.may_read(database):
             raise PgsqlError(SqlState.FORBIDDEN, f'user "{login.user}" may not read the database "{database}"')
-    elif database != _WITHOUT_MEASUREMENTS:
+    elif database != _MAINTENANCE_DATABASE:
         readable = sorted(filter(login.may_read, databases))
-        named = ", ".join(readable[:_MAX_NAMED]) + (", …" if len(readable) > _MAX_NAMED else "")
+        named = ", ".join(readable[:_MAX_DATABASES_IN_HINT]) + (", …" if len(readable) > _MAX_DATABASES_IN_HINT else "")
         hint = f"Available databases: {named}." if named else "There is no database that you are allowed to read."
         raise PgsqlError(SqlState.UNKNOWN_DATABASE, f'database "{database}" does not exist', hint)
     return login

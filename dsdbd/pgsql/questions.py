@@ -11,11 +11,11 @@ if TYPE_CHECKING:
 
     from dsdbd.cluster.local_node import LocalNode
     from dsdbd.cluster.metadata_catch_up import MetadataCatchUp
-    from dsdbd.sql.answer import Description, SqlAnswer, SqlSession
+    from dsdbd.sql.answer import Description, SqlResult, SqlSession
     from dsdbd.sql.engine import SqlEngine
 
 
-class Questions:
+class QueryGateway:
     """Runs queries on the SQL engine, and lets callers first wait until the node's metadata is up to date."""
 
     def __init__(self, node: LocalNode, engine: SqlEngine, catch_up: MetadataCatchUp) -> None:
@@ -27,7 +27,7 @@ class Questions:
         """Wait for committed metadata, such as dropped users. Call this before each query. Raises Unavailable."""
         await self._catch_up.catch_up()
 
-    async def run(self, text: str, session: SqlSession, parameters: Sequence[object]) -> SqlAnswer:
+    async def run(self, text: str, session: SqlSession, parameters: Sequence[object]) -> SqlResult:
         """Run a statement. Raises DSDBError."""
         if self._node.config.data.query_log_enabled:
             log_statement(text, session.database, session.user, session.address, "")

@@ -5,13 +5,13 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING, Any
 
-from dsdbd.limits import SMALL_ANSWER_CELLS
-from dsdbd.pgsql.answer_forms import BinaryFile, Rows, TextFile
+from dsdbd.limits import SMALL_RESPONSE_CELLS
+from dsdbd.pgsql.answer_forms import BinaryCopyEncoder, DataRowEncoder, TextCopyEncoder
 from dsdbd.pgsql.messages import server
 from dsdbd.pgsql.values.rows import slices
 
 if TYPE_CHECKING:
-    from dsdbd.pgsql.answer_forms import AnswerForm
+    from dsdbd.pgsql.answer_forms import ResultEncoder
     from dsdbd.pgsql.link import ClientLink
     from dsdbd.pgsql.row_stream import RowStream
     from dsdbd.pgsql.statement_runner import Portal
@@ -22,8 +22,8 @@ _MAX_INLINE_BYTES = 1 << 16
 """Larger batches are encoded in a thread even if they have few values, because one value can be a long array."""
 
 
-async def send_rows(link: ClientLink, portal: Portal, most: int | None, zone: str) -> int:
-    """Send up to ``most`` rows, then CommandComplete or PortalSuspended, and return the row count.
+async def send_rows(link: ClientLink, portal: Portal, max_rows: int | None, zone: str) -> int:
+    """Send up to ``max_rows`` rows, then CommandComplete or PortalSuspended, and return the row count.
 
     Raises ClientGone, or any error that occurs while the rows are read.
     """
@@ -32,12 +32,12 @@ async def send_rows(link: ClientLink, portal: Portal, most: int | None, zone: st
     if outcome.rows is None:
         link.send(server.complete(outcome.completed(0)))
         return 0
-    form = _form(portal, outcome.rows, zone)
+    form = _encoder(portal, outcome.rows, zone)
     link.send(form.begin())
     if outcome.copy is not None:
-        most = None  # COPY ignores the row limit
+        max_rows = None  # COPY ignores the row limit
     sent = 0
-    while (left := _least(outcome.left, None if most is None else most - sent)) != 0:
+    while (left := _min_limit(outcome.left, None if max_rows is None else max_rows - sent)) != 0:
         batch = await outcome.rows.next(left)
         if batch is None:
             break
@@ -54,19 +54,19 @@ async def send_rows(link: ClientLink, portal: Portal, most: int | None, zone: st
     return sent
 
 
-def _form(portal: Portal, rows: RowStream, zone: str) -> AnswerForm:
+def _encoder(portal: Portal, rows: RowStream, zone: str) -> ResultEncoder:
     assert portal.outcome is not None, "the statement has started"
     file, names = portal.outcome.copy, rows.schema.names
     if file is None:
-        return Rows(rows.schema, portal.told.schema or rows.schema, portal.formats, zone)
-    return BinaryFile(len(names)) if file.format == "binary" else TextFile(names, file, zone)
+        return DataRowEncoder(rows.schema, portal.told.schema or rows.schema, portal.formats, zone)
+    return BinaryCopyEncoder(len(names)) if file.format == "binary" else TextCopyEncoder(names, file, zone)
 
 
-def _least(*limits: int | None) -> int | None:
+def _min_limit(*limits: int | None) -> int | None:
     return min((limit for limit in limits if limit is not None), default=None)
 
 
-async def _encoded(form: AnswerForm, batch: Any) -> Any:
-    if batch.num_rows * batch.num_columns <= SMALL_ANSWER_CELLS and batch.nbytes <= _MAX_INLINE_BYTES:
+async def _encoded(form: ResultEncoder, batch: Any) -> Any:
+    if batch.num_rows * batch.num_columns <= SMALL_RESPONSE_CELLS and batch.nbytes <= _MAX_INLINE_BYTES:
         return form.rows(batch)
     return await asyncio.to_thread(form.rows, batch)

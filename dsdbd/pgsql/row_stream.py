@@ -9,7 +9,7 @@ import pyarrow as pa
 
 from dsdbd.errors import DSDBError, Overloaded
 from dsdbd.pgsql.sqlstate import PgsqlError, SqlState
-from dsdbd.sql.answer import SqlAnswer
+from dsdbd.sql.answer import SqlResult
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Callable, Sequence
@@ -62,10 +62,10 @@ class RowStream:
     in ``memory``. ``verify`` raises an error if the user may no longer read the rows.
     """
 
-    def __init__(self, answer: SqlAnswer, memory: RowMemory, session: object, verify: Callable[[], None]) -> None:
+    def __init__(self, answer: SqlResult, memory: RowMemory, session: object, verify: Callable[[], None]) -> None:
         self.schema = answer.schema
         self.runs = True
-        self._answer = answer
+        self._result = answer
         self._batches = answer.__aiter__()
         self._ready: deque[Any] = deque()
         self._memory = memory
@@ -74,15 +74,15 @@ class RowStream:
         self._failure: DSDBError | None = None
         """Why the statement failed while the client was not reading."""
 
-    async def next(self, most: int | None) -> Any:
+    async def next(self, max_rows: int | None) -> Any:
         """Return the next batch, or None after the last row. Raises DSDBError."""
         if not self._ready and not await self._read():
             return None
         self._verify()
         batch = self._ready.popleft()
-        if most is not None and batch.num_rows > most:
-            self._ready.appendleft(batch.slice(most))
-            return batch.slice(0, most)
+        if max_rows is not None and batch.num_rows > max_rows:
+            self._ready.appendleft(batch.slice(max_rows))
+            return batch.slice(0, max_rows)
         return batch
 
     async def _read(self) -> bool:
@@ -98,7 +98,7 @@ class RowStream:
             raise self._failure
         return False
 
-    async def keep_rest(self) -> None:
+    async def buffer_remaining(self) -> None:
         """Buffer the remaining rows, so that the statement finishes. Raises Overloaded if they exceed the limit."""
         try:
             self._memory.reserve(self._session, self, sum(batch.nbytes for batch in self._ready))
@@ -125,16 +125,16 @@ class RowStream:
 
     async def _end(self) -> None:
         self.runs = False
-        await self._answer.close()
+        await self._result.close()
 
 
-def as_told(batch: Any, told: Any) -> list[pa.Array]:
+def cast_to_described(batch: Any, described: Any) -> list[pa.Array]:
     """Return the columns of a batch, cast to the types described to the client before parameters were bound."""
-    if batch.schema.types == told.types:
+    if batch.schema.types == described.types:
         return list(batch.columns)
     try:
-        cast = _cast_keeping_scale if has_open_scales(told) else pa.Array.cast
-        return [cast(column, kind) for column, kind in zip(batch.columns, told.types, strict=True)]
+        cast = _cast_keeping_scale if has_open_scales(described) else pa.Array.cast
+        return [cast(column, kind) for column, kind in zip(batch.columns, described.types, strict=True)]
     except (pa.ArrowInvalid, pa.ArrowNotImplementedError) as error:
         raise columns_changed() from error
 
@@ -172,7 +172,7 @@ def text_batch(names: Sequence[str], rows: Sequence[Sequence[str]]) -> Any:
     return pa.record_batch(columns, list(names))
 
 
-def answer_of(batch: Any) -> SqlAnswer:
+def single_batch_result(batch: Any) -> SqlResult:
     """Return a result that consists of one batch."""
 
     async def batches() -> AsyncGenerator[Any, None]:
@@ -182,4 +182,4 @@ def answer_of(batch: Any) -> SqlAnswer:
     async def end() -> None:
         pass
 
-    return SqlAnswer(batch.schema, batches(), end)
+    return SqlResult(batch.schema, batches(), end)

@@ -18,14 +18,14 @@ import structlog
 from dsdbd.errors import DSDBError
 from dsdbd.limits import MAX_QUERY_CHARS
 from dsdbd.pgsql.access import LoginExpired
-from dsdbd.pgsql.answer_forms import told_columns
+from dsdbd.pgsql.answer_forms import row_description
 from dsdbd.pgsql.messages import client, server
 from dsdbd.pgsql.messages.reader import ProtocolViolation
 from dsdbd.pgsql.row_sender import send_rows
 from dsdbd.pgsql.row_stream import with_open_scales
-from dsdbd.pgsql.shelf import Shelf
+from dsdbd.pgsql.shelf import NamedObjects
 from dsdbd.pgsql.sqlstate import PgsqlError, SqlState, pgsql_error
-from dsdbd.pgsql.statement_runner import IDLE, Portal, Told
+from dsdbd.pgsql.statement_runner import IDLE, DescribedSchema, Portal
 from dsdbd.pgsql.statements import commands, parse
 from dsdbd.pgsql.values.parameters import decode
 from dsdbd.pgsql.values.types import type_of_oid
@@ -37,7 +37,7 @@ if TYPE_CHECKING:
 
     from dsdbd.pgsql.link import ClientLink
     from dsdbd.pgsql.statement_runner import StatementRunner
-    from dsdbd.pgsql.statements.commands import Command, Question
+    from dsdbd.pgsql.statements.commands import Command, Query
     from dsdbd.sql.answer import Description
 
 log = structlog.get_logger("pgsql")
@@ -57,7 +57,7 @@ class Prepared(msgspec.Struct):
     command: Command | None
     types: Sequence[int]
     description: Description | None = None
-    told: Told = msgspec.field(default_factory=Told)
+    told: DescribedSchema = msgspec.field(default_factory=DescribedSchema)
 
     @property
     def declared(self) -> tuple[str, ...]:
@@ -72,12 +72,12 @@ class Session:
         self._link = link
         self._runner = runner
         self._counters = counters
-        self._prepared: Shelf[Prepared] = Shelf(
+        self._prepared: NamedObjects[Prepared] = NamedObjects(
             "prepared statement", SqlState.UNKNOWN_STATEMENT, SqlState.EXISTING_STATEMENT
         )
-        runner.forget_statements = self._forget
+        runner.forget_statements = self._deallocate
         runner.add_statement = self._add_statement
-        self._skips = False
+        self._skip_until_sync = False
         """Whether messages are being discarded until the next Sync."""
         self._limit: asyncio.Timeout | None = None
         """The timeout of the running statement, which is also used to cancel it."""
@@ -105,14 +105,14 @@ class Session:
         """Process messages until the client disconnects. Raises ClientGone or ProtocolViolation."""
         try:
             while True:
-                letter, content = await self._link.message()
-                if letter == b"X":
+                message_type, content = await self._link.message()
+                if message_type == b"X":
                     return
-                if letter in b"dcf" or (self._skips and letter != b"S"):
+                if message_type in b"dcf" or (self._skip_until_sync and message_type != b"S"):
                     continue  # also discards the remaining data of a rejected COPY FROM
-                handler = self._handlers.get(letter)
+                handler = self._handlers.get(message_type)
                 if handler is None:
-                    raise ProtocolViolation(f"invalid frontend message type {letter[0]}")
+                    raise ProtocolViolation(f"invalid frontend message type {message_type[0]}")
                 await handler(content)
                 await self._link.drain()
         finally:
@@ -163,7 +163,7 @@ class Session:
             for command in found:
                 await self._run_whole(command)
                 await self._link.drain()
-        await self._be_ready()
+        await self._send_ready()
 
     async def _run_whole(self, command: Command) -> None:
         """Run a statement and send its complete result."""
@@ -173,7 +173,7 @@ class Session:
             rows = outcome.rows
             try:
                 if rows is not None and outcome.copy is None:
-                    self._link.send(told_columns(rows.schema, ()))
+                    self._link.send(row_description(rows.schema, ()))
                 await self._send(portal, None)
             finally:
                 if rows is not None and not isinstance(portal.command, commands.FetchRows):
@@ -190,7 +190,7 @@ class Session:
             return Portal(command)
         self._runner.verify(command)
         prepared = self._prepared.get(command.name)
-        if not isinstance(prepared.command, commands.Question):
+        if not isinstance(prepared.command, commands.Query):
             raise PgsqlError(SqlState.NOT_SUPPORTED, "EXECUTE requires a prepared statement that is a query")
         types = await self._parameter_types(prepared)
         if len(types) != len(command.arguments):
@@ -200,19 +200,19 @@ class Session:
         parameters = await self._decoded(texts, types, [False] * len(types))
         return Portal(prepared.command, parameters, declared=prepared.declared)
 
-    async def _send(self, portal: Portal, most: int | None) -> None:
-        """Send up to ``most`` rows of a started statement, then CommandComplete or PortalSuspended."""
+    async def _send(self, portal: Portal, max_rows: int | None) -> None:
+        """Send up to ``max_rows`` rows of a started statement, then CommandComplete or PortalSuspended."""
         assert portal.outcome is not None, "the statement has started"
-        self._counters["rowsTx"] += await send_rows(self._link, portal, most, self._runner.settings.time_zone)
+        self._counters["rowsTx"] += await send_rows(self._link, portal, max_rows, self._runner.settings.time_zone)
 
     # --- extended query protocol
 
     async def _extended(self, step: Coroutine[Any, Any, None]) -> None:
         with self._reporting():
-            self._skips = True
+            self._skip_until_sync = True
             await step
-            self._skips = False
-        if self._skips:
+            self._skip_until_sync = False
+        if self._skip_until_sync:
             # The client may wait for the error before it sends Sync.
             await self._link.flush()
 
@@ -263,7 +263,7 @@ class Session:
         Raises PgsqlError if ``count`` is given and differs from the number of parameters.
         """
         types = list(prepared.types)
-        question = _question_of(prepared.command)
+        question = _query_of(prepared.command)
         if question is not None and (count is None or len(types) < count or any(one in _UNKNOWN for one in types)):
             if prepared.description is None:
                 async with self._limited():
@@ -288,38 +288,38 @@ class Session:
         prepared = self._prepared.get(name)
         prepared.description = None  # the privileges, the search path or the columns may have changed
         self._link.send(server.parameter_types(await self._parameter_types(prepared)))
-        if isinstance(prepared.command, commands.Question):
+        if isinstance(prepared.command, commands.Query):
             assert prepared.description is not None, "its parameters are known"
             schema = prepared.description.schema
             schema = prepared.told.schema = with_open_scales(schema) if prepared.description.parameters else schema
         elif isinstance(prepared.command, commands.Execute):
             portal = await self._portal_of(prepared.command)
-            assert isinstance(portal.command, commands.Question), "EXECUTE runs only queries"
+            assert isinstance(portal.command, commands.Query), "EXECUTE runs only queries"
             async with self._limited():
                 described = await self._runner.describe(portal.command, portal.declared)
             schema = prepared.told.schema = with_open_scales(described.schema)
         else:
             schema = await self._runner.schema_of(Portal(prepared.command))
-        self._link.send(server.NO_ROWS if schema is None else told_columns(schema, ()))
+        self._link.send(server.NO_ROWS if schema is None else row_description(schema, ()))
 
     async def _describe_portal(self, name: str) -> None:
         portal = self._runner.portals.get(name)
         async with self._limited():
             schema = portal.told.schema = await self._runner.schema_of(portal)
-        self._link.send(server.NO_ROWS if schema is None else told_columns(schema, portal.formats))
+        self._link.send(server.NO_ROWS if schema is None else row_description(schema, portal.formats))
 
     async def _execute(self, content: bytes) -> None:
         message = client.parse_execute(content)
         await self._extended(self._execute_portal(message.portal, message.max_rows or None))
 
-    async def _execute_portal(self, name: str, most: int | None) -> None:
+    async def _execute_portal(self, name: str, max_rows: int | None) -> None:
         portal = self._runner.portals.get(name)
         if portal.command is None:
             self._link.send(server.EMPTY_QUERY)
             return
         async with self._limited():
             await self._runner.start(portal)
-            await self._send(portal, most)
+            await self._send(portal, max_rows)
 
     async def _close(self, content: bytes) -> None:
         target = client.parse_target(content)
@@ -330,10 +330,10 @@ class Session:
         self._link.send(server.CLOSED)
 
     async def _sync(self, _: bytes) -> None:
-        self._skips = False
+        self._skip_until_sync = False
         if self._runner.transaction == IDLE:
             await self._runner.close_portals()
-        await self._be_ready()
+        await self._send_ready()
 
     async def _flush(self, _: bytes) -> None:
         await self._link.flush()
@@ -341,14 +341,14 @@ class Session:
     async def _call_function(self, _: bytes) -> None:
         with self._reporting():
             raise PgsqlError(SqlState.NOT_SUPPORTED, "function calls are not supported: use SELECT")
-        await self._be_ready()
+        await self._send_ready()
 
-    async def _be_ready(self) -> None:
+    async def _send_ready(self) -> None:
         self._runner.finish()
         self._link.send(server.ready(self._runner.transaction))
         await self._link.flush()
 
-    def _forget(self, name: str | None) -> None:
+    def _deallocate(self, name: str | None) -> None:
         """Deallocate a prepared statement, or all if ``name`` is None. Raises PgsqlError for an unknown name."""
         if name is not None:
             self._prepared.get(name)
@@ -372,10 +372,10 @@ async def _without_blocking(work: Callable[[], _Result], size: int) -> _Result:
     return await asyncio.get_running_loop().run_in_executor(_LARGE_PARSER if size > _LARGE_CHARS else None, work)
 
 
-def _question_of(command: Command | None) -> Question | None:
+def _query_of(command: Command | None) -> Query | None:
     """Return the query that a command consists of or contains, or None if it has no query."""
     match command:
-        case commands.Question():
+        case commands.Query():
             return command
         case commands.CopyOut(question) | commands.DeclareCursor(_, question) | commands.SetConfig(question):
             return question

@@ -12,7 +12,7 @@ _ITEM_BYTES = 1_000
 """The approximate memory overhead of an item, excluding its strings."""
 
 
-class Shelf(Generic[_Item]):
+class NamedObjects(Generic[_Item]):
     """A collection of named items with a limit on their total size. Only the unnamed item can be replaced.
 
     ``what`` is the term for an item in error messages. ``unknown`` and ``exists`` are the SQLSTATE codes for a missing

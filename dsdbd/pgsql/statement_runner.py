@@ -10,9 +10,9 @@ import pyarrow as pa
 
 from dsdbd.pgsql.access import StatementAccess
 from dsdbd.pgsql.messages import server
-from dsdbd.pgsql.row_stream import RowStream, answer_of, text_batch
+from dsdbd.pgsql.row_stream import RowStream, single_batch_result, text_batch
 from dsdbd.pgsql.set_config_rows import apply_calls, result_schema
-from dsdbd.pgsql.shelf import Shelf
+from dsdbd.pgsql.shelf import NamedObjects
 from dsdbd.pgsql.sqlstate import READ_ONLY_HINT, PgsqlError, SqlState, pgsql_error
 from dsdbd.pgsql.statements import commands
 from dsdbd.sql.answer import SqlError
@@ -22,10 +22,10 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Mapping, Sequence
 
     from dsdbd.pgsql.access import Login
-    from dsdbd.pgsql.questions import Questions
+    from dsdbd.pgsql.questions import QueryGateway
     from dsdbd.pgsql.row_stream import RowMemory
     from dsdbd.pgsql.session_settings import SessionSettings
-    from dsdbd.pgsql.statements.commands import Command, Question
+    from dsdbd.pgsql.statements.commands import Command, Query
     from dsdbd.pgsql.values.copy import CopyFormat
     from dsdbd.sql.answer import Description
 
@@ -47,7 +47,7 @@ class Outcome(msgspec.Struct):
         return f"{self.tag} {count}" if self.tag in _COUNTED else self.tag
 
 
-class Told(msgspec.Struct):
+class DescribedSchema(msgspec.Struct):
     """The result schema that was described to the client, or None if it has not been described."""
 
     schema: Any = None
@@ -63,7 +63,7 @@ class Portal(msgspec.Struct):
     command: Command | None
     parameters: Sequence[object] = ()
     formats: Sequence[int] = ()
-    told: Told = msgspec.field(default_factory=Told)
+    told: DescribedSchema = msgspec.field(default_factory=DescribedSchema)
     outcome: Outcome | None = None
     is_held: bool = False
     """Whether the portal outlives its transaction (WITH HOLD)."""
@@ -80,13 +80,13 @@ class StatementRunner:
 
     def __init__(
         self,
-        questions: Questions,
+        questions: QueryGateway,
         settings: SessionSettings,
         login: Login,
         notify: Callable[[bytes], None],
         row_memory: RowMemory,
     ) -> None:
-        self._questions = questions
+        self._queries = questions
         self._login = login
         self._notify = notify
         self._row_memory = row_memory
@@ -96,7 +96,7 @@ class StatementRunner:
         self._transaction_start_us = 0
         self.is_implicit_block = False
         """Whether the current message has several statements, which form a transaction block without BEGIN."""
-        self.portals: Shelf[Portal] = Shelf("portal", SqlState.UNKNOWN_CURSOR, SqlState.EXISTING_CURSOR)
+        self.portals: NamedObjects[Portal] = NamedObjects("portal", SqlState.UNKNOWN_CURSOR, SqlState.EXISTING_CURSOR)
         self.forget_statements: Callable[[str | None], None] = lambda _: None
         """Deallocates the named prepared statement, or all prepared statements if called with None."""
         self.add_statement: Callable[[commands.Prepare], Awaitable[None]] | None = None
@@ -130,19 +130,19 @@ class StatementRunner:
 
     async def _access(self) -> StatementAccess:
         """Free this session's engine slots, wait for current metadata, and return the user's privileges."""
-        await self._give_place_back()
-        await self._questions.catch_up()
+        await self._release_slots()
+        await self._queries.catch_up()
         return StatementAccess(self._login)
 
-    async def describe(self, question: Question, declared: tuple[str, ...] = ()) -> Description:
+    async def describe(self, query: Query, declared: tuple[str, ...] = ()) -> Description:
         """Return the parameter types and result columns of a query. Raises DSDBError."""
         session = msgspec.structs.replace(
             (await self._access()).session, parameter_types=declared, **self.settings.for_statement()
         )
         try:
-            return await self._questions.describe(question.text, session)
+            return await self._queries.describe(query.text, session)
         except SqlError as error:
-            raise pgsql_error(error, question.offset) from error
+            raise pgsql_error(error, query.offset) from error
 
     async def schema_of(self, portal: Portal) -> Any:
         """Return the schema of a statement's rows, or None if it returns no rows.
@@ -150,14 +150,14 @@ class StatementRunner:
         If the statement is a query, this method starts running it.
         """
         match portal.command:
-            case commands.Question():
+            case commands.Query():
                 rows = (await self.start(portal)).rows
                 return None if rows is None else rows.schema
-            case commands.SetConfig(question, names):
-                return result_schema((await self.describe(question)).schema, names)
-            case commands.Show(name, question):
+            case commands.SetConfig(query, names):
+                return result_schema((await self.describe(query)).schema, names)
+            case commands.Show(name, query):
                 if self._shown(name) is None:
-                    return (await self.describe(question)).schema
+                    return (await self.describe(query)).schema
                 return pa.schema([(column, pa.string()) for column in self._columns(name)])
             case commands.FetchRows(name, _, False):
                 return await self.schema_of(self.portals.get(name))
@@ -174,24 +174,24 @@ class StatementRunner:
 
     async def _run(self, command: Command, portal: Portal) -> Outcome:
         match command:
-            case commands.Question():
+            case commands.Query():
                 tag = "EXPLAIN" if command.text[:7].upper() == "EXPLAIN" else "SELECT"
-                return Outcome(tag, await self._ask(command, portal))
-            case commands.CopyOut(question, form):
-                return Outcome("COPY", await self._ask(question, portal), copy=form)
-            case commands.SetConfig(question, names):
-                batch = await apply_calls(await self._ask(question, portal), names, self._set)
+                return Outcome(tag, await self._run_query(command, portal))
+            case commands.CopyOut(query, form):
+                return Outcome("COPY", await self._run_query(query, portal), copy=form)
+            case commands.SetConfig(query, names):
+                batch = await apply_calls(await self._run_query(query, portal), names, self._set)
                 return Outcome("SELECT", self._stream(batch))
-            case commands.Show(name, question):
+            case commands.Show(name, query):
                 rows = self._shown(name)
                 if rows is None:
-                    return Outcome("SHOW", await self._ask(question, portal))
+                    return Outcome("SHOW", await self._run_query(query, portal))
                 return Outcome("SHOW", self._stream(text_batch(self._columns(name), rows)))
-            case commands.DeclareCursor(name, question, is_held):
+            case commands.DeclareCursor(name, query, is_held):
                 if self.transaction == IDLE and not is_held:
                     raise _needs_transaction("DECLARE CURSOR")
-                cursor = Portal(question, portal.parameters, is_held=is_held, declared=portal.declared)
-                self.add_portal(name, cursor, len(question.text))
+                cursor = Portal(query, portal.parameters, is_held=is_held, declared=portal.declared)
+                self.add_portal(name, cursor, len(query.text))
                 return Outcome("DECLARE CURSOR")
             case commands.FetchRows(name, count, is_move):
                 return await self._fetch(self.portals.get(name), count, is_move=is_move)
@@ -200,20 +200,20 @@ class StatementRunner:
                 return Outcome("CLOSE CURSOR" if name is not None else "CLOSE CURSOR ALL")
             case commands.Begin() | commands.End() | commands.Savepoint():
                 return Outcome(await self._change_transaction(command))
-            case commands.Refused(word, writes):
+            case commands.Unsupported(word, writes):
                 if writes:
                     raise PgsqlError(SqlState.READ_ONLY, f"cannot execute {word} here: SQL only reads", READ_ONLY_HINT)
                 raise PgsqlError(SqlState.NOT_SUPPORTED, f"{word} is not supported")
             case _:
                 return Outcome(await self._change_session(command))
 
-    async def _give_place_back(self) -> None:
+    async def _release_slots(self) -> None:
         """Buffer the remaining rows of this session's running statements, which frees their engine slots.
 
         A session must not hold one slot while it waits for another, because that could deadlock.
         """
         for rows in self.running_rows():
-            await rows.keep_rest()
+            await rows.buffer_remaining()
 
     def add_portal(self, name: str, portal: Portal, size_bytes: int) -> None:
         """Store a portal with the current settings. Raises PgsqlError."""
@@ -228,24 +228,24 @@ class StatementRunner:
         start_us = self._transaction_start_us if is_block else 0
         return self.settings.for_statement() | {"transaction_start_us": start_us, "process_id": self.process_id}
 
-    async def _ask(self, question: Question, portal: Portal) -> RowStream:
+    async def _run_query(self, query: Query, portal: Portal) -> RowStream:
         access = await self._access()
         session = msgspec.structs.replace(
             access.session, parameter_types=portal.declared, **(portal.settings or self._session_fields())
         )
         try:
-            answer = await self._questions.run(question.text, session, portal.parameters)
+            answer = await self._queries.run(query.text, session, portal.parameters)
         except SqlError as error:
-            raise pgsql_error(error, question.offset) from error
+            raise pgsql_error(error, query.offset) from error
         if answer.warning:
             self._warn(SqlState.WARNING, answer.warning)
         return RowStream(answer, self._row_memory, self, access.verify)
 
     def _stream(self, batch: Any) -> RowStream:
-        return RowStream(answer_of(batch), self._row_memory, self, self._login.verify)
+        return RowStream(single_batch_result(batch), self._row_memory, self, self._login.verify)
 
     async def _fetch(self, cursor: Portal, count: int | None, *, is_move: bool) -> Outcome:
-        if cursor.outcome is None and not isinstance(cursor.command, commands.Question):
+        if cursor.outcome is None and not isinstance(cursor.command, commands.Query):
             raise PgsqlError(SqlState.NOT_SUPPORTED, "FETCH and MOVE require a cursor or portal that runs a query")
         rows = (await self.start(cursor)).rows
         if not is_move or rows is None:
@@ -299,7 +299,7 @@ class StatementRunner:
             portal = self.portals.get(name)
             if portal.depth >= depth:
                 portal.depth = depth - 1
-                if is_rollback and isinstance(portal.command, commands.Question):
+                if is_rollback and isinstance(portal.command, commands.Query):
                     await self.close_portal(name)
 
     async def _change_session(self, command: Command) -> str:

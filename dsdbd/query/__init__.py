@@ -41,18 +41,18 @@ from dsdbd.query.explain import explain_plan
 from dsdbd.query.logical_plan import SelectPlan, decode_plan, encode_plan
 from dsdbd.query.output.arrow_encoder import ArrowDocument
 from dsdbd.query.output.csv_encoder import CsvWriter
-from dsdbd.query.output.documents import AnswerPart, Chunker, CsvDocument, JsonDocument
+from dsdbd.query.output.documents import Chunker, CsvDocument, JsonDocument, ResultPart
 from dsdbd.query.output.json_encoder import StatementResult, encode_results_json
 from dsdbd.query.output.json_indent import Indenter
 from dsdbd.query.output.msgpack_encoder import MsgpackDocument, encode_error_msgpack, encode_results_msgpack
-from dsdbd.query.output.thinning import SeriesThinner
+from dsdbd.query.output.thinning import SeriesDownsampler
 from dsdbd.query.paging.pager import paginate
 from dsdbd.query.paging.row_slices import RowSlices
 from dsdbd.query.paging.steps import Emit, Fetch, Steps
 from dsdbd.query.plan.by_types import TypedPlans, plan_by_types
 from dsdbd.query.plan.deletion import MAX_NS, MIN_NS, Deletion, ValueDeletion, depends_on_fields, plan_deletions
 from dsdbd.query.plan.planner import plan_select, time_parts
-from dsdbd.query.plan.sources import divide_by_types, pin_fields, qualify_sources, select_measurements, sources_of
+from dsdbd.query.plan.sources import pin_fields, qualify_sources, select_measurements, sources_of, split_by_types
 from dsdbd.query.plan.subqueries import NestedPlan, has_subqueries
 from dsdbd.query.plan.subquery_scope import read_range, subquery_source
 from dsdbd.query.schema import MeasurementSchema, decode_schema, encode_schema, merge_schemas, shard_schema
@@ -61,13 +61,12 @@ from dsdbd.query.show.statements import Listing, are_small_listings, show_finish
 from dsdbd.query.tables.long_strings import within_text_limit
 from dsdbd.query.tables.series_rows import SeriesBlock, SeriesRows, in_any_order
 
-OwnerAnswer: TypeAlias = bytes | PartialResult | RowBatches | SchemaAndPartial | Listing
+OwnerResponse: TypeAlias = bytes | PartialResult | RowBatches | SchemaAndPartial | Listing
 """A shard owner's response to a query: an in-memory result if it is local, or encoded bytes if it is remote."""
 
 __all__ = [
     "MAX_NS",
     "MIN_NS",
-    "AnswerPart",
     "ArrowDocument",
     "Chunker",
     "CsvDocument",
@@ -81,17 +80,18 @@ __all__ = [
     "MeasurementSchema",
     "MsgpackDocument",
     "NestedPlan",
-    "OwnerAnswer",
+    "OwnerResponse",
     "PartialCollector",
     "PartialResult",
     "QueryCancelled",
+    "ResultPart",
     "RowBatches",
     "RowSlices",
     "SchemaAndPartial",
     "SelectPlan",
     "SeriesBlock",
+    "SeriesDownsampler",
     "SeriesRows",
-    "SeriesThinner",
     "ShardReader",
     "StatementResult",
     "Steps",
@@ -104,7 +104,6 @@ __all__ = [
     "decode_plan",
     "decode_schema",
     "depends_on_fields",
-    "divide_by_types",
     "encode_batches",
     "encode_error_msgpack",
     "encode_partial",
@@ -140,6 +139,7 @@ __all__ = [
     "show_finish",
     "show_partial",
     "sources_of",
+    "split_by_types",
     "subquery_shards",
     "subquery_source",
     "time_parts",

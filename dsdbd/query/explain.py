@@ -14,7 +14,7 @@ from dsdbd.query.plan.subquery_scope import is_subquery, read_range
 from dsdbd.query.schema import Schemas
 
 _INDENT = "  "
-_MOST_RANGES = 5
+_MAX_LISTED_RANGES = 5
 """The maximum number of time ranges that EXPLAIN lists for a plan."""
 
 
@@ -35,7 +35,7 @@ def explain_plan(
     if carried:
         yield f"{'carries along' if plan.calls else 'reads'}: {', '.join(carried)}"
     ranges = [_range_text(*read_range(part)) for part in plan.by_time()]
-    yield f"time: {', '.join(ranges[:_MOST_RANGES])}{', …' if len(ranges) > _MOST_RANGES else ''}"
+    yield f"time: {', '.join(ranges[:_MAX_LISTED_RANGES])}{', …' if len(ranges) > _MAX_LISTED_RANGES else ''}"
     yield from _group_lines(plan)
     if not plan.sources:
         yield "nothing is read: the SELECT clause contains no fields"

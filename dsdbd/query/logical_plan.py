@@ -245,11 +245,11 @@ class SelectPlan(msgspec.Struct, frozen=True):
             return max(self.min_ns, self.read_from_ns), self.max_ns
         lead_ns = call.lead_buckets * self.interval_ns if self.min_ns <= self.max_ns else 0
         if not self.ascending:
-            return max(self.min_ns, self.read_from_ns), self._moved(self.max_ns, lead_ns)
-        low_ns = self._moved(self.min_ns, -lead_ns) if self.bounded_below else self.min_ns
+            return max(self.min_ns, self.read_from_ns), self._shift_by_buckets(self.max_ns, lead_ns)
+        low_ns = self._shift_by_buckets(self.min_ns, -lead_ns) if self.bounded_below else self.min_ns
         return max(low_ns, self.read_from_ns), self.max_ns
 
-    def _moved(self, time_ns: int, by_ns: int) -> int:
+    def _shift_by_buckets(self, time_ns: int, by_ns: int) -> int:
         """Shift a timestamp by whole buckets, accounting for UTC offset changes in the plan's time zone."""
         moved_ns = time_ns + by_ns
         if not self.timezone or not by_ns:

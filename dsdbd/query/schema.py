@@ -16,10 +16,10 @@ from dsdbd.decoding import decode_msgpack
 from dsdbd.errors import CorruptData
 from dsdbd.model.field_type import FieldType, wider_type
 from dsdbd.model.scan import Extent, MeasurementSummary
-from dsdbd.query.shard_reader import JoiningReader, ShardReader
+from dsdbd.query.shard_reader import MultiMeasurementReader, ShardReader
 
 _MAX_EXTENTS = 256
-_FEW_NAMES = 64
+_MAX_NAMES_WITHOUT_ARROW = 64
 _NUMBERS: Final = frozenset({FieldType.FLOAT, FieldType.INTEGER})
 _NOT_MIXED: Final[Mapping[str, frozenset[FieldType]]] = MappingProxyType({})
 
@@ -136,7 +136,7 @@ def matching_names(names: Iterable[str], wanted: Iterable[str | re2._Regexp]) ->
         return sorted(exact.intersection(names))
     # The names usually arrive sorted, and a dictionary keeps that order, so sorting takes linear time.
     distinct = sorted(dict.fromkeys(names))
-    if len(distinct) <= _FEW_NAMES:
+    if len(distinct) <= _MAX_NAMES_WITHOUT_ARROW:
         return [name for name in distinct if name in exact or any(p.search(name) for p in patterns)]
     # Arrow also uses RE2, but does not create a Python object for each match.
     array = pa.array(distinct, pa.string())
@@ -163,7 +163,7 @@ def shard_schema(
 
 
 def _summaries(reader: ShardReader, names: Sequence[str]) -> Iterable[tuple[str, MeasurementSummary]]:
-    if len(names) > 1 and isinstance(reader, JoiningReader):
+    if len(names) > 1 and isinstance(reader, MultiMeasurementReader):
         return reader.summaries(names)
     return [(name, reader.summary(name)) for name in names]
 

@@ -12,7 +12,7 @@ from msgspec.structs import replace
 
 from dsdbd.errors import RequestError
 from dsdbd.model.predicate import TagPredicate
-from dsdbd.model.scan import MeasurementSummary, Piece, ScanRequest, SeriesSet
+from dsdbd.model.scan import MeasurementSummary, ScanChunk, ScanRequest, SeriesSet
 from dsdbd.model.timestamps import MIN_TIME_NS
 from dsdbd.query.logical_plan import SelectPlan, predicate_from_wire
 from dsdbd.query.shard_reader import ShardReader
@@ -81,8 +81,8 @@ class CountingReader(msgspec.Struct, frozen=True):
         found = self.reader.between(min_ns, max_ns)
         return None if found is None else CountingReader(found, self.budget, self.most)
 
-    def scan(self, request: ScanRequest) -> Iterator[Piece]:
+    def scan(self, request: ScanRequest) -> Iterator[ScanChunk]:
         """Yield the requested rows in chunks. Raises RequestError instead of yielding a chunk that hits the limit."""
-        for piece in self.reader.scan(request):
-            self.budget.take(len(piece) * max(len(piece.fields), 1), self.most)
-            yield piece
+        for chunk in self.reader.scan(request):
+            self.budget.take(len(chunk) * max(len(chunk.fields), 1), self.most)
+            yield chunk

@@ -10,7 +10,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Protocol, runtime_checkable
 
 from dsdbd.model.predicate import TagPredicate
-from dsdbd.model.scan import ManyRequest, MeasurementSummary, Piece, ScanRequest, SeriesSet
+from dsdbd.model.scan import MeasurementSummary, MultiScanRequest, ScanChunk, ScanRequest, SeriesSet
 
 
 class ShardReader(Protocol):
@@ -25,7 +25,7 @@ class ShardReader(Protocol):
     def series(self, measurement: str, predicate: TagPredicate) -> SeriesSet:
         """Return the series of a measurement that match the predicate, or an empty set if it is unknown."""
 
-    def scan(self, request: ScanRequest) -> Iterator[Piece]:
+    def scan(self, request: ScanRequest) -> Iterator[ScanChunk]:
         """Yield the requested rows in chunks. Each (series, timestamp) pair appears once."""
 
     def between(self, min_ns: int, max_ns: int) -> ShardReader | None:
@@ -33,11 +33,11 @@ class ShardReader(Protocol):
 
 
 @runtime_checkable
-class JoiningReader(ShardReader, Protocol):
+class MultiMeasurementReader(ShardReader, Protocol):
     """A ``ShardReader`` that can efficiently read many small measurements in one call."""
 
     def summaries(self, measurements: Sequence[str]) -> Iterable[tuple[str, MeasurementSummary]]:
         """Return a (name, summary) pair for each of the given measurements."""
 
-    def scan_many(self, request: ManyRequest) -> tuple[list[Piece], Mapping[str, ShardReader]]:
+    def scan_many(self, request: MultiScanRequest) -> tuple[list[ScanChunk], Mapping[str, ShardReader]]:
         """Return the rows of the small measurements, and a reader for each measurement that has remaining rows."""

@@ -221,7 +221,7 @@ def list_bucket_starts(first_ns: int, last_ns: int, interval_ns: int, name: str)
     return every[: int(np.searchsorted(every, last_ns, side="right"))]
 
 
-def offset_texts(name: str, times_ns: Int64s) -> tuple[Int64s, Any]:
+def local_times_and_suffixes(name: str, times_ns: Int64s) -> tuple[Int64s, Any]:
     """Return the local time of each timestamp in nanoseconds, and its RFC 3339 offset suffix (``Z``, ``+02:00``)."""
     offsets = zone_offsets(name, times_ns)
     distinct, place = np.unique(offsets, return_inverse=True)

@@ -12,7 +12,7 @@ from dsdbd.coordinator.statements.users import login_required
 from dsdbd.errors import DSDBError
 from dsdbd.meta.commands import DeclareAuthentication
 from dsdbd.meta.state.authentication import is_declared
-from dsdbd.system.clock import until_beat_s
+from dsdbd.system.clock import until_next_period_s
 
 if TYPE_CHECKING:
     from dsdbd.cluster.local_node import LocalNode
@@ -23,16 +23,16 @@ _PERIOD_S = 2.0
 
 async def watch_authentication(node: LocalNode) -> None:
     """Keep the published ``auth-enabled`` setting current and warn about empty passwords, until cancelled."""
-    is_told = False
+    has_warned = False
     checked: set[str] = set()
     while True:
         enabled = node.config.http.auth_enabled
         await _declare(node, enabled=enabled)
-        if login_required(node) and not enabled and not is_told:
-            is_told = True
+        if login_required(node) and not enabled and not has_warned:
+            has_warned = True
             log.warning("clients must log in here, too: the cluster has auth-enabled on, this node's configuration off")
         await _warn_of_empty_password(node, checked)
-        await asyncio.sleep(until_beat_s(_PERIOD_S))
+        await asyncio.sleep(until_next_period_s(_PERIOD_S))
 
 
 async def _declare(node: LocalNode, *, enabled: bool) -> None:

@@ -17,13 +17,13 @@ import structlog
 from msgspec.structs import replace
 
 from dsdbd.config.values import format_duration
-from dsdbd.errors import DSDBError, MetaRefused, StartError
+from dsdbd.errors import DSDBError, MetaRejected, StartError
 from dsdbd.meta.commands import RecordBackup
 from dsdbd.meta.state import BackupRun
-from dsdbd.meta.state.backups import Candidate, may_begin
+from dsdbd.meta.state.backups import Candidate, may_start_backup
 from dsdbd.model.timestamps import format_rfc3339nano
-from dsdbd.system.clock import until_beat_s
-from dsdbd.system.directories import refuse_unmounted
+from dsdbd.system.clock import until_next_period_s
+from dsdbd.system.directories import reject_unmounted
 from dsdbd.system.interpreter import TOOLS_MODULE, module_command, module_environment
 from dsdbd.text.bucket_address import is_bucket, parse_bucket
 
@@ -37,7 +37,7 @@ if TYPE_CHECKING:
 log = structlog.get_logger("backup")
 _PERIOD_S = 2.0
 _BARRIER_TIMEOUT_S = 5.0
-_END_S = 3.0
+_TERMINATE_TIMEOUT_S = 3.0
 _REPORT_BYTES = 8192
 """The number of trailing bytes of the backup command's error output that are retained."""
 _MAX_PROBLEM_CHARACTERS = 500
@@ -60,13 +60,13 @@ class Backups:
     async def run(self) -> None:
         """Start each backup that is due on this node, until cancelled."""
         while True:
-            await asyncio.sleep(until_beat_s(_PERIOD_S))
+            await asyncio.sleep(until_next_period_s(_PERIOD_S))
             try:
                 if not self._settings.destination:
                     await self._forget()
-                elif self._may_begin():
+                elif self._may_start():
                     await self._node.metadata.barrier(_BARRIER_TIMEOUT_S)
-                    if self._may_begin():
+                    if self._may_start():
                         await self._back_up()
             except DSDBError as error:
                 log.warning("backup postponed", reason=error.message)
@@ -77,7 +77,7 @@ class Backups:
         if last is not None and last.node == self._node.uuid:
             await self._node.metadata.propose(RecordBackup(None, last.begun_ns))
 
-    def _may_begin(self) -> bool:
+    def _may_start(self) -> bool:
         state, last = self._node.metadata.state, self._node.metadata.state.backup
         now_ns = self._detector.agreed_now_ns()
         has_shards = any(policy.shard_groups for one in state.databases.values() for policy in one.policies.values())
@@ -86,7 +86,7 @@ class Backups:
         is_away = last is not None and (last.node not in self._node.members or self._detector.counts_as_down(last.node))
         interval_s = self._settings.quick_interval_s or self._settings.interval_s
         candidate = Candidate(self._node.uuid, self._shown, int(interval_s * 1e9), self._node.started_ns)
-        return may_begin(last, candidate, now_ns, is_away=is_away)
+        return may_start_backup(last, candidate, now_ns, is_away=is_away)
 
     async def _back_up(self) -> None:
         """Take a backup and record its start and end. Raises DSDBError if the metadata cannot be changed."""
@@ -99,17 +99,17 @@ class Backups:
         begun = BackupRun(self._node.uuid, shown, interval_ns, now_ns, 0, problem, good_ns, read_ns)
         try:
             await self._node.metadata.propose(RecordBackup(begun, 0 if last is None else last.begun_ns))
-        except MetaRefused:
+        except MetaRejected:
             return  # another node started the backup first
         log.info("backup begun", destination=shown)
-        problem = await self._run_program(good_ns, is_quick=is_quick)
+        problem = await self._run_backup_command(good_ns, is_quick=is_quick)
         ended = replace(begun, ended_ns=self._node.clock.now_ns(), problem=problem)
         if not problem:
             ended = replace(ended, good_ns=now_ns, read_ns=read_ns if is_quick else now_ns)
         while True:
             try:
                 await self._node.metadata.propose(RecordBackup(ended, begun.begun_ns))
-            except MetaRefused:
+            except MetaRejected:
                 return  # the backup took so long that another node has started a new one
             except DSDBError as error:
                 log.warning("end of the backup not noted yet", reason=error.message)
@@ -117,20 +117,20 @@ class Backups:
             else:
                 return
 
-    async def _run_program(self, good_ns: int, *, is_quick: bool) -> str:
+    async def _run_backup_command(self, good_ns: int, *, is_quick: bool) -> str:
         """Run `dsdb backup`, and return an error message, or an empty string on success."""
         settings = self._settings
         try:
             if not is_bucket(settings.destination):
                 await asyncio.to_thread(_require_directory, Path(settings.destination))
-            words = ["-keep", str(settings.keep), "-rate", str(settings.rate_bytes)]
+            args = ["-keep", str(settings.keep), "-rate", str(settings.rate_bytes)]
             if settings.quick_interval_s:
-                words += ["-every", format_duration(settings.interval_s), *(["-quick"] if is_quick else [])]
+                args += ["-every", format_duration(settings.interval_s), *(["-quick"] if is_quick else [])]
             if good_ns:
-                words += ["-after", format_rfc3339nano(good_ns)]
+                args += ["-after", format_rfc3339nano(good_ns)]
             async with self._open_api() as path:
                 code, report = await _run(
-                    [*module_command(TOOLS_MODULE), "backup", "-host", str(path), *words, settings.destination]
+                    [*module_command(TOOLS_MODULE), "backup", "-host", str(path), *args, settings.destination]
                 )
         except DSDBError as error:
             code, report = 1, error.message
@@ -146,15 +146,15 @@ class Backups:
 
 def _require_directory(path: Path) -> None:
     """Raise StartError if the destination directory does not exist or its disk is not mounted."""
-    refuse_unmounted([path])
+    reject_unmounted([path])
     if not path.is_dir():
         raise StartError(f"directory {path} does not exist: mount its disk, or create it")
 
 
-async def _run(words: list[str]) -> tuple[int, str]:
+async def _run(args: list[str]) -> tuple[int, str]:
     """Run a command, and return its exit status and the end of its stderr. Cancellation terminates the command."""
     process = await asyncio.create_subprocess_exec(
-        *words,
+        *args,
         env=module_environment(),
         stdin=asyncio.subprocess.DEVNULL,
         stdout=asyncio.subprocess.DEVNULL,
@@ -172,7 +172,7 @@ async def _run(words: list[str]) -> tuple[int, str]:
                 process.terminate()
             # The process removes its partial backup. If that takes too long, it finishes unattended.
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(_END_S):
+                async with asyncio.timeout(_TERMINATE_TIMEOUT_S):
                     await process.wait()
 
 

@@ -11,9 +11,9 @@ from typing import TYPE_CHECKING, NamedTuple
 
 import structlog
 
-from dsdbd.cluster.clocks.agreed_time import STANDS_S, StableClock
+from dsdbd.cluster.clocks.agreed_time import CLOCK_SETTLE_S, StableClock
 from dsdbd.cluster.load.backoff import Backoff
-from dsdbd.cluster.statistics import Figures
+from dsdbd.cluster.statistics import StatisticsRow
 from dsdbd.coordinator.reads.cancellation import Cancellation
 from dsdbd.coordinator.statements.select_into import SelectInto
 from dsdbd.errors import DSDBError, RequestError
@@ -128,7 +128,7 @@ class ContinuousQueries(LeaderJob):
 
     def _without_clock_jumps(self, found: list[DueQuery], now_ns: int) -> list[DueQuery]:
         """Filter out queries whose last run is far from now, until the clock has been stable for ten minutes."""
-        stands = self._stable_clock.look(now_ns, elapsed_s()) >= STANDS_S
+        stands = self._stable_clock.look(now_ns, elapsed_s()) >= CLOCK_SETTLE_S
         left = [due for due in found if stands or not due.is_far_from_last_run]
         waits = len(left) < len(found)
         if waits and not self._waits:
@@ -231,7 +231,7 @@ class ContinuousQueries(LeaderJob):
             "startTime": due.run.start_ns,
             "endTime": due.run.end_ns,
         }
-        figures = Figures("cq_query", {"cq": due.name, "db": due.database}, values)
+        figures = StatisticsRow("cq_query", {"cq": due.name, "db": due.database}, values)
         try:
             await self._monitor.store([figures], self._node.clock.now_ns())
         except DSDBError as error:

@@ -50,8 +50,8 @@ class Schedule(msgspec.Struct, frozen=True):
         return self.for_ns or max(self.interval_ns, self.run_interval_ns)
 
 
-_FAR_NS = 600 * 10**9
-_LONGEST_AWAY_NS = 366 * 24 * 3600 * 10**9
+_CLOCK_JUMP_THRESHOLD_NS = 600 * 10**9
+_MAX_CATCH_UP_NS = 366 * 24 * 3600 * 10**9
 
 
 class Run(NamedTuple):
@@ -74,7 +74,7 @@ def due_run(schedule: Schedule, last_run_ns: int | None, now_ns: int) -> Run | N
     """
     zone = _zone(schedule.zone)
     run_interval_ns, interval_ns, offset_ns = schedule.run_interval_ns, schedule.interval_ns, schedule.offset_ns
-    if last_run_ns is not None and not -run_interval_ns <= now_ns - last_run_ns <= run_interval_ns + _LONGEST_AWAY_NS:
+    if last_run_ns is not None and not -run_interval_ns <= now_ns - last_run_ns <= run_interval_ns + _MAX_CATCH_UP_NS:
         last_run_ns = None
     if last_run_ns is None:
         next_ns = now_ns
@@ -94,7 +94,7 @@ def due_run(schedule: Schedule, last_run_ns: int | None, now_ns: int) -> Run | N
 
 def is_far_from_last_run(schedule: Schedule, last_run_ns: int | None, now_ns: int) -> bool:
     """Return True if the current time is far from the last run, which indicates an outage or a wrong clock."""
-    return last_run_ns is not None and abs(now_ns - last_run_ns) > schedule.run_interval_ns + _FAR_NS
+    return last_run_ns is not None and abs(now_ns - last_run_ns) > schedule.run_interval_ns + _CLOCK_JUMP_THRESHOLD_NS
 
 
 def schedule_of(statement: ast.CreateContinuousQuery, now_ns: int) -> Schedule | None:

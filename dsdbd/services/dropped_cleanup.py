@@ -11,7 +11,7 @@ from dsdbd.errors import DSDBError
 from dsdbd.meta.commands import FreeDropped
 from dsdbd.meta.state import DroppedKind, lookups
 from dsdbd.services.leader_job import LeaderJob
-from dsdbd.system.clock import until_beat_s
+from dsdbd.system.clock import until_next_period_s
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -23,12 +23,12 @@ if TYPE_CHECKING:
 
 log = structlog.get_logger("dropped")
 _INTERVAL_S = 60.0
-_LEAST_INTERVAL_S = 0.2
-_LEAST_SEEN_S = 3600.0
+_MIN_INTERVAL_S = 0.2
+_MIN_OBSERVED_S = 3600.0
 """How long the leader must have known a dropped object before trusting its expiry time, which may be wrong."""
-_LONG_OVER_S = 24 * 3600.0
+_LONG_OVERDUE_S = 24 * 3600.0
 """An object that expired longer ago than this indicates that the cluster was down or that a clock was wrong."""
-_LOOK_S = 1.0
+_DISK_CHECK_INTERVAL_S = 1.0
 _MAX_EXPIRED_DISK_SHARE = 0.1
 """The maximum fraction of the disk that expired shard groups matching ``is_short_lived`` may occupy."""
 
@@ -69,7 +69,7 @@ class DroppedAges:
             known_s = now_s - seen_s.setdefault(entry.id, self._seen_s.get(entry.id, now_s))
             keep_s = (entry.until_ns - entry.dropped_ns) / 1e9
             over_s = (now_ns - entry.until_ns) / 1e9
-            by_time = over_s >= 0 and known_s >= (min(keep_s, _LEAST_SEEN_S) if over_s < _LONG_OVER_S else keep_s)
+            by_time = over_s >= 0 and known_s >= (min(keep_s, _MIN_OBSERVED_S) if over_s < _LONG_OVERDUE_S else keep_s)
             if known_s >= keep_s or (by_time and entry.id not in self._seen_fresh):
                 found.append(entry.id)
         self._seen_s, self._begun = seen_s, True
@@ -87,7 +87,7 @@ class DroppedCleanup(LeaderJob):
         self._storage = storage
         # Check more often if the setting is short, because the administrator then expects a prompt effect.
         keep_s = node.config.data.keep_dropped_s
-        super().__init__(node, detector, max(_LEAST_INTERVAL_S, min(_INTERVAL_S, keep_s / 4)))
+        super().__init__(node, detector, max(_MIN_INTERVAL_S, min(_INTERVAL_S, keep_s / 4)))
         self._ages = DroppedAges()
 
     async def run(self) -> None:
@@ -109,7 +109,7 @@ class DroppedCleanup(LeaderJob):
         node = self._node
         freed: DroppedObject | None = None
         while True:
-            await asyncio.sleep(until_beat_s(_LOOK_S))
+            await asyncio.sleep(until_next_period_s(_DISK_CHECK_INTERVAL_S))
             if not node.metadata.state.dropped or (freed is not None and self._holds(freed)):
                 continue
             if node.disks.is_short("data"):

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, ClassVar
 import structlog
 
 from dsdbd.coordinator.clock_agreement import clock_disagreement
-from dsdbd.errors import DSDBError, MetaRefused, Unavailable
+from dsdbd.errors import DSDBError, MetaRejected, Unavailable
 from dsdbd.meta.raft import NotCommitted
 
 if TYPE_CHECKING:
@@ -23,12 +23,12 @@ if TYPE_CHECKING:
 
 log = structlog.get_logger("services")
 _BARRIER_TIMEOUT_S = 5.0
-_RETRY_PAUSE_S = 10.0
+_RETRY_DELAY_S = 10.0
 """The delay after a failed run. It is shorter than most job intervals, because the work is already due."""
 _HAND_OVER_S = 2.0
 
 
-async def hand_over_lead(node: LocalNode) -> None:
+async def transfer_leadership_on_shutdown(node: LocalNode) -> None:
     """Transfer Raft leadership before this node shuts down, so that clients do not have to wait for an election."""
     raft = node.metadata.raft
     if raft is None or raft.status().role != "leader" or not any(peer.connected for peer in raft.status().peers):
@@ -62,7 +62,7 @@ class LeaderJob:
         pause_s = self._interval_s
         while True:
             await self._pause(pause_s)
-            pause_s = self._interval_s if await self._run_if_leader() else min(_RETRY_PAUSE_S, self._interval_s)
+            pause_s = self._interval_s if await self._run_if_leader() else min(_RETRY_DELAY_S, self._interval_s)
 
     async def _pause(self, pause_s: float) -> None:
         """Wait for the next run. A subclass may return early if its work is urgent."""
@@ -91,7 +91,7 @@ class LeaderJob:
         """Commit a command, and return False if it is rejected, for example because its target was just dropped."""
         try:
             await self._node.metadata.propose(command)
-        except MetaRefused as error:
+        except MetaRejected as error:
             self.counters["errors"] += 1
             log.warning("change refused by the metadata", job=self.name, reason=error.message)
             return False

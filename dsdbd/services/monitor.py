@@ -13,7 +13,7 @@ from dsdbd.services.monitor_database import MonitorDatabase
 if TYPE_CHECKING:
     from dsdbd.cluster.local_node import LocalNode
     from dsdbd.cluster.local_store import LocalStore
-    from dsdbd.coordinator.figures.node_figures import NodeFigures
+    from dsdbd.coordinator.figures.node_figures import NodeMetrics
     from dsdbd.coordinator.writes.points_writer import PointsWriter
 
 log = structlog.get_logger("monitor")
@@ -31,10 +31,10 @@ class Monitor:
     A sample is skipped if it cannot be stored, or if the previous sample is still being written.
     """
 
-    def __init__(self, node: LocalNode, storage: LocalStore, figures: NodeFigures, writer: PointsWriter) -> None:
+    def __init__(self, node: LocalNode, storage: LocalStore, figures: NodeMetrics, writer: PointsWriter) -> None:
         self._node = node
         self._storage = storage
-        self._figures = figures
+        self._metrics = figures
         self._database = MonitorDatabase(node, writer)
         self._interval_ns = int(node.config.monitor.store_interval_s * 1e9)
         self._fails = False
@@ -48,12 +48,12 @@ class Monitor:
             now_ns = self._node.clock.now_ns()
             due_ns = now_ns - now_ns % self._interval_ns + self._interval_ns
             await asyncio.sleep((due_ns - now_ns) / 1e9 + _SLEW_S)
-            reason = self._obstacle() or await self._store(due_ns)
+            reason = self._skip_reason() or await self._store(due_ns)
             if bool(reason) != self._fails:
                 self._fails = bool(reason)
                 log.info("figures of this node are " + ("not stored" if reason else "stored again"), reason=reason)
 
-    def _obstacle(self) -> str:
+    def _skip_reason(self) -> str:
         """Return the reason to skip the current sample, or an empty string."""
         if not self._node.metadata.has_leader():
             return "the meta nodes have no leader"
@@ -64,7 +64,7 @@ class Monitor:
     async def _store(self, time_ns: int) -> str:
         """Store one sample of the metrics, and return an error message, or an empty string on success."""
         try:
-            found = await self._figures.gather()
+            found = await self._metrics.gather()
             await self._database.store([one for one in found if one.name not in _NO_HISTORY], time_ns)
         except DSDBError as error:
             return error.message

@@ -19,10 +19,10 @@ if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
     from dsdbd.cluster.local_node import LocalNode
-    from dsdbd.cluster.statistics import Figures
+    from dsdbd.cluster.statistics import StatisticsRow
     from dsdbd.coordinator.writes.points_writer import PointsWriter
 
-_Thing = tuple[str, tuple[tuple[str, str], ...]]
+_SeriesId = tuple[str, tuple[tuple[str, str], ...]]
 """The name and tags that identify a series of metrics."""
 _POLICY = "monitor"
 _HOUR_NS = 3600 * 10**9
@@ -37,36 +37,41 @@ class MonitorDatabase:
         self._node = node
         self._writer = writer
         self._name = node.config.monitor.store_database
-        self._keys: dict[_Thing, bytes] = {}
+        self._keys: dict[_SeriesId, bytes] = {}
         """The series keys of the previous sample, cached because most of them recur."""
         self._tags = {"hostname": socket.gethostname(), "nodeID": node.addresses.tcp}
 
-    async def store(self, figures: Sequence[Figures], time_ns: int) -> None:
+    async def store(self, metrics: Sequence[StatisticsRow], time_ns: int) -> None:
         """Store this node's metrics, creating the database if it does not exist. Raises DSDBError."""
         await self._create_if_missing()
-        points = await run_or_offload(len(figures), self._points, figures, time_ns)
+        points = await run_or_offload(len(metrics), self._points, metrics, time_ns)
         await self._writer.write(database=self._name, policy=_POLICY, points=points, consistency=Consistency.ONE)
 
-    def _points(self, figures: Sequence[Figures], time_ns: int) -> list[Points]:
+    def _points(self, metrics: Sequence[StatisticsRow], time_ns: int) -> list[Points]:
         """Convert metrics to points, with one table for each combination of name and fields."""
-        alike: dict[tuple[str, ...], list[Figures]] = defaultdict(list)
-        for one in figures:
+        alike: dict[tuple[str, ...], list[StatisticsRow]] = defaultdict(list)
+        for one in metrics:
             alike[one.name, *one.values].append(one)
         known, self._keys = self._keys, {}
         return [self._rows(name, fields, rows, known, time_ns) for (name, *fields), rows in alike.items()]
 
     def _rows(
-        self, name: str, fields: Sequence[str], rows: Sequence[Figures], known: Mapping[_Thing, bytes], time_ns: int
+        self,
+        name: str,
+        fields: Sequence[str],
+        rows: Sequence[StatisticsRow],
+        known: Mapping[_SeriesId, bytes],
+        time_ns: int,
     ) -> Points:
-        things = {(name, tuple(one.tags.items())): one.values for one in rows}
-        for thing in things:
-            self._keys[thing] = known.get(thing) or series_of(name, {**dict(thing[1]), **self._tags}).key()
-        columns = zip(fields, zip(*(values.values() for values in things.values()), strict=True), strict=True)
+        values_by_series = {(name, tuple(one.tags.items())): one.values for one in rows}
+        for series_id in values_by_series:
+            self._keys[series_id] = known.get(series_id) or series_of(name, {**dict(series_id[1]), **self._tags}).key()
+        columns = zip(fields, zip(*(values.values() for values in values_by_series.values()), strict=True), strict=True)
         return Points(
             name,
-            [self._keys[thing] for thing in things],
-            np.arange(len(things), dtype=np.int32),
-            np.full(len(things), time_ns, dtype=np.int64),
+            [self._keys[series_id] for series_id in values_by_series],
+            np.arange(len(values_by_series), dtype=np.int32),
+            np.full(len(values_by_series), time_ns, dtype=np.int64),
             {field: _column(values) for field, values in columns},
         )
 

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 import structlog
 
-from dsdbd.cluster.clocks.agreed_time import STANDS_S, StableClock
+from dsdbd.cluster.clocks.agreed_time import CLOCK_SETTLE_S, StableClock
 from dsdbd.cluster.membership.closed_nodes import full_nodes
 from dsdbd.meta.show_tables import time_text
 from dsdbd.services import shard_groups
@@ -36,8 +36,8 @@ class Retention(LeaderJob):
     def __init__(self, node: LocalNode, detector: FailureDetector) -> None:
         super().__init__(node, detector, node.config.retention.check_interval_s)
         self._keep_ns = int(node.config.data.keep_dropped_s * 1e9)
-        self._standing = StableClock()
-        self._looked_s = 0.0
+        self._stable_clock = StableClock()
+        self._last_run_s = 0.0
 
     async def _pause(self, pause_s: float) -> None:
         """Wait for the interval; return early if a shard group has expired while a data node's disk is full."""
@@ -47,7 +47,7 @@ class Retention(LeaderJob):
             if (now_ns := self._detector.agreed_now_ns()) is None:
                 continue
             # Sample the clock here too, so that its stability is measured from startup instead of from the first run.
-            self._standing.look(now_ns, elapsed_s())
+            self._stable_clock.look(now_ns, elapsed_s())
             expired = shard_groups.expired_groups(self._node.metadata.state, now_ns)
             if full_nodes(self._node, self._detector) and next(expired, None) is not None:
                 return
@@ -55,9 +55,9 @@ class Retention(LeaderJob):
     async def run_once(self) -> None:
         """Delete expired shard groups, then prune long-deleted groups from the metadata."""
         state, now_ns = self._node.metadata.state, self.agreed_now_ns()
-        now_s, last_s = elapsed_s(), self._looked_s
-        stood_s, self._looked_s = self._standing.look(now_ns, now_s), now_s
-        if stood_s < min(STANDS_S, self._interval_s / 2):
+        now_s, last_s = elapsed_s(), self._last_run_s
+        stood_s, self._last_run_s = self._stable_clock.look(now_ns, now_s), now_s
+        if stood_s < min(CLOCK_SETTLE_S, self._interval_s / 2):
             # A single node's clock may be years ahead until it is synchronized.
             return
         # Groups that expired before the previous run count as deleted late, and remain restorable.

@@ -146,12 +146,12 @@ class Subscriptions:
         ]
         if list(self._routes) == wanted:
             return
-        self._routes = {key: self._routes.get(key) or self._begin(key) for key in wanted}
+        self._routes = {key: self._routes.get(key) or self._create_routes(key) for key in wanted}
         self._by_policy = {}
         for key, routes in self._routes.items():
             self._by_policy.setdefault((key.database, key.policy), []).extend(routes)
 
-    def _begin(self, key: _SubscriptionKey) -> list[_Route]:
+    def _create_routes(self, key: _SubscriptionKey) -> list[_Route]:
         destinations = [_Destination(key, url) for url in key.subscription.destinations]
         log.info("subscription started", database=key.database, policy=key.policy, name=key.subscription.name)
         if key.subscription.mode is SubscriptionMode.ALL:

@@ -78,7 +78,7 @@ class Description(msgspec.Struct, frozen=True):
     schema: Any
 
 
-class SqlAnswer:
+class SqlResult:
     """The streaming result of a statement. Use it with ``async with``, which stops the statement on exit.
 
     ``schema`` is the Arrow schema of the rows. ``warning`` describes values that the result omits; it is usually empty.
@@ -103,7 +103,7 @@ class SqlAnswer:
         finally:
             await self._end()
 
-    async def __aenter__(self) -> SqlAnswer:
+    async def __aenter__(self) -> SqlResult:
         return self
 
     async def __aexit__(

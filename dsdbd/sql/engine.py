@@ -13,7 +13,7 @@ from dsdbd.errors import RequestError
 from dsdbd.limits import MAX_QUERY_CHARS, MAX_SHOWN_QUERY_CHARS
 from dsdbd.meta.state import lookups
 from dsdbd.sql import protocol
-from dsdbd.sql.answer import Description, SqlAnswer, SqlError
+from dsdbd.sql.answer import Description, SqlError, SqlResult
 from dsdbd.sql.catalog import session_view
 from dsdbd.sql.execution.conversation import Conversation
 from dsdbd.sql.execution.execution import Execution
@@ -50,7 +50,7 @@ class SqlEngine:
 
     async def run(
         self, text: str, session: SqlSession, parameters: Sequence[object] | Mapping[str, object] = ()
-    ) -> SqlAnswer:
+    ) -> SqlResult:
         """Run a statement; its rows are computed while they are read.
 
         Raises SqlError, QueryCancelled, Forbidden, NotFound, Unavailable.
@@ -60,7 +60,7 @@ class SqlEngine:
         except RecursionError as error:
             raise SqlError("a parameter is nested too deeply", "Too Deep") from error
         with contextlib.ExitStack() as stack:
-            execution = await self._begin(text, session, stack)
+            execution = await self._start_execution(text, session, stack)
             rows, payload = await execution.start(command)
             assert isinstance(rows, protocol.Rows), "the result of Run"
             schema, first_batches = protocol.decode_rows(payload)
@@ -69,14 +69,14 @@ class SqlEngine:
         async def end() -> None:
             cleanup.close()
 
-        warning = "; ".join(filter(None, (execution.begin_result(), rows.warning)))
-        return SqlAnswer(schema, _batches(first_batches, execution), end, warning)
+        warning = "; ".join(filter(None, (execution.start_result(), rows.warning)))
+        return SqlResult(schema, _batches(first_batches, execution), end, warning)
 
     async def describe(self, text: str, session: SqlSession) -> Description:
         """Return the parameter types and result columns of a statement without running it. Raises like ``run``."""
         command = protocol.Describe(text, self._client(session))
         with contextlib.ExitStack() as stack:
-            execution = await self._begin(text, session, stack)
+            execution = await self._start_execution(text, session, stack)
             described, payload = await execution.start(command)
         assert isinstance(described, protocol.Described), "the result of Describe"
         return protocol.decode_description(described, payload)
@@ -101,7 +101,7 @@ class SqlEngine:
             session.transaction_start_us,
         )
 
-    async def _begin(self, text: str, session: SqlSession, stack: contextlib.ExitStack) -> Execution:
+    async def _start_execution(self, text: str, session: SqlSession, stack: contextlib.ExitStack) -> Execution:
         """Wait for a worker and return the statement's execution. Closing ``stack`` stops the statement."""
         config = self._node.config
         if not config.sql.enabled:

@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 
     Row = dict[str, Any]
 
-_US_NS = 1_000
+_NS_PER_US = 1_000
 _TIME, _TEXT, _NUMBER, _REAL, _FLAG = pa.timestamp("us", "UTC"), pa.string(), pa.int64(), pa.float64(), pa.bool_()
 _NODES = {
     "tcp_addr": _TEXT,
@@ -214,9 +214,9 @@ def shard_rows(state: MetaState) -> Iterator[Row]:
             "database": database.name,
             "retention_policy": policy.name,
             "shard_group": group.id,
-            "start_time": group.start_ns // _US_NS,
-            "end_time": group.end_ns // _US_NS,
-            "expiry_time": (group.end_ns + policy.duration_ns) // _US_NS if policy.duration_ns else None,
+            "start_time": group.start_ns // _NS_PER_US,
+            "end_time": group.end_ns // _NS_PER_US,
+            "expiry_time": (group.end_ns + policy.duration_ns) // _NS_PER_US if policy.duration_ns else None,
             "owners": shard.owners,
             "http_addrs": [addresses[owner] for owner in shard.owners if owner in addresses],
         }
@@ -227,16 +227,16 @@ def replica_rows(state: MetaState, stored: StoredShards) -> Iterator[Row]:
     addresses = {data.id: data.tcp_addr for data in state.data_nodes}
     for database, policy, _, shard in lookups.all_shards(state):
         for data_id in (*shard.owners, *(copy.node for copy in shard.incoming)):
-            answer = stored.by_node.get(data_id)
-            place = "stored" if data_id in shard.owners else "copying"
+            report = stored.by_node.get(data_id)
+            replica_state = "stored" if data_id in shard.owners else "copying"
             yield {
                 "shard_id": shard.id,
                 "database": database.name,
                 "retention_policy": policy.name,
                 "data_id": data_id,
                 "tcp_addr": addresses.get(data_id),
-                "state": "down" if answer is None else place,
-                "bytes": None if answer is None else answer.sizes.get(shard.id, 0),
+                "state": "down" if report is None else replica_state,
+                "bytes": None if report is None else report.sizes.get(shard.id, 0),
             }
 
 
@@ -248,13 +248,13 @@ def backup_rows(state: MetaState) -> Iterator[Row]:
             "tcp_addr": next((node.tcp_addr for node in state.nodes if node.uuid == run.node), None),
             "state": "running" if not run.ended_ns else "failed" if run.problem else "complete",
             "problem": run.problem or None,
-            "started": run.begun_ns // _US_NS,
-            "ended": run.ended_ns // _US_NS or None,
-            "last_good": run.good_ns // _US_NS or None,
-            "last_read_back": run.read_ns // _US_NS or None,
+            "started": run.begun_ns // _NS_PER_US,
+            "ended": run.ended_ns // _NS_PER_US or None,
+            "last_good": run.good_ns // _NS_PER_US or None,
+            "last_read_back": run.read_ns // _NS_PER_US or None,
         }
 
 
 def _ago(now_ns: int, age_s: float) -> int:
     """Return the timestamp ``age_s`` seconds before ``now_ns``, in microseconds since 1970."""
-    return now_ns // _US_NS - round(age_s * 1e6)
+    return now_ns // _NS_PER_US - round(age_s * 1e6)

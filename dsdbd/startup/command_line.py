@@ -98,26 +98,26 @@ class Invocation(msgspec.Struct, frozen=True):
 
 def parse(argv: Sequence[str]) -> Invocation:
     """Parse the arguments that follow the program name. Raises UsageError."""
-    words = list(argv)
+    args = list(argv)
     command = Command.RUN
-    if words and not words[0].startswith("-"):
-        word = words.pop(0)
+    if args and not args[0].startswith("-"):
+        word = args.pop(0)
         if word not in set(Command):
             raise _unexpected(f'unknown command "{word}"', word)
         command = Command(word)
-    elif words and words[0] in ("-version", "--version"):
-        words.pop(0)
+    elif args and args[0] in ("-version", "--version"):
+        args.pop(0)
         command = Command.VERSION
     if command is Command.HELP:
         return Invocation(command)
     texts: dict[str, str] = {}
     switches: dict[str, bool] = {}
-    while words:
-        word = words.pop(0)
-        if word == "--" and not words:
+    while args:
+        word = args.pop(0)
+        if word == "--" and not args:
             break
         if not word.startswith("-") or word in ("-", "--"):
-            extra = words[0] if word == "--" else word
+            extra = args[0] if word == "--" else word
             raise _unexpected(f'{command} takes no argument "{extra}"', extra)
         match = re.fullmatch(r"--?([^-=][^=]*)(?:=(.*))?", word, re.DOTALL)
         if match is None:
@@ -129,9 +129,9 @@ def parse(argv: Sequence[str]) -> Invocation:
             switches[name] = _switch(name, value)
         elif name in _TEXT_FLAGS[command]:
             if value is None:
-                if not words:
+                if not args:
                     raise UsageError(f"flag needs an argument: -{name}\n{_USAGE}")
-                value = words.pop(0)
+                value = args.pop(0)
             texts[name] = value
         else:
             raise _unexpected(f"{command} has no flag -{name}", name)

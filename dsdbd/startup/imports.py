@@ -15,7 +15,7 @@ from types import ModuleType
 from typing import Any
 
 _AUTHORITIES = ("SSL_CERT_FILE", "SSL_CERT_DIR")
-_NEW_OBJECTS = 50_000
+_GC_THRESHOLD = 50_000
 """The garbage collection threshold. A write allocates thousands of objects, and almost none are cyclic garbage."""
 _HIDDEN = ("cryptography", "rich")
 """Optional dependencies to hide during startup. Other libraries import them only if they are installed."""
@@ -42,7 +42,7 @@ class _MaskedArrays(ModuleType):
         return getattr(importlib.import_module("numpy.ma"), name)
 
 
-class _NoDescription(dict[str, tuple[()]]):
+class _EmptyDocstring(dict[str, tuple[()]]):
     """A stub for pyarrow's docstring parser, in which every section is empty."""
 
     def __init__(self, _: str) -> None:
@@ -75,7 +75,7 @@ def quick_imports() -> Iterator[None]:
     if _DESCRIPTIONS not in sys.modules:
         hidden.append(_DESCRIPTIONS)
         sys.modules[_DESCRIPTIONS] = reader = ModuleType(_DESCRIPTIONS)
-        vars(reader)["NumpyDocString"] = _NoDescription
+        vars(reader)["NumpyDocString"] = _EmptyDocstring
     try:
         yield
     finally:
@@ -87,6 +87,6 @@ def quick_imports() -> Iterator[None]:
         if "numpy" in sys.modules and "numpy.ma" not in sys.modules:
             vars(sys.modules["numpy"])["ma"] = _MaskedArrays("numpy.ma")
         gc.freeze()
-        gc.set_threshold(_NEW_OBJECTS, 20, 50)
+        gc.set_threshold(_GC_THRESHOLD, 20, 50)
         if collects:
             gc.enable()

@@ -15,9 +15,9 @@ from dsdbd.cluster.membership.renaming.start import read_alone
 from dsdbd.cluster.rpc.client import PeerClient
 from dsdbd.cluster.rpc.secret import FILE_NAME, link_security, read_secret, store_secrets
 from dsdbd.cluster.secrets.invitations import request_grant
-from dsdbd.errors import DSDBError, IdentityError, SecretError, SecretRefused
+from dsdbd.errors import DSDBError, IdentityError, SecretError, SecretRejected
 from dsdbd.meta.identity import MOVE_ASIDE
-from dsdbd.startup.lone_cluster import give_up_if_empty
+from dsdbd.startup.lone_cluster import reset_if_empty
 
 if TYPE_CHECKING:
     from dsdbd.config import Config
@@ -43,7 +43,7 @@ async def accept_invitation(config: Config, identity: Identity | None) -> Identi
         log.warning("invitation not used", reason=error.message)
         return identity
     if identity is not None:
-        answers = () if grant.cluster_id else await _ask_cluster_ids(config, grant.secrets[0])
+        answers = () if grant.cluster_id else await _fetch_cluster_ids(config, grant.secrets[0])
         cluster_id = grant.cluster_id or next((one for one in answers if isinstance(one, str)), "")
         if cluster_id != identity.cluster_id:
             _leave_own_cluster(config, identity, cluster_id)
@@ -65,10 +65,10 @@ async def _needs_secret(config: Config) -> bool:
         secret = read_secret(config.meta.dir / FILE_NAME)
     except SecretError:
         return True
-    return any(isinstance(answer, SecretRefused) for answer in await _ask_cluster_ids(config, secret))
+    return any(isinstance(answer, SecretRejected) for answer in await _fetch_cluster_ids(config, secret))
 
 
-async def _ask_cluster_ids(config: Config, secret: bytes) -> list[str | DSDBError]:
+async def _fetch_cluster_ids(config: Config, secret: bytes) -> list[str | DSDBError]:
     """Return the cluster ID of each node in the join list, or the error if the request failed."""
     peers = PeerClient(link_security(config, secret), lambda: ("", ""), write_connections=1)
 
@@ -86,7 +86,7 @@ async def _ask_cluster_ids(config: Config, secret: bytes) -> list[str | DSDBErro
 
 def _leave_own_cluster(config: Config, identity: Identity, invited_to: str) -> None:
     """Start afresh if this node only ran alone and has no user data. Otherwise, raise IdentityError."""
-    if invited_to and read_alone(identity, config.meta.dir) and give_up_if_empty(config):
+    if invited_to and read_alone(identity, config.meta.dir) and reset_if_empty(config):
         return
     raise IdentityError(
         f"this node belongs to cluster {identity.cluster_id}, but the invitation is for "

@@ -21,7 +21,7 @@ from dsdbd.errors import ConfigError, IdentityError
 from dsdbd.meta.identity import Phase, load_identity
 from dsdbd.meta.metadata import Metadata
 from dsdbd.startup.invitation import accept_invitation
-from dsdbd.startup.lone_cluster import meet_cluster_file
+from dsdbd.startup.lone_cluster import adopt_cluster_file
 from dsdbd.system import directories
 from dsdbd.system.clock import SystemClock
 from dsdbd.system.durable_files import make_dirs
@@ -34,24 +34,24 @@ if TYPE_CHECKING:
 log = structlog.get_logger("daemon")
 
 
-async def make_local_node(config: Config) -> LocalNode:
+async def create_local_node(config: Config) -> LocalNode:
     """Create the ``LocalNode`` with its directories, identity, addresses and cluster secret."""
     meta_dir = config.meta.dir
-    directories.refuse_unmounted([meta_dir])
+    directories.reject_unmounted([meta_dir])
     try:
         make_dirs(meta_dir)
     except OSError as error:
         raise ConfigError(f"cannot create [meta] dir {meta_dir}: {error.strerror}") from error
     addresses, notes = advertise(config, socket.gethostname())
     identity, file = load_identity(meta_dir), config.cluster_file
-    identity = identity if file is None else meet_cluster_file(identity, file, config)
+    identity = identity if file is None else adopt_cluster_file(identity, file, config)
     warnings = misleading_names(config)
     for warning in (*notes, *warnings, *readable_secret_warnings(config)):
         log.warning(warning)
     if identity is None:
-        directories.refuse_unmounted(directories_of(config).values())
+        directories.reject_unmounted(directories_of(config).values())
     else:
-        _refuse_lost_shards(identity, config)
+        _check_data_role(identity, config)
     if identity is None and not config.meta.enabled and not config.join:
         raise ConfigError(
             "server not set to join existing cluster must run also as a meta node: set [meta] enabled = true, or "
@@ -96,7 +96,7 @@ async def make_local_node(config: Config) -> LocalNode:
     return node
 
 
-def _refuse_lost_shards(identity: Identity, config: Config) -> None:
+def _check_data_role(identity: Identity, config: Config) -> None:
     """Raise IdentityError if a data node is started with its data role disabled. Its shards must be moved first."""
     if identity.phase is Phase.MEMBER and identity.data_id is not None and not config.data.enabled:
         raise IdentityError(

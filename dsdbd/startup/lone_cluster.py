@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 log = structlog.get_logger("formation")
 
 
-def meet_cluster_file(identity: Identity | None, file: ClusterFile, config: Config) -> Identity | None:
+def adopt_cluster_file(identity: Identity | None, file: ClusterFile, config: Config) -> Identity | None:
     """Adopt the secret of the cluster file if this node needs it, and return the identity to continue with.
 
     A cluster that was bootstrapped with the file is left unchanged, because it may be waiting for other nodes.
@@ -38,17 +38,17 @@ def meet_cluster_file(identity: Identity | None, file: ClusterFile, config: Conf
     """
     meta_dir = config.meta.dir
     was_alone = identity is not None and is_new_to_node(file, meta_dir) and read_alone(identity, meta_dir)
-    if was_alone and config.join and give_up_if_empty(config):
+    if was_alone and config.join and reset_if_empty(config):
         identity = None
     adopt_secret(file, meta_dir, is_new_node=identity is None or identity.phase is Phase.JOINING or was_alone)
     return identity
 
 
-def give_up_if_empty(config: Config) -> bool:
+def reset_if_empty(config: Config) -> bool:
     """Move a single-node cluster's directories aside if it has no user data. Return True if they were moved."""
     is_empty = stores_nothing(read_metadata(config.meta.dir).state)
     if is_empty:
-        _lay_aside(config)
+        _move_directories_aside(config)
     return is_empty
 
 
@@ -57,7 +57,7 @@ def stores_nothing(state: MetaState) -> bool:
     return state.databases.keys() <= {INTERNAL_DATABASE} and not state.users and not state.dropped
 
 
-def _lay_aside(config: Config) -> None:
+def _move_directories_aside(config: Config) -> None:
     """Rename the node's directories. The meta directory is renamed last, so that a restart resumes after a crash."""
     ending = time.strftime(".alone-%Y%m%dT%H%M%SZ", time.gmtime())
     found = [path for path in reversed(directories_of(config).values()) if path.exists()]

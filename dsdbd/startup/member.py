@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from dsdbd.http.network import Network
     from dsdbd.meta.identity import Identity
 
-_READ_TIMEOUT_S, _READ_AGAIN_S = 5.0, 0.2
+_READ_TIMEOUT_S, _READ_RETRY_S = 5.0, 0.2
 log = structlog.get_logger("daemon")
 
 
@@ -34,7 +34,7 @@ async def become_member(node: LocalNode, own_vote: OwnVote, network: Network, bo
     for notice in notices(node.config, node.metadata.state):
         log.warning(notice)
     if node.identity.phase is Phase.FOUNDING:
-        node.identity = await _register_founder(node)
+        node.identity = await _register_first_node(node)
     elif node.identity.phase is Phase.JOINING:
         identity = await bootstrap.join(node.identity)
         if identity.meta_id is None and identity.data_id is None:
@@ -51,10 +51,10 @@ async def _read_registration(node: LocalNode) -> None:
             return await node.metadata.barrier(_READ_TIMEOUT_S)
         except DSDBError as error:
             node.progress.say(f"waiting for the metadata: {error.message}")
-            await asyncio.sleep(_READ_AGAIN_S)
+            await asyncio.sleep(_READ_RETRY_S)
 
 
-async def refuse_lone_start(node: LocalNode) -> None:
+async def check_single_node_join(node: LocalNode) -> None:
     """Stop a single-node cluster whose join list points to another cluster, which the node was meant to join."""
     # The voters are in the Raft log; the applied metadata may lag behind it until a leader is elected.
     raft = node.metadata.raft
@@ -63,7 +63,7 @@ async def refuse_lone_start(node: LocalNode) -> None:
         await check_lone_member(node.identity, node.join, node.peers)
 
 
-async def _register_founder(node: LocalNode) -> Identity:
+async def _register_first_node(node: LocalNode) -> Identity:
     """Register the new cluster's ID and this node, in the order that assigns meta node ID 1 and data node ID 2."""
     assert node.identity is not None
     meta_id = data_id = None

@@ -67,7 +67,7 @@ def _run(invocation: Invocation, config: Config, serve: Serve) -> None:
         if invocation.pidfile is not None:
             stack.enter_context(service_manager.PidFile(invocation.pidfile))
         if FILE_VARIABLE not in os.environ:
-            _leave_root(invocation, config)
+            _drop_root(invocation, config)
         marks = DiskMarks(config, parse_accepted(invocation.accept_lost_data))
         try:
             # The runner is deliberately not closed, because closing it would wait for worker threads.
@@ -85,7 +85,7 @@ def _has_identity(config: Config) -> bool:
     return os.path.exists(config.meta.dir / IDENTITY_FILE)  # noqa: PTH110 - never raises
 
 
-def _leave_root(invocation: Invocation, config: Config) -> None:
+def _drop_root(invocation: Invocation, config: Config) -> None:
     """If root starts the service's node by hand, continue as the account that the service uses."""
     is_of_service = config.source is not None and find_service(config.source, {}) is not None
     if invocation.is_config_discovered or (is_of_service and _has_identity(config)):

@@ -21,7 +21,7 @@ from dsdbd.cluster.rpc.secret import is_on_loopback, link_security, resolve_secr
 from dsdbd.config import load_config
 from dsdbd.errors import CorruptData, DSDBError, ForeignCluster, IdentityError, StorageCorrupt
 from dsdbd.meta.identity import FILE_NAME, Phase, load_identity, save_identity
-from dsdbd.meta.raft.log.offline import keep_aside, locked, vote_alone
+from dsdbd.meta.raft.log.offline import back_up_log, force_sole_voter, locked
 from dsdbd.meta.recovery import Survey, Witness, consequences, recovered, refusal
 from dsdbd.meta.state import encode_state
 from dsdbd.meta.stored_metadata import CACHE_NAME, read_metadata
@@ -50,12 +50,12 @@ def run(invocation: Invocation, environ: Mapping[str, str]) -> int:
     identity = load_identity(meta_dir)
     if identity is None or identity.phase is not Phase.MEMBER:
         raise IdentityError(f"{meta_dir} does not belong to a cluster member: there is nothing to recover")
-    if asyncio.run(_runs(config, identity)):
+    if asyncio.run(_is_running(config, identity)):
         raise IdentityError(f"this node is running at {identity.tcp_addr}: stop it first")
     # Drop privileges only now, because the service account may be unable to load what the steps above need.
     become_owner(meta_dir / FILE_NAME)
     with locked(meta_dir / "raft"):
-        survey = asyncio.run(_look(config, identity))
+        survey = asyncio.run(_survey_cluster(config, identity))
         reason = refusal(survey)
         if reason:
             raise IdentityError(reason)
@@ -70,14 +70,14 @@ def run(invocation: Invocation, environ: Mapping[str, str]) -> int:
 
 def _recover(meta_dir: Path, identity: Identity, survey: Survey) -> None:
     state = recovered(survey, time.time_ns())
-    keep_aside(meta_dir / "raft", meta_dir / f"raft.before-{state.recovered_ns}")
+    back_up_log(meta_dir / "raft", meta_dir / f"raft.before-{state.recovered_ns}")
     # Save the identity first. If it is ahead of the metadata after a crash, the node contacts no other voter and asks
     # the operator to repeat the recovery.
     renewed = msgspec.structs.replace(
         identity, voters=(identity.tcp_addr,), follows=False, recovered_ns=state.recovered_ns
     )
     save_identity(meta_dir, renewed)
-    vote_alone(meta_dir / "raft", identity.tcp_addr, state.index, encode_state(state))
+    force_sole_voter(meta_dir / "raft", identity.tcp_addr, state.index, encode_state(state))
 
 
 def _peers(config: Config, identity: Identity) -> PeerClient:
@@ -92,7 +92,7 @@ def _peers(config: Config, identity: Identity) -> PeerClient:
     return PeerClient(security, lambda: (identity.cluster_id, identity.uuid), write_connections=1)
 
 
-async def _runs(config: Config, identity: Identity) -> bool:
+async def _is_running(config: Config, identity: Identity) -> bool:
     """Return True if this node's daemon responds. The Raft lock alone would not detect a running non-voter."""
     peers = _peers(config, identity)
     try:
@@ -103,7 +103,7 @@ async def _runs(config: Config, identity: Identity) -> bool:
         await peers.close()
 
 
-async def _look(config: Config, identity: Identity) -> Survey:
+async def _survey_cluster(config: Config, identity: Identity) -> Survey:
     """Read the local metadata, and request the state of every other member."""
     try:
         stored = read_metadata(config.meta.dir)
@@ -114,14 +114,14 @@ async def _look(config: Config, identity: Identity) -> Survey:
     peers = _peers(config, identity)
     try:
         asked = sorted(others - {identity.tcp_addr})
-        answers = await asyncio.gather(*(_ask(peers, address, identity) for address in asked))
+        answers = await asyncio.gather(*(_probe_member(peers, address, identity) for address in asked))
     finally:
         await peers.close()
     found = {address: answer for address, answer in zip(asked, answers, strict=True) if answer is not None}
     return Survey(identity.tcp_addr, state, stored.voters, stored.last_index, found)
 
 
-async def _ask(peers: PeerClient, address: str, identity: Identity) -> Witness | None:
+async def _probe_member(peers: PeerClient, address: str, identity: Identity) -> Witness | None:
     """Return a member's state, or None if it is unreachable or now belongs to another cluster."""
     try:
         answer = await hello(peers, address, cluster_id=identity.cluster_id)

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 import structlog
 
-from dsdbd.config import take_over
+from dsdbd.config import apply_reload
 from dsdbd.errors import ConfigError
 from dsdbd.system.logs import set_level
 
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 log = structlog.get_logger("daemon")
 
 
-class Reloading:
+class ConfigReloader:
     """Handles reload requests. ``read`` loads the configuration; certificates are reread from their original paths."""
 
     def __init__(self, node: LocalNode, read: Callable[[], Config], renew_certificates: Callable[[], None]) -> None:
@@ -39,14 +39,14 @@ class Reloading:
             await self._wanted.wait()
             self._wanted.clear()
             try:
-                self._take_over(await asyncio.to_thread(self._read))
+                self._apply(await asyncio.to_thread(self._read))
             except ConfigError as error:
                 log.error("configuration not reloaded, all settings stay as they were", reason=error.message)
             self._renew_certificates()
 
-    def _take_over(self, read: Config) -> None:
+    def _apply(self, read: Config) -> None:
         node = self._node
-        reload = take_over(node.config, read)
+        reload = apply_reload(node.config, read)
         asked_users, node.config = node.config.http.auth_enabled, reload.config
         log.info("configuration reloaded", changed=list(reload.taken))
         if reload.need_restart:

@@ -16,15 +16,15 @@ from dsdbd.meta.identity import FORMAT as IDENTITY_FORMAT
 from dsdbd.storage import Store, StoreSettings
 from dsdbd.storage.segment.format import FIRST_FORMAT, FORMAT
 from dsdbd.system import service_manager
-from dsdbd.system.clock import until_beat_s
+from dsdbd.system.clock import until_next_period_s
 
 if TYPE_CHECKING:
     from dsdbd.coordinator.services import Services
     from dsdbd.meta.state import MetaState
 
 log = structlog.get_logger("daemon")
-_LOOK_FOR_DISK_S = 1.0
-_COUNT_EVERY_S = 60.0
+_DISK_POLL_INTERVAL_S = 1.0
+_MARK_RENEWAL_INTERVAL_S = 60.0
 """How often the directory marker files are renewed. They are used to detect an older copy of a directory."""
 
 
@@ -85,9 +85,9 @@ async def open_store(services: Services) -> None:
         accepts_any_type=lambda: _may_have_lost_types(node.metadata.state),
     )
 
-    def tell(sentence: str) -> None:
-        log.info("opening the storage", progress=sentence)
-        storage.progress = sentence
+    def tell(message: str) -> None:
+        log.info("opening the storage", progress=message)
+        storage.progress = message
 
     await asyncio.to_thread(store.open, tell)
     if services.marks.refill:
@@ -100,7 +100,7 @@ def _may_have_lost_types(state: MetaState) -> bool:
     return state.recovered_ns > 0 and state.feature_level >= 1
 
 
-async def use_disks(services: Services) -> None:
+async def monitor_disks(services: Services) -> None:
     """Monitor the disks, start hint delivery, and open the store if that was not possible at startup.
 
     The store is opened late if its disk was missing, or if the operator has accepted the loss of its data.
@@ -119,15 +119,15 @@ async def use_disks(services: Services) -> None:
                     await _accept_loss(services)
                 await open_store(services)
                 services.transfer.wake()
-            await asyncio.sleep(until_beat_s(_LOOK_FOR_DISK_S))
+            await asyncio.sleep(until_next_period_s(_DISK_POLL_INTERVAL_S))
             gone = await asyncio.to_thread(marks.gone)
             if gone:
-                _end_at_once(gone)
+                _exit_immediately(gone)
             if marks.problems:
                 assert node.identity is not None
                 await asyncio.to_thread(marks.open, node.identity)
             stored = (node.metadata.state.index, services.versions.last)
-            if stored != counted and time.monotonic() > counted_s + _COUNT_EVERY_S:
+            if stored != counted and time.monotonic() > counted_s + _MARK_RENEWAL_INTERVAL_S:
                 counted, counted_s = stored, time.monotonic()
                 await asyncio.to_thread(marks.renew)
             if marks.has_news:
@@ -154,12 +154,12 @@ async def _finish_accepting_loss(services: Services, store: Store) -> None:
             await asyncio.to_thread(marks.refilled)
         except (DSDBError, OSError) as error:
             storage.progress = f"the accepted loss cannot be completed yet: {error}"
-            await asyncio.sleep(_LOOK_FOR_DISK_S)
+            await asyncio.sleep(_DISK_POLL_INTERVAL_S)
         else:
             return
 
 
-def _end_at_once(reason: str) -> NoReturn:
+def _exit_immediately(reason: str) -> NoReturn:
     """Exit without writing anything. Data written under the mount point would be hidden once the disk returns."""
     log.error("disk is gone, stopping at once", reason=reason)
     service_manager.explain(reason, os.environ)

@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 _PAGE_BYTES = 4096
 _CHUNK_BYTES = 1 << 20
-_MAX_TRIES = 64
+_MAX_FAILED_PAGE_READS = 64
 """Maximum number of failed single-page reads per file.
 
 Each can take seconds, so beyond this limit whole chunks are skipped.
@@ -50,7 +50,7 @@ def read_around_bad_sectors(path: Path) -> Content:
             except OSError as error:
                 if not is_unreadable(error):
                     raise
-                if step == _CHUNK_BYTES and tries < _MAX_TRIES:
+                if step == _CHUNK_BYTES and tries < _MAX_FAILED_PAGE_READS:
                     step = _PAGE_BYTES
                     continue
                 tries += 1
@@ -60,7 +60,7 @@ def read_around_bad_sectors(path: Path) -> Content:
                 break
             parts.append(part)
             at += len(part)
-            if step == _PAGE_BYTES and (at % _CHUNK_BYTES == 0 or tries >= _MAX_TRIES):
+            if step == _PAGE_BYTES and (at % _CHUNK_BYTES == 0 or tries >= _MAX_FAILED_PAGE_READS):
                 step = _CHUNK_BYTES
     finally:
         os.close(fd)

@@ -15,8 +15,8 @@ from dsdbd.storage.compaction.merge import CompactionStopped, Throttle
 from dsdbd.storage.reading.series_counts import count_series
 from dsdbd.storage.shard.shard import Shard
 
-_ROUND_S = 1.0
-_ACTIVE_S = 120.0
+_RELEASE_INTERVAL_S = 1.0
+_INACTIVE_AFTER_S = 120.0
 """A shard is inactive after this long without a write, which is longer than the interval of most agents."""
 _SUPERSEDED_S = 10.0
 """A shard is also inactive if another shard of its retention policy was last written this many seconds later."""
@@ -24,11 +24,11 @@ _MIN_RESIDENCE_S = 10.0
 """A shard that a query has loaded is kept at least this long, unless the index exceeds its limit."""
 _MIN_CATALOG_BYTES = 1 << 20
 """Catalogs below this size are rebuilt only under memory pressure."""
-_UNUSED_FRACTION, _UNUSED_FRACTION_IF_SHORT = 0.5, 0.1
+_UNUSED_FRACTION, _UNUSED_FRACTION_LOW_MEMORY = 0.5, 0.1
 """A catalog is rebuilt when this fraction of it is unused. The second value applies under memory pressure."""
 _SERIES_PER_FIELD = 4
 """A field takes about as much memory as this many series."""
-_COUNT_PAUSE_FACTOR, _COUNT_PAUSE_FACTOR_IF_SHORT = 200, 10
+_RECOUNT_DELAY_FACTOR, _RECOUNT_DELAY_FACTOR_LOW_MEMORY = 200, 10
 """The unused series of a catalog are recounted after a delay of this multiple of the previous count's CPU time."""
 _COLLECT_INTERVAL_S = 10.0
 
@@ -45,7 +45,7 @@ class _Count(NamedTuple):
 def active_shards(shards: Sequence[Shard], now_s: float) -> set[Shard]:
     """Return the shards that are actively receiving writes."""
     newest_s: dict[tuple[str, str], float] = {}
-    recent = [shard for shard in shards if now_s - shard.written_s < _ACTIVE_S]
+    recent = [shard for shard in shards if now_s - shard.written_s < _INACTIVE_AFTER_S]
     for shard in recent:
         policy = shard.key.database, shard.key.policy
         newest_s[policy] = max(shard.written_s, newest_s.get(policy, shard.written_s))
@@ -83,7 +83,7 @@ class IndexRelease:
 
     def run(self) -> None:
         """Release unused index memory once a second until ``stop`` is called."""
-        while not self._closing.wait(_ROUND_S):
+        while not self._closing.wait(_RELEASE_INTERVAL_S):
             self.run_once()
 
     def run_once(self) -> None:
@@ -125,7 +125,7 @@ class IndexRelease:
         unused_fraction = self._unused_fraction(catalog, shards, is_short=is_short)
         if unused_fraction is None:
             return False
-        if unused_fraction < (_UNUSED_FRACTION_IF_SHORT if is_short else _UNUSED_FRACTION):
+        if unused_fraction < (_UNUSED_FRACTION_LOW_MEMORY if is_short else _UNUSED_FRACTION):
             return True
         for shard in shards:
             if shard.tombstone_count:
@@ -160,7 +160,7 @@ class IndexRelease:
         if last is not None:
             if last.basis == basis:
                 return last.unused_fraction
-            factor = _COUNT_PAUSE_FACTOR_IF_SHORT if is_short else _COUNT_PAUSE_FACTOR
+            factor = _RECOUNT_DELAY_FACTOR_LOW_MEMORY if is_short else _RECOUNT_DELAY_FACTOR
             if time.monotonic() < last.at_s + factor * last.took_s:
                 return None
         started_s = time.thread_time()

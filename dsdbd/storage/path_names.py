@@ -20,11 +20,11 @@ _DIGEST_BYTES = 16
 
 def escape_name(name: str) -> str:
     """Return a safe directory name for ``name``. Distinct names produce distinct results."""
-    pieces = [
+    characters = [
         chr(byte) if byte in _PLAIN or (byte == 0x2E and at > 0) else f"%{byte:02X}"
         for at, byte in enumerate(name.encode(errors="surrogatepass"))
     ]
-    escaped = "".join(pieces) or "%"
+    escaped = "".join(characters) or "%"
     # The store reserves the ".tmp" suffix and the name "corrupt", so escape the dot or the first letter.
     if escaped.endswith(".tmp"):
         escaped = escaped[:-4] + "%2Etmp"

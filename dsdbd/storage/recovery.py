@@ -27,12 +27,12 @@ _MEMORY_CHECK_S = 0.05
 """Interval between memory checks during replay. Replay reads tens of megabytes in this time."""
 _PROGRESS_S = 1.0
 """Interval between progress reports during replay."""
-_START = (-1, -1)
+_BEFORE_ALL_RECORDS = (-1, -1)
 """A WAL position that sorts before every record."""
 _PREFETCHED_RECORDS = 16
 """Maximum number of decoded records queued for insertion."""
 _LARGE_RECORD_BYTES = 8 << 20
-_FEW_KEYS = 64
+_MAX_KEYS_DECODED_EAGERLY = 64
 """Up to this many series keys are looked up individually, which is faster than hashing the encoded list."""
 
 
@@ -79,10 +79,10 @@ def replay_log(
         report: Called with a message for each problem found.
     """
     starts = _ReplayStarts(last_drops(wal_dir), shard_for)
-    begins: dict[int, int] = {}
+    start_offsets: dict[int, int] = {}
     total_bytes = 0
     for sequence, path in log_files(wal_dir):
-        begins[sequence] = total_bytes
+        start_offsets[sequence] = total_bytes
         total_bytes += path.stat().st_size
     rows = 0
     known_keys = KnownKeys(memory_bytes // 2)
@@ -97,11 +97,11 @@ def replay_log(
                 wait_for_memory()
             if now_s - reported_s > _PROGRESS_S:
                 reported_s = now_s
-                done = (begins[record.position[0]] + record.position[1]) / max(total_bytes, 1)
+                done = (start_offsets[record.position[0]] + record.position[1]) / max(total_bytes, 1)
                 progress(f"replaying the WAL, {done:.0%} done, {rows} rows")
     skipped = f"; skipped {starts.skipped} records that were already flushed" if starts.skipped else ""
     progress(f"WAL replayed, {rows} rows from {total_bytes >> 20} MB{skipped}")
-    return Replayed(max(begins, default=0), rows, starts.skipped)
+    return Replayed(max(start_offsets, default=0), rows, starts.skipped)
 
 
 class _ReplayStarts:
@@ -115,7 +115,7 @@ class _ReplayStarts:
 
     def needs_replay(self, position: Position, key: ShardKey) -> bool:
         """Return True if the record at ``position`` must be replayed. Raises OSError if the shard is unreadable."""
-        if position <= self._last_drops.get(key.shard_id, _START):
+        if position <= self._last_drops.get(key.shard_id, _BEFORE_ALL_RECORDS):
             return False
         checkpoint = self._checkpoints.get(key.shard_id)
         if checkpoint is None:
@@ -127,10 +127,10 @@ class _ReplayStarts:
         try:
             shard = self._shard_for(key)
         except DSDBError:
-            return _START
+            return _BEFORE_ALL_RECORDS
         # Loading detects corrupt segments, which invalidate the checkpoint.
         shard.load()
-        return shard.checkpoint() or _START
+        return shard.checkpoint() or _BEFORE_ALL_RECORDS
 
 
 def _decoded_records(
@@ -143,7 +143,7 @@ def _decoded_records(
 
 def _decode(record: Record, known_keys: KnownKeys) -> Batch | tuple[Tombstone, ...] | CorruptData:
     def keys(measurement: str, encoded: bytes | memoryview, count: int) -> Sequence[bytes]:
-        if count <= _FEW_KEYS:
+        if count <= _MAX_KEYS_DECODED_EAGERLY:
             return decode_keys(encoded)
         # Copy the bytes, so that queued keys do not keep the whole WAL file in memory.
         encoded_keys = EncodedKeys(bytes(encoded), count, record.key.shard_id, measurement, known_keys)

@@ -10,7 +10,7 @@ import numpy as np
 
 from dsdbd.model.columns import Bools, Int64s, Points
 from dsdbd.model.samples import Samples
-from dsdbd.storage.index.hash_table import STEP, HashTable
+from dsdbd.storage.index.hash_table import INDEX_BATCH_SIZE, HashTable
 from dsdbd.storage.shard.shard import Shard
 
 _RESERVATION_S = 60.0
@@ -143,8 +143,8 @@ class SeriesLimit:
         schema.state.number_all_series()
         for name in schema.measurements():
             numbers = np.flatnonzero(schema.live_series(name))
-            for start in range(0, len(numbers), STEP):
-                series.add(_hashes(schema.state.catalog.entry(name).keys(numbers[start : start + STEP])))
+            for start in range(0, len(numbers), INDEX_BATCH_SIZE):
+                series.add(_hashes(schema.state.catalog.entry(name).keys(numbers[start : start + INDEX_BATCH_SIZE])))
 
     def keep_only(self, databases: Iterable[str]) -> None:
         """Discard the series counts of all databases that are not in ``databases``."""

@@ -16,11 +16,11 @@ from dsdbd.model.columns import Batch, Bools, Points
 from dsdbd.model.encoding.batch_codec import encode_batch
 from dsdbd.model.samples import count_rows
 from dsdbd.storage.background.compactor import Compactor
-from dsdbd.storage.background.flusher import STOP_THREADS, FlushDeadline, Flusher
+from dsdbd.storage.background.flusher import SHUTDOWN_FLUSH_THREADS, FlushDeadline, Flusher
 from dsdbd.storage.background.tombstone_gc import TombstoneCollector
 from dsdbd.storage.background.warmup import Warmup
 from dsdbd.storage.blocks.tombstone import Tombstone, encode_tombstones
-from dsdbd.storage.catalog.sample_values import number_ahead
+from dsdbd.storage.catalog.sample_values import preassign_ids
 from dsdbd.storage.catalog.series_catalog import SeriesCatalog
 from dsdbd.storage.live_catalog.cache import LiveCatalogs
 from dsdbd.storage.path_names import escape_name
@@ -43,12 +43,12 @@ from dsdbd.system.free_space import Disks
 from dsdbd.system.memory import return_freed_memory
 from dsdbd.system.memory_budget import MemoryBudget, Share
 
-ASIDE_DIR = ".set-aside"
+QUARANTINED_SHARDS_DIR = ".set-aside"
 """Subdirectory of the data directory for quarantined shards. The name cannot collide with a database directory."""
 _MAX_PROBLEMS = 100
 """Maximum number of messages kept for ``problems()``. Older messages remain available in the daemon log."""
 _DISKS = ("data", "wal")
-_MEMORY_PAUSE_S = 0.05
+_MEMORY_POLL_INTERVAL_S = 0.05
 """Polling interval while WAL replay waits for flushes to free memory."""
 _RETURN_MEMORY_S = 10.0
 """Interval for returning freed memory to the OS. In between, ongoing writes reuse it without system calls."""
@@ -129,8 +129,10 @@ class Store:
 
     def _create_workers(self, on_fatal: Callable[[BaseException], None]) -> None:
         settings, data_dir = self._settings, self._data_dir
-        self._compactor = Compactor(self.shards, settings, self._is_short)
-        self._flusher = Flusher(self.shards, settings, data_dir, self._compactor, self._after_flushes, self._is_short)
+        self._compactor = Compactor(self.shards, settings, self._is_disk_low)
+        self._flusher = Flusher(
+            self.shards, settings, data_dir, self._compactor, self._after_flushes, self._is_disk_low
+        )
         self._commits = GroupCommit(
             self._log,
             settings,
@@ -141,7 +143,7 @@ class Store:
             report=self._report,
             on_failure=on_fatal,
         )
-        self._warmup = Warmup(self.shards, self._cache, data_dir, self.index.memory.has_spare_room)
+        self._warmup = Warmup(self.shards, self._cache, data_dir, self.index.memory.has_spare_capacity)
 
     # --- startup and shutdown
 
@@ -230,7 +232,7 @@ class Store:
         """Wait until the flusher has caught up. If flushes fail, return and leave the rows in memory and the WAL."""
         self._flusher.measure()
         while self.is_catching_up():
-            time.sleep(_MEMORY_PAUSE_S)
+            time.sleep(_MEMORY_POLL_INTERVAL_S)
 
     def close(self, flush_s: float = 0.0) -> None:
         """Finish the queued writes and stop the threads. Unflushed rows are replayed from the WAL on the next open.
@@ -255,7 +257,7 @@ class Store:
     def _flush_until(self, deadline_s: float) -> None:
         """Flush as many shards as possible before the deadline. Every row remains in the WAL or in a segment."""
         shards = sorted(self.shards(), key=lambda shard: -shard.head_bytes)
-        self._flusher.flush_all(shards, lambda: FlushDeadline(deadline_s), STOP_THREADS)
+        self._flusher.flush_all(shards, lambda: FlushDeadline(deadline_s), SHUTDOWN_FLUSH_THREADS)
         try:
             if self._is_all_flushed():
                 self._log.roll()
@@ -324,7 +326,7 @@ class Store:
 
         This takes about a second for a few hundred thousand series.
         """
-        number_ahead(points, self._shard_for(key).state.catalog)
+        preassign_ids(points, self._shard_for(key).state.catalog)
 
     def delete(self, key: ShardKey, tombstones: Sequence[Tombstone]) -> None:
         """Delete points from a shard, blocking until the delete is durable and visible to scans.
@@ -466,7 +468,7 @@ class Store:
         return len(dropped)
 
     def set_aside(self, shards: Sequence[Shard]) -> Path:
-        """Quarantine shards by moving them to a new data directory below ``ASIDE_DIR``, and return that directory.
+        """Quarantine shards by moving them to a new data directory below ``QUARANTINED_SHARDS_DIR``, and return that directory.
 
         Unflushed rows are flushed first, so each shard's directory is complete: segments, tombstones, and the names of
         its database and retention policy. After a crash, a shard may reappear with the rows that the WAL still holds.
@@ -476,11 +478,13 @@ class Store:
             self._flusher.flush(shard)
         names = (time.strftime("%Y%m%dT%H%M%SZ", time.gmtime(at_s)) for at_s in itertools.count(int(time.time())))
         # This is one level deeper than ``find_shards`` searches.
-        place = next(path for name in names if not (path := self._data_dir / ASIDE_DIR / name / "data").exists())
+        destination = next(
+            path for name in names if not (path := self._data_dir / QUARANTINED_SHARDS_DIR / name / "data").exists()
+        )
         for shard in shards:
-            shard.remove_files(place / shard.directory.relative_to(self._data_dir))
+            shard.remove_files(destination / shard.directory.relative_to(self._data_dir))
         self._forget(shards)
-        return place
+        return destination
 
     def _forget(self, shards: Sequence[Shard]) -> None:
         """Invalidate the WAL records of shards whose directories were removed, and free their memory and WAL files."""
@@ -561,7 +565,7 @@ class Store:
         needed = [oldest for shard in self.shards() if (oldest := shard.oldest_wal()) is not None]
         remove_before(self._wal_dir, min([newest, *needed]))
 
-    def _is_short(self) -> bool:
+    def _is_disk_low(self) -> bool:
         return any(map(self._disks.is_short, _DISKS))
 
     # --- status

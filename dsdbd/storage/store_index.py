@@ -53,7 +53,7 @@ class StoreIndex:
         with self._lock:
             catalog = self._newest.get(_policy_of(key))
             # A second catalog duplicates many series, so create one only if there is memory to spare.
-            if catalog is None or (catalog.is_full and self.memory.has_spare_room()):
+            if catalog is None or (catalog.is_full and self.memory.has_spare_capacity()):
                 catalog = self._newest[_policy_of(key)] = SeriesCatalog(self.memory)
             return catalog
 
@@ -72,7 +72,7 @@ class StoreIndex:
         """Remove the cache entries that keep previous catalogs alive, and return all shards."""
         shards = self._shards()
         if after_drop or any(shard.was_moved for shard in shards):
-            self._cache.keep_current({shard.shard_id: shard.state.catalog for shard in shards})
+            self._cache.evict_stale({shard.shard_id: shard.state.catalog for shard in shards})
         return shards
 
     def release_if_over_limit(self) -> None:
@@ -95,7 +95,7 @@ class StoreIndex:
         """
         state = shard.state
         if not state.is_numbered and (shard.was_moved or not self.memory.accepts_new_series):
-            self.memory.check_room_to_read(shard.shard_id)
+            self.memory.check_read_limit(shard.shard_id)
             state.number_all_series()
             self.memory.measure()
         # Update this even if all points are rejected, so that the previously written shard can be unloaded.

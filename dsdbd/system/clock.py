@@ -31,7 +31,7 @@ class SystemClock:
         """Return the corrected wall-clock time in nanoseconds since the Unix epoch."""
         return time.time_ns() + self.correction_ns
 
-    def machine_ns(self) -> int:
+    def host_ns(self) -> int:
         """Return the host's uncorrected wall-clock time in nanoseconds."""
         return time.time_ns()
 
@@ -48,7 +48,7 @@ def elapsed_s(clock_id: int | None = getattr(time, "CLOCK_BOOTTIME", None)) -> f
     return time.monotonic() if clock_id is None else time.clock_gettime(clock_id)
 
 
-def until_beat_s(period_s: float) -> float:
+def until_next_period_s(period_s: float) -> float:
     """Return the seconds until the monotonic clock reaches the next multiple of ``period_s``.
 
     Periodic tasks that sleep for this long wake up together. That reduces the wake-ups of an idle process, which cost

@@ -20,11 +20,11 @@ from dsdbd.system.free_space import FULL_ERRNOS
 
 _FSTAB = Path("/etc/fstab")
 _OCTAL = re.compile(r"\\([0-7]{3})")
-_REFUSALS = {errno.EACCES, errno.EPERM, errno.EROFS, *FULL_ERRNOS}
+_UNUSABLE_ERRNOS = {errno.EACCES, errno.EPERM, errno.EROFS, *FULL_ERRNOS}
 _QUOTED_PATH = re.compile(r"'(/[^']*)'")
 
 
-def refuse_unmounted(directories: Iterable[Path], fstab: Path = _FSTAB) -> None:
+def reject_unmounted(directories: Iterable[Path], fstab: Path = _FSTAB) -> None:
     """Raise StartError if a directory belongs on a disk that ``fstab`` lists but that is not mounted.
 
     Otherwise the daemon would start as a new, empty node in the directory under the mount point.
@@ -63,18 +63,18 @@ def refusal(error: BaseException, directories: Collection[Path]) -> StartError |
     """Translate an error caused by a file in one of the directories into a StartError; None for any other error."""
     cause: BaseException | None = error
     while cause is not None:
-        if isinstance(cause, OSError) and cause.errno in _REFUSALS:
+        if isinstance(cause, OSError) and cause.errno in _UNUSABLE_ERRNOS:
             # Arrow errors contain the path only in their message.
             named = _QUOTED_PATH.search(str(cause))
             path = Path(named[1] if named else "")
             for own in directories:
                 if path.is_relative_to(own) or own.is_relative_to(path):
-                    return _refused(path, own, directories, cause.errno)
+                    return _directory_error(path, own, directories, cause.errno)
         cause = cause.__cause__ or cause.__context__
     return None
 
 
-def _refused(path: Path, own: Path, directories: Iterable[Path], number: int) -> StartError:
+def _directory_error(path: Path, own: Path, directories: Iterable[Path], number: int) -> StartError:
     if number in FULL_ERRNOS:
         return StorageFull(f"there is no space for {path}: free disk space or inodes (df -h, df -i)")
     if number == errno.EROFS:

@@ -15,16 +15,16 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import NamedTuple
 
-from dsdbd.system.clock import until_beat_s
+from dsdbd.system.clock import until_next_period_s
 
 FULL_ERRNOS = frozenset({errno.ENOSPC, errno.EDQUOT})
 """The ``errno`` values for a full disk and an exhausted quota."""
 _REFRESH_S = 1.0
 MIN_RESERVE_BYTES = 16 << 20
 """The minimum reserve, even on a tiny disk, for some WAL records, tombstone files and the Raft log."""
-_RESERVE_PARTS = 20
+_RESERVE_DIVISOR = 20
 """The reserve is at most the disk size divided by this value, for example 100 MB on a 2 GB card."""
-_WARNING_PARTS = 20
+_WARNING_DIVISOR = 20
 """The node warns if free space is below the disk size divided by this value, or below twice the reserve."""
 
 
@@ -39,12 +39,12 @@ def reserve_of(total_bytes: int, wanted_bytes: int) -> int:
     """Return the reserve in bytes: the configured size, reduced on a small disk. Pure."""
     if not wanted_bytes:
         return 0
-    return max(MIN_RESERVE_BYTES, min(wanted_bytes, total_bytes // _RESERVE_PARTS))
+    return max(MIN_RESERVE_BYTES, min(wanted_bytes, total_bytes // _RESERVE_DIVISOR))
 
 
 def warn_below(total_bytes: int, reserve_bytes: int) -> int:
     """Return the number of free bytes below which the node warns. Pure."""
-    return max(2 * reserve_bytes, total_bytes // _WARNING_PARTS) if reserve_bytes else 0
+    return max(2 * reserve_bytes, total_bytes // _WARNING_DIVISOR) if reserve_bytes else 0
 
 
 def space_of(path: Path) -> Space:
@@ -112,7 +112,7 @@ class Disks:
         """Refresh once a second; runs until cancelled."""
         while True:
             await asyncio.to_thread(self.refresh)
-            await asyncio.sleep(until_beat_s(_REFRESH_S))
+            await asyncio.sleep(until_next_period_s(_REFRESH_S))
 
     def refusal(self, size_bytes: int, *names: str) -> str:
         """Reserve space for points in the named directories; return "" on success, or the reason for rejection.

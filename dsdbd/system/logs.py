@@ -33,7 +33,7 @@ _MAX_TRACEBACK_CHARACTERS = 65_536
 RECENT = RecentLog(MAX_RECENT_LOG_CHARS)
 """The most recent log lines as JSON, excluding per-request lines, which would evict all others."""
 
-_OF_REQUESTS = (("http", "info"), ("query", "info"))
+_REQUEST_LOGGERS = (("http", "info"), ("query", "info"))
 """The logger names and levels of the lines that are written for every request."""
 LEVELS = {
     "debug": logging.DEBUG,
@@ -180,7 +180,7 @@ def _complete(logger: Any, method: str, event_dict: EventDict) -> EventDict:
 
 def is_about_request(line: Mapping[str, Any]) -> bool:
     """Return True for a per-request log line, which may contain a client's timestamps, names and values."""
-    return (line.get("logger"), line.get("level")) in _OF_REQUESTS
+    return (line.get("logger"), line.get("level")) in _REQUEST_LOGGERS
 
 
 def _time_text(time_ns: int) -> str:

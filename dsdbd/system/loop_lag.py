@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import itertools
 
-from dsdbd.system.clock import until_beat_s
+from dsdbd.system.clock import until_next_period_s
 
 _SLEEP_S = 0.2
 _SLEEPS_PER_PERIOD = 50
@@ -22,7 +22,7 @@ class LoopLag:
         loop = asyncio.get_running_loop()
         longest_s = previous_s = 0.0
         for count in itertools.count():
-            pause_s = until_beat_s(_SLEEP_S)
+            pause_s = until_next_period_s(_SLEEP_S)
             due_s = loop.time() + pause_s
             await asyncio.sleep(pause_s)
             longest_s = max(longest_s, loop.time() - due_s)

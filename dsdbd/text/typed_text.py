@@ -20,21 +20,21 @@ def _range(first: int, last: int) -> str:
 
 _DOUBLE_QUOTES = '"“”„‟″«»'
 _SINGLE_QUOTES = "'‘’‚‛′´"
-_BLANKS = "\u00a0\u1680\u202f\u205f\u3000" + _range(0x2000, 0x200A)
-_WITHOUT_WIDTH = "\u00ad\u061c\u180e\ufeff" + _range(0x200B, 0x200F) + _range(0x202A, 0x202E) + _range(0x2060, 0x2069)
+_UNICODE_SPACES = "\u00a0\u1680\u202f\u205f\u3000" + _range(0x2000, 0x200A)
+_ZERO_WIDTH = "\u00ad\u061c\u180e\ufeff" + _range(0x200B, 0x200F) + _range(0x202A, 0x202E) + _range(0x2060, 0x2069)
 _DASHES = (*_range(0x2010, 0x2015), "\u2212")
-_FLAG_AND_VALUE = re.compile(f"^(-[a-z-]+)[{_BLANKS}]+(.+)")
-_AROUND = " \t\r\n" + _BLANKS + _WITHOUT_WIDTH
+_FLAG_AND_VALUE = re.compile(f"^(-[a-z-]+)[{_UNICODE_SPACES}]+(.+)")
+_AROUND = " \t\r\n" + _UNICODE_SPACES + _ZERO_WIDTH
 SMART_QUOTED = (
     f"[{_DOUBLE_QUOTES[1:]}](?P<double>[^{_DOUBLE_QUOTES}\n]*)[{_DOUBLE_QUOTES}]"
     f"|[{_SINGLE_QUOTES[1:]}](?P<single>[^{_SINGLE_QUOTES}\n]*)[{_SINGLE_QUOTES}]"
 )
 """A pattern fragment for ``plain_outside`` that matches a string in typographic quotes."""
-_INVISIBLE = re.compile(f"[{_BLANKS}{_WITHOUT_WIDTH}\u2028\u2029\x00-\x08\x0b-\x1f\x7f-\x9f]")
+_INVISIBLE = re.compile(f"[{_UNICODE_SPACES}{_ZERO_WIDTH}\u2028\u2029\x00-\x08\x0b-\x1f\x7f-\x9f]")
 _PLAIN = (
     {code: code - 0xFEE0 for code in range(0xFF01, 0xFF5F)}  # full-width forms
-    | dict.fromkeys(map(ord, _BLANKS), " ")
-    | dict.fromkeys(map(ord, _WITHOUT_WIDTH), "")
+    | dict.fromkeys(map(ord, _UNICODE_SPACES), " ")
+    | dict.fromkeys(map(ord, _ZERO_WIDTH), "")
     | dict.fromkeys(map(ord, _DOUBLE_QUOTES), '"')
     | dict.fromkeys(map(ord, _SINGLE_QUOTES), "'")
     | dict.fromkeys(map(ord, _DASHES), "-")
@@ -185,7 +185,7 @@ def unquoted(text: str) -> str:
     return text
 
 
-def typed_words(words: Iterable[str]) -> list[str]:
+def normalize_args(words: Iterable[str]) -> list[str]:
     """Repair arguments pasted from a web page, which may have a dash before a flag and a no-break space after it."""
     flags = [f"-{word[1:]}" if word[:1] in _DASHES else word for word in words]
     return [part for word in flags for part in (_FLAG_AND_VALUE.findall(word) or [(word,)])[0]]

@@ -15,12 +15,12 @@ _COMMENT = re.compile(r"(?:^|\s)#.*")
 _QUOTES = re.compile(r"""["']""")
 
 
-def meant_toml(text: str) -> str:
+def repair_toml(text: str) -> str:
     """Return ``text`` repaired line by line, or unchanged if it is already valid TOML.
 
     An ambiguous line is left unchanged, so that the parser reports it.
     """
-    return text if _is_toml(text) else "\n".join(map(_meant_line, text.split("\n")))
+    return text if _is_toml(text) else "\n".join(map(_repair_line, text.split("\n")))
 
 
 def _is_toml(text: str) -> bool:
@@ -38,7 +38,7 @@ def quote(text: str) -> str:
     return json.dumps(text, ensure_ascii=False).replace("\x7f", "\\u007f")
 
 
-def _meant_line(line: str) -> str:
+def _repair_line(line: str) -> str:
     plain = plain_text(line)
     if plain.strip()[:1] in ("", "[", "#"):
         return plain
@@ -48,11 +48,11 @@ def _meant_line(line: str) -> str:
     value = _VALUE.match(line)
     if value is None or _KEY.fullmatch(key) is None or _is_toml(line):
         return line
-    meant = _meant_value(value[1])
+    meant = _repair_value(value[1])
     return f"{key} = {meant}" if meant else line
 
 
-def _meant_value(value: str) -> str:
+def _repair_value(value: str) -> str:
     """Return a single-line value as valid TOML, or an empty string if it is ambiguous or continues on the next line."""
     # A "#" inside quotes does not start a comment.
     for text in (value, _COMMENT.sub("", value)):

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from dsdb_cli.errors import EXIT_INTERRUPTED, RequestRefused, ShellError
+from dsdb_cli.errors import EXIT_INTERRUPTED, RequestRejected, ShellError
 from dsdb_tools.backup import program
 from dsdb_tools.backup.files.local import LocalFiles
 from tests.backup.stand_in_node import back_up
@@ -25,7 +25,7 @@ def test_a_shard_that_is_dropped_meanwhile_is_left_out(address: str, tmp_path: P
     said = back_up(address, tmp_path / "kept")
     assert "shard 7 was dropped meanwhile; left out" in said
     assert any(line.startswith("verified 1 shards: 1 files, 2 rows") for line in said)
-    with pytest.raises(RequestRefused, match="shard not found: 7"):
+    with pytest.raises(RequestRejected, match="shard not found: 7"):
         back_up(address, "-shard", "7", tmp_path / "other")
 
 

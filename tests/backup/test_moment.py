@@ -6,7 +6,7 @@ import msgspec
 import numpy as np
 from msgspec.structs import replace
 
-from dsdb_tools.backup.moment import ShardPart, databases_at, find_moment, parts_at
+from dsdb_tools.backup.moment import ShardPart, databases_at, find_restore_point, parts_at
 from dsdbd.coordinator.backup.manifest import DatabaseEntry, FileRecord, Manifest, Policy, Scope, ShardRecord
 from dsdbd.model.columns import Points
 from dsdbd.model.field_type import FieldType
@@ -38,7 +38,7 @@ def test_the_newest_backup_that_holds_nothing_newer_is_taken_and_the_next() -> N
     }
 
     def numbers(at_ns: int, scope: Scope = EVERYTHING) -> tuple[int, int] | None:
-        found = find_moment(list(held), held.__getitem__, scope, at_ns)
+        found = find_restore_point(list(held), held.__getitem__, scope, at_ns)
         return None if found is None else (found.number, 0 if found.later is None else found.later.taken_ns)
 
     assert numbers(10) is None
@@ -53,7 +53,7 @@ def test_a_shard_that_has_not_changed_is_restored_once() -> None:
     old, new = [file("a", 1)], [file("a", 1), file("b", 2)]
     earlier, later = backup(5, shard(1, files=old), shard(2, files=old)), backup(9, shard(1, files=old))
     later = replace(later, shards=[*later.shards, deleting(shard(2, files=new), 6, 8), shard(3, files=new)])
-    found = find_moment([0, 1], [earlier, later].__getitem__, Scope(), 7)
+    found = find_restore_point([0, 1], [earlier, later].__getitem__, Scope(), 7)
     assert found is not None
     parts = parts_at(found, Scope(), 7)
     assert [(part.record.id, part.newest, [one.version for one in part.deleted]) for part in parts] == [
@@ -78,6 +78,6 @@ def test_databases_and_fields_of_the_later_backup_are_made_too() -> None:
 
     earlier = replace(backup(5), databases=[database("d", "p", v=FieldType.FLOAT)])
     others = [database("d", "p", v=FieldType.STRING, w=FieldType.INTEGER), database("e", "p")]
-    found = find_moment([0, 1], [earlier, replace(backup(9), databases=others)].__getitem__, Scope(), 7)
+    found = find_restore_point([0, 1], [earlier, replace(backup(9), databases=others)].__getitem__, Scope(), 7)
     assert found is not None
     assert databases_at(found) == [database("d", "p", v=FieldType.FLOAT, w=FieldType.INTEGER), database("e", "p")]

@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from benchmarks.tsbs.compare import difference, difference_of_answers, difference_of_points, influx_points
+from benchmarks.tsbs.compare import difference, difference_of_points, difference_of_responses, influx_points
 from benchmarks.tsbs.generator import CPU_FIELDS, Workload
 from benchmarks.tsbs.plot import plot
 from benchmarks.tsbs.queries import KINDS, queries
@@ -89,8 +89,8 @@ def test_the_last_digits_of_a_sum_are_not_a_difference() -> None:
 def test_partial_is_ignored_and_a_missing_row_is_a_difference() -> None:
     rows = [["2016-01-01T00:00:00Z", 1]]
     left = influx({"name": "cpu", "columns": ["time", "max"], "partial": True, "values": rows})
-    assert difference_of_answers(left, influx({"name": "cpu", "columns": ["time", "max"], "values": rows})) is None
-    assert difference_of_answers(left, influx({"name": "cpu", "columns": ["time", "max"], "values": []})) is not None
+    assert difference_of_responses(left, influx({"name": "cpu", "columns": ["time", "max"], "values": rows})) is None
+    assert difference_of_responses(left, influx({"name": "cpu", "columns": ["time", "max"], "values": []})) is not None
 
 
 def test_influxql_and_promql_answers_have_equal_points() -> None:

@@ -14,7 +14,7 @@ import pytest
 
 from benchmarks.tsbs.bodies import Body, cut
 from benchmarks.tsbs.client import BadAnswer, Connection
-from benchmarks.tsbs.loader import Load, Refused, Target, endless, load_one_by_one, one_point_requests
+from benchmarks.tsbs.loader import Load, Target, WriteRejected, endless, load_one_by_one, one_point_requests
 from tests.live.daemons import wait_until
 
 if TYPE_CHECKING:
@@ -102,9 +102,9 @@ def test_a_body_is_repeated_after_a_503() -> None:
 
 def test_any_other_error_ends_the_load() -> None:
     refused = b"HTTP/1.1 400 Bad Request\r\nContent-Length: 9\r\n\r\nnot today"
-    with server(OK, refused) as running, pytest.raises(Refused, match="400 not today"):
+    with server(OK, refused) as running, pytest.raises(WriteRejected, match="400 not today"):
         Load(running.target, iter(some_bodies(5, 1)), 2).wait()
-    with server(refused) as running, pytest.raises(Refused, match="400 Bad Request"):
+    with server(refused) as running, pytest.raises(WriteRejected, match="400 Bad Request"):
         load_one_by_one(running.target, [b"POST / HTTP/1.1\r\nContent-Length: 0\r\n\r\n"] * 3, 2)
 
 

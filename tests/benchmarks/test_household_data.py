@@ -8,7 +8,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from benchmarks.household.data import MONDAY_NS, WEEK_S, bodies_by_series, bodies_by_time, item_name, sparse_bodies
-from benchmarks.household.questions import household_questions
+from benchmarks.household.questions import household_queries
 from benchmarks.tsbs.bodies import Body
 from benchmarks.tsbs.generator import Workload
 
@@ -64,7 +64,7 @@ def test_each_line_of_a_sparse_body_has_a_field_of_its_own() -> None:
 
 @given(workload=workloads, turn=st.integers(0, 300))
 def test_questions_about_one_item_choose_one_with_numbers(workload: Workload, turn: int) -> None:
-    for question in household_questions(workload):
+    for question in household_queries(workload):
         for found in re.findall(r'"item_(\d+)"', question.text(workload, turn)):
             assert int(found) < workload.hosts
             assert int(found) % 10 < 8

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from dsdb_cli.dispatch import Program, choose_program, command_first, daemon_candidates, daemon_words, find_daemon
+from dsdb_cli.dispatch import Program, choose_program, command_first, daemon_args, daemon_candidates, find_daemon
 from dsdb_cli.errors import ShellError
 from dsdb_cli.shell.options import SHELL_FLAGS
 
@@ -69,7 +69,7 @@ def test_a_command_may_follow_the_flags(line: str, meant: str) -> None:
     ],
 )
 def test_start_is_the_command_of_trueno(line: str, meant: str) -> None:
-    assert daemon_words(line.split()) == meant.split()
+    assert daemon_args(line.split()) == meant.split()
 
 
 def test_candidates_for_the_daemons_program() -> None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from dsdb_cli.errors import RequestRefused
+from dsdb_cli.errors import RequestRejected
 from dsdb_cli.output.exact_json import Number
 from dsdb_cli.terminal import shown, shown_document, shown_lines
 
@@ -33,4 +33,4 @@ def test_every_text_of_a_document() -> None:
 
 
 def test_the_message_of_an_error() -> None:
-    assert RequestRefused(400, "no \x1b[2J\n").message == "no \\x1b[2J\n"
+    assert RequestRejected(400, "no \x1b[2J\n").message == "no \\x1b[2J\n"

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from dsdbd.config import load_config
-from dsdbd.config.further_addresses import further_addresses, pgsql_address
+from dsdbd.config.further_addresses import extra_http_addresses, pgsql_address
 
 
 @pytest.mark.parametrize(
@@ -25,11 +25,11 @@ from dsdbd.config.further_addresses import further_addresses, pgsql_address
 )
 def test_addresses(environ: dict[str, str], expected: list[str]) -> None:
     config = load_config(None, {"HOME": "/x"} | {f"DSDB_{name}": value for name, value in environ.items()})
-    assert [one.address for one in further_addresses(config)] == expected
+    assert [one.address for one in extra_http_addresses(config)] == expected
 
 
 def test_a_new_installation_of_the_package_serves_this_machine_only() -> None:
-    found = further_addresses(load_config(None, {}, base="/x"))
+    found = extra_http_addresses(load_config(None, {}, base="/x"))
     assert [one.address for one in found] == ["127.0.0.1:8086", "127.0.0.1:8083"]
 
 

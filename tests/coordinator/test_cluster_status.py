@@ -6,7 +6,7 @@ import pytest
 from msgspec.structs import force_setattr
 
 from dsdbd.cluster.membership.protections import protection_gaps
-from dsdbd.coordinator.cluster_status import set_clocks, unassigned_copies
+from dsdbd.coordinator.cluster_status import set_clocks, unassigned_replicas
 from dsdbd.coordinator.health_checks import count_shards
 from dsdbd.meta import commands as c
 from dsdbd.meta.state import lookups
@@ -33,15 +33,15 @@ def test_most_clocks_are_right(ahead_s: dict[str, float], expected: list[float |
 def test_replicas_to_come_and_to_go_are_those_that_nothing_is_done_about_yet() -> None:
     machine = cluster(3, 4, 2)
     shards = len(owners(machine.state))
-    assert unassigned_copies(machine.state) == (0, 0)
-    machine.give(c.UpdateRetentionPolicy("d", "autogen", replica_n=1))
-    assert unassigned_copies(machine.state) == (0, shards)
-    machine.give(c.UpdateRetentionPolicy("d", "autogen", replica_n=5))
-    assert unassigned_copies(machine.state) == (shards, 0)
+    assert unassigned_replicas(machine.state) == (0, 0)
+    machine.put_back(c.UpdateRetentionPolicy("d", "autogen", replica_n=1))
+    assert unassigned_replicas(machine.state) == (0, shards)
+    machine.put_back(c.UpdateRetentionPolicy("d", "autogen", replica_n=5))
+    assert unassigned_replicas(machine.state) == (shards, 0)
     shard, held = next(iter(owners(machine.state).items()))
     (other,) = {1, 2, 3} - {*held}
-    assert machine.give(c.BeginMoves((c.ShardMove(shard, other),))).ok
-    assert unassigned_copies(machine.state) == (shards - 1, 0)
+    assert machine.put_back(c.BeginMoves((c.ShardMove(shard, other),))).ok
+    assert unassigned_replicas(machine.state) == (shards - 1, 0)
 
 
 def test_nodes_that_do_not_need_encryption_are_not_reported() -> None:

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from dsdbd.diagnostics.host import FileSystem, file_system, machine_facts
+from dsdbd.diagnostics.host import FileSystem, file_system, host_facts
 
 _MOUNTS = """\
 22 1 8:1 / / rw,relatime shared:1 - ext4 /dev/sda1 rw
@@ -29,6 +29,6 @@ def test_the_last_mount_above_a_path_counts(tmp_path: Path, path: str, kind: str
 
 
 def test_the_facts_have_a_kernel_and_memory() -> None:
-    facts = machine_facts()
+    facts = host_facts()
     assert facts["kernel"].startswith("Linux ")
     assert facts["memory"]["MemTotal"].endswith("kB")

@@ -17,7 +17,7 @@ from dsdbd.coordinator.services import Services
 from dsdbd.meta.identity import Identity, Phase
 from dsdbd.meta.metadata import Metadata
 from dsdbd.meta.state import Database, DataNode, MetaState, RetentionPolicy, Shard, ShardGroup
-from dsdbd.node import make_services
+from dsdbd.node import create_services
 from dsdbd.storage import Store
 from dsdbd.system.clock import SystemClock
 from dsdbd.system.free_space import Disks
@@ -64,6 +64,6 @@ def lone_node(directory: Path, state: MetaState, **handoff: Any) -> LocalNode:
 
 def services_of(node: LocalNode, store: Store | None = None) -> Services:
     """Make the node's services as the daemon does, with an open store."""
-    services = make_services(node, DiskMarks(node.config, frozenset()))
+    services = create_services(node, DiskMarks(node.config, frozenset()))
     services.storage.opened = store
     return services

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from dsdbd.cluster.rpc import signing
-from dsdbd.replication.repair.messages import SUMMARIES_PATH, SummariesAnswer, SummariesRequest
+from dsdbd.replication.repair.messages import SUMMARIES_PATH, SummariesRequest, SummariesResponse
 from tests.live.daemons import request
 
 if TYPE_CHECKING:
@@ -46,7 +46,7 @@ def shards(daemon: Daemon, database: str) -> list[int]:
 def summaries(daemon: Daemon, shard_ids: Iterable[int]) -> dict[int, tuple[int, int]]:
     """Digests of a node's shards by id: that of the values, and that of the tombstones."""
     body = msgspec.msgpack.encode(SummariesRequest(0, 0, [(one, 0) for one in shard_ids]))
-    answer = msgspec.msgpack.decode(signed_body(daemon, "POST", SUMMARIES_PATH, body), type=SummariesAnswer)
+    answer = msgspec.msgpack.decode(signed_body(daemon, "POST", SUMMARIES_PATH, body), type=SummariesResponse)
     return {one.shard_id: (one.total, one.tombstones) for one in answer.summaries}
 
 

@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable
 
 import pytest
 
-from dsdbd.errors import MetaRefused, OutcomeUnknown
+from dsdbd.errors import MetaRejected, OutcomeUnknown
 from dsdbd.meta import metadata as store
 from dsdbd.meta.apply.command import apply
 from dsdbd.meta.commands import CreateDatabase, CreateRetentionPolicy, InitCluster
@@ -83,7 +83,7 @@ def test_a_refusal_is_raised_also_where_this_node_is_behind(monkeypatch: pytest.
     monkeypatch.setattr(store, "_CATCH_UP_S", 0.1)
 
     async def act(metadata: Metadata, _: Elsewhere) -> None:
-        with pytest.raises(MetaRefused):
+        with pytest.raises(MetaRejected):
             await metadata.propose(CreateRetentionPolicy("unknown", "p", 0, 1, 0), timeout_s=0.1)
 
     with_metadata(act)

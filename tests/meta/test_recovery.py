@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from dsdbd.meta.raft.log.offline import keep_aside, read_stored, vote_alone
+from dsdbd.meta.raft.log.offline import back_up_log, force_sole_voter, read_stored
 from dsdbd.meta.recovery import Survey, Witness, consequences, is_given_up, notices, recovered, refusal
 from dsdbd.meta.state import Database, DataNode, MetaNode, MetaState, RetentionPolicy, Shard, ShardGroup, encode_state
 
@@ -78,8 +78,8 @@ def test_what_the_lost_nodes_may_have_numbered_is_left_out() -> None:
 
 def test_the_log_has_one_voter_and_the_old_one_is_kept(tmp_path: Path) -> None:
     for index in (50, 60):
-        vote_alone(tmp_path / "raft", "a:1", index, encode_state(STATE))
-        keep_aside(tmp_path / "raft", tmp_path / str(index))
+        force_sole_voter(tmp_path / "raft", "a:1", index, encode_state(STATE))
+        back_up_log(tmp_path / "raft", tmp_path / str(index))
     stored, former = read_stored(tmp_path / "raft"), read_stored(tmp_path / "50")
     assert stored is not None
     assert former is not None

@@ -23,7 +23,7 @@ from dsdbd.model.digest import (
     row_sums,
     series_buckets,
     series_hashes,
-    text_hashes,
+    string_hashes,
     total_of,
     value_hashes,
 )
@@ -52,19 +52,19 @@ def hash_of(text: bytes) -> int:
 @given(texts, st.integers(0, 5), st.sampled_from([pa.binary(), pa.large_binary()]))
 def test_texts_are_hashed_as_one_at_a_time(found: list[bytes], skipped: int, kind: Any) -> None:
     array = pa.array(found, kind).slice(min(skipped, len(found)))
-    assert text_hashes(array).tolist() == [hash_of(text) for text in found[skipped:]]
+    assert string_hashes(array).tolist() == [hash_of(text) for text in found[skipped:]]
     assert series_hashes(found).tolist() == [hash_of(text) for text in found]
 
 
 def test_texts_in_many_steps_and_of_any_length(monkeypatch: pytest.MonkeyPatch) -> None:
     found = [b"x" * length for length in range(0, 400, 7)] + [b""] * 9 + [bytes(range(256)) * 30]
     expected = [hash_of(text) for text in found]
-    assert text_hashes(pa.array(found)).tolist() == expected
+    assert string_hashes(pa.array(found)).tolist() == expected
     monkeypatch.setattr(digest, "_STEP_BYTES", 100)
     monkeypatch.setattr(digest, "_STEP_ROWS", 3)
-    assert text_hashes(pa.array(found)).tolist() == expected
-    assert len({*text_hashes(pa.array(["", "a", "a\0", "\0a", "\0", "aaaaaaaa", "aaaaaaaa\0"])).tolist()}) == 7
-    assert text_hashes(pa.array([None, "a", None])).tolist()[1] == hash_of(b"a")
+    assert string_hashes(pa.array(found)).tolist() == expected
+    assert len({*string_hashes(pa.array(["", "a", "a\0", "\0a", "\0", "aaaaaaaa", "aaaaaaaa\0"])).tolist()}) == 7
+    assert string_hashes(pa.array([None, "a", None])).tolist()[1] == hash_of(b"a")
 
 
 COLUMNS = {

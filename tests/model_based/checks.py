@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 import pyarrow as pa
 
-from dsdbd.http.server.request_body import unpack_snappy
+from dsdbd.http.server.request_body import decompress_snappy
 from dsdbd.inputs.prometheus import messages
 from tests.model_based import queries
 from tests.model_based.system import Difference
@@ -124,7 +124,7 @@ def _compare(query: Query, status: int, body: bytes, before_ns: int, after_ns: i
 
 
 def _samples(body: bytes) -> Result:
-    (result,) = messages.ReadResponse.FromString(unpack_snappy(body, 1 << 30)).results
+    (result,) = messages.ReadResponse.FromString(decompress_snappy(body, 1 << 30)).results
     found: Result = {}
     for series in map(messages.TimeSeries.FromString, result.timeseries):
         labels = {label.name.decode(): label.value.decode() for label in series.labels}

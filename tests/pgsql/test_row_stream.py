@@ -7,15 +7,15 @@ import asyncio
 import pytest
 
 from dsdbd.errors import Overloaded
-from dsdbd.pgsql.row_stream import RowMemory, RowStream, answer_of, text_batch
+from dsdbd.pgsql.row_stream import RowMemory, RowStream, single_batch_result, text_batch
 
 
 def test_the_session_with_the_most_unread_rows_loses_a_cursor() -> None:
     memory = RowMemory(10_000)
 
     async def cursor(session: str, size_bytes: int) -> RowStream:
-        stream = RowStream(answer_of(text_batch(["a"], [["x" * size_bytes]])), memory, session, lambda: None)
-        await stream.keep_rest()
+        stream = RowStream(single_batch_result(text_batch(["a"], [["x" * size_bytes]])), memory, session, lambda: None)
+        await stream.buffer_remaining()
         return stream
 
     async def run() -> None:

@@ -15,7 +15,7 @@ from dsdbd.influxql.parser.statements import parse
 from dsdbd.model.columns import Column, Int64s
 from dsdbd.model.field_type import FieldType
 from dsdbd.model.predicate import TagPredicate, matches
-from dsdbd.model.scan import Extent, MeasurementSummary, Piece, ScanRequest, SeriesSet
+from dsdbd.model.scan import Extent, MeasurementSummary, ScanChunk, ScanRequest, SeriesSet
 from dsdbd.model.series import Series
 from dsdbd.query import (
     CsvWriter,
@@ -108,7 +108,7 @@ class MemoryShard:
     def series(self, measurement: str, predicate: TagPredicate) -> SeriesSet:
         return SeriesSet.of(measurement, self.matching(measurement, predicate))
 
-    def scan(self, request: ScanRequest) -> Iterator[Piece]:
+    def scan(self, request: ScanRequest) -> Iterator[ScanChunk]:
         measurement, min_ns, max_ns = request.measurement, request.min_ns, request.max_ns
         series = tuple(self.matching(measurement, request.predicate))
         place = {one: position for position, one in enumerate(series)}
@@ -130,7 +130,7 @@ class MemoryShard:
         for rows in self.pieces(len(keys)):
             starts = np.flatnonzero(np.diff(index[rows], prepend=-1))
             some = {name: column.take(rows) for name, column in columns.items()}
-            yield Piece(shared, index[rows][starts], starts, times[rows], some)
+            yield ScanChunk(shared, index[rows][starts], starts, times[rows], some)
 
     def pieces(self, size: int) -> list[Int64s]:
         """The rows of each piece, in order; none without rows."""

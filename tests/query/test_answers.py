@@ -10,7 +10,7 @@ import pytest
 from dsdbd.errors import NotFound, RequestError
 from dsdbd.influxql.ast import Select
 from dsdbd.limits import MAX_QUERY_BUCKETS
-from dsdbd.model.scan import Piece, ScanRequest
+from dsdbd.model.scan import ScanChunk, ScanRequest
 from dsdbd.query import QueryCancelled, plan_select, qualify_sources, run_partial, shard_schema, sources_of
 from tests.query.query_engine import MemoryShard, Row, json_answer, parse_one
 from tests.query.sample_data import ROWS, S
@@ -89,7 +89,7 @@ def plan_of(text: str) -> object:
 class CountingShard(MemoryShard):
     scans = 0
 
-    def scan(self, request: ScanRequest) -> Iterator[Piece]:
+    def scan(self, request: ScanRequest) -> Iterator[ScanChunk]:
         self.scans += 1
         return super().scan(request)
 

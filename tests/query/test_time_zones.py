@@ -16,7 +16,7 @@ from dsdbd.model.field_type import FieldType
 from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS, parse_time
 from dsdbd.query.output.json_encoder import encode_series
 from dsdbd.query.tables.series_rows import SeriesRows
-from dsdbd.query.time_zones import bucket_bounds, list_bucket_starts, offset_texts, zone_offsets
+from dsdbd.query.time_zones import bucket_bounds, list_bucket_starts, local_times_and_suffixes, zone_offsets
 from tests.helpers.examples import examples
 
 S = 1_000_000_000
@@ -88,11 +88,11 @@ def test_days_begin_at_midnight_through_all_changes_of_a_year(zone: str, hours: 
 
 def test_texts_of_offsets() -> None:
     moments = np.array([1_540_684_800 * S, 1_540_692_000 * S])
-    local, texts = offset_texts("Europe/Berlin", moments)
+    local, texts = local_times_and_suffixes("Europe/Berlin", moments)
     assert (local - moments).tolist() == [2 * HOUR, HOUR]
     assert texts.tolist() == [b"+02:00", b"+01:00"]
-    assert offset_texts("Europe/London", moments)[1].tolist() == [b"+01:00", b"Z"]
-    assert offset_texts("America/St_Johns", moments)[1].tolist() == [b"-02:30", b"-02:30"]
+    assert local_times_and_suffixes("Europe/London", moments)[1].tolist() == [b"+01:00", b"Z"]
+    assert local_times_and_suffixes("America/St_Johns", moments)[1].tolist() == [b"-02:30", b"-02:30"]
 
 
 def test_ambiguous_and_skipped_local_times() -> None:

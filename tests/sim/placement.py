@@ -222,12 +222,12 @@ class PlacementSimulation:
         dead = self.dead
         for node_id in replica_counts.dead_receivers(self.state, dead):
             self.apply_accepted(c.CancelMoves(node_id=node_id))
-        if replica_counts.has_missing_copies(self.state, dead):
+        if replica_counts.has_missing_replicas(self.state, dead):
             plan = self.plan(move_plans.plan_restore, dead)
-            ordered = plan.first(replica_counts.room_for_moves(self.state, self.down))
+            ordered = plan.first(replica_counts.free_transfer_slots(self.state, self.down))
             self.check(not plan.refusals, "; ".join(plan.refusals))
             self.run_plan(ordered)
-        elif replica_counts.has_crowded_copies(self.state, self.down):
+        elif replica_counts.has_zone_imbalance(self.state, self.down):
             self.run_plan(self.plan(move_plans.plan_spread).first(len(self.serving)))
 
     def _drop_drained(self) -> None:
@@ -362,8 +362,8 @@ class PlacementSimulation:
                 continue
             if not any(
                 (
-                    replica_counts.has_missing_copies(self.state, self.dead),
-                    replica_counts.has_crowded_copies(self.state, self.down),
+                    replica_counts.has_missing_replicas(self.state, self.dead),
+                    replica_counts.has_zone_imbalance(self.state, self.down),
                 )
             ):
                 return
@@ -411,7 +411,7 @@ def run(seed: int, steps: int, nodes: int = NODES, zones: str = "") -> Figures:
         kind = rng.choice(["add", "outage", "outage", "loss", "loss", "drain", "rebalance", "dry"])
         # Two copies tolerate one failure: the next one waits until no copy is missing because of the last.
         if kind in ("outage", "loss") and (
-            simulation.down or replica_counts.has_missing_copies(simulation.state, simulation.down)
+            simulation.down or replica_counts.has_missing_replicas(simulation.state, simulation.down)
         ):
             kind = "dry"
         if kind == "add" and len(simulation.serving) < nodes + 5:

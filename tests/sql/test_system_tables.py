@@ -12,7 +12,7 @@ from msgspec.structs import replace
 
 from dsdbd.errors import Forbidden
 from dsdbd.meta.state import BackupRun, DataNode, IncomingCopy, MetaState, Shard, User
-from dsdbd.replication.transfer.messages import SizesAnswer
+from dsdbd.replication.transfer.messages import SizesResponse
 from dsdbd.replication.transfer.operations import StoredShards
 from dsdbd.sql.answer import SqlSession
 from dsdbd.sql.system_tables import SCHEMAS, SystemTables, backup_rows, replica_rows, shard_rows
@@ -81,7 +81,7 @@ def test_replicas_say_where_they_are() -> None:
     state = state_of(
         Shard(4, (1, 2), (IncomingCopy(3),)), data_nodes=(DataNode(2, "2" * 32, "b:1", "b:2"), DataNode(3, "", "", ""))
     )
-    answers = {1: SizesAnswer({4: 70}, 0), 3: SizesAnswer({}, 0)}
+    answers = {1: SizesResponse({4: 70}, 0), 3: SizesResponse({}, 0)}
     rows = replica_rows(state, StoredShards(answers, frozenset((2,))))
     assert [(one["data_id"], one["state"], one["bytes"]) for one in rows] == [
         (1, "stored", 70),

@@ -15,7 +15,7 @@ from dsdbd.model.columns import Batch, Column, Points
 from dsdbd.model.field_type import FieldType
 from dsdbd.model.predicate import EVERY_SERIES, TagPredicate
 from dsdbd.model.samples import Samples, Target
-from dsdbd.model.scan import Edge, Piece, ScanRequest
+from dsdbd.model.scan import Edge, ScanChunk, ScanRequest
 from dsdbd.model.series import Series, parse_key
 from dsdbd.storage import Shard, ShardKey, ShardSet, ShardSpan, Store, StoreSettings
 from dsdbd.storage.blocks.rows import Rows
@@ -140,7 +140,7 @@ def scan(
     return sorted(found, key=lambda row: (row[0].key(), row[1]))
 
 
-def as_points(piece: Piece) -> Points:
+def as_points(piece: ScanChunk) -> Points:
     """A piece in the shape in which points are written; checks that it is sorted."""
     assert piece.run_starts[0] == 0 and (np.diff(piece.run_starts) > 0).all()
     ascending = piece.time_ns[1:] > piece.time_ns[:-1]

@@ -7,13 +7,13 @@ import time
 
 import pytest
 
-from dsdbd.system.clock import until_beat_s
+from dsdbd.system.clock import until_next_period_s
 
 
 @pytest.mark.parametrize("period_s", [0.2, 0.5, 1.0, 2.0])
 def test_a_wait_ends_at_a_multiple_of_its_period(period_s: float) -> None:
     before_s = time.monotonic()
-    wait_s = until_beat_s(period_s)
+    wait_s = until_next_period_s(period_s)
     after_s = time.monotonic()
     assert wait_s > 0
     # A multiple lies between the earliest and the latest end, less the millisecond that timers are early.

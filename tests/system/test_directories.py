@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from dsdbd.errors import ConfigError, StartError, StorageCorrupt, StorageFull
-from dsdbd.system.directories import refusal, refuse_unmounted
+from dsdbd.system.directories import refusal, reject_unmounted
 from dsdbd.system.durable_files import TEMPORARY_SUFFIX, write_atomic
 
 
@@ -20,14 +20,14 @@ def test_a_node_does_not_start_on_an_unmounted_disk(tmp_path: Path) -> None:
     fstab.write_text(
         f"# {tmp_path}\nproc /proc proc\n/x {tmp_path} none bind\nUUID=1 {tmp_path}/a\\040disk ext4 noauto\n"
     )
-    refuse_unmounted([tmp_path / "meta", Path("/proc/meta")], fstab)
+    reject_unmounted([tmp_path / "meta", Path("/proc/meta")], fstab)
     (tmp_path / "link").symlink_to(disk)
     for directory in (disk / "meta", tmp_path / "link" / "new"):
         with pytest.raises(StartError, match=f"{directory} belongs on the disk {disk}, .*not mounted"):
-            refuse_unmounted([directory], fstab)
+            reject_unmounted([directory], fstab)
     disk.rename(tmp_path / "gone")
     with pytest.raises(StartError, match=f"link leads to {disk}, which is not there"):
-        refuse_unmounted([tmp_path / "link" / "new"], fstab)
+        reject_unmounted([tmp_path / "link" / "new"], fstab)
 
 
 @pytest.mark.parametrize(

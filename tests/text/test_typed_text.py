@@ -13,11 +13,11 @@ from dsdbd.text.typed_text import (
     TextError,
     character_name,
     decode_text,
+    normalize_args,
     plain_outside,
     plain_text,
     to_utf8,
     trimmed,
-    typed_words,
     unquoted,
     utf8_chunks,
     visible,
@@ -102,8 +102,12 @@ def test_quotes_of_any_form_and_blanks_go_once() -> None:
 
 
 def test_a_flag_from_a_web_page_is_a_flag() -> None:
-    assert typed_words(["–join", "—x", "/srv/2019–2020", "-x", ""]) == ["-join", "-x", "/srv/2019–2020", "-x", ""]
-    assert typed_words(["-join\u00a0dsdb1:8091", "-execute=a\u00a0b"]) == ["-join", "dsdb1:8091", "-execute=a\u00a0b"]
+    assert normalize_args(["–join", "—x", "/srv/2019–2020", "-x", ""]) == ["-join", "-x", "/srv/2019–2020", "-x", ""]
+    assert normalize_args(["-join\u00a0dsdb1:8091", "-execute=a\u00a0b"]) == [
+        "-join",
+        "dsdb1:8091",
+        "-execute=a\u00a0b",
+    ]
 
 
 def test_an_error_shows_what_nobody_sees() -> None:

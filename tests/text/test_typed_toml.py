@@ -5,7 +5,7 @@ import tomli
 from hypothesis import given
 from hypothesis import strategies as st
 
-from dsdbd.text.typed_toml import meant_toml
+from dsdbd.text.typed_toml import repair_toml
 
 
 @pytest.mark.parametrize(
@@ -25,17 +25,17 @@ from dsdbd.text.typed_toml import meant_toml
     ],
 )
 def test_a_value_is_what_was_meant(typed: str, value: object) -> None:
-    assert tomli.loads(meant_toml(f"[data]\nkey = {typed}\n")) == {"data": {"key": value}}
+    assert tomli.loads(repair_toml(f"[data]\nkey = {typed}\n")) == {"data": {"key": value}}
 
 
 @pytest.mark.parametrize("line", ["dir = ", 'dir = "/x', "dir = \"/x'", "a = true b = false", "a: true", 'a = ["x"'])
 def test_a_line_that_can_mean_several_things_stays(line: str) -> None:
-    assert meant_toml(f"{line}\nb = True\n") == f'{line}\nb = "True"\n'
+    assert repair_toml(f"{line}\nb = True\n") == f'{line}\nb = "True"\n'
 
 
 def test_headers_comments_and_fences_are_read_as_meant() -> None:
     text = "```toml\n\u00a0# ünix\n［meta］\nenabled ＝ yes\n```\n"
-    assert tomli.loads(meant_toml(text)) == {"meta": {"enabled": "yes"}}
+    assert tomli.loads(repair_toml(text)) == {"meta": {"enabled": "yes"}}
 
 
 @given(st.text(st.sampled_from("a= \n\"'#[]{},“”\u00a0"), max_size=30))
@@ -43,6 +43,6 @@ def test_toml_stays_as_it_is(text: str) -> None:
     try:
         tomli.loads(text)
     except tomli.TOMLDecodeError:
-        assert meant_toml(text).count("\n") == text.count("\n")
+        assert repair_toml(text).count("\n") == text.count("\n")
     else:
-        assert meant_toml(text) is text
+        assert repair_toml(text) is text

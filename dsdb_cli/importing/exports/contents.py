@@ -11,7 +11,7 @@ from dsdb_cli.importing.exports.csv_file import open_csv
 from dsdb_cli.importing.exports.exported_file import ExportedFile, NotAsExported
 from dsdb_cli.importing.exports.manifest import FILE_NAME, ExportedMeasurement, ExportedPolicy, Manifest, read_manifest
 from dsdb_cli.importing.exports.parquet_file import open_parquet
-from dsdb_cli.importing.source import Mistake, Note
+from dsdb_cli.importing.source import InputProblem, Note
 
 _LEVELS_BELOW_MANIFEST = 4
 """The maximum depth of a file below its manifest: POLICY/MEASUREMENT/day=…/FILE."""
@@ -29,7 +29,7 @@ class Contents:
     policies: dict[str, dict[str, ExportedPolicy]] = field(default_factory=dict)
     defaults: dict[str, ExportedPolicy] = field(default_factory=dict)
     files: list[ExportedFile] = field(default_factory=list)
-    problems: list[Mistake | Note] = field(default_factory=list)
+    problems: list[InputProblem | Note] = field(default_factory=list)
 
 
 def is_export(path: Path, *, is_parquet: bool) -> bool:
@@ -69,7 +69,7 @@ def read_contents(path: Path, *, is_parquet: bool) -> Contents:
         _add_parquet(contents, file)
     for file in sorted(csv_paths):
         cause = f"skipped because it is not part of the export. Import it separately: {_command(file)}"
-        contents.problems.append(Mistake(str(file), cause))
+        contents.problems.append(InputProblem(str(file), cause))
     contents.problems += _differences(expected, contents.files)
     return contents
 
@@ -98,7 +98,9 @@ def _add_parquet(contents: Contents, path: Path) -> None:
     try:
         file = open_parquet(path)
     except NotAsExported as error:
-        contents.problems.append(Mistake(str(path), f"skipped because {error}. Import it separately: {_command(path)}"))
+        contents.problems.append(
+            InputProblem(str(path), f"skipped because {error}. Import it separately: {_command(path)}")
+        )
         return
     contents.files.append(file)
     contents.policies.setdefault(file.database, {}).setdefault(file.policy.name, file.policy)
@@ -116,7 +118,7 @@ def _add_csv(
         tags = ",".join(column.name for column in measurement.columns if column.role == "tag")
         flags = ["-policy", policy.name, "-measurement", measurement.name, *(("-tags", tags) if tags else ())]
         command = _command(path, manifest.database, *flags)
-        contents.problems.append(Mistake(str(path), f"skipped because {error}. Import it separately: {command}"))
+        contents.problems.append(InputProblem(str(path), f"skipped because {error}. Import it separately: {command}"))
         return False
     return True
 

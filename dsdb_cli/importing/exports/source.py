@@ -16,7 +16,16 @@ from dsdb_cli.importing.exports.exported_file import Batch, ExportedFile, NotAsE
 from dsdb_cli.importing.exports.manifest import POLICY_OPTIONS, ExportedPolicy, create_statement
 from dsdb_cli.importing.kinds import Input
 from dsdb_cli.importing.options import SourceOptions
-from dsdb_cli.importing.source import OUTSIDE_TIME_RANGE, Definition, Item, Mistake, Note, Points, Skipped, SourceError
+from dsdb_cli.importing.source import (
+    OUTSIDE_TIME_RANGE,
+    Definition,
+    InputProblem,
+    Item,
+    Note,
+    Points,
+    Skipped,
+    SourceError,
+)
 from dsdb_cli.output.table import counted
 from dsdb_cli.output.table_points import ExactLines, exact_lines
 from dsdb_cli.shell.command_parser import quote_identifier
@@ -135,7 +144,7 @@ class ExportSource:
                 yield Skipped(OUTSIDE_TIME_RANGE, outside)
             lines = self._lines(file, measurement, selected)
             for cause, count in lines.skipped.items():
-                yield Mistake(str(file.path), cause, count)
+                yield InputProblem(str(file.path), cause, count)
             if lines.points:
                 share = self._points_read / self._total_points
                 yield Points(database, policy_name, lines.body, lines.points, f"{self._step} {number}", read=share)

@@ -19,11 +19,11 @@ from dsdb_cli.importing.influxdb_files.write_ahead_log import Report
 from dsdb_cli.importing.source import SourceError
 
 ARCHIVE_ERRORS = (tarfile.TarError, EOFError, zlib.error, gzip.BadGzipFile)
-_PIECE_BYTES = 1 << 20
+_CHUNK_BYTES = 1 << 20
 _END_BYTES = 2 * tarfile.BLOCKSIZE
 
 
-def place_of(archive: Path) -> tuple[str, str] | None:
+def database_and_policy(archive: Path) -> tuple[str, str] | None:
     """Return the database and the retention policy of an archive; None if it is empty. Raises ARCHIVE_ERRORS."""
     with _open(archive) as stream, tarfile.open(fileobj=stream, mode="r|") as members:
         first = members.next()
@@ -46,7 +46,7 @@ def unpack(archive: Path, opened: ExitStack, report: Report) -> Iterator[OpenFil
                     os.utime(file.fileno(), (member.mtime, member.mtime))
                     yield OpenFile(f"{archive}/{Path(member.name).name}", file)
             # tarfile stops without an error at a truncated or corrupt header.
-            stream.read(_PIECE_BYTES)
+            stream.read(_CHUNK_BYTES)
             if not _END_BYTES <= stream.tell() - members.offset <= _END_BYTES + tarfile.RECORDSIZE:
                 raise tarfile.ReadError("it does not end after its last readable file")
     except ARCHIVE_ERRORS as error:
@@ -61,7 +61,7 @@ def _open(archive: Path) -> Any:
 
 def _copy(content: IO[bytes], file: IO[bytes]) -> None:
     try:
-        shutil.copyfileobj(content, file, _PIECE_BYTES)
+        shutil.copyfileobj(content, file, _CHUNK_BYTES)
         file.seek(0)  # This also flushes the buffer.
     except OSError as error:
         if error.errno != errno.ENOSPC:

@@ -14,12 +14,12 @@ from collections.abc import Iterator, Sequence
 from datetime import datetime
 from pathlib import Path
 
-from dsdb_cli.importing.influxdb_files.archives import ARCHIVE_ERRORS, place_of
+from dsdb_cli.importing.influxdb_files.archives import ARCHIVE_ERRORS, database_and_policy
 from dsdb_cli.importing.influxdb_files.metadata import Metadata, is_backup_of_metadata, load_metadata
 from dsdb_cli.importing.influxdb_files.missing_shards import missing_shards, shard_list
 from dsdb_cli.importing.influxdb_files.shard_files import Archive, InfluxdbFiles, Remark, ShardFiles
 from dsdb_cli.importing.schema import is_copied
-from dsdb_cli.importing.source import Mistake, Note, SourceError
+from dsdb_cli.importing.source import InputProblem, Note, SourceError
 
 _PORTABLE = re.compile(r"(\d{8}T\d{6}Z)\.s(\d+)\.tar\.gz")
 _LEGACY = re.compile(r".+\.(\d{5,20})\.(\d{2,})")
@@ -74,7 +74,7 @@ def _modified_s(path: Path) -> int:
 
 def _newest_metadata(path: Path, names: Sequence[str], remarks: list[Remark]) -> Metadata | None:
     loaded = [load_metadata(path / name) for name in names] or [load_metadata(None, path)]
-    remarks += [Remark(one) for one in loaded if isinstance(one, Mistake)]
+    remarks += [Remark(one) for one in loaded if isinstance(one, InputProblem)]
     readable = [one for one in loaded if isinstance(one, Metadata)]
     if len({metadata.cluster_id for metadata in readable}) > 1:
         raise SourceError(
@@ -112,14 +112,14 @@ def _shards(
     return shards
 
 
-def _place(archives: Sequence[Archive]) -> tuple[tuple[str, str] | None, list[Mistake]]:
+def _place(archives: Sequence[Archive]) -> tuple[tuple[str, str] | None, list[InputProblem]]:
     errors = []
     for archive in archives:
         try:
-            if (place := place_of(archive.path)) is not None:
+            if (place := database_and_policy(archive.path)) is not None:
                 return place, []
         except (*ARCHIVE_ERRORS, OSError) as error:
-            errors.append(Mistake(str(archive.path), f"the archive cannot be read: {error}"))
+            errors.append(InputProblem(str(archive.path), f"the archive cannot be read: {error}"))
     return None, errors
 
 
@@ -139,26 +139,26 @@ def _empty_shards(
             f"no backup has any file for {shard_list(found)} of {'.'.join(place)}. Unless all points of that time were "
             "deleted, the backup was made with -since or -start: add the full backup to this directory"
         )
-        yield Remark(Mistake(str(path), text) if is_incremental else Note(f"{path}: {text}."), *place)
+        yield Remark(InputProblem(str(path), text) if is_incremental else Note(f"{path}: {text}."), *place)
 
 
-def _check_manifests(path: Path, names: Sequence[str]) -> Iterator[Mistake]:
+def _check_manifests(path: Path, names: Sequence[str]) -> Iterator[InputProblem]:
     """Yield an error for each backup without a valid manifest, and for each listed file that is missing."""
     present = set(names)
     for stamp in sorted({found[1] for name in names if (found := _PORTABLE.fullmatch(name))}):
         if stamp + _MANIFEST not in present:
             cause = "the manifest is missing, so this backup may have been interrupted before it had all shards"
-            yield Mistake(str(path / (stamp + _MANIFEST)), cause)
+            yield InputProblem(str(path / (stamp + _MANIFEST)), cause)
     for manifest in (name for name in names if name.endswith(_MANIFEST)):
         try:
             document = json.loads((path / manifest).read_bytes())
             listed = [document["meta"]["fileName"], *(entry["fileName"] for entry in document["files"] or ())]
         except (ValueError, KeyError, TypeError):
-            yield Mistake(str(path / manifest), "the manifest is corrupt, so files of the backup may be missing")
+            yield InputProblem(str(path / manifest), "the manifest is corrupt, so files of the backup may be missing")
             continue
         for name in map(str, listed):
             if name not in present:
-                yield Mistake(str(path / name), "this file of the backup is missing")
+                yield InputProblem(str(path / name), "this file of the backup is missing")
 
 
 def _ignored(path: Path) -> Iterator[Note]:

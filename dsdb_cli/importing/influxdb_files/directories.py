@@ -12,7 +12,7 @@ from dsdb_cli.importing.influxdb_files.backups import find_backups
 from dsdb_cli.importing.influxdb_files.metadata import load_metadata
 from dsdb_cli.importing.influxdb_files.missing_shards import missing_shards
 from dsdb_cli.importing.influxdb_files.shard_files import InfluxdbFiles, Remark, ShardFiles
-from dsdb_cli.importing.source import Mistake, Note, SourceError
+from dsdb_cli.importing.source import InputProblem, Note, SourceError
 
 _PARTS = ("data", "wal")
 _SERIES_DIRECTORY = "_series"
@@ -29,7 +29,7 @@ def find_files(path: Path) -> InfluxdbFiles | None:
     return _data_directory(path)
 
 
-def directory_around(path: Path) -> Path | None:
+def enclosing_directory(path: Path) -> Path | None:
     """Return the InfluxDB data or backup directory that contains ``path``, or None. Raises SourceError, OSError."""
     path = path.absolute()
     for part in (path, *path.parents):
@@ -53,7 +53,7 @@ def _data_directory(path: Path) -> InfluxdbFiles | None:
             files = sorted(file for file in entry.iterdir() if not file.is_dir())
             found.setdefault((*place, int(entry.name)), []).extend(files)
         else:
-            remarks.append(Remark(Mistake(str(entry), "the shard is not a directory of TSM files"), *place))
+            remarks.append(Remark(InputProblem(str(entry), "the shard is not a directory of TSM files"), *place))
     if not found:
         return None
     if not (root / "wal").is_dir():
@@ -61,11 +61,11 @@ def _data_directory(path: Path) -> InfluxdbFiles | None:
             "the directory is missing, so the newest points are missing too. Create a link to the wal-dir that "
             "is set in influxdb.conf"
         )
-        remarks.append(Remark(Mistake(str(root / "wal"), cause)))
+        remarks.append(Remark(InputProblem(str(root / "wal"), cause)))
     shards = tuple(ShardFiles(*target, tuple(paths)) for target, paths in sorted(found.items()))
     file = root / "meta" / "meta.db"
     metadata = load_metadata(file if file.exists() else None, path)
-    if isinstance(metadata, Mistake):
+    if isinstance(metadata, InputProblem):
         return InfluxdbFiles(None, shards, (Remark(metadata), *remarks))
     remarks += missing_shards(root, metadata, {shard.number for shard in shards}, is_complete=False)
     return InfluxdbFiles(metadata, shards, tuple(remarks))

@@ -11,7 +11,7 @@ from itertools import groupby
 from pathlib import Path
 from typing import NamedTuple
 
-from dsdb_cli.importing.influxdb_files.directories import directory_around, find_files
+from dsdb_cli.importing.influxdb_files.directories import enclosing_directory, find_files
 from dsdb_cli.importing.influxdb_files.history import History
 from dsdb_cli.importing.influxdb_files.lines import bodies
 from dsdb_cli.importing.influxdb_files.missing_shards import shard_list
@@ -33,7 +33,7 @@ from dsdb_cli.importing.schema import (
     earlier_durations,
     is_copied,
 )
-from dsdb_cli.importing.source import Item, Mistake, Note, Points, SourceError, Total
+from dsdb_cli.importing.source import InputProblem, Item, Note, Points, SourceError, Total
 
 
 def recognise(found: Input) -> bool:
@@ -43,7 +43,7 @@ def recognise(found: Input) -> bool:
     if found.path.is_dir() and _find(found.path) is not None:
         return True
     with suppress(OSError):
-        if whole := directory_around(found.path):
+        if whole := enclosing_directory(found.path):
             raise SourceError(
                 f"{found.location} is only part of an InfluxDB directory: import the whole directory, {whole}."
             )
@@ -139,8 +139,8 @@ class DirectorySource:
         self._path = path
         self._options = options
         self._now_ns = now_ns
-        self._remarks: list[Mistake | Note] = []
-        self._reported: set[Mistake | Note] = set()
+        self._remarks: list[InputProblem | Note] = []
+        self._reported: set[InputProblem | Note] = set()
         self._histories: dict[int, History] = {}
         self._recoded = ""
         self._tally = Tally()
@@ -168,8 +168,10 @@ class DirectorySource:
             for shard in shards:
                 if shard.target >= position.target:
                     yield from durations.switch_to(of_shards.get(shard.number, 0))
-                    begin = position if shard.target == position.target else _Position(self._now_ns, *shard.target)
-                    for points in self._points(shard, policy, begin):
+                    start_position = (
+                        position if shard.target == position.target else _Position(self._now_ns, *shard.target)
+                    )
+                    for points in self._points(shard, policy, start_position):
                         yield from self._new_remarks()
                         yield replace(points, read=(before + points.read * sizes[shard.target]) / total)
                     yield from self._new_remarks()
@@ -216,33 +218,33 @@ class DirectorySource:
     def _first_ns(self, policy: Policy, now_ns: int) -> int:
         return max(self._options.since_ns, now_ns - policy.duration_ns if policy.duration_ns else FIRST_NS)
 
-    def _points(self, shard: ShardFiles, policy: Policy, begin: _Position) -> Iterator[Points]:
-        """Yield the points of a shard from position ``begin``. ``Points.read`` is the fraction of the shard read."""
-        first_ns, done = self._first_ns(policy, self._now_ns), begin.lines
+    def _points(self, shard: ShardFiles, policy: Policy, start_position: _Position) -> Iterator[Points]:
+        """Yield the points of a shard from position ``start_position``. ``Points.read`` is the fraction of the shard read."""
+        first_ns, done = self._first_ns(policy, self._now_ns), start_position.lines
         place = f"{shard.database}.{shard.policy}"
         size_bytes, copied = shard.size_bytes, set()
         with ExitStack() as opened:
             layers, history = open_shard(shard, opened, self._report)
             self._histories[shard.number] = replace(history, files=[])
             reader = ShardReader(layers, first_ns, self._options.to_ns, self._report)
-            for batch in reader.batches(begin.start):
-                position = begin._replace(series=batch.start.series, first_ns=batch.start.first_ns)
+            for batch in reader.batches(start_position.start):
+                position = start_position._replace(series=batch.start.series, first_ns=batch.start.first_ns)
                 lines, totals = batch.cells.lines(), batch.cells.totals()
                 self._tally.add(shard.database, shard.policy, totals)
                 copied |= {key[:3] for key in totals.keys}
                 self._recoded = self._recoded or batch.cells.recoded
                 for problem in batch.cells.problems:
-                    self._remark_once(Mistake(place, problem))
+                    self._remark_once(InputProblem(place, problem))
                 if skipped := batch.cells.skipped:
                     cause = f"{skipped} values are infinite, NaN, or integers above {(1 << 63) - 1}"
-                    self._remarks.append(Mistake(f"{place}, shard {shard.number}", cause))
+                    self._remarks.append(InputProblem(f"{place}, shard {shard.number}", cause))
                 del batch  # The decoded values use more memory than the line protocol.
                 for body in bodies(lines, done):
                     done += body.length
                     text = json.dumps(position._replace(lines=done))
                     yield Points(*shard.target[:2], body.text, body.length, text, read=reader.share_read, ordered=False)
                 done = 0
-            if begin.start == Start() and copied >= listed_fields(layers, first_ns, self._options.to_ns):
+            if start_position.start == Start() and copied >= listed_fields(layers, first_ns, self._options.to_ns):
                 self._tallied[shard] = size_bytes
             if reader.has_older and first_ns > self._options.since_ns:
                 self._remark_once(policy.expiry_note(shard.database))
@@ -269,17 +271,17 @@ class DirectorySource:
         if self._recoded:
             yield recoding_note(self._recoded)
 
-    def _new_remarks(self) -> Iterator[Mistake | Note]:
+    def _new_remarks(self) -> Iterator[InputProblem | Note]:
         remarks, self._remarks = self._remarks, []
         yield from remarks
 
-    def _remark_once(self, remark: Mistake | Note) -> None:
+    def _remark_once(self, remark: InputProblem | Note) -> None:
         if remark not in self._reported:
             self._reported.add(remark)
             self._remarks.append(remark)
 
     def _report(self, file: str, offset: int, cause: str) -> None:
-        self._remarks.append(Mistake(f"{file}, byte {offset}" if offset else file, cause))
+        self._remarks.append(InputProblem(f"{file}, byte {offset}" if offset else file, cause))
 
 
 def _ignore(_file: str, _offset: int, _cause: str) -> None:

@@ -23,7 +23,7 @@ from dsdb_cli.importing.influxdb_files.archives import unpack
 from dsdb_cli.importing.influxdb_files.layers import Order, read_files
 from dsdb_cli.importing.influxdb_files.shard_files import Archive
 from dsdb_cli.importing.influxdb_files.tombstones import FIRST_NS, LAST_NS, Deleted
-from dsdb_cli.importing.influxdb_files.tsm_file import BlockPlace, DamagedFile, TsmFile
+from dsdb_cli.importing.influxdb_files.tsm_file import BlockLocation, CorruptTsmFile, TsmFile
 from dsdb_cli.importing.influxdb_files.write_ahead_log import Report
 
 _TOP_LEVEL = 4
@@ -98,19 +98,19 @@ class _Coverage:
 
         ``-start`` omits whole blocks, so it cannot make a key start inside its first block, unless that block is full.
         """
-        earliest: dict[bytes, tuple[BlockPlace, TsmFile]] = {}
+        earliest: dict[bytes, tuple[BlockLocation, TsmFile]] = {}
         for file in older:
             for key, blocks in _index(file.tsm):
                 if key in self.ranges and blocks[0].first_ns < self.ranges[key][0]:
                     earliest[key] = min(earliest.get(key, found := (blocks[0], file.tsm)), found, key=itemgetter(0))
         trimmed = set()
         for key, (block, tsm) in earliest.items():
-            with suppress(DamagedFile):
+            with suppress(CorruptTsmFile):
                 if self.ranges[key][0] <= block.last_ns and tsm.block(block).length < _VALUES_PER_BLOCK:
                     trimmed.add(key)
         return trimmed
 
-    def complete_range(self, key: bytes, older: Sequence[BlockPlace]) -> tuple[int, int] | None:
+    def complete_range(self, key: bytes, older: Sequence[BlockLocation]) -> tuple[int, int] | None:
         """Return a time range in which ``-start`` and ``-end`` cannot have removed values of a key."""
         if (found := self.ranges.get(key)) is not None:
             return min(found[0], self._earliest_end_ns), max(found[1], self._latest_start_ns)
@@ -248,8 +248,8 @@ def _report_gaps(held: Sequence[_File], generations: set[int], orphans: dict[Ord
         previous_archive = file.archive
 
 
-def _index(file: TsmFile) -> Iterator[tuple[bytes, list[BlockPlace]]]:
-    with suppress(DamagedFile):  # The corruption is reported when the file's points are read.
+def _index(file: TsmFile) -> Iterator[tuple[bytes, list[BlockLocation]]]:
+    with suppress(CorruptTsmFile):  # The corruption is reported when the file's points are read.
         yield from ((key, blocks) for key, blocks in file.fields() if blocks)
 
 

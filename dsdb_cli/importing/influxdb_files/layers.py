@@ -9,7 +9,7 @@ from typing import TypeAlias
 
 from dsdb_cli.importing.influxdb_files.shard_files import OpenFile
 from dsdb_cli.importing.influxdb_files.tombstones import Deleted, read_tombstones
-from dsdb_cli.importing.influxdb_files.tsm_file import DamagedFile, TsmFile
+from dsdb_cli.importing.influxdb_files.tsm_file import CorruptTsmFile, TsmFile
 from dsdb_cli.importing.influxdb_files.write_ahead_log import Report
 
 Order: TypeAlias = "tuple[int, int]"
@@ -52,6 +52,6 @@ def read_files(
     for order, each in sorted(tsm_files.items()):
         try:
             opened[order] = TsmFile(each.name, each.file, deleted.get(order, {}))
-        except DamagedFile as error:
+        except CorruptTsmFile as error:
             report(each.name, error.offset, f"the file is corrupt: {error}")
     return opened, deleted, [each for _, each in sorted(log.items())]

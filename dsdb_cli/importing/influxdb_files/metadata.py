@@ -6,9 +6,9 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TypeAlias
 
-from dsdb_cli.importing.influxdb_files.number_blocks import DamagedBlock, read_varint
+from dsdb_cli.importing.influxdb_files.number_blocks import CorruptBlock, read_varint
 from dsdb_cli.importing.schema import Database, Policy, ShardGroup, User
-from dsdb_cli.importing.source import Mistake
+from dsdb_cli.importing.source import InputProblem
 
 Message: TypeAlias = "dict[int, list[int | bytes]]"
 """A decoded protobuf message: the values of each field, by field number."""
@@ -50,15 +50,15 @@ class Metadata:
         }
 
 
-def load_metadata(file: Path | None, directory: Path | None = None) -> Metadata | Mistake:
+def load_metadata(file: Path | None, directory: Path | None = None) -> Metadata | InputProblem:
     """Read a metadata file, or describe why that fails. ``file`` is None if ``directory`` has none."""
     unknown = "continuous queries, users and the durations of retention policies are not known"
     if file is None:
-        return Mistake(str(directory), f"the metadata is missing, so {unknown}")
+        return InputProblem(str(directory), f"the metadata is missing, so {unknown}")
     try:
         return read_metadata(file.read_bytes())
-    except (DamagedBlock, OSError) as error:
-        return Mistake(str(file), f"the metadata cannot be read, so its {unknown}: {error}")
+    except (CorruptBlock, OSError) as error:
+        return InputProblem(str(file), f"the metadata cannot be read, so its {unknown}: {error}")
 
 
 def is_backup_of_metadata(path: Path) -> bool:
@@ -68,7 +68,7 @@ def is_backup_of_metadata(path: Path) -> bool:
 
 
 def read_metadata(data: bytes) -> Metadata:
-    """Decode the protobuf metadata of InfluxDB. Raise DamagedBlock if it is invalid."""
+    """Decode the protobuf metadata of InfluxDB. Raise CorruptBlock if it is invalid."""
     if data.startswith(_BACKUP_HEADER):  # influxd backup without -portable: the length follows, then the message
         data = data[16 : 16 + int.from_bytes(data[8:16])]
     message = _read(data)
@@ -76,7 +76,7 @@ def read_metadata(data: bytes) -> Metadata:
     if message.get(1) and isinstance(message[1][0], bytes):
         message = _read(message[1][0])
     if _CLUSTER_ID not in message:
-        raise DamagedBlock("it is not InfluxDB 1.x metadata")
+        raise CorruptBlock("it is not InfluxDB 1.x metadata")
     return Metadata(
         [_database(found) for found in _messages(message, _DATABASES)],
         [_user(found) for found in _messages(message, _USERS)],
@@ -122,24 +122,24 @@ def _user(message: Message) -> User:
 
 def _read(data: bytes) -> Message:
     message: Message = {}
-    place = 0
-    while place < len(data):
-        tag, place = read_varint(data, place)
+    offset = 0
+    while offset < len(data):
+        tag, offset = read_varint(data, offset)
         kind = tag & 7
         if kind == _NUMBER:
-            value, place = read_varint(data, place)
+            value, offset = read_varint(data, offset)
             message.setdefault(tag >> 3, []).append(value)
             continue
         if kind == _BYTES:
-            length, place = read_varint(data, place)
+            length, offset = read_varint(data, offset)
         elif kind in (_EIGHT_BYTES, _FOUR_BYTES):
             length = 8 if kind == _EIGHT_BYTES else 4
         else:
-            raise DamagedBlock("it is not InfluxDB 1.x metadata")
-        if place + length > len(data):
-            raise DamagedBlock("it is truncated")
-        message.setdefault(tag >> 3, []).append(data[place : place + length])
-        place += length
+            raise CorruptBlock("it is not InfluxDB 1.x metadata")
+        if offset + length > len(data):
+            raise CorruptBlock("it is truncated")
+        message.setdefault(tag >> 3, []).append(data[offset : offset + length])
+        offset += length
     return message
 
 

@@ -8,7 +8,7 @@ from pathlib import Path
 from dsdb_cli.importing.influxdb_files.metadata import Metadata
 from dsdb_cli.importing.influxdb_files.shard_files import Remark
 from dsdb_cli.importing.schema import Policy
-from dsdb_cli.importing.source import Mistake, Note
+from dsdb_cli.importing.source import InputProblem, Note
 
 _MAX_NAMED = 10
 
@@ -33,9 +33,13 @@ def missing_shards(path: Path, metadata: Metadata, found: Collection[int], *, is
                 continue
             text = f"the metadata lists {shard_list(absent)} of {database.name}.{policy.name}, but there are no files"
             has_others = any(number in found for group in policy.groups for number in group.shard_ids)
-            message: Note | Mistake = Note(f"Not copied: {text} for {'it' if len(absent) == 1 else 'them'} in {path}.")
+            message: Note | InputProblem = Note(
+                f"Not copied: {text} for {'it' if len(absent) == 1 else 'them'} in {path}."
+            )
             if has_others and not is_complete and not _are_precreated(policy, found):
-                message = Mistake(str(path), f"{text}. Any points that were written to that time range are missing")
+                message = InputProblem(
+                    str(path), f"{text}. Any points that were written to that time range are missing"
+                )
             yield Remark(message, database.name, policy.name)
 
 

@@ -16,7 +16,7 @@ RAW, PACKED, REPEATED = 0, 1, 2
 MAX_BLOCK_POINTS = 100_000
 """A sanity limit for the points in a block. InfluxDB writes 1,000 per block, or up to 10,000 since version 1.12."""
 
-_HEAD_BYTES = 9  # the encoding byte and the first value
+_HEADER_BYTES = 9  # the encoding byte and the first value
 _WORD_BYTES = 8
 _WORD_COUNTS = (240, 120, 60, 30, 20, 15, 12, 10, 8, 7, 6, 5, 4, 3, 2, 1)
 _WORD_WIDTHS = (0, 0, 1, 2, 3, 4, 5, 6, 7, 8, 10, 12, 15, 20, 30, 60)
@@ -24,19 +24,19 @@ _COUNT_BY_FIRST_BYTE = bytes(_WORD_COUNTS[byte >> 4] for byte in range(256))
 _MODULUS = 1 << 64
 
 
-class DamagedBlock(ValueError):
+class CorruptBlock(ValueError):
     """A TSM block is corrupt. The message contains the reason."""
 
 
 def read_varint(data: bytes, start: int) -> tuple[int, int]:
-    """Decode the varint at ``start``, and return its value and the offset of the next byte. Raises DamagedBlock."""
+    """Decode the varint at ``start``, and return its value and the offset of the next byte. Raises CorruptBlock."""
     value = shift = 0
-    for place in range(start, min(start + 10, len(data))):
-        value |= (data[place] & 0x7F) << shift
-        if data[place] < 0x80:
-            return value % _MODULUS, place + 1
+    for offset in range(start, min(start + 10, len(data))):
+        value |= (data[offset] & 0x7F) << shift
+        if data[offset] < 0x80:
+            return value % _MODULUS, offset + 1
         shift += 7
-    raise DamagedBlock("a varint is not terminated")
+    raise CorruptBlock("a varint is not terminated")
 
 
 def count_numbers(block: bytes, *, times: bool) -> int:
@@ -44,20 +44,20 @@ def count_numbers(block: bytes, *, times: bool) -> int:
 
     The two block types store the length of a run differently.
     """
-    if len(block) < _HEAD_BYTES:
-        raise DamagedBlock("it is too short")
+    if len(block) < _HEADER_BYTES:
+        raise CorruptBlock("it is too short")
     encoding = block[0] >> 4
     if encoding == REPEATED:
-        _, place = read_varint(block, _HEAD_BYTES)
-        count = read_varint(block, place)[0] + (0 if times else 1)
-    elif encoding > REPEATED or (len(block) - _HEAD_BYTES) % _WORD_BYTES:
-        raise DamagedBlock("its integer encoding is unknown")
+        _, offset = read_varint(block, _HEADER_BYTES)
+        count = read_varint(block, offset)[0] + (0 if times else 1)
+    elif encoding > REPEATED or (len(block) - _HEADER_BYTES) % _WORD_BYTES:
+        raise CorruptBlock("its integer encoding is unknown")
     elif encoding == PACKED:
-        count = 1 + sum(block[_HEAD_BYTES::_WORD_BYTES].translate(_COUNT_BY_FIRST_BYTE))
+        count = 1 + sum(block[_HEADER_BYTES::_WORD_BYTES].translate(_COUNT_BY_FIRST_BYTE))
     else:
         count = len(block) // _WORD_BYTES
     if not 0 < count <= MAX_BLOCK_POINTS:
-        raise DamagedBlock(f"it claims to have {count} values")
+        raise CorruptBlock(f"it claims to have {count} values")
     return count
 
 
@@ -67,9 +67,9 @@ def decode_times(blocks: Sequence[bytes], counts: NDArray[np.int64]) -> NDArray[
 
 
 def decode_integers(blocks: Sequence[bytes], counts: NDArray[np.int64]) -> NDArray[np.int64]:
-    """Return the concatenated integers of all blocks. Raise DamagedBlock if their lengths differ from ``counts``."""
+    """Return the concatenated integers of all blocks. Raise CorruptBlock if their lengths differ from ``counts``."""
     if [count_numbers(block, times=False) for block in blocks] != counts.tolist():
-        raise DamagedBlock("its timestamp count differs from its value count")
+        raise CorruptBlock("its timestamp count differs from its value count")
     coded = _differences(blocks, counts)
     # Undo the zigzag encoding, which stores the sign in the lowest bit.
     return _running_sums((coded >> np.uint64(1)) ^ (np.uint64(0) - (coded & np.uint64(1))), counts)
@@ -85,18 +85,18 @@ def _differences(blocks: Sequence[bytes], counts: NDArray[np.int64]) -> NDArray[
         stop = start + count
         encoding, exponent = block[0] >> 4, block[0] & 15
         if encoding == REPEATED:
-            found[start + 1 : stop] = read_varint(block, _HEAD_BYTES)[0] * 10**exponent % _MODULUS
+            found[start + 1 : stop] = read_varint(block, _HEADER_BYTES)[0] * 10**exponent % _MODULUS
         elif encoding == PACKED:
-            words.append(block[_HEAD_BYTES:])
+            words.append(block[_HEADER_BYTES:])
             packed.append((start + 1, stop, 10**exponent))
         else:
-            found[start + 1 : stop] = np.frombuffer(block, ">u8", offset=_HEAD_BYTES)
-        found[start] = int.from_bytes(block[1:_HEAD_BYTES])
+            found[start + 1 : stop] = np.frombuffer(block, ">u8", offset=_HEADER_BYTES)
+        found[start] = int.from_bytes(block[1:_HEADER_BYTES])
         start = stop
     numbers, taken = _unpack(b"".join(words)), 0
     for start, stop, scale in packed:
-        piece = numbers[taken : taken + stop - start]
-        found[start:stop] = piece if scale == 1 else piece * np.uint64(scale)
+        deltas = numbers[taken : taken + stop - start]
+        found[start:stop] = deltas if scale == 1 else deltas * np.uint64(scale)
         taken += stop - start
     return found
 
@@ -111,9 +111,9 @@ def _unpack(data: bytes) -> NDArray[np.uint64]:
     for selector in np.unique(selectors).tolist():
         if width := _WORD_WIDTHS[selector]:
             chosen = np.flatnonzero(selectors == selector)
-            place = np.arange(_WORD_COUNTS[selector])
-            values = words[chosen, None] >> (place * width).astype(np.uint64)
-            numbers[starts[chosen, None] + place] = values & np.uint64((1 << width) - 1)
+            offset = np.arange(_WORD_COUNTS[selector])
+            values = words[chosen, None] >> (offset * width).astype(np.uint64)
+            numbers[starts[chosen, None] + offset] = values & np.uint64((1 << width) - 1)
     return numbers
 
 

@@ -13,7 +13,7 @@ from dsdb_cli.importing.influxdb_files.layers import sort_files
 from dsdb_cli.importing.influxdb_files.shard import Layer
 from dsdb_cli.importing.influxdb_files.shard_files import OpenFile, ShardFiles
 from dsdb_cli.importing.influxdb_files.tombstones import FIRST_NS, LAST_NS
-from dsdb_cli.importing.influxdb_files.tsm_file import FIELD_SEPARATOR, DamagedFile
+from dsdb_cli.importing.influxdb_files.tsm_file import FIELD_SEPARATOR, CorruptTsmFile
 from dsdb_cli.importing.influxdb_files.write_ahead_log import Report, WriteAheadLog
 
 ListedField = tuple[str, str, int]
@@ -42,7 +42,7 @@ def listed_fields(layers: Iterable[Layer], first_ns: int = FIRST_NS, last_ns: in
     """Return the fields that may have values in a time range according to the indexes, without reading any block."""
     found = set()
     for layer in layers:
-        with suppress(DamagedFile):  # The corruption is reported when the points are copied.
+        with suppress(CorruptTsmFile):  # The corruption is reported when the points are copied.
             for key, kind, start_ns, end_ns in layer.keys():  # noqa: SIM118 - not a dictionary
                 deleted = layer.deleted.get(key)
                 if deleted and any(first <= start_ns and end_ns <= last for first, last in deleted):

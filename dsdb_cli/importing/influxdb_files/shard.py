@@ -18,16 +18,16 @@ import pyarrow as pa
 from numpy.typing import NDArray
 
 from dsdb_cli.importing.influxdb_files.lines import Cells, MergedCells
-from dsdb_cli.importing.influxdb_files.number_blocks import DamagedBlock, decode_integers, decode_times
+from dsdb_cli.importing.influxdb_files.number_blocks import CorruptBlock, decode_integers, decode_times
 from dsdb_cli.importing.influxdb_files.tombstones import FIRST_NS, Deleted
-from dsdb_cli.importing.influxdb_files.tsm_file import FIELD_SEPARATOR, Block, BlockPlace, BlockType, DamagedFile
+from dsdb_cli.importing.influxdb_files.tsm_file import FIELD_SEPARATOR, Block, BlockLocation, BlockType, CorruptTsmFile
 from dsdb_cli.importing.influxdb_files.value_blocks import decode_booleans, decode_floats, decode_strings
-from dsdb_cli.importing.influxdb_files.write_ahead_log import Report, decode_logged
+from dsdb_cli.importing.influxdb_files.write_ahead_log import Report, decode_wal_blocks
 
 BATCH_POINTS = 500_000
 """The number of values that are decoded together. With their line protocol, they use about 200 MB."""
 
-_BYTES_LIKE_A_POINT = 16  # this many bytes of compressed strings count as one value
+_STRING_BYTES_PER_VALUE = 16  # this many bytes of compressed strings count as one value
 
 
 class Layer(Protocol):
@@ -37,16 +37,16 @@ class Layer(Protocol):
     deleted: Deleted
     size_bytes: int  # the total size of all blocks
 
-    def fields(self) -> Iterator[tuple[bytes, list[BlockPlace]]]:
-        """Yield each key with the locations of its blocks, in key order. Raise DamagedFile if the index is corrupt."""
+    def fields(self) -> Iterator[tuple[bytes, list[BlockLocation]]]:
+        """Yield each key with the locations of its blocks, in key order. Raise CorruptTsmFile if the index is corrupt."""
         ...
 
     def keys(self) -> Iterator[tuple[bytes, int, int, int]]:
-        """Yield each key with its ``BlockType`` and its first and last timestamp. Raises DamagedFile."""
+        """Yield each key with its ``BlockType`` and its first and last timestamp. Raises CorruptTsmFile."""
         ...
 
-    def block(self, place: BlockPlace) -> Block:
-        """Read the block at the given location. Raise DamagedFile if it is corrupt."""
+    def block(self, place: BlockLocation) -> Block:
+        """Read the block at the given location. Raise CorruptTsmFile if it is corrupt."""
         ...
 
 
@@ -69,7 +69,7 @@ class _Run(NamedTuple):
 
     layer: int
     key: bytes
-    place: BlockPlace
+    place: BlockLocation
     block: Block
     first_ns: int
     last_ns: int
@@ -126,23 +126,25 @@ class ShardReader:
             places = sorted((place, layer, key) for key, layer, found in fields for place in found)
             self.has_older |= any(place.first_ns < self._first_ns for place, _, _ in places)
             wanted = [each for each in places if each[0].last_ns >= first_ns and each[0].first_ns <= self._last_ns]
-            yield from self._divided(number, first_ns, wanted)
+            yield from self._split_series(number, first_ns, wanted)
 
-    def _fields(self, layer: int) -> Iterator[tuple[bytes, int, list[BlockPlace]]]:
+    def _fields(self, layer: int) -> Iterator[tuple[bytes, int, list[BlockLocation]]]:
         try:
             for key, places in self._layers[layer].fields():
                 yield key, layer, places
-        except DamagedFile as error:
+        except CorruptTsmFile as error:
             self._report(self._layers[layer].name, error.offset, str(error))
 
-    def _divided(self, series: int, first_ns: int, places: list[tuple[BlockPlace, int, bytes]]) -> Iterator[_Part]:
+    def _split_series(
+        self, series: int, first_ns: int, places: list[tuple[BlockLocation, int, bytes]]
+    ) -> Iterator[_Part]:
         """Read the blocks of a series in order of first timestamp, and yield parts of about one batch each."""
         runs: list[_Run] = []
         following = 0
         while following < len(places):
-            weight, begin = sum(map(_weight, runs)), following
+            weight, first_index = sum(map(_weight, runs)), following
             while following < len(places) and (
-                following == begin or weight < BATCH_POINTS or places[following][0].first_ns <= first_ns
+                following == first_index or weight < BATCH_POINTS or places[following][0].first_ns <= first_ns
             ):
                 place, layer, key = places[following]
                 following += 1
@@ -155,15 +157,15 @@ class ShardReader:
             first_ns = last_ns + 1
             runs = [run for run in runs if run.place.last_ns >= first_ns]
 
-    def _block(self, layer: int, key: bytes, place: BlockPlace) -> Block | None:
+    def _block(self, layer: int, key: bytes, place: BlockLocation) -> Block | None:
         self._read_bytes += place.size_bytes
         try:
             return self._layers[layer].block(place)
-        except DamagedFile as error:
+        except CorruptTsmFile as error:
             self._report_block(layer, key, place, str(error))
             return None
 
-    def _report_block(self, layer: int, key: bytes, place: BlockPlace, cause: str) -> None:
+    def _report_block(self, layer: int, key: bytes, place: BlockLocation, cause: str) -> None:
         series, _, field = key.partition(FIELD_SEPARATOR)
         lost = f"{field.decode(errors='replace')} of {series.decode(errors='replace')}"
         span = f"from {_rfc3339(place.first_ns)} to {_rfc3339(place.last_ns)}"
@@ -186,7 +188,7 @@ class ShardReader:
         """Decode blocks of one type. If decoding fails, bisect the blocks to find and report the corrupt ones."""
         try:
             return [self._decoded(runs, numbers)]
-        except DamagedBlock as error:
+        except CorruptBlock as error:
             if len(runs) > 1:
                 half = len(runs) // 2
                 return self._decode(runs[:half], numbers) + self._decode(runs[half:], numbers)
@@ -211,7 +213,7 @@ class ShardReader:
 
 
 def _weight(run: _Run) -> int:
-    return run.block.length + len(run.block.values) // _BYTES_LIKE_A_POINT
+    return run.block.length + len(run.block.values) // _STRING_BYTES_PER_VALUE
 
 
 _VALUE_DECODERS: dict[BlockType, Callable[[Sequence[bytes], NDArray[np.int64]], Any]] = {
@@ -228,7 +230,7 @@ def _decode_blocks(blocks: Sequence[Block], counts: NDArray[np.int64]) -> tuple[
     kind, values = blocks[0].type, [block.values for block in blocks]
     times = [block.times for block in blocks if block.times is not None]
     if not times:
-        return decode_logged(kind, values, counts)
+        return decode_wal_blocks(kind, values, counts)
     return decode_times(times, counts), _VALUE_DECODERS[kind](values, counts)
 
 

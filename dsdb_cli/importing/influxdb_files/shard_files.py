@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import IO, NamedTuple
 
 from dsdb_cli.importing.influxdb_files.metadata import Metadata
-from dsdb_cli.importing.source import Mistake, Note
+from dsdb_cli.importing.source import InputProblem, Note
 
 
 class OpenFile(NamedTuple):
@@ -49,7 +49,7 @@ class ShardFiles:
 class Remark(NamedTuple):
     """A note or error about InfluxDB files, with the database and retention policy that it applies to, if any."""
 
-    message: Note | Mistake
+    message: Note | InputProblem
     database: str = ""
     policy: str = ""
 

@@ -13,7 +13,7 @@ Deleted: TypeAlias = "dict[bytes, set[tuple[int, int]]]"
 _BINARY, _PACKED, _PACKED_IN_PARTS = (0x1500 + version for version in (2, 3, 4))
 _HEADER_BYTES = 4
 _GZIP = 16 + zlib.MAX_WBITS
-_PIECE_BYTES = 1 << 20
+_CHUNK_BYTES = 1 << 20
 _LENGTH = struct.Struct(">I")
 _RANGE = struct.Struct(">qq")
 _LONGEST_RECORD_BYTES = _LENGTH.size + 0xFFFF + _RANGE.size
@@ -24,27 +24,27 @@ def read_tombstones(data: bytes) -> tuple[Deleted, bool]:
     version = int.from_bytes(data[:_HEADER_BYTES])
     deleted: Deleted = {}
     if version == _BINARY:
-        return deleted, not _take_records(data[_HEADER_BYTES:], deleted)
+        return deleted, not _parse_records(data[_HEADER_BYTES:], deleted)
     if version in (_PACKED, _PACKED_IN_PARTS):
-        return deleted, _unpack_records(data[_HEADER_BYTES:], deleted)
+        return deleted, _decompress_records(data[_HEADER_BYTES:], deleted)
     # Version 1 of the format has one key per line.
     return {key: {(FIRST_NS, LAST_NS)} for key in data.split(b"\n") if key}, True
 
 
-def _unpack_records(data: bytes, deleted: Deleted) -> bool:
+def _decompress_records(data: bytes, deleted: Deleted) -> bool:
     """Add the records in consecutive gzip members to ``deleted``. Return False if a member is corrupt."""
     while data:
         unpacker = zlib.decompressobj(_GZIP)
         rest = b""
         while not unpacker.eof:
             try:
-                piece = unpacker.decompress(data, _PIECE_BYTES)
+                chunk = unpacker.decompress(data, _CHUNK_BYTES)
             except zlib.error:
                 return False
-            if not piece and not unpacker.eof:
+            if not chunk and not unpacker.eof:
                 return False
             data = unpacker.unconsumed_tail
-            rest = _take_records(rest + piece, deleted)
+            rest = _parse_records(rest + chunk, deleted)
             if len(rest) > _LONGEST_RECORD_BYTES:
                 return False
         if rest:
@@ -53,16 +53,16 @@ def _unpack_records(data: bytes, deleted: Deleted) -> bool:
     return True
 
 
-def _take_records(data: bytes, deleted: Deleted) -> bytes:
+def _parse_records(data: bytes, deleted: Deleted) -> bytes:
     """Add the complete records in ``data`` to ``deleted``, and return the remaining bytes."""
-    place = 0
-    while place < len(data):
+    offset = 0
+    while offset < len(data):
         try:
-            (length,) = _LENGTH.unpack_from(data, place)
-            start = place + _LENGTH.size
+            (length,) = _LENGTH.unpack_from(data, offset)
+            start = offset + _LENGTH.size
             times = _RANGE.unpack_from(data, start + length)
         except struct.error:
             break
         deleted.setdefault(data[start : start + length], set()).add(times)
-        place = start + length + _RANGE.size
-    return data[place:]
+        offset = start + length + _RANGE.size
+    return data[offset:]

@@ -12,11 +12,11 @@ import zlib
 from collections.abc import Iterator
 from typing import IO, NamedTuple
 
-from dsdb_cli.importing.influxdb_files.number_blocks import DamagedBlock, count_numbers, read_varint
+from dsdb_cli.importing.influxdb_files.number_blocks import CorruptBlock, count_numbers, read_varint
 from dsdb_cli.importing.influxdb_files.tombstones import Deleted
 
 FIELD_SEPARATOR = b"#!~#"
-PIECE_BYTES = 1 << 20
+INDEX_CHUNK_BYTES = 1 << 20
 """The number of index bytes that are read at a time."""
 
 _HEADER = b"\x16\xd1\x16\xd1\x01"
@@ -37,7 +37,7 @@ class BlockType(enum.IntEnum):
     UNSIGNED = 4
 
 
-class DamagedFile(Exception):
+class CorruptTsmFile(Exception):
     """Part of a TSM file cannot be read. The message contains the reason, and ``offset`` is the byte position."""
 
     def __init__(self, cause: str, offset: int) -> None:
@@ -45,7 +45,7 @@ class DamagedFile(Exception):
         self.offset = offset
 
 
-class BlockPlace(NamedTuple):
+class BlockLocation(NamedTuple):
     """The index entry of a TSM block: its time range, file offset and size."""
 
     first_ns: int
@@ -69,33 +69,33 @@ class Block(NamedTuple):
 class TsmFile:
     """An open TSM file, with the time ranges that its tombstones delete.
 
-    The constructor raises DamagedFile if the index cannot be located.
+    The constructor raises CorruptTsmFile if the index cannot be located.
     """
 
     def __init__(self, name: str, file: IO[bytes], deleted: Deleted) -> None:
         self.name = name
         self.deleted = deleted
         self.file = file
-        self._number = file.fileno()
-        size = os.fstat(self._number).st_size
+        self._descriptor = file.fileno()
+        size = os.fstat(self._descriptor).st_size
         if size < len(_HEADER) + _FOOTER_BYTES or self._read(0, len(_HEADER)) != _HEADER:
-            raise DamagedFile("it does not start with a TSM header", 0)
+            raise CorruptTsmFile("it does not start with a TSM header", 0)
         self._index_end = size - _FOOTER_BYTES
         self._index_start = int.from_bytes(self._read(self._index_end, _FOOTER_BYTES))
         if not len(_HEADER) <= self._index_start < self._index_end:
-            raise DamagedFile("it is truncated, and its series index is missing", size)
+            raise CorruptTsmFile("it is truncated, and its series index is missing", size)
         self.size_bytes = self._index_start - len(_HEADER)
 
-    def fields(self) -> Iterator[tuple[bytes, list[BlockPlace]]]:
+    def fields(self) -> Iterator[tuple[bytes, list[BlockLocation]]]:
         """Yield each key (a series and a field) in the index with the locations of its blocks, in key order.
 
-        Raises DamagedFile if the index is corrupt.
+        Raises CorruptTsmFile if the index is corrupt.
         """
         for key, _, entries in self._index():
-            yield key, list(map(BlockPlace._make, _ENTRY.iter_unpack(entries)))
+            yield key, list(map(BlockLocation._make, _ENTRY.iter_unpack(entries)))
 
     def keys(self) -> Iterator[tuple[bytes, int, int, int]]:
-        """Yield each key with its ``BlockType`` and its first and last timestamp. Raises DamagedFile."""
+        """Yield each key with its ``BlockType`` and its first and last timestamp. Raises CorruptTsmFile."""
         for key, kind, entries in self._index():
             if entries:
                 yield key, kind, _ENTRY.unpack_from(entries)[0], _ENTRY.unpack_from(entries, -_ENTRY.size)[1]
@@ -107,39 +107,39 @@ class TsmFile:
                 key, kind, entries, following = _index_entry(data, place)
             except struct.error:
                 # The entry extends past the buffered chunk, or is larger than a chunk.
-                start, size_bytes = start + place, PIECE_BYTES if place else max(PIECE_BYTES, 2 * len(data))
-                piece = self._read(start, min(size_bytes, self._index_end - start))
-                if not place and len(piece) <= len(data):
-                    raise DamagedFile("its series index is corrupt", start) from None
-                data, place = piece, 0
+                start, size_bytes = start + place, INDEX_CHUNK_BYTES if place else max(INDEX_CHUNK_BYTES, 2 * len(data))
+                chunk = self._read(start, min(size_bytes, self._index_end - start))
+                if not place and len(chunk) <= len(data):
+                    raise CorruptTsmFile("its series index is corrupt", start) from None
+                data, place = chunk, 0
             else:
                 yield key, kind, entries
                 place = following
 
-    def block(self, place: BlockPlace) -> Block:
-        """Read a block and verify its checksum. Raise DamagedFile if it is corrupt."""
+    def block(self, place: BlockLocation) -> Block:
+        """Read a block and verify its checksum. Raise CorruptTsmFile if it is corrupt."""
         if not len(_HEADER) <= place.offset <= self._index_start - place.size_bytes:
-            raise DamagedFile("its offset in the series index is invalid", place.offset)
+            raise CorruptTsmFile("its offset in the series index is invalid", place.offset)
         data = self._read(place.offset, place.size_bytes)
         content = memoryview(data)[_CHECKSUM_BYTES:]
         if len(data) != place.size_bytes or zlib.crc32(content) != int.from_bytes(data[:_CHECKSUM_BYTES]):
-            raise DamagedFile("its checksum is wrong", place.offset)
+            raise CorruptTsmFile("its checksum is wrong", place.offset)
         try:
             length, start = read_varint(data, _CHECKSUM_BYTES + 1)
             times = data[start : start + length]
             return Block(
                 BlockType(data[_CHECKSUM_BYTES]), count_numbers(times, times=True), times, data[start + length :]
             )
-        except DamagedBlock as error:
-            raise DamagedFile(str(error), place.offset) from error
+        except CorruptBlock as error:
+            raise CorruptTsmFile(str(error), place.offset) from error
         except (IndexError, ValueError) as error:
-            raise DamagedFile("its type is unknown", place.offset) from error
+            raise CorruptTsmFile("its type is unknown", place.offset) from error
 
     def _read(self, offset: int, size_bytes: int) -> bytes:
         try:
-            return os.pread(self._number, size_bytes, offset)
+            return os.pread(self._descriptor, size_bytes, offset)
         except OSError as error:
-            raise DamagedFile(f"it cannot be read: {error.strerror}", offset) from error
+            raise CorruptTsmFile(f"it cannot be read: {error.strerror}", offset) from error
 
 
 def _index_entry(data: bytes, place: int) -> tuple[bytes, int, bytes, int]:

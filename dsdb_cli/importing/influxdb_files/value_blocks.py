@@ -9,16 +9,16 @@ import numpy as np
 import pyarrow as pa
 from numpy.typing import NDArray
 
-from dsdb_cli.importing.influxdb_files.number_blocks import DamagedBlock, read_varint
+from dsdb_cli.importing.influxdb_files.number_blocks import CorruptBlock, read_varint
 
 _ONLY_ENCODING = 1  # the only encoding that InfluxDB uses for floats, booleans and strings
 _SNAPPY = pa.Codec("snappy")
-_MOST_SNAPPY_SAVES = 32
+_MAX_SNAPPY_RATIO = 32
 """The maximum Snappy compression ratio. A block that claims a higher ratio is corrupt.
 
 A Snappy copy element needs at least three bytes to produce at most 64.
 """
-_HEAD_BITS = np.array([1, 1, 2, 13])
+_CONTROL_BITS = np.array([1, 1, 2, 13])
 
 
 def decode_floats(blocks: Sequence[bytes], counts: NDArray[np.int64]) -> NDArray[np.float64]:
@@ -46,7 +46,7 @@ def decode_floats(blocks: Sequence[bytes], counts: NDArray[np.int64]) -> NDArray
     except IndexError:
         places[0] = ends[0] + 1
     if (places > ends).any():
-        raise DamagedBlock("its values are truncated")
+        raise CorruptBlock("its values are truncated")
     return found.view(np.float64)
 
 
@@ -54,10 +54,10 @@ def _bit_streams(blocks: Sequence[bytes]) -> tuple[NDArray[np.uint64], NDArray[n
     """Return all blocks as one array of 64-bit words, with the start and end bit offset of each block."""
     lengths = np.array([len(block) - 1 for block in blocks])
     padded = -(-lengths // 8) * 8
-    pieces = [block[1:].ljust(size, b"\0") for block, size in zip(blocks, padded.tolist(), strict=True)]
-    words = np.frombuffer(b"".join([*pieces, bytes(16)]), ">u8").astype(np.uint64)
-    begins = (np.cumsum(padded) - padded) * 8
-    return words, begins, begins + lengths * 8
+    streams = [block[1:].ljust(size, b"\0") for block, size in zip(blocks, padded.tolist(), strict=True)]
+    words = np.frombuffer(b"".join([*streams, bytes(16)]), ">u8").astype(np.uint64)
+    starts = (np.cumsum(padded) - padded) * 8
+    return words, starts, starts + lengths * 8
 
 
 def _next_values(
@@ -79,7 +79,7 @@ def _next_values(
     if moved.any():
         leading[moved] = (head[moved] >> np.uint64(57)).view(np.int64) & 31
         widths[moved] = (((head[moved] >> np.uint64(51)).view(np.int64) - 1) & 63) + 1  # 64 is written as 0
-    places += _HEAD_BITS[kind]
+    places += _CONTROL_BITS[kind]
     shown = np.where(kind >= 2, widths, 0)
     bits = _bits_at(words, places) >> (64 - shown).view(np.uint64)
     places += shown
@@ -102,7 +102,7 @@ def decode_booleans(blocks: Sequence[bytes], counts: NDArray[np.int64]) -> NDArr
     for block, count in zip(blocks, counts.tolist(), strict=True):
         claimed, start = read_varint(block, 1)
         if claimed != count or (len(block) - start) * 8 < count:
-            raise DamagedBlock("its timestamp count differs from its value count")
+            raise CorruptBlock("its timestamp count differs from its value count")
         found.append(np.unpackbits(np.frombuffer(block, np.uint8, offset=start), count=count))
     return np.concatenate(found).view(np.bool_)
 
@@ -112,28 +112,28 @@ def decode_strings(blocks: Sequence[bytes], counts: NDArray[np.int64]) -> Any:
     _check_encoding(blocks)
     texts: list[bytes] = []
     for block, count in zip(blocks, counts.tolist(), strict=True):
-        data = unpack_snappy(block[1:])
+        data = decompress_snappy(block[1:])
         place = 0
         for _ in range(count):
             length, place = read_varint(data, place)
             texts.append(data[place : place + length])
             place += length
         if place != len(data):
-            raise DamagedBlock("its string lengths do not match its size")
+            raise CorruptBlock("its string lengths do not match its size")
     return pa.array(texts, pa.binary())
 
 
-def unpack_snappy(data: bytes) -> bytes:
-    """Decompress a Snappy block, which starts with its uncompressed length. Raises DamagedBlock."""
+def decompress_snappy(data: bytes) -> bytes:
+    """Decompress a Snappy block, which starts with its uncompressed length. Raises CorruptBlock."""
     size, _ = read_varint(data, 0)
-    if size > len(data) * _MOST_SNAPPY_SAVES:
-        raise DamagedBlock(f"{len(data)} compressed bytes cannot expand to {size} bytes")
+    if size > len(data) * _MAX_SNAPPY_RATIO:
+        raise CorruptBlock(f"{len(data)} compressed bytes cannot expand to {size} bytes")
     try:
         return bytes(_SNAPPY.decompress(data, size, asbytes=True))
     except (OSError, ValueError) as error:
-        raise DamagedBlock("it cannot be decompressed") from error
+        raise CorruptBlock("it cannot be decompressed") from error
 
 
 def _check_encoding(blocks: Sequence[bytes]) -> None:
     if any(not block or block[0] >> 4 != _ONLY_ENCODING for block in blocks):
-        raise DamagedBlock("its value encoding is unknown")
+        raise CorruptBlock("its value encoding is unknown")

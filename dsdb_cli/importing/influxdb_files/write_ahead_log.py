@@ -18,10 +18,10 @@ import numpy as np
 import pyarrow as pa
 from numpy.typing import NDArray
 
-from dsdb_cli.importing.influxdb_files.number_blocks import DamagedBlock
+from dsdb_cli.importing.influxdb_files.number_blocks import CorruptBlock
 from dsdb_cli.importing.influxdb_files.tombstones import FIRST_NS, LAST_NS, Deleted
-from dsdb_cli.importing.influxdb_files.tsm_file import Block, BlockPlace, BlockType
-from dsdb_cli.importing.influxdb_files.value_blocks import unpack_snappy
+from dsdb_cli.importing.influxdb_files.tsm_file import Block, BlockLocation, BlockType
+from dsdb_cli.importing.influxdb_files.value_blocks import decompress_snappy
 from dsdb_cli.importing.source import SourceError
 
 GROUP_BYTES = 256 << 20
@@ -69,7 +69,7 @@ class _Deletion(NamedTuple):
     last_ns: int
 
 
-class LogGroup:
+class WalGroup:
     """The points of consecutive WAL entries, exposed through the same interface as a TSM file."""
 
     name = "the write-ahead log"
@@ -77,7 +77,7 @@ class LogGroup:
     def __init__(self, records: dict[tuple[bytes, BlockType], list[bytes]]) -> None:
         self.deleted: Deleted = {}  # later deletes have already been applied
         self.size_bytes = 0
-        self._index: list[tuple[bytes, BlockType, int, BlockPlace]] = []
+        self._index: list[tuple[bytes, BlockType, int, BlockLocation]] = []
         self._blocks: list[bytes] = []
         self._offsets: list[int] = []
         self._file: IO[bytes] | None = None
@@ -85,7 +85,7 @@ class LogGroup:
             if found := records.pop((key, kind)):
                 times = [_TIME.unpack_from(record)[0] for record in found]
                 self._blocks.append(b"".join(found))
-                place = BlockPlace(min(times), max(times), len(self._index), len(self._blocks[-1]))
+                place = BlockLocation(min(times), max(times), len(self._index), len(self._blocks[-1]))
                 self._index.append((key, kind, len(found), place))
                 self._offsets.append(self.size_bytes)
                 self.size_bytes += place.size_bytes
@@ -96,7 +96,7 @@ class LogGroup:
         file.flush()
         self._file, self._blocks = file, []
 
-    def fields(self) -> Iterator[tuple[bytes, list[BlockPlace]]]:
+    def fields(self) -> Iterator[tuple[bytes, list[BlockLocation]]]:
         """Yield each key with its only block."""
         return ((key, [place]) for key, _, _, place in self._index)
 
@@ -104,7 +104,7 @@ class LogGroup:
         """Yield each key with its type and its first and last timestamp."""
         return ((key, kind, place.first_ns, place.last_ns) for key, kind, _, place in self._index)
 
-    def block(self, place: BlockPlace) -> Block:
+    def block(self, place: BlockLocation) -> Block:
         """Return the block that contains the timestamps and values of one key."""
         _, kind, length, _ = self._index[place.offset]
         if self._file is None:
@@ -119,7 +119,7 @@ class WriteAheadLog:
         self._files = files
         self._report = report
 
-    def layers(self, opened: ExitStack) -> Iterator[LogGroup]:
+    def layers(self, opened: ExitStack) -> Iterator[WalGroup]:
         """Yield all points that no later entry deletes. Corrupt entries are reported and skipped."""
         deletions = self._deletions()
         found: dict[tuple[bytes, BlockType], list[bytes]] = {}
@@ -128,20 +128,20 @@ class WriteAheadLog:
             if entry.kind != _WRITE:
                 continue
             try:
-                content = unpack_snappy(entry.content())
+                content = decompress_snappy(entry.content())
                 for key, kind, records in _written(content):
                     alive = _without(records, deletions[key], entry.number) if key in deletions else records
                     found.setdefault((key, kind), []).extend(alive)
                     size_bytes += len(records) * _RECORD_COST_BYTES
-            except DamagedBlock as error:
+            except CorruptBlock as error:
                 self._report(entry.file_name, entry.offset, str(error))
                 continue
             size_bytes += len(content)
             if size_bytes > GROUP_BYTES:
-                yield _in_file(LogGroup(found), opened)
+                yield _spill(WalGroup(found), opened)
                 found, size_bytes = {}, 0
         if found:
-            yield LogGroup(found)
+            yield WalGroup(found)
 
     def _deletions(self) -> dict[bytes, list[_Deletion]]:
         found: dict[bytes, list[_Deletion]] = {}
@@ -149,8 +149,8 @@ class WriteAheadLog:
             if entry.kind == _WRITE:
                 continue
             try:
-                keys, first_ns, last_ns = _deleted(entry.kind, unpack_snappy(entry.content()))
-            except DamagedBlock as error:
+                keys, first_ns, last_ns = _deleted(entry.kind, decompress_snappy(entry.content()))
+            except CorruptBlock as error:
                 self._report(entry.file_name, entry.offset, str(error))
                 continue
             for key in keys:
@@ -175,7 +175,7 @@ class WriteAheadLog:
                 offset = start + length
 
 
-def _in_file(group: LogGroup, opened: ExitStack) -> LogGroup:
+def _spill(group: WalGroup, opened: ExitStack) -> WalGroup:
     try:
         group.move_to(opened.enter_context(tempfile.TemporaryFile()))  # noqa: SIM115 - closed with the shard
     except OSError as error:
@@ -210,9 +210,9 @@ def _written(data: bytes) -> Iterator[tuple[bytes, BlockType, list[bytes]]]:
                 stops = [*range(start + width, place + 1, width)]
             yield key, kind, [data[a:b] for a, b in zip([start, *stops], stops, strict=False)]
     except (struct.error, KeyError) as error:
-        raise DamagedBlock("the entry has malformed values") from error
+        raise CorruptBlock("the entry has malformed values") from error
     if place != len(data):
-        raise DamagedBlock("the entry has fewer values than it declares")
+        raise CorruptBlock("the entry has fewer values than it declares")
 
 
 def _deleted(kind: int, data: bytes) -> tuple[list[bytes], int, int]:
@@ -227,7 +227,7 @@ def _deleted(kind: int, data: bytes) -> tuple[list[bytes], int, int]:
             place = start + _NUMBER.unpack_from(data, place)[0]
             keys.append(data[start:place])
     except struct.error as error:
-        raise DamagedBlock("the entry has a malformed key") from error
+        raise CorruptBlock("the entry has a malformed key") from error
     return keys, first_ns, last_ns
 
 
@@ -242,7 +242,9 @@ def _without(records: list[bytes], deletions: list[_Deletion], number: int) -> l
     ]
 
 
-def decode_logged(kind: BlockType, blocks: Sequence[bytes], counts: NDArray[np.int64]) -> tuple[NDArray[np.int64], Any]:
+def decode_wal_blocks(
+    kind: BlockType, blocks: Sequence[bytes], counts: NDArray[np.int64]
+) -> tuple[NDArray[np.int64], Any]:
     """Decode WAL blocks of one type, and return their concatenated timestamps and values."""
     data = b"".join(blocks)
     if kind is not BlockType.STRING:

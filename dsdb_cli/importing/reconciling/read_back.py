@@ -9,7 +9,7 @@ from typing import Any
 
 import numpy as np
 
-from dsdb_cli.errors import RequestRefused
+from dsdb_cli.errors import RequestRejected
 from dsdb_cli.importing.reconciling.point_keys import Keys, point_keys
 from dsdb_cli.output.table_points import series_of
 from dsdb_cli.server.arrow_query import query_batches
@@ -70,7 +70,7 @@ def read_keys(client: Client, extent: Extent, receive: Callable[[Keys], None]) -
     for statement in statements(extent):
         try:
             warning, batches = query_batches(client, statement)
-        except RequestRefused as error:
+        except RequestRejected as error:
             if error.message.startswith(_NOT_FOUND):
                 break
             raise

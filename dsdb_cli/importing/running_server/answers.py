@@ -10,27 +10,27 @@ import msgspec
 from dsdb_cli.importing.running_server import old_text
 
 MSGPACK = "application/x-msgpack"
-_BEGIN = b"\x81\xa7results"
+_DOCUMENT_START = b"\x81\xa7results"
 """The bytes with which every MessagePack response document starts."""
 _MAX_DOCUMENT_BYTES = 64 << 20
 """An upper bound for the size of one chunk of a response."""
 
 
 def documents(
-    pieces: Iterable[bytes], content_type: str, on_recoded: Callable[[str], None] = lambda _: None
+    chunks: Iterable[bytes], content_type: str, on_recoded: Callable[[str], None] = lambda _: None
 ) -> Iterator[Any]:
     """Yield the documents of a response, and pass each string that is not UTF-8 to ``on_recoded``.
 
     Raises ValueError for a malformed document.
     """
     if content_type != MSGPACK:
-        yield from map(msgspec.json.decode, _lines(pieces))
+        yield from map(msgspec.json.decode, _lines(chunks))
         return
     held = b""
-    for part in _packed(pieces):
+    for part in _split_msgpack(chunks):
         held += part
         try:
-            document = _unpacked(held, on_recoded)
+            document = _decode_msgpack(held, on_recoded)
         except ValueError:
             # A string value can contain the start marker. In that case, the rest of the document follows.
             if len(held) > _MAX_DOCUMENT_BYTES:
@@ -39,23 +39,23 @@ def documents(
         yield document
         held = b""
     if held:
-        _unpacked(held, on_recoded)
+        _decode_msgpack(held, on_recoded)
 
 
-def _unpacked(document: bytes, on_recoded: Callable[[str], None]) -> Any:
+def _decode_msgpack(document: bytes, on_recoded: Callable[[str], None]) -> Any:
     try:
         return msgspec.msgpack.decode(document)
     except UnicodeDecodeError:
         return old_text.decode(document, on_recoded)
 
 
-def _packed(pieces: Iterable[bytes]) -> Iterator[bytes]:
+def _split_msgpack(chunks: Iterable[bytes]) -> Iterator[bytes]:
     held = bytearray()
-    for piece in pieces:
-        searched = len(held) - len(_BEGIN)
-        held += piece
+    for chunk in chunks:
+        searched = len(held) - len(_DOCUMENT_START)
+        held += chunk
         start = 0
-        while (end := held.find(_BEGIN, max(searched, start + 1))) >= 0:
+        while (end := held.find(_DOCUMENT_START, max(searched, start + 1))) >= 0:
             yield bytes(held[start:end])
             start = end
         del held[:start]
@@ -63,10 +63,10 @@ def _packed(pieces: Iterable[bytes]) -> Iterator[bytes]:
         yield bytes(held)
 
 
-def _lines(pieces: Iterable[bytes]) -> Iterator[bytes]:
+def _lines(chunks: Iterable[bytes]) -> Iterator[bytes]:
     held = b""
-    for piece in pieces:
-        *whole, held = (held + piece).split(b"\n")
+    for chunk in chunks:
+        *whole, held = (held + chunk).split(b"\n")
         yield from filter(None, whole)
     if held.strip():
         yield held

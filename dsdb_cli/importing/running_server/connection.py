@@ -7,7 +7,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 from urllib.parse import urlencode
 
-from dsdb_cli.errors import BadAnswer
+from dsdb_cli.errors import BadResponse
 from dsdb_cli.importing.running_server.answers import MSGPACK, documents
 from dsdb_cli.importing.source import SourceError
 from dsdb_cli.server.client import Client
@@ -15,7 +15,7 @@ from dsdb_cli.server.pool import ClientPool
 from dsdb_cli.server.retry import retry, retry_wait_s
 from dsdbd.errors import STALE_RESULT
 
-REQUESTS_AT_ONCE = 3
+MAX_CONCURRENT_REQUESTS = 3
 """The number of concurrent requests to the source. More would gain little and would starve its other clients."""
 _ROWS_PER_CHUNK = 10_000
 _BUSY = "max-concurrent-queries limit exceeded"
@@ -108,15 +108,15 @@ class Server:
             "Accept-Encoding": "identity",  # on a local network, compression costs more than it saves
         }
         with self._clients.client() as client:
-            answer = retry(lambda: client.open("POST", target, body, headers))
+            response = retry(lambda: client.open("POST", target, body, headers))
             try:
-                for document in documents(client.pieces(answer), answer.headers.get_content_type(), self._recode):
+                for document in documents(client.pieces(response), response.headers.get_content_type(), self._recode):
                     if error := document.get("error"):
                         raise QueryFailed(f"{self.url} rejects the query: {error}. {_advice(error)}", error)
                     yield from document["results"]
             except (ValueError, TypeError, KeyError, AttributeError) as error:
                 client.close()
-                raise BadAnswer(f"{self.url} returns a response that is not a query result: {error}") from error
+                raise BadResponse(f"{self.url} returns a response that is not a query result: {error}") from error
             except BaseException:
                 client.close()  # otherwise the unread data would be taken for the next response
                 raise

@@ -9,7 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from typing import Any, Literal
 
-from dsdb_cli.importing.running_server.connection import REQUESTS_AT_ONCE, Server
+from dsdb_cli.importing.running_server.connection import MAX_CONCURRENT_REQUESTS, Server
 from dsdb_cli.importing.running_server.plan import STATEMENTS_PER_REQUEST, Measurement, Span
 from dsdb_cli.importing.running_server.selects import Chunk, Select, is_quotable, run_selects
 from dsdb_cli.shell.command_parser import quote_identifier
@@ -58,9 +58,9 @@ def count_values(
     for number, group in enumerate(groups):
         first, spans = wanted[next(iter(group.values()))]
         selects += [Select(number, *target, tuple(group), _columns(first, sums), span) for span in spans]
-    requests = max(REQUESTS_AT_ONCE, -(-len(selects) // STATEMENTS_PER_REQUEST))
+    requests = max(MAX_CONCURRENT_REQUESTS, -(-len(selects) // STATEMENTS_PER_REQUEST))
     counted = [Counted() for _ in wanted]
-    with ThreadPoolExecutor(REQUESTS_AT_ONCE) as pool:
+    with ThreadPoolExecutor(MAX_CONCURRENT_REQUESTS) as pool:
         parts = [selects[start::requests] for start in range(requests)]
         for results in pool.map(lambda part: complete_results(server, part, cuts_ns), parts):
             for select, result in results.items():

@@ -32,34 +32,36 @@ class Overlaps:
         self._server = server
         self._target = (database, policy.name)
         self._groups = [Span(group.start_ns, group.end_ns) for group in policy.groups]
-        self._pieces = spans_of_shards(self._groups)
-        self.shared = [piece for piece in self._pieces if len(self._covering(piece)) > 1] if policy.overlaps else []
+        self._intervals = spans_of_shards(self._groups)
+        self.shared = (
+            [interval for interval in self._intervals if len(self._covering(interval)) > 1] if policy.overlaps else []
+        )
         self._casts: dict[tuple[str, Span], Casts] = {}
 
     def casts(self, measurement: Measurement, span: Span) -> Casts | None:
         """Return the fields and types to select in a time range; None if ``SELECT *`` returns everything."""
-        piece = next((one for one in self.shared if not one.within(span).is_empty), None)
-        if piece is None or measurement.has_one_type_each or not all(map(is_quotable, measurement.types)):
+        interval = next((one for one in self.shared if not one.within(span).is_empty), None)
+        if interval is None or measurement.has_one_type_each or not all(map(is_quotable, measurement.types)):
             return None
-        if (measurement.name, piece) not in self._casts:
+        if (measurement.name, interval) not in self._casts:
             found = []
             for name, types in sorted(measurement.types.items()):
                 if types >= NUMBERS:
-                    types = types - NUMBERS | {self._number_type(measurement.name, name, piece)}
+                    types = types - NUMBERS | {self._number_type(measurement.name, name, interval)}
                 found += [(name, kind) for kind in TYPES if kind in types]
-            self._casts[measurement.name, piece] = found
-        return self._casts[measurement.name, piece]
+            self._casts[measurement.name, interval] = found
+        return self._casts[measurement.name, interval]
 
-    def _covering(self, piece: Span) -> list[Span]:
-        return [group for group in self._groups if group.within(piece) == piece]
+    def _covering(self, interval: Span) -> list[Span]:
+        return [group for group in self._groups if group.within(interval) == interval]
 
-    def _number_type(self, measurement: str, field: str, piece: Span) -> FieldType:
+    def _number_type(self, measurement: str, field: str, interval: Span) -> FieldType:
         name = quote_identifier(field)
-        sample = Select(0, *self._target, (measurement,), f"first({name}::field)", piece)
+        sample = Select(0, *self._target, (measurement,), f"first({name}::field)", interval)
         if not any(isinstance(value, float) for value in self._values(sample)):
             return FieldType.INTEGER
-        longest = max(self._covering(piece), key=lambda group: group.end_ns - group.start_ns)
-        for own in (one for one in self._pieces if self._covering(one) == [longest]):
+        longest = max(self._covering(interval), key=lambda group: group.end_ns - group.start_ns)
+        for own in (one for one in self._intervals if self._covering(one) == [longest]):
             if any(type(value) is int for value in self._values(replace(sample, span=own))):
                 return FieldType.FLOAT  # the float that the sample showed belongs to the shorter shard group
         number = f"{name}::float"

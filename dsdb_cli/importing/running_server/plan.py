@@ -64,7 +64,7 @@ class Read:
 
 
 @dataclass(frozen=True, slots=True)
-class Done:
+class CopyProgress:
     """The progress of copying a retention policy.
 
     All points before ``span`` have been copied. Within ``span``, measurements are copied in name order: those before
@@ -81,7 +81,7 @@ class Request:
     """Statements that are sent in one request. ``done`` is the progress once this and all earlier requests complete."""
 
     reads: tuple[Read, ...]
-    done: Done
+    done: CopyProgress
     values: int
 
 
@@ -124,23 +124,25 @@ def stages(groups: Sequence[ShardGroup], durations_ns: Mapping[int, int], wanted
         wanted: The time range to copy.
 
     """
-    pieces = spans_of_shards(Span(group.start_ns, group.end_ns) for group in groups)
+    intervals = spans_of_shards(Span(group.start_ns, group.end_ns) for group in groups)
 
-    def order(piece: Span) -> tuple[int, int]:
+    def order(interval: Span) -> tuple[int, int]:
         if not durations_ns:
             return 0, 0
-        group = next(one for one in groups if one.start_ns <= piece.start_ns < one.end_ns)
+        group = next(one for one in groups if one.start_ns <= interval.start_ns < one.end_ns)
         duration_ns = durations_ns[group.id]
-        return 0 if piece.end_ns - piece.start_ns == duration_ns else group.id, duration_ns
+        return 0 if interval.end_ns - interval.start_ns == duration_ns else group.id, duration_ns
 
     found = []
-    for (rank, duration_ns), run in groupby(pieces, order):
-        if spans := [span for piece in run if not (span := piece.within(wanted)).is_empty]:
+    for (rank, duration_ns), run in groupby(intervals, order):
+        if spans := [span for interval in run if not (span := interval.within(wanted)).is_empty]:
             found.append((rank, Stage(spans, duration_ns)))
     return [stage for _, stage in sorted(found, key=lambda one: one[0])]
 
 
-def plan(measurements: Sequence[Measurement], shards: Sequence[Span], done: Done | None = None) -> Iterator[Request]:
+def plan(
+    measurements: Sequence[Measurement], shards: Sequence[Span], done: CopyProgress | None = None
+) -> Iterator[Request]:
     """Yield the requests for all data that is not yet ``done``.
 
     The oldest shards are read first, so that the cluster fills its shards one at a time.
@@ -149,16 +151,16 @@ def plan(measurements: Sequence[Measurement], shards: Sequence[Span], done: Done
     if not shards or not measurements:
         return
     values_per_shard = sum(measurement.values for measurement in measurements) / len(shards)
-    at_once = max(1, int(VALUES_PER_REQUEST / max(values_per_shard, 1)))
+    shards_per_request = max(1, int(VALUES_PER_REQUEST / max(values_per_shard, 1)))
     todo = [shard for shard in shards if done is None or shard.start_ns >= done.span.end_ns]
-    if done is not None and (begun := [shard for shard in shards if not shard.within(done.span).is_empty]):
-        yield from _requests(measurements, begun, len(shards), done)
-    for start in range(0, len(todo), at_once):
-        yield from _requests(measurements, todo[start : start + at_once], len(shards), None)
+    if done is not None and (started := [shard for shard in shards if not shard.within(done.span).is_empty]):
+        yield from _requests(measurements, started, len(shards), done)
+    for start in range(0, len(todo), shards_per_request):
+        yield from _requests(measurements, todo[start : start + shards_per_request], len(shards), None)
 
 
 def _requests(
-    measurements: Sequence[Measurement], shards: Sequence[Span], shard_count: int, done: Done | None
+    measurements: Sequence[Measurement], shards: Sequence[Span], shard_count: int, done: CopyProgress | None
 ) -> Iterator[Request]:
     """Yield the requests for a run of consecutive shards."""
     span = Span(shards[0].start_ns, shards[-1].end_ns)
@@ -175,10 +177,10 @@ def _requests(
             reads.append(read)
             values += expected
             if values >= VALUES_PER_REQUEST or len(reads) >= STATEMENTS_PER_REQUEST:
-                yield Request(tuple(reads), Done(span, measurement.name, read.span.end_ns), int(values))
+                yield Request(tuple(reads), CopyProgress(span, measurement.name, read.span.end_ns), int(values))
                 reads, values = [], 0.0
     if reads:
-        yield Request(tuple(reads), Done(span, reads[-1].measurement.name, span.end_ns), int(values))
+        yield Request(tuple(reads), CopyProgress(span, reads[-1].measurement.name, span.end_ns), int(values))
 
 
 def _reads(

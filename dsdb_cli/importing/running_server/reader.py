@@ -12,7 +12,7 @@ from dsdb_cli.importing.running_server.plan import Measurement, Read
 from dsdb_cli.importing.running_server.rows import Fields, Rows
 from dsdb_cli.importing.running_server.selects import Failure, Select, run_selects
 from dsdb_cli.importing.schema import Policy
-from dsdb_cli.importing.source import Mistake
+from dsdb_cli.importing.source import InputProblem
 from dsdb_cli.shell.command_parser import quote_identifier
 
 ROWS_PER_BATCH = 20_000
@@ -34,18 +34,18 @@ class PolicyReader:
         self._cuts_ns = policy.boundaries_ns
         self._overlaps = Overlaps(server, database, policy)
 
-    def batches(self, reads: Sequence[Read]) -> Iterator[Batch | Mistake]:
+    def batches(self, reads: Sequence[Read]) -> Iterator[Batch | InputProblem]:
         """Run the reads and yield their points in large batches, because a write has a cost for each shard."""
         bodies: list[bytes] = []
         size = points = 0
         for item in self._rows(reads):
-            if isinstance(item, Mistake):
+            if isinstance(item, InputProblem):
                 yield item
             elif isinstance(item, int):
                 points -= item
             else:
                 body, count = item.lines()
-                yield from (Mistake(self._place(item.measurement), problem) for problem in sorted(item.problems))
+                yield from (InputProblem(self._place(item.measurement), problem) for problem in sorted(item.problems))
                 bodies.append(body)
                 size, points = size + count, points + count
             if size >= ROWS_PER_BATCH:
@@ -54,7 +54,7 @@ class PolicyReader:
         if size:
             yield Batch(b"".join(bodies), max(points, 0))
 
-    def _rows(self, reads: Sequence[Read]) -> Iterator[Rows | Mistake | int]:
+    def _rows(self, reads: Sequence[Read]) -> Iterator[Rows | InputProblem | int]:
         """Yield the result rows.
 
         An integer item is the number of rows that will be repeated because a statement failed.
@@ -71,7 +71,7 @@ class PolicyReader:
             measurement = reads[event.select.number].measurement
             if isinstance(event, Failure):
                 repeated = received.pop(event.select, 0)
-                yield Mistake(self._place(measurement.name), event.error) if event.error else repeated
+                yield InputProblem(self._place(measurement.name), event.error) if event.error else repeated
                 continue
             series = event.series
             if held is None or held.count >= ROWS_PER_BATCH or header != (event.select.number, series["columns"]):

@@ -16,11 +16,11 @@ from typing import NamedTuple
 from dsdb_cli.importing.names import recoding_note
 from dsdb_cli.importing.options import SourceOptions
 from dsdb_cli.importing.running_server.catalog import read_databases, read_measurements, read_users
-from dsdb_cli.importing.running_server.connection import REQUESTS_AT_ONCE, Server
+from dsdb_cli.importing.running_server.connection import MAX_CONCURRENT_REQUESTS, Server
 from dsdb_cli.importing.running_server.counts import NUMBERS, count_values
 from dsdb_cli.importing.running_server.inventory import policy_totals
 from dsdb_cli.importing.running_server.parallel import read_jobs
-from dsdb_cli.importing.running_server.plan import Done, Measurement, Request, Span, Stage, plan, stages
+from dsdb_cli.importing.running_server.plan import CopyProgress, Measurement, Request, Span, Stage, plan, stages
 from dsdb_cli.importing.running_server.reader import Batch, PolicyReader
 from dsdb_cli.importing.schema import (
     Database,
@@ -31,7 +31,7 @@ from dsdb_cli.importing.schema import (
     describe_omissions,
     is_copied,
 )
-from dsdb_cli.importing.source import Item, Mistake, Note, Points, SourceError, Total
+from dsdb_cli.importing.source import InputProblem, Item, Note, Points, SourceError, Total
 from dsdb_cli.output.table import counted
 from dsdb_cli.server.client import Credentials
 from dsdb_cli.server.connect import connect
@@ -76,7 +76,7 @@ class _Position(NamedTuple):
     target: tuple[str, str]
     finished: tuple[Span, ...]
     stage: Span
-    done: Done
+    done: CopyProgress
 
     def text(self) -> str:
         return json.dumps([*self[:4], self.done.span, self.done.measurement, self.done.time_ns])
@@ -86,7 +86,7 @@ class _Position(NamedTuple):
         """Parse a saved position. Raise ValueError or TypeError if it was written by a different version."""
         started_ns, (database, policy), finished, stage, span, name, time_ns = json.loads(text)
         spans = tuple(Span(*one) for one in finished)
-        return _Position(started_ns, (database, policy), spans, Span(*stage), Done(Span(*span), name, time_ns))
+        return _Position(started_ns, (database, policy), spans, Span(*stage), CopyProgress(Span(*span), name, time_ns))
 
     def copied(self, measurement: str) -> list[Span]:
         """Return the time ranges that have already been copied for a measurement in the current retention policy."""
@@ -119,7 +119,7 @@ class RunningServer:
         self._server = server
         self._options = options
         self._started_ns = time.time_ns()
-        self._reported: set[Mistake] = set()
+        self._reported: set[InputProblem] = set()
 
     def read(self, after: str = "") -> Iterator[Item]:
         """Read everything that was written until now, including points with future timestamps."""
@@ -226,7 +226,7 @@ class RunningServer:
             if after is None or not any(stage.span.within(span) == stage.span for span in after.finished):
                 # The position applies unless the server has new shard groups before the stage of the position.
                 resumes = after and after.stage.start_ns <= stage.span.start_ns < after.stage.end_ns
-                start = _Position(self._started_ns, content.target, finished, stage.span, Done(stage.span))
+                start = _Position(self._started_ns, content.target, finished, stage.span, CopyProgress(stage.span))
                 yield from durations.switch_to(stage.shard_duration_ns)
                 for item in self._stage(
                     content, reader, stage, start, share, after.done if after and resumes else None
@@ -241,8 +241,14 @@ class RunningServer:
         yield from durations.restore()
 
     def _stage(
-        self, content: _Content, reader: PolicyReader, stage: Stage, start: _Position, share: float, done: Done | None
-    ) -> Iterator[Points | Mistake]:
+        self,
+        content: _Content,
+        reader: PolicyReader,
+        stage: Stage,
+        start: _Position,
+        share: float,
+        done: CopyProgress | None,
+    ) -> Iterator[Points | InputProblem]:
         """Yield the points of one stage. ``share`` estimates its fraction of the values in the retention policy."""
         requests: list[Request] = []
 
@@ -252,7 +258,7 @@ class RunningServer:
                 requests.append(request)
                 yield request
 
-        def batches(request: Request) -> Iterator[Batch | Mistake]:
+        def batches(request: Request) -> Iterator[Batch | InputProblem]:
             wanted = self._wanted(content.policy)
             reads = [replace(read, span=read.span.within(wanted)) for read in request.reads]
             return reader.batches([read for read in reads if not read.span.is_empty])
@@ -260,7 +266,7 @@ class RunningServer:
         position, values = start._replace(done=done or start.done).text(), 0
         complete, finished = 0, set()
         given: Counter[int] = Counter()
-        for number, item in read_jobs(planned(), batches, REQUESTS_AT_ONCE):
+        for number, item in read_jobs(planned(), batches, MAX_CONCURRENT_REQUESTS):
             if item is None:
                 finished.add(number)
                 values += requests[number].values

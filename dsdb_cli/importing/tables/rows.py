@@ -11,8 +11,8 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from dsdb_cli.importing.reconciling.point_keys import Keys, hashes, point_keys
-from dsdb_cli.importing.report import MAX_NAMED
-from dsdb_cli.importing.source import Mistake, Skipped
+from dsdb_cli.importing.report import MAX_PRINTED_ERRORS
+from dsdb_cli.importing.source import InputProblem, Skipped
 from dsdb_cli.output.table_points import points_of
 from dsdbd.model.columns import Bools, Int64s, Points
 
@@ -98,17 +98,17 @@ class Table(Protocol):
         """Return whether -tags accepts the name of a field."""
         ...
 
-    def rows(self, *, with_fields: bool) -> Iterator[Rows | Mistake | Skipped]:
+    def rows(self, *, with_fields: bool) -> Iterator[Rows | InputProblem | Skipped]:
         """Read the whole table, in the same order each time. Without ``with_fields``, the fields may be omitted."""
         ...
 
 
-def rejected_rows(prefix: str, numbers: Int64s, cause: str, cells: Any = None) -> Iterator[Mistake]:
+def rejected_rows(prefix: str, numbers: Int64s, cause: str, cells: Any = None) -> Iterator[InputProblem]:
     """Yield errors for rows that are rejected for the same cause.
 
     The first rows are listed individually with their ``cells``, and the remaining rows are only counted.
     """
-    for index, number in enumerate(numbers[:MAX_NAMED].tolist()):
-        yield Mistake(f"{prefix}{number}", cause, 1, "" if cells is None else str(cells[index].as_py() or ""))
-    if len(numbers) > MAX_NAMED:
-        yield Mistake(f"{prefix}{numbers[MAX_NAMED]}", cause, len(numbers) - MAX_NAMED)
+    for index, number in enumerate(numbers[:MAX_PRINTED_ERRORS].tolist()):
+        yield InputProblem(f"{prefix}{number}", cause, 1, "" if cells is None else str(cells[index].as_py() or ""))
+    if len(numbers) > MAX_PRINTED_ERRORS:
+        yield InputProblem(f"{prefix}{numbers[MAX_PRINTED_ERRORS]}", cause, len(numbers) - MAX_PRINTED_ERRORS)

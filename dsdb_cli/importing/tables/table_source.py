@@ -16,8 +16,8 @@ from dsdb_cli.importing.reconciling.key_file import KeyFile
 from dsdb_cli.importing.source import (
     OUTSIDE_TIME_RANGE,
     WITHOUT_VALUES,
+    InputProblem,
     Item,
-    Mistake,
     NoDatabase,
     Note,
     Points,
@@ -29,7 +29,7 @@ from dsdb_cli.importing.tables.times.zones import LocalTimes
 from dsdb_cli.output.table_points import lines_of, tag_text
 
 _WEEK_NS = 7 * 86_400 * 10**9
-_MANY_WEEKS = 500
+_MAX_WEEKS_WITHOUT_WARNING = 500
 _BATCHES_AHEAD = 2
 
 
@@ -79,7 +79,7 @@ class TableSource:
                 yield [item]
             number += isinstance(item, Rows)
         if not has_values:
-            yield [Mistake(str(self._path), "no row has both a time and a value in a column that is not a tag")]
+            yield [InputProblem(str(self._path), "no row has both a time and a value in a column that is not a tag")]
 
     def _check(self, table: Table, local_times: LocalTimes) -> None:
         """Collect warnings about times and tags. Raises SourceError if rows would overwrite each other."""
@@ -102,11 +102,11 @@ class TableSource:
         if "time" not in self._warnings and (found := implausible_time(rows.times, self._options.now_ns)):
             place = f"{rows.prefix}{rows.numbers[(rows.times == found[0]).argmax()]}"
             self._warnings["time"] = f"{found[1]} ({place}). If it is misread, use -precision, -time or -time-format."
-        if len(self._weeks) <= _MANY_WEEKS:
+        if len(self._weeks) <= _MAX_WEEKS_WITHOUT_WARNING:
             self._weeks.update(pc.unique(pa.array(rows.times // _WEEK_NS)).to_pylist())
-        if len(self._weeks) > _MANY_WEEKS:
+        if len(self._weeks) > _MAX_WEEKS_WITHOUT_WARNING:
             self._warnings["shards"] = (
-                f"the rows fall in more than {_MANY_WEEKS} weeks, and by default each week is a shard group. For "
+                f"the rows fall in more than {_MAX_WEEKS_WITHOUT_WARNING} weeks, and by default each week is a shard group. For "
                 "faster imports and queries, create the database first: CREATE DATABASE name WITH SHARD DURATION 520w."
             )
         for key, values in rows.tags.items():

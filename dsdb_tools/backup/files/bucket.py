@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 _LOCK = "writing."
 """The name prefix of the lease that locks the destination for a backup. A random suffix follows it."""
 _TIMEOUT_S = 60.0
-_PIECE_BYTES = 1 << 20
+_CHUNK_BYTES = 1 << 20
 _ERROR_BYTES = 16_384
 """The library reads an error response into the buffer of the requested range, so the range must be large enough."""
 
@@ -155,7 +155,7 @@ class BucketFiles(BackupFiles):
             name_file_in_errors(copy),
             copy.open("wb") as target,
         ):
-            while piece := source.read(_PIECE_BYTES):
+            while piece := source.read(_CHUNK_BYTES):
                 target.write(piece)
 
     @contextlib.contextmanager
@@ -240,7 +240,7 @@ class BucketFiles(BackupFiles):
             if error.errno is not None:
                 raise
             failure = parse_error(str(error))
-            if failure.lacks_reason:
+            if failure.has_no_reason:
                 failure = self._failure_of_listing() or (path and self._failure_of_get(path)) or failure
             kind = BucketFull if failure.is_full else ShellError
             raise kind(f"{self.place}: {failure.explain(self._settings.endpoint)}") from error
@@ -266,6 +266,6 @@ class BucketFiles(BackupFiles):
             fragment.ensure_complete_metadata()
         except (OSError, ArrowInvalid) as error:
             failure = parse_error(str(error))
-            if failure.operation and failure.code != "NoSuchKey" and not failure.lacks_reason:
+            if failure.operation and failure.code != "NoSuchKey" and not failure.has_no_reason:
                 return failure
         return None

@@ -34,7 +34,7 @@ class S3Error(NamedTuple):
     message: str
 
     @property
-    def lacks_reason(self) -> bool:
+    def has_no_reason(self) -> bool:
         """Whether the response had no body, as after a HEAD, or a body larger than the requested range."""
         return not self.message or self.message.startswith(_NO_REASON)
 

@@ -11,7 +11,7 @@ from dsdb_tools.diagnosis.processes import account_of
 from dsdbd.cluster.membership.advertised_addresses import advertise, misleading_names
 from dsdbd.cluster.rpc.secret import is_loopback
 from dsdbd.config import split_address
-from dsdbd.config.further_addresses import FURTHER_SETTINGS, optional_addresses
+from dsdbd.config.further_addresses import OPTIONAL_ADDRESS_SETTINGS, optional_addresses
 from dsdbd.config.schema.setting import Kind
 from dsdbd.config.schema.table import SECTIONS
 
@@ -44,7 +44,7 @@ def bind_addresses(config: Config) -> list[BindAddress]:
             for key, setting in section.settings.items():
                 address = getattr(entry, setting.attribute)
                 name = f"{section.title} {key}".strip()
-                if setting.kind is Kind.ADDRESS and name not in FURTHER_SETTINGS:
+                if setting.kind is Kind.ADDRESS and name not in OPTIONAL_ADDRESS_SETTINGS:
                     found.setdefault((address, is_udp), BindAddress(name, address, is_udp))
     for one in optional_addresses(config):
         found.setdefault((one.address, False), BindAddress(one.setting, one.address, False))
@@ -97,7 +97,7 @@ def port_findings(
         inodes = {found.inode for found in taken}
         holder = next((process for process in processes if process.sockets & inodes), None)
         change = f"stop that process, or change {one.setting} = {one.address}"
-        urgency = Urgency.WARN if one.setting in FURTHER_SETTINGS else Urgency.FAIL
+        urgency = Urgency.WARN if one.setting in OPTIONAL_ADDRESS_SETTINGS else Urgency.FAIL
         if not taken:
             measured = "free" if node is None else "free, although the node is running"
             advice = f"{one.setting} = {one.address} has no effect yet: restart the node"

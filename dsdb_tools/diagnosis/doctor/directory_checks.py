@@ -17,7 +17,7 @@ from dsdb_tools.diagnosis.doctor.findings import Finding, Urgency, judged
 from dsdb_tools.diagnosis.processes import account_of
 from dsdbd.diagnostics.host import file_system
 from dsdbd.errors import StartError
-from dsdbd.system.directories import refuse_unmounted
+from dsdbd.system.directories import reject_unmounted
 from dsdbd.system.free_space import existing_parent, reserve_of, space_of, warn_below
 
 if TYPE_CHECKING:
@@ -27,13 +27,13 @@ if TYPE_CHECKING:
 
 _SYNCS = 20
 _SYNCED_BYTES = 4096
-_SLOW_S = 0.02
+_SLOW_SYNC_S = 0.02
 """The fsync latency that triggers a warning. Every write waits for one fsync on each owner."""
-_SYNC_NEEDED = f"at most {_SLOW_S * 1000:g} ms"
+_SYNC_NEEDED = f"at most {_SLOW_SYNC_S * 1000:g} ms"
 _IN_BACKGROUND = frozenset({"data"})
 """The directories whose fsync latency does not delay writes."""
-_SILENT_S = 10.0
-_SHOWN_FILES = 1_000
+_DISK_TIMEOUT_S = 10.0
+_MAX_CHECKED_FILES = 1_000
 """The maximum number of files per directory whose permissions are checked."""
 _IN_MEMORY = frozenset({"tmpfs", "ramfs"})
 _REMOTE = frozenset({"nfs", "nfs4", "cifs", "smb3", "9p", "fuse.sshfs", "ceph", "glusterfs"})
@@ -45,13 +45,13 @@ def directory_findings(directories: Mapping[str, Path], reserve_bytes: int, acco
         found: list[Finding] = []
         checks = threading.Thread(target=_check_directory, args=(name, directory, account, found), daemon=True)
         checks.start()
-        checks.join(_SILENT_S)
+        checks.join(_DISK_TIMEOUT_S)
         yield from list(found)
         if checks.is_alive():
             yield Finding(
                 Urgency.FAIL,
                 f"directory {name}",
-                f"{directory}: no response for {_SILENT_S:g} s",
+                f"{directory}: no response for {_DISK_TIMEOUT_S:g} s",
                 "a responsive disk",
                 "check the disk (dmesg) or the file server",
             )
@@ -71,9 +71,9 @@ def _usable(name: str, directory: Path, account: Account) -> Finding:
     """Check that the account can use the directory, or can create it."""
     subject, needed = f"directory {name}", f"usable by the account {account.name}"
     try:
-        refuse_unmounted([directory])
+        reject_unmounted([directory])
         place = existing_parent(directory)
-        closed = next((one for one in reversed(place.parents) if not _may(one, account, 1)), None)
+        closed = next((one for one in reversed(place.parents) if not _has_permission(one, account, 1)), None)
         if closed is not None:
             return Finding(
                 Urgency.FAIL,
@@ -83,13 +83,13 @@ def _usable(name: str, directory: Path, account: Account) -> Finding:
                 f"grant that account execute permission on {closed}, or choose another directory",
             )
         if place != directory:
-            made = _may(place, account, 2)
+            made = _has_permission(place, account, 2)
             advice = f"install -d -o {account.name} {shlex.quote(str(directory))}"
             return judged(
                 subject, f"{directory} does not exist yet", needed, advice, urgency=None if made else Urgency.FAIL
             )
-        other = None if _may(directory, account, 7) else directory
-        other = other or next((one for one in _files(directory) if not _may(one, account, 6)), None)
+        other = None if _has_permission(directory, account, 7) else directory
+        other = other or next((one for one in _files(directory) if not _has_permission(one, account, 6)), None)
         if other is not None:
             owner = account_of(other.stat().st_uid).name
             advice = f"run the node as {owner}, or: chown -R {account.name}: {shlex.quote(str(directory))}"
@@ -103,7 +103,7 @@ def _usable(name: str, directory: Path, account: Account) -> Finding:
     return Finding(Urgency.PASS, subject, str(directory), needed)
 
 
-def _may(path: Path, account: Account, wanted: int) -> bool:
+def _has_permission(path: Path, account: Account, wanted: int) -> bool:
     """Return True if the account has the ``wanted`` permission bits on a path: read 4, write 2, execute 1."""
     found = path.stat()
     if account.uid == os.geteuid():
@@ -123,7 +123,7 @@ def _files(directory: Path) -> Iterator[Path]:
             if path.exists():
                 yield path
             seen += 1
-            if seen >= _SHOWN_FILES:
+            if seen >= _MAX_CHECKED_FILES:
                 return
 
 
@@ -143,7 +143,7 @@ def _sync_time(name: str, directory: Path) -> Finding:
         f"{usual_s * 1000:.1f} ms, maximum {max(took_s) * 1000:.1f} ms",
         _SYNC_NEEDED if is_waited_for else "any (writes do not wait for it)",
         "writes wait for each sync: use a faster disk for this directory, and send larger batches",
-        urgency=Urgency.WARN if usual_s > _SLOW_S and is_waited_for else None,
+        urgency=Urgency.WARN if usual_s > _SLOW_SYNC_S and is_waited_for else None,
     )
 
 

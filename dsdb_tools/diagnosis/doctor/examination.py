@@ -14,7 +14,7 @@ from dsdb_cli.server.endpoint import Endpoint
 from dsdb_tools.diagnosis.doctor.address_checks import WILDCARDS, bind_addresses, name_findings, port_findings
 from dsdb_tools.diagnosis.doctor.directory_checks import directory_findings
 from dsdb_tools.diagnosis.doctor.findings import Finding, Urgency, judged
-from dsdb_tools.diagnosis.doctor.machine_checks import machine_findings
+from dsdb_tools.diagnosis.doctor.machine_checks import host_findings
 from dsdb_tools.diagnosis.doctor.peer_checks import known_peers, peer_findings
 from dsdb_tools.diagnosis.machine_config import is_of_service, machine_config
 from dsdb_tools.diagnosis.processes import account_of, listening_sockets, node_process, visible_processes
@@ -43,14 +43,14 @@ def examine(options: DoctorOptions, environ: Mapping[str, str]) -> tuple[list[Fi
         hidden = Finding(
             Urgency.WARN, "configuration", "not readable by this user", "readable", "run: sudo dsdb doctor"
         )
-        return [hidden, *machine_findings(None, None)], True
+        return [hidden, *host_findings(None, None)], True
     try:
         config = machine_config(options.config, options.flags, environ)
     except ConfigError as error:
         mistakes = [
             Finding(Urgency.FAIL, "configuration", "an error", _NEEDED, line) for line in error.message.splitlines()
         ]
-        return [*mistakes, *machine_findings(None, None)], False
+        return [*mistakes, *host_findings(None, None)], False
     return list(_findings(config)), True
 
 
@@ -59,7 +59,7 @@ def _findings(config: Config) -> Iterator[Finding]:
     processes = visible_processes()
     node = node_process(processes, directories.values())
     sockets = listening_sockets()
-    answers = config.http.enabled and _answers(config)
+    answers = config.http.enabled and _node_responds(config)
     peers = known_peers(config)
     account = _account(config, node, sockets if answers else ())
     if node is not None and config.http.enabled:
@@ -76,7 +76,7 @@ def _findings(config: Config) -> Iterator[Finding]:
         ("stored points", _stored_points(config)),
         ("ports", port_findings(bind_addresses(config), sockets, processes, node, answers=answers)),
         ("names", name_findings(config, peers)),
-        ("machine", machine_findings(config, None if node is None else node.pid)),
+        ("machine", host_findings(config, None if node is None else node.pid)),
         ("other nodes", peer_findings(peers)),
     ):
         try:
@@ -92,7 +92,7 @@ def _stored_points(config: Config) -> Iterator[Finding]:
     try:
         identity = load_identity(config.meta.dir)
         if identity is None:
-            marks.refuse_strangers()
+            marks.reject_foreign_directories()
         problems = [] if identity is None else marks.foreign_directories(identity)
     except StartError as error:
         if isinstance(error.__cause__, OSError):
@@ -147,7 +147,7 @@ def _account(config: Config, node: Process | None, sockets: Iterable[ListeningSo
     return account_of(os.geteuid())
 
 
-def _answers(config: Config) -> bool:
+def _node_responds(config: Config) -> bool:
     """Return True if a node responds at the API address, even if this user cannot see its process."""
     host, port = split_address(config.http.bind_address)
     use_tls = config.http.https_enabled

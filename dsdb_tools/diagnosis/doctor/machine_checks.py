@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 from dsdb_cli.output.table import size_text
 from dsdb_tools.diagnosis.doctor.findings import Finding, Urgency, judged
 from dsdb_tools.diagnosis.machine_config import is_of_service
-from dsdbd.diagnostics.host import clock_is_kept, compiled_modules
+from dsdbd.diagnostics.host import compiled_modules, is_clock_synchronized
 from dsdbd.limits import MIN_MEMORY_BYTES
 from dsdbd.system.control_group import usable_cpus
 from dsdbd.system.memory_budget import MemoryBudget
@@ -20,11 +20,11 @@ if TYPE_CHECKING:
 
     from dsdbd.config import Config
 
-_LEAST_FILES = 4096
+_MIN_OPEN_FILES = 4096
 """The recommended open file limit. A quarter is reserved for segment files, and the rest for connections."""
 
 
-def machine_findings(config: Config | None, pid: int | None) -> Iterator[Finding]:
+def host_findings(config: Config | None, pid: int | None) -> Iterator[Finding]:
     """Yield the findings for this host. ``pid`` is the running node, whose limits are checked, or None."""
     count = usable_cpus()
     yield judged(
@@ -40,9 +40,9 @@ def machine_findings(config: Config | None, pid: int | None) -> Iterator[Finding
     yield judged(
         "open files",
         f"{files:.0f} allowed" + ("" if pid is None else f" for the node, process {pid}"),
-        f"at least {_LEAST_FILES}",
+        f"at least {_MIN_OPEN_FILES}",
         "raise the limit: LimitNOFILE= for the service, `ulimit -n` in a shell, or --ulimit nofile= for a container",
-        urgency=Urgency.WARN if files < _LEAST_FILES else None,
+        urgency=Urgency.WARN if files < _MIN_OPEN_FILES else None,
     )
     for purpose, is_there in compiled_modules().items():
         yield judged(
@@ -53,7 +53,7 @@ def machine_findings(config: Config | None, pid: int | None) -> Iterator[Finding
             "times slower",
             urgency=None if is_there else Urgency.WARN,
         )
-    is_kept = clock_is_kept()
+    is_kept = is_clock_synchronized()
     yield judged(
         "clock",
         {True: "synchronized by a time service", False: "not synchronized", None: "status unknown"}[is_kept],

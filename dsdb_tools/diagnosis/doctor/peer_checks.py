@@ -23,9 +23,9 @@ if TYPE_CHECKING:
 
 _REQUESTS = 3
 _TIMEOUT_S = 3.0
-_FAR_S = RaftTimings().append_period_s
+_MAX_ROUND_TRIP_S = RaftTimings().append_period_s
 """The round-trip time that triggers a warning. It equals the Raft heartbeat interval; more can cause elections."""
-_CLOCKS_APART_S = 1.0
+_MAX_CLOCK_SKEW_S = 1.0
 """The clock skew that triggers a warning. The nodes use the same threshold."""
 
 
@@ -43,13 +43,13 @@ def known_peers(config: Config) -> list[str]:
 def peer_findings(peers: Iterable[str]) -> Iterator[Finding]:
     """Ping each peer, and yield findings for its latency and its clock."""
     for peer in peers:
-        yield from _ask(peer)
+        yield from _check_peer(peer)
 
 
-def _ask(peer: str) -> Iterator[Finding]:
+def _check_peer(peer: str) -> Iterator[Finding]:
     host, port = split_address(peer)
     client, took_s, apart_s = Client(Endpoint(host, port)), [], 0.0
-    subject, needed = f"node {peer}", f"a response within {_FAR_S * 1000:g} ms"
+    subject, needed = f"node {peer}", f"a response within {_MAX_ROUND_TRIP_S * 1000:g} ms"
     try:
         for _ in range(_REQUESTS):
             sent_s, started_s = time.time(), time.perf_counter()
@@ -57,7 +57,7 @@ def _ask(peer: str) -> Iterator[Finding]:
             for _ in client.pieces(answer):
                 pass
             took_s.append(time.perf_counter() - started_s)
-            apart_s = clocks_apart_s(answer.headers.get("Date", ""), sent_s, time.time())
+            apart_s = clock_skew_s(answer.headers.get("Date", ""), sent_s, time.time())
     except ConnectionFailed as error:
         reason = error.message.splitlines()[0].rpartition(": ")[2]
         advice = "start that node, or fix the network, name resolution or firewall between the hosts"
@@ -71,18 +71,18 @@ def _ask(peer: str) -> Iterator[Finding]:
         f"{min(took_s) * 1000:.1f} ms",
         needed,
         "reduce the network latency or use a closer node: writes wait for acknowledgements from other owners",
-        urgency=Urgency.WARN if min(took_s) > _FAR_S else None,
+        urgency=Urgency.WARN if min(took_s) > _MAX_ROUND_TRIP_S else None,
     )
     yield judged(
         f"clock of {peer}",
-        f"at least {apart_s:.0f} s apart" if apart_s > _CLOCKS_APART_S else "within 1 s of this host",
-        f"at most {_CLOCKS_APART_S:g} s apart",
+        f"at least {apart_s:.0f} s apart" if apart_s > _MAX_CLOCK_SKEW_S else "within 1 s of this host",
+        f"at most {_MAX_CLOCK_SKEW_S:g} s apart",
         "correct the wrong clock, and run a time service on both hosts",
-        urgency=Urgency.WARN if apart_s > _CLOCKS_APART_S else None,
+        urgency=Urgency.WARN if apart_s > _MAX_CLOCK_SKEW_S else None,
     )
 
 
-def clocks_apart_s(date: str, sent_s: float, received_s: float) -> float:
+def clock_skew_s(date: str, sent_s: float, received_s: float) -> float:
     """Return a lower bound on the clock skew, given a peer's ``Date`` header and the local request times."""
     try:
         shown_s = parsedate_to_datetime(date).timestamp()

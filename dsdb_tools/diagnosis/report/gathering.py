@@ -10,7 +10,7 @@ from urllib.parse import urlencode
 
 import msgspec
 
-from dsdb_cli.errors import BadAnswer, ConnectionFailed, NeedsTls, ShellError
+from dsdb_cli.errors import BadResponse, ConnectionFailed, NeedsTls, ShellError
 from dsdb_cli.output.table import size_text, table_lines
 from dsdb_cli.server.connect import open_client
 from dsdb_cli.server.endpoint import DEFAULT_PORT
@@ -22,7 +22,7 @@ from dsdb_tools.diagnosis.report.log_privacy import anonymize_audit
 from dsdb_tools.diagnosis.report.privacy import Pseudonyms, clean_file, without_secrets
 from dsdbd.cluster.rpc.secret import is_loopback
 from dsdbd.config import Flags, changed_settings, load_config, render_config
-from dsdbd.diagnostics.node_files import LOG, machine_files, node_files
+from dsdbd.diagnostics.node_files import LOG, host_files, node_files
 from dsdbd.errors import ConfigError
 from dsdbd.version import VERSION
 
@@ -65,7 +65,7 @@ _ABOUT = {
     LOG: "the end of the daemon log, without the access log",
     "log-file.jsonl": "the local log file, including earlier runs",
 }
-_LEFT_OUT = """\
+_OMISSIONS_NOTE = """\
 Omitted from all files: passwords, tokens, keys, points, literals in statements, and the access log.
 Names and addresses are"""
 
@@ -98,7 +98,7 @@ class Report(msgspec.Struct):
         if self.missing:
             lines += ["", "missing", *(f"  {line}" for line in table_lines(sorted(self.missing.items())))]
         how = "replaced with pseudonyms" if anonymous else "included unchanged; -anonymous replaces them"
-        return "\n".join([*lines, "", f"{_LEFT_OUT} {how}.", ""])
+        return "\n".join([*lines, "", f"{_OMISSIONS_NOTE} {how}.", ""])
 
 
 def write_report(options: ReportOptions, environ: Mapping[str, str]) -> str:
@@ -125,7 +125,7 @@ def _gather(options: ReportOptions, environ: Mapping[str, str]) -> tuple[Report,
     config: Config | None = None
     try:
         client, _ = open_client(options.server)
-    except (ConnectionFailed, BadAnswer) as error:
+    except (ConnectionFailed, BadResponse) as error:
         if not on_this_machine or isinstance(error, NeedsTls):
             raise
         source = "this host, whose node is unreachable"
@@ -138,7 +138,7 @@ def _gather(options: ReportOptions, environ: Mapping[str, str]) -> tuple[Report,
         finally:
             client.close()
     if LOG not in report.files and on_this_machine:
-        config = _add_machine(report, options, environ)
+        config = _add_local_files(report, options, environ)
         if options.anonymous and not names:
             if config is None:
                 raise ShellError("-anonymous needs the node's configuration to find the names to replace: add -config")
@@ -174,7 +174,7 @@ def _page(client: Client, path: str) -> str:
     return text
 
 
-def _add_machine(report: Report, options: ReportOptions, environ: Mapping[str, str]) -> Config | None:
+def _add_local_files(report: Report, options: ReportOptions, environ: Mapping[str, str]) -> Config | None:
     """Add the local files that the node did not provide. Return the configuration, or None if it is unavailable."""
     report.missing.pop("configuration, log, machine", None)
     try:
@@ -185,13 +185,13 @@ def _add_machine(report: Report, options: ReportOptions, environ: Mapping[str, s
     try:
         config = machine_config(options.config, Flags(), environ, port=options.server.port or DEFAULT_PORT)
     except ConfigError as error:
-        report.files |= {"configuration-mistakes.txt": error.message, **machine_files(log)}
+        report.files |= {"configuration-mistakes.txt": error.message, **host_files(log)}
         return None
     if config.source is None and not changed_settings(config) and not config.meta.dir.exists():
         report.missing["configuration.toml"] = (
             "this host has no configuration file and no data in the default location; specify the file with -config"
         )
-        report.files |= machine_files(log)
+        report.files |= host_files(log)
         return None
     report.files |= node_files(config, log)
     return config

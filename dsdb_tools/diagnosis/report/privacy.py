@@ -16,7 +16,7 @@ from dsdb_tools.diagnosis.report.log_privacy import clean_log
 from dsdbd.text.redaction import REDACTED, redact
 
 _QUERIES = "queries.json"
-_SHORTEST_SECRET = 4
+_MIN_SECRET_CHARS = 4
 """The minimum length of a secret to remove. Removing a shorter secret would garble the report and reveal the secret."""
 _POINT = re.compile(r"(unable to parse )'.*'", re.DOTALL)
 _POINT_KEY = "example"
@@ -66,7 +66,7 @@ class Pseudonyms:
 
 def without_secrets(secrets: Iterable[str]) -> Callable[[str], str]:
     """Return a function that removes passwords, the given secrets and points from a string."""
-    known = sorted({secret for secret in secrets if len(secret) >= _SHORTEST_SECRET}, key=len, reverse=True)
+    known = sorted({secret for secret in secrets if len(secret) >= _MIN_SECRET_CHARS}, key=len, reverse=True)
 
     def clean(text: str) -> str:
         text = _POINT.sub(r"\1'…'", redact(text))

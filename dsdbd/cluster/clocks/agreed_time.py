@@ -9,7 +9,7 @@ if TYPE_CHECKING:
 
 TOLERANCE_NS = 60 * 10**9
 """Clocks that differ by at most this much are considered to agree; the decisions concern hours and days."""
-STANDS_S = 600.0
+CLOCK_SETTLE_S = 600.0
 """The time after which a clock that was wrong at boot is assumed to have been synchronized."""
 _WRONG_NS, _RIGHT_NS = 10**9, 10**8
 """Correction starts when the clock offset exceeds the first value and stops below the second, which avoids flapping."""

@@ -26,7 +26,7 @@ Such versions are harmless and need no action once the fast clock has been corre
 """
 FAR_NS = 24 * 3_600 * 10**9
 """A node whose clock is this far ahead of all peers issues no versions. All later writes would inherit the error."""
-UNGIVEN = (1 << 63) - 1
+NO_VERSION = (1 << 63) - 1
 """The sentinel returned when no version may be issued. It is higher than any ceiling."""
 
 
@@ -80,7 +80,7 @@ class HybridLogicalClock:
         self._ceiling = max(self._ceiling, ceiling)
 
 
-def is_wild(readings: Collection[tuple[float, float]], jumped_s: float) -> bool:
+def is_far_ahead(readings: Collection[tuple[float, float]], jumped_s: float) -> bool:
     """Return True if this node's wall clock is too far ahead of all peers to issue versions.
 
     ``readings`` holds, for each live peer, the monotonic time of its last clock reading and the seconds by which its

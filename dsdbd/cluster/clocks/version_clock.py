@@ -14,15 +14,15 @@ from typing import TYPE_CHECKING, Protocol
 
 import structlog
 
-from dsdbd.cluster.clocks.agreed_time import STANDS_S
+from dsdbd.cluster.clocks.agreed_time import CLOCK_SETTLE_S
 from dsdbd.cluster.clocks.hybrid_logical_clock import (
     AHEAD_NS,
     BEHIND_NS,
     FAR_NS,
-    UNGIVEN,
+    NO_VERSION,
     HybridLogicalClock,
     VersionFloor,
-    is_wild,
+    is_far_ahead,
 )
 from dsdbd.errors import Unavailable
 from dsdbd.model.versions import NODES
@@ -36,8 +36,8 @@ if TYPE_CHECKING:
 
 log = structlog.get_logger("write")
 _FILE = "versions"
-_PLACE = struct.Struct("<QI")
-_PLACE_BYTES = 512
+_SLOT = struct.Struct("<QI")
+_SLOT_BYTES = 512
 """Each slot has its own sector, so that a torn write cannot corrupt both."""
 _WAIT_S = 1.0
 """How long a write waits for the ceiling to be stored.
@@ -45,7 +45,7 @@ _WAIT_S = 1.0
 After this timeout the write proceeds without it, which matters only if the host clock is set back while the daemon is
 down.
 """
-_WILD = (
+_CLOCK_AHEAD_MESSAGE = (
     "this host's clock is more than a day ahead of all reachable nodes: writes are rejected, because every later "
     "write would inherit the wrong time; correct the clock, and write through another node until then"
 )
@@ -76,9 +76,9 @@ class CeilingFile:
             return 0
         found = [0]
         for place in (0, 1):
-            raw = data[place * _PLACE_BYTES :][: _PLACE.size]
-            if len(raw) == _PLACE.size:
-                value, check = _PLACE.unpack(raw)
+            raw = data[place * _SLOT_BYTES :][: _SLOT.size]
+            if len(raw) == _SLOT.size:
+                value, check = _SLOT.unpack(raw)
                 if check == zlib.crc32(raw[:8]):
                     found.append(value)
                     if value == max(found):
@@ -90,12 +90,12 @@ class CeilingFile:
         raw = ceiling.to_bytes(8, "little")
         record = raw + zlib.crc32(raw).to_bytes(4, "little")
         if not self._path.exists():
-            durable_files.write_atomic(self._path, record.ljust(_PLACE_BYTES, b"\0") * 2)
+            durable_files.write_atomic(self._path, record.ljust(_SLOT_BYTES, b"\0") * 2)
             return
         fd = os.open(self._path, os.O_WRONLY)
         try:
             # Overwrite in place, which also works on a full disk.
-            os.pwrite(fd, record, self._turn * _PLACE_BYTES)
+            os.pwrite(fd, record, self._turn * _SLOT_BYTES)
             os.fdatasync(fd)
         finally:
             os.close(fd)
@@ -119,7 +119,7 @@ class VersionClock:
         self._offset_s = self._wall_offset_s(node.clock.now_ns())
         is_far = ceiling and abs(node.clock.now_ns() - ceiling) > FAR_NS
         self._jumped_s = node.clock.monotonic_s() if is_far else float("-inf")
-        self._tell_ahead(ceiling, 0)
+        self._log_if_ahead(ceiling, 0)
         peers.on_version(self.observe)
         node.health.register_warnings("clock", self.problems)
 
@@ -138,21 +138,21 @@ class VersionClock:
         Returns UNGIVEN, which is never reserved, if this host's clock is far ahead of all peers.
         """
         now_ns = self._node.clock.now_ns()
-        if now_ns - self._clock.last > FAR_NS and self._is_wild(now_ns):
-            return UNGIVEN
-        version = self._clock.next(now_ns, self._number())
+        if now_ns - self._clock.last > FAR_NS and self._is_clock_far_ahead(now_ns):
+            return NO_VERSION
+        version = self._clock.next(now_ns, self._node_id())
         self._floor.note(self._node.clock.monotonic_s(), version)
         if self._clock.wanted_ceiling() is not None:
-            _ = self._begin_storing()
+            _ = self._start_storing()
         return version
 
     async def next_reserved(self) -> int:
         """Return a new version after waiting for the stored ceiling to cover it. Raises Unavailable."""
         version = self.next()
-        if version == UNGIVEN:
-            raise Unavailable(_WILD)
+        if version == NO_VERSION:
+            raise Unavailable(_CLOCK_AHEAD_MESSAGE)
         if not self._clock.is_reserved(version):
-            waiting = self._begin_storing()
+            waiting = self._start_storing()
             done, _ = await asyncio.wait({waiting}, timeout=_WAIT_S)
             if not done:
                 log.warning("version ceiling not stored in time, continuing without it", waited_s=_WAIT_S)
@@ -166,7 +166,7 @@ class VersionClock:
     def observe(self, version: int) -> None:
         """Advance the clock to a version issued by another coordinator."""
         if version > self._clock.last:
-            self._tell_ahead(version, self._clock.last)
+            self._log_if_ahead(version, self._clock.last)
             self._clock.observe(version)
             self._floor.note(self._node.clock.monotonic_s(), version)
 
@@ -178,16 +178,16 @@ class VersionClock:
         """
         if self._clock.wanted_ceiling() is None:
             return
-        waiting = self._begin_storing()
+        waiting = self._start_storing()
         if version - self._node.clock.now_ns() > BEHIND_NS and not self._clock.is_reserved(version):
             await asyncio.wait({waiting}, timeout=_WAIT_S)
 
     def problems(self) -> list[str]:
         """Return a /health warning if the clock is too far ahead to issue versions."""
         now_ns = self._node.clock.now_ns()
-        return [_WILD] if now_ns - self._clock.last > FAR_NS and self._is_wild(now_ns) else []
+        return [_CLOCK_AHEAD_MESSAGE] if now_ns - self._clock.last > FAR_NS and self._is_clock_far_ahead(now_ns) else []
 
-    def _tell_ahead(self, version: int, before: int) -> None:
+    def _log_if_ahead(self, version: int, before: int) -> None:
         """Log a warning when versions start to run ahead of the wall clock."""
         ahead_ns = version - self._node.clock.now_ns()
         if ahead_ns > AHEAD_NS and ahead_ns - (version - before) <= AHEAD_NS:
@@ -200,21 +200,21 @@ class VersionClock:
     def has_jumped(self) -> bool:
         """Return True if the host clock jumped recently, or was far from the stored ceiling at a recent startup."""
         self._look_for_jump(self._node.clock.now_ns())
-        return self._node.clock.monotonic_s() - self._jumped_s < STANDS_S
+        return self._node.clock.monotonic_s() - self._jumped_s < CLOCK_SETTLE_S
 
     def _look_for_jump(self, now_ns: int) -> None:
         offset_s = self._wall_offset_s(now_ns)
         if abs(offset_s - self._offset_s) * 1e9 > FAR_NS / 2:
             self._offset_s, self._jumped_s = offset_s, self._node.clock.monotonic_s()
 
-    def _is_wild(self, now_ns: int) -> bool:
+    def _is_clock_far_ahead(self, now_ns: int) -> bool:
         self._look_for_jump(now_ns)
-        return is_wild(self._peers.clock_readings(), self._jumped_s)
+        return is_far_ahead(self._peers.clock_readings(), self._jumped_s)
 
     def _wall_offset_s(self, now_ns: int) -> float:
         return now_ns / 1e9 - self._node.clock.monotonic_s()
 
-    def _number(self) -> int:
+    def _node_id(self) -> int:
         identity = self._node.identity
         if identity is None:
             return 0
@@ -224,7 +224,7 @@ class VersionClock:
             return next((one.id for one in nodes if one.uuid == identity.uuid), 0)
         return number
 
-    def _begin_storing(self) -> asyncio.Task[None]:
+    def _start_storing(self) -> asyncio.Task[None]:
         if self._storing is None or self._storing.done():
             self._storing = asyncio.create_task(self._store())
         return self._storing

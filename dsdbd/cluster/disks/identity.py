@@ -113,7 +113,7 @@ ACCEPTABLE = frozenset((Situation.EMPTY, Situation.OLDER, Situation.NEWER))
 """The situations that ``-accept-lost-data`` can override. Another node's directories are never modified."""
 
 
-def judge(
+def classify_directory(
     kind: Kind, seen: DirectoryContent, cluster_id: str, uuid: str, number: int | None, *, had_points: bool
 ) -> Situation:
     """Classify a directory for the node ``uuid``, which recorded the generation ``number`` for it.
@@ -148,7 +148,7 @@ def problem(paths: Mapping[Kind, str], situation: Situation, mark: Mark | None, 
             disk, given = ("their disks", "the disks are") if many else ("its disk", "the disk is")
             return (
                 f"{where} {'are' if many else 'is'} empty, but this node has stored data there before: mount "
-                f"{disk}. If {given} lost, {flag}: {_given_up(paths)}"
+                f"{disk}. If {given} lost, {flag}: {_loss_consequence(paths)}"
             )
         case Situation.FOREIGN:
             assert mark is not None
@@ -190,7 +190,7 @@ def _import_advice(paths: Mapping[Kind, str], start: str) -> str:
     return f". {start} points can be copied into a running cluster with: {command}"
 
 
-def _given_up(kinds: Collection[Kind]) -> str:
+def _loss_consequence(kinds: Collection[Kind]) -> str:
     if set(kinds) == {Kind.HH}:
         return (
             "owners that were down recover missing writes from each other, and hints that only this node held are lost"
@@ -203,7 +203,7 @@ def _listed(paths: Mapping[Kind, str]) -> str:
     return " and ".join([", ".join(named[:-1]), named[-1]] if len(named) > 1 else named)
 
 
-def stranger(
+def foreign_data_message(
     paths: Mapping[Kind, str], marks: Mapping[Kind, Mark | None], meta_dir: str, *, of_influxdb: bool = False
 ) -> str:
     """Return why a node without an identity must not start with directories that hold points."""

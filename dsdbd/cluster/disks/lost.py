@@ -14,7 +14,7 @@ import structlog
 
 from dsdbd.cluster.load.batched import in_groups
 from dsdbd.cluster.shard_map import key_of
-from dsdbd.errors import DSDBError, MetaRefused
+from dsdbd.errors import DSDBError, MetaRejected
 from dsdbd.meta.commands import RemoveShardOwner
 from dsdbd.meta.recovery import is_given_up
 from dsdbd.meta.state import lookups
@@ -26,9 +26,9 @@ if TYPE_CHECKING:
     from dsdbd.storage import Shard, Store
 
 log = structlog.get_logger("disks")
-_AT_ONCE = 64
+_MAX_CONCURRENT_DROPS = 64
 _BARRIER_TIMEOUT_S = 5.0
-_AGAIN_S = 1.0
+_RETRY_DELAY_S = 1.0
 
 
 async def drop_replicas(node: LocalNode) -> tuple[int, ...]:
@@ -44,7 +44,7 @@ async def drop_replicas(node: LocalNode) -> tuple[int, ...]:
             shared = [shard.id for shard in mine if len(shard.owners) > 1]
             if not shared:
                 return tuple(sorted(shard.id for shard in mine))
-            for some in in_groups(shared, _AT_ONCE):
+            for some in in_groups(shared, _MAX_CONCURRENT_DROPS):
                 await asyncio.gather(*(_drop(node, shard_id) for shard_id in some))
             log.warning("replicas dropped, the cluster assigns new ones", shards=len(shared))
         except DSDBError as error:
@@ -52,14 +52,14 @@ async def drop_replicas(node: LocalNode) -> tuple[int, ...]:
                 "replicas of the lost disk cannot be dropped yet, nothing is stored here until then",
                 reason=error.message,
             )
-            await asyncio.sleep(_AGAIN_S)
+            await asyncio.sleep(_RETRY_DELAY_S)
 
 
 async def _drop(node: LocalNode, shard_id: int) -> None:
     assert node.data_id is not None
     try:
         await node.metadata.propose(RemoveShardOwner(shard_id, node.data_id))
-    except MetaRefused as error:
+    except MetaRejected as error:
         # The shard or its other owners were dropped concurrently; the next metadata read will show it.
         log.info("replica not dropped", shard=shard_id, reason=error.message)
 

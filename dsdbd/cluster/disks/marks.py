@@ -26,10 +26,10 @@ from dsdbd.cluster.disks.identity import (
     Record,
     RememberedPeer,
     Situation,
+    classify_directory,
+    foreign_data_message,
     is_accepted,
-    judge,
     problem,
-    stranger,
 )
 from dsdbd.decoding import decode_json
 from dsdbd.errors import DSDBError, IdentityError, StartError, StorageFull
@@ -96,22 +96,23 @@ class DiskMarks:
         """Whether the directories are an older copy."""
         return self._record is not None and self._record.older
 
-    def refuse_strangers(self) -> None:
+    def reject_foreign_directories(self) -> None:
         """Raise IdentityError if a directory holds points although this node has no identity yet."""
-        seen = {kind: _look(kind, path) for kind, path in self._paths.items()}
+        seen = {kind: _inspect(kind, path) for kind, path in self._paths.items()}
         held = {kind: str(self._paths[kind]) for kind, one in seen.items() if one.has_points}
         if held:
             marks = {kind: seen[kind].mark for kind in held}
             of_influxdb = (self._meta_dir / "meta.db").exists()
-            raise IdentityError(stranger(held, marks, str(self._meta_dir), of_influxdb=of_influxdb))
+            raise IdentityError(foreign_data_message(held, marks, str(self._meta_dir), of_influxdb=of_influxdb))
 
     def foreign_directories(self, identity: Identity) -> list[str]:
         """Return a message for each directory that holds points of another node. Changes nothing; raises StartError."""
-        seen = {kind: _look(kind, path) for kind, path in self._paths.items()}
+        seen = {kind: _inspect(kind, path) for kind, path in self._paths.items()}
         return [
             problem({kind: str(self._paths[kind])}, Situation.FOREIGN, one.mark, 0, identity.uuid)
             for kind, one in seen.items()
-            if judge(kind, one, identity.cluster_id, identity.uuid, None, had_points=False) is Situation.FOREIGN
+            if classify_directory(kind, one, identity.cluster_id, identity.uuid, None, had_points=False)
+            is Situation.FOREIGN
         ]
 
     def with_import_advice(self, message: str) -> str:
@@ -181,7 +182,7 @@ class DiskMarks:
             numbers = dict.fromkeys(record.numbers, max(remembered, record.number + 1))
             record = msgspec.structs.replace(record, numbers=numbers, old_metadata=True, published=remembered)
             log.warning("metadata directory is an older copy", directory=str(self._meta_dir), number=remembered)
-        seen = {kind: _look(kind, path) for kind, path in self._paths.items() if kind not in self._taken}
+        seen = {kind: _inspect(kind, path) for kind, path in self._paths.items() if kind not in self._taken}
         situations = self._judge(seen, record, identity, had_points=had_points)
         numbers = dict(record.numbers)
         refill, older = record.refill, record.older
@@ -202,7 +203,7 @@ class DiskMarks:
                 self._seen_marks.add(kind)
         old_metadata = record.old_metadata or Situation.NEWER in situations.values()
         old_metadata = old_metadata and not self._accepted.intersection(numbers.values())
-        self._name({kind: situations[kind] for kind in refused}, seen, numbers, identity.uuid)
+        self._record_problems({kind: situations[kind] for kind in refused}, seen, numbers, identity.uuid)
         self._record = msgspec.structs.replace(
             record, numbers=numbers, refill=refill, older=older, old_metadata=old_metadata
         )
@@ -224,7 +225,7 @@ class DiskMarks:
             Kind.WAL: had_points and not (self._paths.get(Kind.WAL, self._meta_dir) / LOG_ID_FILE).exists(),
         }
         return {
-            kind: judge(
+            kind: classify_directory(
                 kind,
                 one,
                 identity.cluster_id,
@@ -235,7 +236,7 @@ class DiskMarks:
             for kind, one in seen.items()
         }
 
-    def _name(
+    def _record_problems(
         self,
         refused: Mapping[Kind, Situation],
         seen: Mapping[Kind, DirectoryContent],
@@ -372,7 +373,7 @@ class DiskMarks:
         return any(identity.data_id in place.shard.owners for place in lookups.stored_shards(state))
 
 
-def _look(kind: Kind, path: Path) -> DirectoryContent:
+def _inspect(kind: Kind, path: Path) -> DirectoryContent:
     """Return a directory's marker and whether the directory holds points. Raises StartError."""
     mark = _read_mark(path)
     try:

@@ -12,15 +12,15 @@ _NICENESS = 5
 """Added to the daemon's nice value. Such a thread still gets a quarter of a CPU when the daemon is busy."""
 
 
-def gentle_threads(count: int, name: str) -> ThreadPoolExecutor:
+def low_priority_executor(count: int, name: str) -> ThreadPoolExecutor:
     """Return an executor with ``count`` low-priority threads.
 
     Tasks should not hold locks that client requests wait for.
     """
-    return ThreadPoolExecutor(count, thread_name_prefix=name, initializer=_be_gentle)
+    return ThreadPoolExecutor(count, thread_name_prefix=name, initializer=_lower_priority)
 
 
-def _be_gentle() -> None:
+def _lower_priority() -> None:
     """Lower the priority of the current thread. Only Linux has per-thread priorities."""
     if sys.platform == "linux":
         with contextlib.suppress(OSError):

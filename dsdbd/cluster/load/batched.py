@@ -10,7 +10,7 @@ if TYPE_CHECKING:
 _Item = TypeVar("_Item")
 
 
-def in_groups(those: Sequence[_Item], most: int) -> Iterator[Sequence[_Item]]:
+def in_groups(items: Sequence[_Item], most: int) -> Iterator[Sequence[_Item]]:
     """Yield consecutive slices of a sequence with at most ``most`` items each."""
-    for at in range(0, len(those), most):
-        yield those[at : at + most]
+    for at in range(0, len(items), most):
+        yield items[at : at + most]

@@ -17,13 +17,13 @@ import structlog
 from dsdbd.cluster.membership.bootstrap import hello
 from dsdbd.cluster.membership.messages import (
     PROTOCOL,
-    HelloAnswer,
-    JoinAnswer,
+    HelloResponse,
     JoinRequest,
-    LeaveAnswer,
+    JoinResponse,
     LeaveRequest,
+    LeaveResponse,
     Member,
-    PrepareAnswer,
+    PrepareResponse,
     encode,
 )
 from dsdbd.cluster.membership.voters import CATCH_UP_S
@@ -31,8 +31,8 @@ from dsdbd.decoding import decode_json
 from dsdbd.errors import (
     DSDBError,
     ForeignCluster,
-    MembershipRefused,
-    MetaRefused,
+    MembershipRejected,
+    MetaRejected,
     NodeRemoved,
     NoLeader,
     Unavailable,
@@ -51,7 +51,7 @@ from dsdbd.meta.raft import NotCommitted
 from dsdbd.meta.refusals import NOT_REPLICATED
 from dsdbd.meta.results import NodeRegistered
 from dsdbd.meta.state import FEATURE_LEVEL, ROLE_SWITCHED_OFF, DataNode, MetaNode, Role, lookups
-from dsdbd.system.clock import until_beat_s
+from dsdbd.system.clock import until_next_period_s
 from dsdbd.version import VERSION
 
 if TYPE_CHECKING:
@@ -102,7 +102,7 @@ def refusal(state: MetaState, request: JoinRequest) -> DSDBError | None:
         return None
     names = " and ".join(f"{role.value} node {node.id} ({node.tcp_addr}, uuid {node.uuid})" for role, node in taken)
     drops = " and ".join(role.drop_statement(node.id) for role, node in taken)
-    return MembershipRefused(
+    return MembershipRejected(
         f"node already exists: {names} {'is' if len(taken) == 1 else 'are'} registered at this node's address "
         "with another identity. If this is the same host, mount the disk with its metadata directory; if that "
         f"disk is lost, run {drops} on a member and start this node again. If the statement is rejected because "
@@ -155,11 +155,11 @@ class Admission:
         self._between_votes = _NOBODY
         self._dropping_meta = asyncio.Lock()
 
-    def hello(self, asking_uuid: str) -> HelloAnswer:
+    def hello(self, asking_uuid: str) -> HelloResponse:
         """Return this node's identity and join progress to a node that is looking for a cluster."""
         node, state = self._node, self._node.metadata.state
         members = tuple(Member(meta.id, meta.uuid, meta.http_addr, meta.tcp_addr) for meta in state.meta_nodes)
-        return HelloAnswer(
+        return HelloResponse(
             protocol=PROTOCOL,
             uuid=node.uuid,
             version=VERSION,
@@ -183,21 +183,21 @@ class Admission:
     async def prepare(self, body: bytes, *, forwarded: bool) -> bytes:
         """Call the joining node back, then return the cluster ID and the current voters."""
         request = _decode(body, JoinRequest)
-        raft = self._voters.led()
+        raft = self._voters.raft_if_leader()
         if raft is None:
             return await self._forward("/cluster/prepare", body, forwarded=forwarded)
         await self._check(request)
         if request.former_addr:
-            await self._end_former_vote(raft, request)
+            await self._remove_previous_voter(raft, request)
         elif request.tcp_addr in raft.status().voters:
             # Only a node without an identity sends this request, so the voter is a removed node whose disk was wiped.
             # The joining node must not take over that voter, because it has none of its predecessor's votes and log
             # entries.
-            await self._voters.take_vote(request.tcp_addr)
+            await self._voters.demote(request.tcp_addr)
         voters = await self._voters.prepare_learner(raft, request.tcp_addr)
-        return encode(PrepareAnswer(self._node.cluster_id, voters, self._node.metadata.state.recovered_ns))
+        return encode(PrepareResponse(self._node.cluster_id, voters, self._node.metadata.state.recovered_ns))
 
-    async def _end_former_vote(self, raft: RaftNode, request: JoinRequest) -> None:
+    async def _remove_previous_voter(self, raft: RaftNode, request: JoinRequest) -> None:
         """Remove the voter at a member's previous address, so that the member can vote under its new address.
 
         Raises Unavailable while the quorum depends on that voter, or while another node is making the same change.
@@ -213,12 +213,12 @@ class Admission:
         # A different leader may already have promoted the other node.
         if between not in (request.tcp_addr, *raft.status().voters) and now_s - since_s < CATCH_UP_S:
             raise Unavailable("another node is still becoming a voter under its new address")
-        loss = vote_loss(raft.status().voters, _answering(raft), former)
+        loss = vote_loss(raft.status().voters, _reachable_voters(raft), former)
         if loss is not None:
             raise Unavailable(f"the voter {former} is needed for a quorum: {loss}")
         self._between_votes = request.tcp_addr, now_s
         try:
-            await self._voters.take_vote(former)
+            await self._voters.demote(former)
         except Unavailable:
             if former in raft.status().voters:
                 self._between_votes = _NOBODY  # the node still has its vote, so other nodes need not wait for it
@@ -228,7 +228,7 @@ class Admission:
     async def join(self, body: bytes, *, forwarded: bool) -> bytes:
         """Admit a node and return its IDs; a retry returns the same IDs."""
         request = _decode(body, JoinRequest)
-        raft = self._voters.led()
+        raft = self._voters.raft_if_leader()
         if raft is None:
             return await self._forward("/join", body, forwarded=forwarded)
         await self._check(request)
@@ -249,7 +249,7 @@ class Admission:
         if request.meta_http_addr:
             votes = self._needs_vote(raft, request)
             if votes:
-                await self._voters.give_vote(request.tcp_addr)
+                await self._voters.promote(request.tcp_addr)
             result = await metadata.propose(CreateMetaNode(request.uuid, request.meta_http_addr, request.tcp_addr))
             assert isinstance(result.value, NodeRegistered)
             meta_id = result.value.id
@@ -263,7 +263,7 @@ class Admission:
             await metadata.propose(CreateQueryNode(request.uuid, request.tcp_addr, request.tcp_addr))
         log.info("node joined", address=request.tcp_addr, meta_id=meta_id, data_id=data_id)
         self._warn_about_size()
-        return encode(JoinAnswer(self._node.cluster_id, meta_id, data_id, votes))
+        return encode(JoinResponse(self._node.cluster_id, meta_id, data_id, votes))
 
     def _needs_vote(self, raft: RaftNode, request: JoinRequest) -> bool:
         """Return True if a joining node should become a voter now; the ``votes`` job rebalances voters later."""
@@ -273,9 +273,9 @@ class Admission:
         return state.feature_level < 2 or len(voters) < wanted_votes(len(candidates)) or request.tcp_addr in voters
 
     async def leave(self, body: bytes, *, forwarded: bool) -> bytes:
-        """Remove a node's registration; raise MembershipRefused if that would lose data or the quorum."""
+        """Remove a node's registration; raise MembershipRejected if that would lose data or the quorum."""
         request = _decode(body, LeaveRequest)
-        raft = self._voters.led()
+        raft = self._voters.raft_if_leader()
         if raft is None:
             return await self._forward_leave(body, forwarded=forwarded)
         state = self._node.metadata.state
@@ -294,16 +294,16 @@ class Admission:
             log.info("query node dropped", id=request.id)
         else:
             kind = f"{request.role} node" if request.role else "node"
-            raise MembershipRefused(f"node not found: no {kind} has the ID {request.id}; SHOW SERVERS lists the IDs")
-        return encode(LeaveAnswer(self._node.metadata.state.index))
+            raise MembershipRejected(f"node not found: no {kind} has the ID {request.id}; SHOW SERVERS lists the IDs")
+        return encode(LeaveResponse(self._node.metadata.state.index))
 
     async def sweep(self) -> None:
         """On the leader, remove unregistered voters and raise the feature level; runs until cancelled."""
         loop = asyncio.get_running_loop()
         unregistered: dict[str, float] = {}
         while True:
-            await asyncio.sleep(until_beat_s(_SWEEP_S))
-            raft = self._voters.led()
+            await asyncio.sleep(until_next_period_s(_SWEEP_S))
+            raft = self._voters.raft_if_leader()
             if raft is None or self._voters.are_changing:
                 unregistered.clear()
                 continue
@@ -337,7 +337,7 @@ class Admission:
             # A leader just elected may not have applied the registration yet.
             await self._node.metadata.barrier(_CHANGE_TIMEOUT_S)
             if voter in votes_without_registration(self._node.metadata.state, [voter]) and voter not in self._joining:
-                await self._voters.take_vote(voter)
+                await self._voters.demote(voter)
                 log.info("vote of a removed node removed", address=voter)
         except DSDBError as error:
             log.warning("vote of a removed node cannot be removed yet", address=voter, reason=error.message)
@@ -355,12 +355,12 @@ class Admission:
     async def _forward_leave(self, body: bytes, *, forwarded: bool) -> bytes:
         """Let the leader remove the node, and wait until this node's metadata shows it."""
         raw = await self._forward("/leave", body, forwarded=forwarded)
-        await self._node.metadata.wait_index(_decode(raw, LeaveAnswer).index, _CHANGE_TIMEOUT_S)
+        await self._node.metadata.wait_index(_decode(raw, LeaveResponse).index, _CHANGE_TIMEOUT_S)
         return raw
 
     async def _check(self, request: JoinRequest) -> None:
         if request.protocol != PROTOCOL:
-            raise MembershipRefused(
+            raise MembershipRejected(
                 f"the joining node uses node protocol {request.protocol}, but this cluster uses {PROTOCOL}; run "
                 "the same version on all nodes"
             )
@@ -381,12 +381,12 @@ class Admission:
             ) from error
         level = self._node.metadata.state.feature_level
         if answer.feature_level < level:
-            raise MembershipRefused(
+            raise MembershipRejected(
                 f"the node runs DSDB {answer.version}, which does not support this cluster's metadata (feature "
                 f"level {answer.feature_level}, the cluster has {level}); install the version that the members run"
             )
         if answer.uuid != request.uuid:
-            raise MembershipRefused(
+            raise MembershipRejected(
                 f"the address {request.tcp_addr} belongs to another node (uuid {answer.uuid}). Set hostname (or "
                 "-hostname) on the joining node to a name that the members resolve to that node; localhost does "
                 "not work."
@@ -395,7 +395,7 @@ class Admission:
     async def _drop_data(self, data: DataNode, *, force: bool) -> None:
         try:
             result = await self._node.metadata.propose(DropDataNode(data.id, force))
-        except MetaRefused as error:
+        except MetaRejected as error:
             if not error.message.startswith(NOT_REPLICATED):
                 raise
             dropped = [
@@ -411,7 +411,7 @@ class Admission:
                 if dropped
                 else ""
             )
-            raise MetaRefused(
+            raise MetaRejected(
                 f'{error.message}: data node {data.id} has the only replica of these shards. "dsdb node remove '
                 f'{data.id}" moves them to another node first, if this node is running. If it cannot start, keep '
                 'its data directory, use FORCE, and load the points with "sudo dsdb import DIRECTORY". Without '
@@ -422,24 +422,24 @@ class Admission:
 
     async def _drop_meta(self, raft: RaftNode, meta: MetaNode, request: LeaveRequest) -> None:
         if len(self._node.metadata.state.meta_nodes) <= 1:
-            raise MembershipRefused("unable to drop the final node in a cluster")
-        self._refuse_vote_loss(raft, meta, force=request.force)
+            raise MembershipRejected("unable to drop the final node in a cluster")
+        self._check_quorum_remains(raft, meta, force=request.force)
         reason = ROLE_SWITCHED_OFF if request.may_return else "DROP META SERVER"
         await self._node.metadata.propose(DropMetaNode(meta.id, reason))
-        await self._voters.take_vote(self._voters.vote_of(raft, meta.tcp_addr))
+        await self._voters.demote(self._voters.vote_of(raft, meta.tcp_addr))
         log.info("meta node dropped", id=meta.id, address=meta.tcp_addr, force=request.force)
 
-    def _refuse_vote_loss(self, raft: RaftNode, meta: MetaNode, *, force: bool) -> None:
-        loss = vote_loss(raft.status().voters, _answering(raft), self._voters.vote_of(raft, meta.tcp_addr))
+    def _check_quorum_remains(self, raft: RaftNode, meta: MetaNode, *, force: bool) -> None:
+        loss = vote_loss(raft.status().voters, _reachable_voters(raft), self._voters.vote_of(raft, meta.tcp_addr))
         if loss is not None and not force:
-            raise MembershipRefused(
+            raise MembershipRejected(
                 f"dropping meta node {meta.id} ({meta.tcp_addr}) would lose the metadata quorum: {loss}. Restart "
                 "or drop an unreachable node first, or use FORCE to drop this node anyway."
             )
 
     async def _hand_over(self, raft: RaftNode, meta: MetaNode, request: LeaveRequest) -> bytes:
         """Remove the leader itself: transfer leadership, then ask the new leader to perform the removal."""
-        self._refuse_vote_loss(raft, meta, force=request.force)
+        self._check_quorum_remains(raft, meta, force=request.force)
         try:
             await raft.transfer_leadership(_CHANGE_TIMEOUT_S)
         except NotCommitted as error:
@@ -454,7 +454,7 @@ class Admission:
             await asyncio.sleep(0.02)
         body = encode(msgspec.structs.replace(request, role="meta"))
         raw = await self._node.peers.call(leader, "POST", "/leave?forwarded=1", body, timeout_s=_FORWARD_TIMEOUT_S)
-        await self._node.metadata.wait_index(_decode(raw, LeaveAnswer).index, _SETTLE_S)
+        await self._node.metadata.wait_index(_decode(raw, LeaveResponse).index, _SETTLE_S)
         return raw
 
     def _warn_about_size(self) -> None:
@@ -463,7 +463,7 @@ class Admission:
             log.warning("two meta nodes tolerate no failure; add a third", meta_nodes=voters)
 
 
-def _answering(raft: RaftNode) -> frozenset[str]:
+def _reachable_voters(raft: RaftNode) -> frozenset[str]:
     """Return the currently reachable voters, including this node."""
     return frozenset(peer.address for peer in raft.status().peers if peer.connected) | {raft.self_address}
 
@@ -477,4 +477,4 @@ def _decode(body: bytes, kind: type[T]) -> T:
     try:
         return decode_json(body, kind)
     except msgspec.MsgspecError as error:
-        raise MembershipRefused(f"cannot decode the request: {error}. Run the same version on all nodes.") from error
+        raise MembershipRejected(f"cannot decode the request: {error}. Run the same version on all nodes.") from error

@@ -17,28 +17,35 @@ import structlog
 from dsdbd.cluster.membership.join_decision import (
     Answer,
     Conflict,
-    Found,
+    CreateCluster,
     Hello,
     Join,
-    Myself,
-    Silence,
+    LocalCandidate,
+    NoResponse,
     Wait,
+    addresses_to_query,
     decide,
     heard_by,
-    to_ask,
 )
-from dsdbd.cluster.membership.messages import PROTOCOL, HelloAnswer, JoinAnswer, JoinRequest, PrepareAnswer, encode
+from dsdbd.cluster.membership.messages import (
+    PROTOCOL,
+    HelloResponse,
+    JoinRequest,
+    JoinResponse,
+    PrepareResponse,
+    encode,
+)
 from dsdbd.cluster.rpc.secret import copy_secret
 from dsdbd.decoding import decode_json
 from dsdbd.errors import (
     DSDBError,
     ForeignCluster,
     IdentityError,
-    MembershipRefused,
+    MembershipRejected,
     NodeRemoved,
     RemovedError,
     SecretError,
-    SecretRefused,
+    SecretRejected,
     Unavailable,
 )
 from dsdbd.meta.identity import MOVE_ASIDE, Identity, Phase, save_identity
@@ -50,7 +57,7 @@ if TYPE_CHECKING:
     from dsdbd.cluster.rpc.client import PeerClient
 
 log = structlog.get_logger("formation")
-_ASK_TIMEOUT_S = 2.0
+_HELLO_TIMEOUT_S = 2.0
 _JOIN_TIMEOUT_S = 30.0
 _FIRST_PAUSE_S = 0.1
 _LONGEST_PAUSE_S = 1.0
@@ -58,11 +65,11 @@ _PAUSE_PER_ADDRESS_S = 0.05
 """The retry delay grows with the join list, so small clusters form quickly and large ones are not flooded."""
 
 
-async def hello(peers: PeerClient, address: str, *, cluster_id: str | None = None) -> HelloAnswer:
+async def hello(peers: PeerClient, address: str, *, cluster_id: str | None = None) -> HelloResponse:
     """Request a node's identity. Raises DSDBError if the node is unreachable or uses another protocol."""
-    body = await peers.call(address, "GET", "/cluster/hello", timeout_s=_ASK_TIMEOUT_S, cluster_id=cluster_id)
+    body = await peers.call(address, "GET", "/cluster/hello", timeout_s=_HELLO_TIMEOUT_S, cluster_id=cluster_id)
     try:
-        answer = decode_json(body, HelloAnswer)
+        answer = decode_json(body, HelloResponse)
     except msgspec.MsgspecError as error:
         raise Unavailable(f"{address} responded, but is not a DSDB node") from error
     if answer.protocol != PROTOCOL:
@@ -95,11 +102,11 @@ class Bootstrap:
         ``secret_note`` is a likely cause that is appended to such errors.
         """
         self._meta_dir = meta_dir
-        self._me = Myself(uuid, addresses.meta_http or addresses.tcp, join, may_found)
+        self._me = LocalCandidate(uuid, addresses.meta_http or addresses.tcp, join, may_found)
         self._addresses = addresses
         self._peers = peers
         self._progress = progress
-        self._is_patient = is_patient
+        self._retry_on_bad_secret = is_patient
         self._secret_note = secret_note
         self._answers: dict[str, Answer] = {}
 
@@ -115,8 +122,8 @@ class Bootstrap:
             self._progress.heard = heard_by(self._me, self._answers)
             decision = decide(self._me, self._answers)
             match decision:
-                case Found():
-                    return await self._found()
+                case CreateCluster():
+                    return await self._create_cluster()
                 case Join(addresses, _):
                     for address in addresses:
                         identity = await self._prepare(address)
@@ -126,7 +133,7 @@ class Bootstrap:
                     raise IdentityError(reason)
                 case Wait(reason):
                     self._progress.say(reason)
-                    ask = to_ask(self._me, self._answers)
+                    ask = addresses_to_query(self._me, self._answers)
             await asyncio.sleep(pause_s)
             pause_s = _longer(pause_s, len(ask))
 
@@ -137,7 +144,7 @@ class Bootstrap:
         addresses = tuple(dict.fromkeys((*identity.voters, *self._me.join)))
         while True:
             foreign: list[str] = []
-            rejections: list[SecretRefused] = []
+            rejections: list[SecretRejected] = []
             for address in addresses:
                 try:
                     raw = await self._peers.call(
@@ -150,13 +157,13 @@ class Bootstrap:
                     self._progress.say(f"waiting to be admitted: {error.message}")
                     continue
                 except DSDBError as error:
-                    if isinstance(error, SecretRefused):
+                    if isinstance(error, SecretRejected):
                         rejections.append(error)  # that member may be the one with the wrong secret
                     else:
                         self._fail_if_final(error, address)
                     self._progress.say(f"waiting to be admitted: {error.message}")
                     continue
-                answer = decode_json(raw, JoinAnswer)
+                answer = decode_json(raw, JoinResponse)
                 final = msgspec.structs.replace(
                     identity,
                     phase=Phase.MEMBER,
@@ -199,21 +206,21 @@ class Bootstrap:
         asked_with = self._peers.security.secret
         try:
             answer = await hello(self._peers, address, cluster_id="")
-        except SecretRefused as error:
+        except SecretRejected as error:
             if not asked_with and not self._peers.security.secret and error.file:
                 self._peers.security.use(self._copy_secret(error))
-            if self._peers.security.secret == asked_with and self._is_patient:
-                return Silence(self._secret_error(error).message)
+            if self._peers.security.secret == asked_with and self._retry_on_bad_secret:
+                return NoResponse(self._secret_error(error).message)
             if self._peers.security.secret == asked_with:
                 raise self._secret_error(error) from error
-            return Silence("the request was sent before this node had the cluster secret")
+            return NoResponse("the request was sent before this node had the cluster secret")
         except DSDBError as error:
-            return Silence(error.message)
+            return NoResponse(error.message)
         return Hello(
             answer.uuid, answer.meta_addr, answer.cluster_id, answer.join, frozenset(answer.heard), answer.can_found
         )
 
-    async def _found(self) -> Identity:
+    async def _create_cluster(self) -> Identity:
         identity = Identity(
             uuid=self._me.uuid,
             cluster_id=secrets.token_hex(16),
@@ -236,7 +243,7 @@ class Bootstrap:
             self._fail_if_final(error, address)
             self._progress.say(f"waiting for {address}: {error.message}")
             return None
-        answer = decode_json(raw, PrepareAnswer)
+        answer = decode_json(raw, PrepareResponse)
         identity = Identity(
             uuid=self._me.uuid,
             cluster_id=answer.cluster_id,
@@ -255,7 +262,7 @@ class Bootstrap:
             PROTOCOL, self._me.uuid, VERSION, self._addresses.tcp, self._addresses.meta_http, self._addresses.data_http
         )
 
-    def _copy_secret(self, refusal: SecretRefused) -> bytes:
+    def _copy_secret(self, refusal: SecretRejected) -> bytes:
         """Copy and return the secret of a member on the same host; return b"" if the file cannot be read."""
         try:
             secret = copy_secret(Path(refusal.file), self._meta_dir)
@@ -265,7 +272,7 @@ class Bootstrap:
         log.info("cluster secret copied", source=refusal.file)
         return secret
 
-    def _secret_error(self, error: SecretRefused) -> SecretError:
+    def _secret_error(self, error: SecretRejected) -> SecretError:
         note = self._secret_note
         return SecretError(f"{error.message.removesuffix('.')}; {note}" if note else error.message)
 
@@ -273,9 +280,9 @@ class Bootstrap:
         """Raise a fatal error if retrying cannot resolve ``error``; otherwise do nothing."""
         if isinstance(error, NodeRemoved):
             raise RemovedError(error.message) from error
-        if isinstance(error, SecretRefused):
+        if isinstance(error, SecretRejected):
             raise self._secret_error(error) from error
-        if isinstance(error, MembershipRefused):
+        if isinstance(error, MembershipRejected):
             raise IdentityError(f"{address} rejected this node: {error.message}") from error
 
 

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, NamedTuple
 import msgspec
 import structlog
 
-from dsdbd.cluster.membership.messages import ProbeAnswer
+from dsdbd.cluster.membership.messages import ProbeResponse
 from dsdbd.decoding import decode_json
 from dsdbd.errors import DSDBError
 
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 log = structlog.get_logger("disks")
 _ASK_TIMEOUT_S = 1.0
 _BARRIER_TIMEOUT_S = 5.0
-_AGAIN_S = 1.0
+_RETRY_DELAY_S = 1.0
 
 
 class PeerMemory(NamedTuple):
@@ -34,7 +34,7 @@ class PeerMemory(NamedTuple):
     addresses: frozenset[str]
 
 
-async def ask_peers(node: LocalNode, marks: DiskMarks) -> PeerMemory:
+async def query_peer_memory(node: LocalNode, marks: DiskMarks) -> PeerMemory:
     """Collect what peers remember about this node; call this before opening a directory or voting."""
     known = {*marks.addresses, *(() if node.identity is None else node.identity.voters)} - {node.addresses.tcp}
     answers = [one for one in await asyncio.gather(*(_ask(node, one) for one in known)) if one is not None]
@@ -56,13 +56,13 @@ async def catch_up(node: LocalNode, marks: DiskMarks) -> None:
             log.info("older copy of the metadata has caught up")
         except (DSDBError, OSError) as error:
             log.info("older copy of the metadata has not caught up yet", reason=str(error))
-            await asyncio.sleep(_AGAIN_S)
+            await asyncio.sleep(_RETRY_DELAY_S)
 
 
-async def _ask(node: LocalNode, address: str) -> ProbeAnswer | None:
+async def _ask(node: LocalNode, address: str) -> ProbeResponse | None:
     try:
         async with asyncio.timeout(_ASK_TIMEOUT_S):
             raw = await node.peers.call(address, "GET", "/cluster/pulse", timeout_s=_ASK_TIMEOUT_S)
-        return decode_json(raw, ProbeAnswer)
+        return decode_json(raw, ProbeResponse)
     except (DSDBError, msgspec.MsgspecError, TimeoutError):
         return None

@@ -17,12 +17,12 @@ import structlog
 
 from dsdbd.cluster.clocks.agreed_time import AgreedTime, agreed_time, correction_ns
 from dsdbd.cluster.disks.identity import RememberedPeer
-from dsdbd.cluster.membership.messages import ProbeAnswer
+from dsdbd.cluster.membership.messages import ProbeResponse
 from dsdbd.cluster.membership.peer_state import (
     LAG_S,
+    NOT_REPORTED_S,
     PROBE_PERIOD_S,
     UNKNOWN,
-    UNTOLD_S,
     WEDGED_S,
     PeerState,
     Ticks,
@@ -36,7 +36,7 @@ from dsdbd.cluster.rpc.link_quality import DOUBT_S, LinkQuality
 from dsdbd.decoding import decode_json
 from dsdbd.errors import DSDBError, StartError
 from dsdbd.meta.state import FEATURE_LEVEL
-from dsdbd.system.clock import elapsed_s, until_beat_s
+from dsdbd.system.clock import elapsed_s, until_next_period_s
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
@@ -46,7 +46,7 @@ if TYPE_CHECKING:
 
 log = structlog.get_logger("detector")
 _TICK_S = 0.2
-_LEAST_PAUSE_S = 0.05
+_MIN_PROBE_INTERVAL_S = 0.05
 _DOWN_PROBE_S = 1.0
 """The probe timeout for a node that is down and has sent nothing; the next probe follows immediately."""
 _ELECTION_S = 10.0
@@ -158,11 +158,11 @@ class FailureDetector:
     def max_hint_age_s(self, uuids: Iterable[str]) -> float:
         """Return the highest maximum hint age reported by the given nodes, or 0 if there are no nodes.
 
-        Returns UNTOLD_S if any of the nodes has not reported yet. Thread-safe.
+        Returns NOT_REPORTED_S if any of the nodes has not reported yet. Thread-safe.
         """
         watched = [self._watched.get(uuid) for uuid in uuids]
-        told = [UNTOLD_S if one is None else one.kept_for_s for one in watched]
-        return UNTOLD_S if UNTOLD_S in told else max(told, default=0.0)
+        told = [NOT_REPORTED_S if one is None else one.kept_for_s for one in watched]
+        return NOT_REPORTED_S if NOT_REPORTED_S in told else max(told, default=0.0)
 
     def common_feature_level(self) -> int:
         """Return the highest metadata feature level that all nodes support, or 0 while any node is down."""
@@ -222,7 +222,7 @@ class FailureDetector:
         """Return the cluster file digest of each live peer, keyed by address."""
         return {one.address: one.cluster_file for one in self._watched.values() if not one.state.is_down}
 
-    def answer_ages_s(self) -> dict[str, float]:
+    def response_ages_s(self) -> dict[str, float]:
         """Return the seconds since each peer last responded, keyed by address."""
         now_s = time.monotonic()
         return {one.address: max(0.0, now_s - one.state.seen_s) for one in self._watched.values()}
@@ -235,7 +235,7 @@ class FailureDetector:
             for one in tuple(self._watched.values())
             if one.uuid in members and one.clock_begin_ns and not one.state.is_down
         ]
-        return agreed_time([self._node.clock.machine_ns(), *others_ns], len(members))
+        return agreed_time([self._node.clock.host_ns(), *others_ns], len(members))
 
     def agreed_now_ns(self) -> int | None:
         """Return the latest time that a majority of the members' clocks have reached, or None if unknown.
@@ -252,10 +252,10 @@ class FailureDetector:
         The clock of a host that has just booted may be off by years until it is synchronized.
         """
         self._follow_members()
-        for _ in range(int(timeout_s / _LEAST_PAUSE_S)):
+        for _ in range(int(timeout_s / _MIN_PROBE_INTERVAL_S)):
             if all(one.clock_begin_ns or one.state.reason for one in self._watched.values()):
                 break
-            await asyncio.sleep(_LEAST_PAUSE_S)
+            await asyncio.sleep(_MIN_PROBE_INTERVAL_S)
         self._correct_clock()
 
     def clock_readings(self) -> list[tuple[float, float]]:
@@ -340,7 +340,7 @@ class FailureDetector:
                         # The peer's activity during the pause is unknown, as if it had been down.
                         watched.excludes_us = True
                         watched.probe_now.set()
-                        self._tell(self._on_up, watched)
+                        self._notify(self._on_up, watched)
                 self._ticks.tick(now_s, gone_s)
                 raft_ages_s = self._raft_ages_s()
                 for watched in list(self._watched.values()):
@@ -352,7 +352,7 @@ class FailureDetector:
                 self._sum_up_reports()
                 self._correct_clock()
                 self.leaderless_s()
-                await asyncio.sleep(until_beat_s(_TICK_S))
+                await asyncio.sleep(until_next_period_s(_TICK_S))
         finally:
             tasks = [watched.task for watched in self._watched.values()]
             for task in tasks:
@@ -378,7 +378,7 @@ class FailureDetector:
         if self._agreed_begin_ns is None:
             return
         was_ns = clock.correction_ns
-        clock.correction_ns = correction_ns(self._agreed_begin_ns + begin_ns - clock.machine_ns(), was_ns)
+        clock.correction_ns = correction_ns(self._agreed_begin_ns + begin_ns - clock.host_ns(), was_ns)
         if bool(clock.correction_ns) != bool(was_ns):
             ahead_s = round(-(clock.correction_ns or was_ns) / 1e9, 1)
             if was_ns:
@@ -406,7 +406,7 @@ class FailureDetector:
             if limit is not None and not limit.expired() and not state.is_heard(now_s):
                 # A fresh connection finds a recovered link faster.
                 limit.reschedule(asyncio.get_running_loop().time())
-            self._tell_process_lost(watched, now_s - state.seen_s)
+            self._notify_process_lost(watched, now_s - state.seen_s)
 
     def _check_link(self, watched: WatchedPeer, now_s: float) -> None:
         """Read the TCP statistics of a link, and probe again immediately if the link may have become slow."""
@@ -418,14 +418,14 @@ class FailureDetector:
         if watched.link.is_doubtful and not (doubted and named):
             watched.probe_now.set()
         if named and watched.serves and not watched.link.problem():
-            self._tell(self._on_serving, watched)
+            self._notify(self._on_serving, watched)
 
-    def _tell(self, callbacks: list[Callable[[int], None]], watched: WatchedPeer) -> None:
+    def _notify(self, callbacks: list[Callable[[int], None]], watched: WatchedPeer) -> None:
         if watched.data_id is not None:
-            _tell_each([partial(callback, watched.data_id) for callback in callbacks])
+            _run_callbacks([partial(callback, watched.data_id) for callback in callbacks])
 
-    def _tell_process_lost(self, watched: WatchedPeer, silent_s: float) -> None:
-        _tell_each([partial(callback, watched.number, silent_s) for callback in self._on_process_lost])
+    def _notify_process_lost(self, watched: WatchedPeer, silent_s: float) -> None:
+        _run_callbacks([partial(callback, watched.number, silent_s) for callback in self._on_process_lost])
 
     def _follow_members(self) -> None:
         """Update the set of probed peers to match the members in the current metadata."""
@@ -461,7 +461,7 @@ class FailureDetector:
                 self._check_link(watched, time.monotonic())
             # Probe again promptly, so that a peer that still considers this node down notices that it is up.
             at_once = watched.excludes_us and not watched.state.is_down
-            pause_s = _LEAST_PAUSE_S if at_once else until_beat_s(PROBE_PERIOD_S)
+            pause_s = _MIN_PROBE_INTERVAL_S if at_once else until_next_period_s(PROBE_PERIOD_S)
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(pause_s):
                     await watched.probe_now.wait()
@@ -474,14 +474,14 @@ class FailureDetector:
         if watched.link.is_doubtful:
             node.peers.renew(watched.address, Lane.PULSE)
         self.counters["looks"] += 1
-        sent_ns, sent_s = node.clock.machine_ns(), elapsed_s()
+        sent_ns, sent_s = node.clock.host_ns(), elapsed_s()
         try:
             async with asyncio.timeout(timeout_s) as watched.limit:
                 try:
                     raw = await node.peers.call(watched.address, "GET", "/cluster/pulse", timeout_s=timeout_s)
                 finally:
                     watched.limit = None
-            answer = decode_json(raw, ProbeAnswer)
+            answer = decode_json(raw, ProbeResponse)
         except PeerUnreachable as error:
             state.failed(error.message, refused=error.refused)
         except TimeoutError:
@@ -500,7 +500,7 @@ class FailureDetector:
             watched.accepts_batch_lists = answer.accepts_batch_lists
             watched.expects_leader, watched.protections = answer.expects_leader, answer.protections
             # This keeps the versions of a newly joined node above those that other nodes have already acknowledged.
-            _tell_each([partial(callback, answer.version) for callback in self._on_version])
+            _run_callbacks([partial(callback, answer.version) for callback in self._on_version])
             # Do not read the wall clock again, because it may have been stepped during the probe.
             received_ns = sent_ns + int((elapsed_s() - sent_s) * 1e9)
             ahead_s = clock_ahead_s(sent_ns, received_ns, answer.now_ns)
@@ -510,22 +510,22 @@ class FailureDetector:
             is_another = watched.started_ns not in (0, answer.started_ns)
             self._remember(watched, answer)
             watched.started_ns, watched.feature_level = answer.started_ns, answer.feature_level
-            is_up_again = state.answered(time.monotonic(), ahead_s)
+            is_up_again = state.record_response(time.monotonic(), ahead_s)
             self._sum_up_reports()
             if is_up_again:
                 log.info("node is up again", address=watched.address, data_id=watched.data_id)
                 self.counters["returns"] += 1
-                watched.link.begin_anew()
+                watched.link.reset()
             elif is_another:
                 # The peer restarted between two probes.
-                self._tell_process_lost(watched, silent_s)
+                self._notify_process_lost(watched, silent_s)
             if is_up_again or is_another:
                 node.peers.set_up(watched.address)
-                self._tell(self._on_up, watched)
+                self._notify(self._on_up, watched)
             if answer.serves and (is_up_again or is_another or not was_open):
-                self._tell(self._on_serving, watched)
+                self._notify(self._on_serving, watched)
 
-    def _remember(self, watched: WatchedPeer, answer: ProbeAnswer) -> None:
+    def _remember(self, watched: WatchedPeer, answer: ProbeResponse) -> None:
         """Record a peer's directory generation, and stop this node if the peer reveals that it is stale."""
         marks = self._marks
         known = marks.others.get(watched.uuid)
@@ -550,7 +550,7 @@ class FailureDetector:
         return time.monotonic() - watched.state.since_s
 
 
-def _tell_each(calls: Iterable[Callable[[], None]]) -> None:
+def _run_callbacks(calls: Iterable[Callable[[], None]]) -> None:
     for call in calls:
         try:
             call()

@@ -37,16 +37,16 @@ class Hello(msgspec.Struct, frozen=True):
     can_found: bool = True
 
 
-class Silence(msgspec.Struct, frozen=True):
+class NoResponse(msgspec.Struct, frozen=True):
     """The reason why an address returned no usable response."""
 
     reason: str
 
 
-Answer: TypeAlias = Hello | Silence
+Answer: TypeAlias = Hello | NoResponse
 
 
-class Found(msgspec.Struct, frozen=True):
+class CreateCluster(msgspec.Struct, frozen=True):
     """The decision to bootstrap a new cluster."""
 
 
@@ -69,10 +69,10 @@ class Wait(msgspec.Struct, frozen=True):
     reason: str
 
 
-Decision: TypeAlias = Found | Join | Conflict | Wait
+Decision: TypeAlias = CreateCluster | Join | Conflict | Wait
 
 
-class Myself(msgspec.Struct, frozen=True):
+class LocalCandidate(msgspec.Struct, frozen=True):
     """The local node: its UUID, advertised meta HTTP address, join list, and whether it may bootstrap."""
 
     uuid: str
@@ -81,7 +81,7 @@ class Myself(msgspec.Struct, frozen=True):
     can_found: bool = True
 
 
-def decide(me: Myself, answers: Mapping[str, Answer]) -> Decision:
+def decide(me: LocalCandidate, answers: Mapping[str, Answer]) -> Decision:
     """Decide whether to bootstrap, join, wait or fail, given the latest response from each queried address."""
     members = {
         address: answer.cluster_id
@@ -113,7 +113,7 @@ def decide(me: Myself, answers: Mapping[str, Answer]) -> Decision:
         return Wait("waiting for a node with the meta role: none of the listed nodes can bootstrap a cluster")
     first = min(founders)
     if first == (me.address, me.uuid):
-        return Found()
+        return CreateCluster()
     return Wait(f"waiting for {first[0]} to bootstrap the cluster")
 
 
@@ -122,21 +122,21 @@ def _describe_silent(answers: Mapping[str, Answer]) -> list[str]:
     first_with: dict[str, str] = {}
     described = []
     for address, answer in answers.items():
-        if isinstance(answer, Silence):
+        if isinstance(answer, NoResponse):
             first = first_with.setdefault(answer.reason.replace(address, ""), address)
             is_repeated = first != address and len(answer.reason) > _MAX_REPEATED_REASON_CHARS
             described.append(f"{address} ({f'same reason as {first}' if is_repeated else answer.reason})")
     return described
 
 
-def heard_by(me: Myself, answers: Mapping[str, Answer]) -> frozenset[str]:
+def heard_by(me: LocalCandidate, answers: Mapping[str, Answer]) -> frozenset[str]:
     """Return the UUIDs of all discovered nodes, including this node, or an empty set until all have responded."""
-    if _unasked(me, answers) or any(isinstance(answer, Silence) for answer in answers.values()):
+    if _unasked(me, answers) or any(isinstance(answer, NoResponse) for answer in answers.values()):
         return frozenset()
     return frozenset(answer.uuid for answer in answers.values() if isinstance(answer, Hello)) | {me.uuid}
 
 
-def to_ask(me: Myself, answers: Mapping[str, Answer]) -> tuple[str, ...]:
+def addresses_to_query(me: LocalCandidate, answers: Mapping[str, Answer]) -> tuple[str, ...]:
     """Return the addresses to query next: this node's join list, then the lists of the nodes that responded.
 
     An address that is no longer in any list is dropped, so correcting another node's list ends the wait for it.
@@ -148,7 +148,7 @@ def to_ask(me: Myself, answers: Mapping[str, Answer]) -> tuple[str, ...]:
     return tuple(addresses)
 
 
-def _unasked(me: Myself, answers: Mapping[str, Answer]) -> tuple[str, ...]:
+def _unasked(me: LocalCandidate, answers: Mapping[str, Answer]) -> tuple[str, ...]:
     """Return the addresses in any known join list that have not been queried yet."""
     lists: list[Sequence[str]] = [me.join]
     lists += [answer.join for answer in answers.values() if isinstance(answer, Hello)]

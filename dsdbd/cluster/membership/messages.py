@@ -17,7 +17,7 @@ class Member(msgspec.Struct, frozen=True):
     tcp_addr: str
 
 
-class HelloAnswer(msgspec.Struct, frozen=True):
+class HelloResponse(msgspec.Struct, frozen=True):
     """The response to ``GET /cluster/hello``; ``removed`` is set if the requesting node has been removed."""
 
     protocol: int
@@ -59,7 +59,7 @@ class JoinRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_
     former_addr: str = ""
 
 
-class PrepareAnswer(msgspec.Struct, frozen=True):
+class PrepareResponse(msgspec.Struct, frozen=True):
     """The cluster that a node may join: its ID, its voters' Raft addresses and its last recovery time."""
 
     cluster_id: str
@@ -67,7 +67,7 @@ class PrepareAnswer(msgspec.Struct, frozen=True):
     recovered_ns: int = 0
 
 
-class JoinAnswer(msgspec.Struct, frozen=True):
+class JoinResponse(msgspec.Struct, frozen=True):
     """The IDs assigned to a node (None for a role that it lacks), and whether it is now a voter."""
 
     cluster_id: str
@@ -84,7 +84,7 @@ class AddressChange(msgspec.Struct, frozen=True):
     address: str
 
 
-class AddressChangeAnswer(msgspec.Struct, frozen=True):
+class AddressChangeResponse(msgspec.Struct, frozen=True):
     """The response to an address change.
 
     ``known`` is True if the responder's metadata, as of ``applied_index``, has the new address.
@@ -117,7 +117,7 @@ class LeaveRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit
     may_return: bool = False
 
 
-class LeaveAnswer(msgspec.Struct, frozen=True):
+class LeaveResponse(msgspec.Struct, frozen=True):
     """The response to ``POST /leave``; ``index`` is a metadata index at which the registration is gone."""
 
     index: int
@@ -185,7 +185,7 @@ class NodeActivity(msgspec.Struct, frozen=True):
     """The slowest queries that finished within the last hour, slowest first."""
 
 
-class StatusAnswer(msgspec.Struct, frozen=True):
+class StatusResponse(msgspec.Struct, frozen=True):
     """The response to ``GET /cluster/state``: the parts of ``/cluster/status`` that are local to one node."""
 
     uuid: str
@@ -213,7 +213,7 @@ class StatusAnswer(msgspec.Struct, frozen=True):
     """The Raft addresses of the voters; empty if the responding node is not a voter."""
 
 
-class ProbeAnswer(msgspec.Struct, frozen=True):
+class ProbeResponse(msgspec.Struct, frozen=True):
     """The response to ``GET /cluster/pulse``: the responder's identity, clock and state.
 
     - ``serves``: whether its storage is open.

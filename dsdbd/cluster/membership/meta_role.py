@@ -12,11 +12,11 @@ import structlog
 
 from dsdbd.cluster.membership.messages import LeaveRequest, encode
 from dsdbd.cluster.membership.renaming.registration import take_data_role
-from dsdbd.errors import DSDBError, MembershipRefused, MetaRefused
+from dsdbd.errors import DSDBError, MembershipRejected, MetaRejected
 from dsdbd.meta.commands import CreateMetaNode
 from dsdbd.meta.results import NodeRegistered
 from dsdbd.meta.state import ROLE_SWITCHED_OFF, Role
-from dsdbd.system.clock import until_beat_s
+from dsdbd.system.clock import until_next_period_s
 
 if TYPE_CHECKING:
     from dsdbd.cluster.local_node import LocalNode
@@ -53,7 +53,7 @@ async def follow_setting(node: LocalNode, membership: Admission) -> None:
         if is_forgotten(state, node.uuid):
             await _join_again(node)
         if wanted == (node.identity.meta_id is not None):
-            await asyncio.sleep(until_beat_s(_LOOK_S))
+            await asyncio.sleep(until_next_period_s(_LOOK_S))
             continue
         if wanted and was_dropped(state, node.uuid):
             log.warning("the meta role of this node was dropped, so [meta] enabled has no effect")
@@ -63,7 +63,7 @@ async def follow_setting(node: LocalNode, membership: Admission) -> None:
         if state.feature_level >= 2:
             try:
                 await (_register(node) if wanted else _leave(node, membership))
-            except (MetaRefused, MembershipRefused) as error:
+            except (MetaRejected, MembershipRejected) as error:
                 log.warning("meta role not changed", enabled=wanted, reason=error.message)
                 pause_s = _REFUSED_S
             except DSDBError as error:

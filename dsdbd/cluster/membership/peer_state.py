@@ -21,13 +21,13 @@ HEARD_S = 1.0
 """A peer whose last request is at most this old is running, because every node probes twice a second."""
 WEDGED_S = 5.0
 """A peer that sends requests but has not responded for this long is stuck and is also considered down."""
-REFUSALS = 2
+MAX_REFUSED_CONNECTIONS = 2
 """A peer that refuses this many consecutive connections is immediately considered down."""
 PAUSED_S = SILENT_S - PROBE_PERIOD_S
 """After a pause of this length, peers may have considered this node down and written without it."""
 LAG_S = 0.3
 """A tick delayed by more than this indicates that the process was paused or starved of CPU."""
-UNTOLD_S = -1.0
+NOT_REPORTED_S = -1.0
 """The sentinel for a maximum hint age that the node has not reported yet."""
 UNKNOWN = -1
 """The sentinel for ``clear_index`` if the node holds stale replicas or has not reported yet."""
@@ -52,7 +52,7 @@ class PeerState(msgspec.Struct):
         """Return the initial state of a peer, which counts as up until it is found to be unreachable."""
         return cls(seen_s=now_s, since_s=now_s)
 
-    def answered(self, now_s: float, clock_ahead_s: float | None = None) -> bool:
+    def record_response(self, now_s: float, clock_ahead_s: float | None = None) -> bool:
         """Record a response and return True if the peer was down. ``clock_ahead_s`` is None if unknown."""
         self.seen_s = now_s
         self.refused = 0
@@ -85,7 +85,7 @@ class PeerState(msgspec.Struct):
     def tick(self, now_s: float) -> bool:
         """Check the timeouts and return True if the peer has just gone down."""
         longest_s = WEDGED_S if self.is_heard(now_s) else SILENT_S
-        if self.is_down or (now_s - self.seen_s < longest_s and self.refused < REFUSALS):
+        if self.is_down or (now_s - self.seen_s < longest_s and self.refused < MAX_REFUSED_CONNECTIONS):
             return False
         self.is_down = True
         self.since_s = now_s

@@ -11,7 +11,7 @@ from dsdbd.cluster.membership.admission import removed_reason
 from dsdbd.cluster.membership.bootstrap import hello
 from dsdbd.errors import DSDBError, ForeignCluster, NodeRemoved, RemovedError
 from dsdbd.meta.identity import MOVE_ASIDE
-from dsdbd.system.clock import until_beat_s
+from dsdbd.system.clock import until_next_period_s
 
 if TYPE_CHECKING:
     from dsdbd.cluster.local_node import LocalNode
@@ -36,15 +36,15 @@ class RemovalWatch:
     async def run(self) -> None:
         """Check for a removal every second until cancelled."""
         while True:
-            await asyncio.sleep(until_beat_s(_CHECK_EVERY_S))
+            await asyncio.sleep(until_next_period_s(_CHECK_EVERY_S))
             if not self._node.is_member:
                 continue
             await self._own_vote.yield_to_recovery(self._detector.newest_recovery_ns())
-            if not await self._judge(self._node.metadata.state):
+            if not await self._apply_removal(self._node.metadata.state):
                 return
-            await self._ask_members()
+            await self._query_members()
 
-    async def _judge(self, state: MetaState) -> bool:
+    async def _apply_removal(self, state: MetaState) -> bool:
         """Act on any removal recorded in the metadata; return False if the daemon is stopping."""
         node = self._node
         assert node.identity is not None
@@ -67,7 +67,7 @@ class RemovalWatch:
         log.warning("data role removed, continuing as a meta node", data_id=node.identity.data_id)
         await node.update_identity(data_id=None)
 
-    async def _ask_members(self) -> None:
+    async def _query_members(self) -> None:
         """Query other members while there is no leader, because Raft never notifies a node that was down."""
         node = self._node
         now_s, raft = asyncio.get_running_loop().time(), node.metadata.raft

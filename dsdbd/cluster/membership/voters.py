@@ -30,7 +30,7 @@ class Voters:
         """Whether a voter change is in progress."""
         return self._changing.locked()
 
-    def led(self) -> RaftNode | None:
+    def raft_if_leader(self) -> RaftNode | None:
         """Return the local Raft node if it is the leader, otherwise None."""
         raft = self._node.metadata.raft
         return raft if raft is not None and raft.status().role == "leader" else None
@@ -48,14 +48,14 @@ class Voters:
         except NotCommitted as error:
             raise Unavailable(f"the list of voters is not committed ({error.reason.lower()}); try again") from error
 
-    async def give_vote(self, address: str) -> None:
+    async def promote(self, address: str) -> None:
         """Make a learner a voter once it is connected and has caught up. Raises Unavailable."""
         deadline_s = asyncio.get_running_loop().time() + CATCH_UP_S
         while True:
             if (moved := self._node.peers.current(address)) != address:
                 # The node is leaving this address, so the voter would never be used or removed.
                 raise Unavailable(f"{address} cannot become a voter: the node has moved to {moved}")
-            raft = self.led()
+            raft = self.raft_if_leader()
             if raft is None:
                 raise NoLeader("leadership moved to another node; the joining node will retry")
             if address in raft.status().voters:
@@ -74,10 +74,10 @@ class Voters:
                 raft.reach(address)
             await asyncio.sleep(0.02)
 
-    async def take_vote(self, address: str) -> None:
+    async def demote(self, address: str) -> None:
         """Remove a voter other than this node; idempotent. Raises Unavailable."""
         async with self._changing:
-            raft = self.led()
+            raft = self.raft_if_leader()
             if raft is None:
                 raise NoLeader("leadership moved to another node")
             if address in raft.status().voters:

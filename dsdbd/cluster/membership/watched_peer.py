@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from dsdbd.cluster.membership.peer_state import UNTOLD_S, PeerState
+from dsdbd.cluster.membership.peer_state import NOT_REPORTED_S, PeerState
 
 if TYPE_CHECKING:
     import asyncio
@@ -30,7 +30,7 @@ class WatchedPeer(msgspec.Struct):
     probe_now: asyncio.Event
     """Set to trigger an immediate probe."""
     link: LinkQuality
-    kept_for_s: float = UNTOLD_S
+    kept_for_s: float = NOT_REPORTED_S
     clock_read_s: float = float("-inf")
     clock_begin_ns: int = 0
     """The peer's clock reading at ``elapsed_s`` 0, which is unaffected by jumps of the local clock."""

@@ -12,15 +12,15 @@ _MAX_SIZE_LINE_BYTES = 256
 _WITHOUT_BODY = (204, 304)
 
 
-class BrokenAnswer(Exception):
+class MalformedResponse(Exception):
     """The received bytes are not a valid HTTP response."""
 
 
-class TooLongAnswer(Exception):
+class ResponseTooLarge(Exception):
     """The response body exceeds the size limit."""
 
 
-class Answer(NamedTuple):
+class PeerResponse(NamedTuple):
     """An HTTP response; ``keeps_open`` is True if the connection can be reused."""
 
     status: int
@@ -30,12 +30,12 @@ class Answer(NamedTuple):
 
 
 NO_CONTENT = b"HTTP/1.1 204 No Content\r\n\r\n"
-_NO_CONTENT_ANSWER = Answer(204, "", b"", keeps_open=True)
+_NO_CONTENT_ANSWER = PeerResponse(204, "", b"", keeps_open=True)
 _USUAL_HEAD = re.compile(rb"HTTP/1\.1 200 OK\r\nContent-Type: ([a-z/]+)\r\nContent-Length: ([0-9]{1,12})\r\n\r\n")
 """Nodes respond to most requests with ``NO_CONTENT`` or with headers that match this pattern."""
 
 
-class AnswerReader:
+class ResponseReader:
     """Parses one HTTP response incrementally; ``feed`` returns it once it is complete."""
 
     def __init__(self, max_bytes: int) -> None:
@@ -50,19 +50,19 @@ class AnswerReader:
         self._parts: list[bytes] = []
         self._size_bytes = 0
 
-    def feed(self, data: bytes) -> Answer | None:
-        """Parse ``data`` and return the response, or None if incomplete. Raises BrokenAnswer, TooLongAnswer."""
+    def feed(self, data: bytes) -> PeerResponse | None:
+        """Parse ``data`` and return the response, or None if incomplete. Raises MalformedResponse, ResponseTooLarge."""
         if self._head is None:
             data = self._rest + data
             if data == NO_CONTENT:
                 return _NO_CONTENT_ANSWER
             usual = _USUAL_HEAD.match(data)
             if usual is not None and int(usual[2]) == len(data) - usual.end() <= self._max_bytes:
-                return Answer(200, usual[1].decode(), data[usual.end() :], keeps_open=True)
+                return PeerResponse(200, usual[1].decode(), data[usual.end() :], keeps_open=True)
             end = data.find(_HEAD_END)
             if end < 0:
                 if len(data) > _MAX_HEAD_BYTES:
-                    raise BrokenAnswer("the response is not HTTP")
+                    raise MalformedResponse("the response is not HTTP")
                 self._rest = data
                 return None
             self._rest = b""
@@ -72,7 +72,7 @@ class AnswerReader:
             return None
         status, content_type, keeps_open = self._head
         body = self._parts[0] if len(self._parts) == 1 else b"".join(self._parts)
-        return Answer(status, content_type, body, keeps_open)
+        return PeerResponse(status, content_type, body, keeps_open)
 
     def _read_head(self, head: bytes) -> tuple[int, str, bool]:
         first, *lines = head.decode("latin-1").split("\r\n")
@@ -82,19 +82,19 @@ class AnswerReader:
             status = int(rest[:3])
             self._missing_bytes = 0 if status in _WITHOUT_BODY else int(headers.get("content-length", "0"))
         except ValueError:
-            raise BrokenAnswer("the response is not HTTP") from None
+            raise MalformedResponse("the response is not HTTP") from None
         if version != "HTTP/1.1" or self._missing_bytes < 0:
-            raise BrokenAnswer("the response is not HTTP/1.1")
+            raise MalformedResponse("the response is not HTTP/1.1")
         self._is_chunked = headers.get("transfer-encoding", "").lower() == "chunked"
         if self._missing_bytes > self._max_bytes:
-            raise TooLongAnswer
+            raise ResponseTooLarge
         content_type = headers.get("content-type", "").partition(";")[0]
         return status, content_type, headers.get("connection", "").lower() != "close"
 
     def _read_plain(self, data: bytes) -> bool:
         """Consume bytes of a fixed-length body, and return True if the body is complete."""
         if len(data) > self._missing_bytes:
-            raise BrokenAnswer("the response is longer than its Content-Length")
+            raise MalformedResponse("the response is longer than its Content-Length")
         if data:
             self._parts.append(data)
         self._missing_bytes -= len(data)
@@ -118,7 +118,7 @@ class AnswerReader:
             if end < 0 or (is_last and len(data) < end + len(_HEAD_END)):
                 self._rest = data[at:]
                 if len(self._rest) > _MAX_SIZE_LINE_BYTES:
-                    raise BrokenAnswer("a response chunk has no valid size")
+                    raise MalformedResponse("a response chunk has no valid size")
                 return False
             if is_last:
                 return True
@@ -126,7 +126,7 @@ class AnswerReader:
             self._follows_chunk = True
             self._size_bytes += self._missing_bytes
             if self._size_bytes > self._max_bytes:
-                raise TooLongAnswer
+                raise ResponseTooLarge
             at = end + len(_LINE_END)
 
     @staticmethod
@@ -134,4 +134,4 @@ class AnswerReader:
         try:
             return int(line.partition(b";")[0], 16)
         except ValueError:
-            raise BrokenAnswer("a response chunk has no valid size") from None
+            raise MalformedResponse("a response chunk has no valid size") from None

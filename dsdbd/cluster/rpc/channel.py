@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
     from types import TracebackType
 
-    from dsdbd.cluster.rpc.answer_reader import Answer
+    from dsdbd.cluster.rpc.answer_reader import PeerResponse
     from dsdbd.system.tls.link_security import LinkSecurity
 
 
@@ -89,14 +89,14 @@ class Channel:
         self.busy = 0
         """The number of requests that are in flight or queued."""
         self._security = security
-        self._places = asyncio.Semaphore(connections)
+        self._slots = asyncio.Semaphore(connections)
         self._waiting = 0
-        self._under_way: set[asyncio.Timeout] = set()
+        self._in_flight: set[asyncio.Timeout] = set()
         self._connections: set[PeerConnection] = set()
         self._idle: list[PeerConnection] = []
         """The idle connections, with the most recently used last."""
 
-    async def send(self, parts: Sequence[bytes], silence_s: float, *, may_repeat: bool) -> Answer:
+    async def send(self, parts: Sequence[bytes], silence_s: float, *, may_repeat: bool) -> PeerResponse:
         """Send a request over an idle or new connection; call this inside a ``request`` context.
 
         If ``may_repeat`` is set and the idle connection turns out to be closed, retry on a new connection. Raises the
@@ -113,7 +113,7 @@ class Channel:
         self._connections.add(connection)
         return await self._send_over(connection, parts, silence_s)
 
-    async def _send_over(self, connection: PeerConnection, parts: Sequence[bytes], silence_s: float) -> Answer:
+    async def _send_over(self, connection: PeerConnection, parts: Sequence[bytes], silence_s: float) -> PeerResponse:
         try:
             answer = await connection.request(parts, silence_s)
         finally:
@@ -161,15 +161,15 @@ class Channel:
     async def begin(self, limit: asyncio.Timeout, timeout_s: float) -> None:
         """Take a slot for a request whose ``limit`` expires when the peer goes down. Always call ``end`` later."""
         self.busy += 1
-        self._under_way.add(limit)
-        await self._take_place(timeout_s)
+        self._in_flight.add(limit)
+        await self._acquire_slot(timeout_s)
 
     def end(self, limit: asyncio.Timeout, error: BaseException | None, *, has_slot: bool) -> None:
         """Release the slot of a request, and report its outcome to the circuit breaker."""
         self.busy -= 1
-        self._under_way.discard(limit)
+        self._in_flight.discard(limit)
         if has_slot:
-            self._places.release()
+            self._slots.release()
         if not has_slot or not (error is None or isinstance(error, Exception)):
             self.breaker.gave_up()
         elif not isinstance(error, PeerUnreachable):
@@ -181,9 +181,9 @@ class Channel:
         else:
             self.breaker.failed(time.monotonic())
 
-    async def _take_place(self, timeout_s: float) -> None:
-        if not self._places.locked():
-            await self._places.acquire()
+    async def _acquire_slot(self, timeout_s: float) -> None:
+        if not self._slots.locked():
+            await self._slots.acquire()
             return
         if self._waiting >= limits.MAX_PEER_REQUESTS_WAITING:
             raise PeerUnreachable(
@@ -193,7 +193,7 @@ class Channel:
         self._waiting += 1
         try:
             async with asyncio.timeout(timeout_s):
-                await self._places.acquire()
+                await self._slots.acquire()
         except TimeoutError:
             raise PeerUnreachable(
                 f"{self.address} was too busy with earlier requests for {timeout_s:g}s", sent=False
@@ -204,7 +204,7 @@ class Channel:
     def went_down(self) -> None:
         """Cancel all requests and close the connections, which may be dead when the peer is up again."""
         now_s = asyncio.get_running_loop().time()
-        for limit in list(self._under_way):
+        for limit in list(self._in_flight):
             if limit.when() is None:
                 limit.reschedule(now_s)
         self.close()

@@ -17,7 +17,7 @@ from aiohttp.client_proto import ResponseHandler
 
 from dsdbd import errors, limits
 from dsdbd.cluster.rpc import signing, tcp_info
-from dsdbd.cluster.rpc.answer_reader import BrokenAnswer, TooLongAnswer
+from dsdbd.cluster.rpc.answer_reader import MalformedResponse, ResponseTooLarge
 from dsdbd.cluster.rpc.channel import Channel, Lane, PeerUnreachable, lane_of
 from dsdbd.cluster.rpc.connection import NoConnection, connect
 from dsdbd.cluster.rpc.refused_peers import SecretVerdicts
@@ -40,7 +40,7 @@ class ErrorBody(msgspec.Struct, omit_defaults=True):
     seen: int = 0
     """The newest version that the peer has seen; set only for VersionBehind."""
     file: str = ""
-    """The path of the peer's secret file; set only for SecretRefused."""
+    """The path of the peer's secret file; set only for SecretRejected."""
 
 
 def _classes(root: type[DSDBError]) -> list[type[DSDBError]]:
@@ -76,7 +76,7 @@ def error_from_body(status: int, body: bytes, peer: str) -> DSDBError:
     found = _by_code().get(decoded.code, Unavailable)
     if issubclass(found, errors.VersionBehind):
         return found(decoded.error, decoded.seen)
-    if issubclass(found, errors.SecretRefused):
+    if issubclass(found, errors.SecretRejected):
         return found(decoded.error, decoded.file)
     return found(decoded.error)
 
@@ -114,7 +114,7 @@ class PeerClient:
         self.security = security
         self._sender = sender
         self._write_connections = write_connections
-        self._lines: dict[tuple[str, Lane], Channel] = {}
+        self._channels: dict[tuple[str, Lane], Channel] = {}
         self._away_since_s: dict[str, float] = {}
         self._down: dict[str, str] = {}
         self._moved: dict[str, tuple[str, float]] = {}
@@ -138,14 +138,14 @@ class PeerClient:
         """Return whether the failure detector considers a peer down."""
         return self.current(address) in self._down
 
-    def lately_away(self, address: str) -> bool:
+    def recently_unreachable(self, address: str) -> bool:
         """Return True if the peer is down, has an open circuit or just failed, so other replicas are preferred."""
         if address in self._down:
             return True
         since_s = self._away_since_s.get(address)
         if since_s is not None and time.monotonic() - since_s < _AWAY_S:
             return True
-        line = self._lines.get((address, Lane.READ))
+        line = self._channels.get((address, Lane.READ))
         # A peer that is due for a trial counts as up; if it were tried last, no request would detect its recovery.
         return line is not None and line.breaker.refuses(time.monotonic())
 
@@ -155,7 +155,7 @@ class PeerClient:
         Control requests are still sent, as are reads for which no other replica is available.
         """
         self._down[address] = reason
-        for (other, lane), line in self._lines.items():
+        for (other, lane), line in self._channels.items():
             if other == address and lane is not Lane.PULSE:
                 line.went_down()
 
@@ -163,7 +163,7 @@ class PeerClient:
         """Mark a peer as up and close its circuit breakers."""
         self._down.pop(address, None)
         self._away_since_s.pop(address, None)
-        for (other, _), line in self._lines.items():
+        for (other, _), line in self._channels.items():
             if other == address:
                 line.breaker.healed()
 
@@ -172,41 +172,41 @@ class PeerClient:
         self._down.pop(address, None)
         self._away_since_s.pop(address, None)
         self.answered_s.pop(address, None)
-        for key in [key for key in self._lines if key[0] == address]:
-            self._lines.pop(key).close()
+        for key in [key for key in self._channels if key[0] == address]:
+            self._channels.pop(key).close()
 
     def breaker_counts(self, address: str) -> tuple[int, int]:
         """Return the number of open circuits to a peer and the total number of times that they have opened."""
-        found = [line.breaker for (other, _), line in self._lines.items() if other == address]
+        found = [line.breaker for (other, _), line in self._channels.items() if other == address]
         return sum(not breaker.is_closed for breaker in found), sum(breaker.openings for breaker in found)
 
     def readings(self, address: str, *lanes: Lane) -> list[LinkReading]:
         """Return the kernel's TCP statistics for the connections to a peer in the given lanes."""
-        lines = [line for lane in lanes if (line := self._lines.get((address, lane))) is not None]
+        lines = [line for lane in lanes if (line := self._channels.get((address, lane))) is not None]
         found = [tcp_info.read(sock) for line in lines for sock in line.sockets()]
         return [reading for reading in found if reading is not None]
 
     def renew(self, address: str, lane: Lane) -> None:
         """Make the next request in a lane use a new connection. No request may be in flight in that lane."""
-        line = self._lines.get((address, lane))
+        line = self._channels.get((address, lane))
         if line is not None:
             line.close()
 
     async def close(self) -> None:
         """Close every connection."""
-        lines, self._lines = list(self._lines.values()), {}
+        lines, self._channels = list(self._channels.values()), {}
         for line in lines:
             line.close()
 
-    def _line(self, address: str, lane: Lane) -> Channel:
-        line = self._lines.get((address, lane))
+    def _channel(self, address: str, lane: Lane) -> Channel:
+        line = self._channels.get((address, lane))
         if line is None:
-            if len(self._lines) >= limits.MAX_PEER_POOLS:
-                for key, idle in list(self._lines.items()):
+            if len(self._channels) >= limits.MAX_PEER_POOLS:
+                for key, idle in list(self._channels.items()):
                     if not idle.busy:
-                        self._lines.pop(key).close()
+                        self._channels.pop(key).close()
             connections = self._write_connections if lane is Lane.WRITE else limits.MAX_PEER_CONNECTIONS
-            line = self._lines[address, lane] = Channel(address, lane, connections, self.security)
+            line = self._channels[address, lane] = Channel(address, lane, connections, self.security)
         return line
 
     async def call(
@@ -227,7 +227,7 @@ class PeerClient:
         ``timeout_s`` limits the wait for a connection and the inactivity on it, not the whole call. ``lane`` defaults
         to the lane for the path. ``digest`` is ``signing.digest_of(body)``, if already known. ``last_resort`` tries the
         peer even if it is down or its circuit is open. That applies to every read, because reads go to a peer that is
-        ``lately_away`` only when no other owner is left.
+        ``recently_unreachable`` only when no other owner is left.
 
         Raises the error that the peer returned, or PeerUnreachable (immediately if the peer is known to be down).
         """
@@ -244,25 +244,25 @@ class PeerClient:
         head = f"{method} {path_qs} HTTP/1.1\r\nHost: {address}\r\n{signed}Content-Length: {len(body)}\r\n\r\n".encode(
             "ascii"
         )
-        line = self._line(address, lane)
+        line = self._channel(address, lane)
         async with line.request(timeout_s, last_resort=last_resort):
             may_repeat = method == "GET" or lane is Lane.READ
             try:
                 answer = await line.send([head, body] if body else [head], timeout_s, may_repeat=may_repeat)
-            except errors.SecretRefused:
+            except errors.SecretRejected:
                 if not self.security.has_certificate_files:
                     self._note_verdict(address, secrets, accepted=False)
                 raise
-            except (OSError, BrokenAnswer, TooLongAnswer, NoConnection) as failure:
+            except (OSError, MalformedResponse, ResponseTooLarge, NoConnection) as failure:
                 raise self._error_of(address, failure) from failure
             self._away_since_s.pop(address, None)
             self.answered_s[address] = time.monotonic()
             error = error_from_body(answer.status, answer.body, address) if answer.status >= 300 else None
-            self._note_verdict(address, secrets, accepted=not isinstance(error, errors.SecretRefused))
+            self._note_verdict(address, secrets, accepted=not isinstance(error, errors.SecretRejected))
             if error is not None:
                 raise error
             if answer.content_type == KEPT_ALIVE:
-                return _late_answer(answer.body, address)
+                return _unwrap_kept_alive(answer.body, address)
             return answer.body
 
     def _note_verdict(self, address: str, secrets: tuple[bytes, ...], *, accepted: bool) -> None:
@@ -292,7 +292,7 @@ class PeerClient:
 
     def _error_of(self, address: str, failure: Exception) -> DSDBError:
         """Return the error for the failure of a connection."""
-        if isinstance(failure, TooLongAnswer):
+        if isinstance(failure, ResponseTooLarge):
             return _too_long(address)
         if not isinstance(failure, NoConnection | aiohttp.ClientConnectorError | aiohttp.ConnectionTimeoutError):
             closed = isinstance(failure, _CLOSED)
@@ -315,7 +315,7 @@ class PeerClient:
         timeout_s: float,
         piece_bytes: int,
         last_resort: bool = False,
-    ) -> AsyncIterator[Pieces]:
+    ) -> AsyncIterator[BodyChunks]:
         """Send a request and yield the body of its 2xx response as a stream, buffering about ``piece_bytes``.
 
         The request uses a dedicated connection, so it blocks no other request. ``timeout_s`` limits inactivity. Raises
@@ -329,7 +329,7 @@ class PeerClient:
         timeout = aiohttp.ClientTimeout(total=None, sock_connect=limits.PEER_CONNECT_TIMEOUT_S, sock_read=timeout_s)
         connector = _NodeConnector(address, self.security)
         async with (
-            self._line(address, Lane.BULK).request(timeout_s, last_resort=last_resort),
+            self._channel(address, Lane.BULK).request(timeout_s, last_resort=last_resort),
             self._explained(address),
             aiohttp.ClientSession(connector=connector, auto_decompress=False, read_bufsize=piece_bytes) as session,
             session.request(
@@ -338,7 +338,7 @@ class PeerClient:
         ):
             if response.status >= 300:
                 raise error_from_body(response.status, await self._read(response, address), address)
-            yield Pieces(response)
+            yield BodyChunks(response)
 
     def _signed(
         self, method: str, path_qs: str, cluster: str, uuid: str, body: bytes, digest: str = ""
@@ -377,7 +377,7 @@ class _NodeConnector(aiohttp.BaseConnector):
         return await connect(self._address, self._security, lambda _: ResponseHandler(asyncio.get_running_loop()))
 
 
-class Pieces:
+class BodyChunks:
     """An async iterator over the chunks of a response body, which avoids the copy needed to join them."""
 
     def __init__(self, response: aiohttp.ClientResponse) -> None:
@@ -414,7 +414,7 @@ class Pieces:
                 raise StopAsyncIteration
 
 
-def _late_answer(answer: bytes, address: str) -> bytes:
+def _unwrap_kept_alive(answer: bytes, address: str) -> bytes:
     tagged = answer.lstrip(TAG_ALIVE)
     if tagged[:1] == TAG_ANSWER:
         return tagged[1:]

@@ -10,7 +10,7 @@ import asyncio
 from typing import TYPE_CHECKING, TypeVar, cast
 
 from dsdbd import limits
-from dsdbd.cluster.rpc.answer_reader import Answer, AnswerReader, BrokenAnswer, TooLongAnswer
+from dsdbd.cluster.rpc.answer_reader import MalformedResponse, PeerResponse, ResponseReader, ResponseTooLarge
 from dsdbd.config import split_address
 from dsdbd.system.tls.dialing import Purpose, dial
 
@@ -39,22 +39,22 @@ class PeerConnection(asyncio.Protocol):
         self.is_open = False
         self.used_s = 0.0
         self._transport: asyncio.Transport | None = None
-        self._reader: AnswerReader | None = None
-        self._answered: asyncio.Future[Answer] | None = None
+        self._reader: ResponseReader | None = None
+        self._answered: asyncio.Future[PeerResponse] | None = None
         self._active_s = 0.0
         self._unsent_bytes = 0
         self._timer: asyncio.TimerHandle | None = None
 
-    async def request(self, parts: Sequence[bytes], silence_s: float) -> Answer:
+    async def request(self, parts: Sequence[bytes], silence_s: float) -> PeerResponse:
         """Send a request and return the response.
 
-        Raises TimeoutError after ``silence_s`` of inactivity, OSError if the connection breaks, BrokenAnswer or
-        TooLongAnswer. The connection is closed on any error and on cancellation.
+        Raises TimeoutError after ``silence_s`` of inactivity, OSError if the connection breaks, MalformedResponse or
+        ResponseTooLarge. The connection is closed on any error and on cancellation.
         """
         loop = asyncio.get_running_loop()
         if self._transport is None:
             raise ConnectionResetError("the connection was closed")
-        self._reader = AnswerReader(limits.MAX_INTERNAL_BODY_BYTES)
+        self._reader = ResponseReader(limits.MAX_INTERNAL_BODY_BYTES)
         self._answered = loop.create_future()
         self._transport.writelines(parts)
         self._active_s, self._unsent_bytes = loop.time(), self._transport.get_write_buffer_size()
@@ -109,7 +109,7 @@ class PeerConnection(asyncio.Protocol):
         self._active_s = asyncio.get_running_loop().time()
         try:
             answer = self._reader.feed(data)
-        except (BrokenAnswer, TooLongAnswer) as error:
+        except (MalformedResponse, ResponseTooLarge) as error:
             self._fail(error)
             return
         if answer is not None:
@@ -123,7 +123,7 @@ class PeerConnection(asyncio.Protocol):
 
 
 async def connect(address: str, security: LinkSecurity, make_protocol: Callable[[socket.socket], P]) -> P:
-    """Open a connection to a peer. Raises NoConnection, or SecretRefused from ``dial``."""
+    """Open a connection to a peer. Raises NoConnection, or SecretRejected from ``dial``."""
     try:
         host, port = split_address(address)
         return await dial(host, port, make_protocol, Purpose.HTTP, security, limits.PEER_CONNECT_TIMEOUT_S)

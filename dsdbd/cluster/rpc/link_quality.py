@@ -104,7 +104,7 @@ class LinkQuality:
         if newest_s >= max(DOUBT_S, LATE_FACTOR * self.usual_s):
             self.is_doubtful = True
 
-    def begin_anew(self) -> None:
+    def reset(self) -> None:
         """Reset the statistics when the peer is back up, because losses during the outage are irrelevant."""
         self._lost.clear()
         self._late = 0

@@ -29,7 +29,7 @@ def decode_request(body: bytes, kind: type[_Message]) -> _Message:
         raise RequestError(f"cannot decode the request: {error}; run the same version on all nodes") from error
 
 
-def decode_answer(body: bytes, kind: type[_Message], peer: str) -> _Message:
+def decode_response(body: bytes, kind: type[_Message], peer: str) -> _Message:
     """Decode the message in a response from ``peer``. Raises ShardUnavailable."""
     try:
         return decode_msgpack(body, kind)

@@ -13,7 +13,7 @@ import secrets
 import socket
 from typing import TYPE_CHECKING
 
-from dsdbd.config import hiding_command, split_address
+from dsdbd.config import restrict_access_command, split_address
 from dsdbd.errors import SecretError
 from dsdbd.system.durable_files import write_atomic
 from dsdbd.system.tls.link_security import LinkSecurity, Mode
@@ -83,13 +83,13 @@ def check_secret(secret: bytes, path: Path, mode: int) -> None:
     """Raise SecretError if the secret is too short, or if ``mode`` lets every user read its file."""
     if mode & 0o007:
         raise SecretError(
-            f"the cluster secret {path} is readable by every user on this host; run: {hiding_command(path)}"
+            f"the cluster secret {path} is readable by every user on this host; run: {restrict_access_command(path)}"
         )
     if len(secret) < _MIN_BYTES:
         raise SecretError(f"the cluster secret {path} has {len(secret)} bytes; it needs at least {_MIN_BYTES}")
 
 
-def odd_secret(configured: Path | None, meta_dir: Path) -> str:
+def secret_encoding_warning(configured: Path | None, meta_dir: Path) -> str:
     """Return a warning if the secret file has an unusual encoding or invisible characters, otherwise "".
 
     The secret is still used unchanged, so nodes with identical files accept each other.

@@ -8,9 +8,9 @@ import sys
 
 from dsdbd.cluster.rpc.link_quality import LinkReading
 
-_FIGURES = struct.Struct("=68xI28xI32xI76xI")
+_TCP_INFO = struct.Struct("=68xI28xI32xI76xI")
 """The fields tcpi_rtt, tcpi_total_retrans, tcpi_segs_out and tcpi_dsack_dups of struct tcp_info (linux/tcp.h)."""
-_LEAST_BYTES = 140
+_MIN_INFO_BYTES = 140
 """The minimum usable size of the struct. Linux before 4.19 does not report spurious retransmissions."""
 
 
@@ -19,10 +19,10 @@ def read(sock: socket.socket) -> LinkReading | None:
     if not sys.platform.startswith("linux") or sock.fileno() < 0:
         return None
     try:
-        raw = sock.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _FIGURES.size)
+        raw = sock.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _TCP_INFO.size)
     except OSError:
         return None
-    if len(raw) < _LEAST_BYTES:
+    if len(raw) < _MIN_INFO_BYTES:
         return None
-    rtt_us, resent, sent, needless = _FIGURES.unpack(raw.ljust(_FIGURES.size, b"\0"))
+    rtt_us, resent, sent, needless = _TCP_INFO.unpack(raw.ljust(_TCP_INFO.size, b"\0"))
     return LinkReading(id(sock), rtt_us / 1e6, resent, sent, needless)

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 import structlog
 
 from dsdbd.cluster.health import FAIL, Check
-from dsdbd.cluster.rpc.secret import odd_secret
+from dsdbd.cluster.rpc.secret import secret_encoding_warning
 from dsdbd.cluster.secrets.cluster_file import stale_file_warnings
 
 if TYPE_CHECKING:
@@ -52,5 +52,5 @@ def register_checks(node: LocalNode) -> None:
 
 def _encoding_warnings(node: LocalNode) -> list[str]:
     """Return a warning while the secret file is not plain text; a renewal replaces the file."""
-    warning = odd_secret(node.config.meta.cluster_secret_file, node.config.meta.dir)
+    warning = secret_encoding_warning(node.config.meta.cluster_secret_file, node.config.meta.dir)
     return [warning] if warning else []

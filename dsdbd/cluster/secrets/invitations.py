@@ -15,8 +15,8 @@ import structlog
 
 from dsdbd import limits
 from dsdbd.cluster.rpc.client import PeerClient
-from dsdbd.cluster.rpc.message_codec import decode_answer, encode
-from dsdbd.errors import DSDBError, RequestError, SecretError, SecretRefused
+from dsdbd.cluster.rpc.message_codec import decode_response, encode
+from dsdbd.errors import DSDBError, RequestError, SecretError, SecretRejected
 from dsdbd.system.tls.link_security import LinkSecurity, Mode
 
 if TYPE_CHECKING:
@@ -79,12 +79,12 @@ class Invitations:
         return Invitation(node.addresses.meta_http or node.addresses.tcp, f"{code}.{contexts.digest}", int(LIFETIME_S))
 
     def redeem(self, code: str, *, is_encrypted: bool) -> Grant:
-        """Return the cluster's secrets to the holder of an invitation, and invalidate it. Raises SecretRefused."""
+        """Return the cluster's secrets to the holder of an invitation, and invalidate it. Raises SecretRejected."""
         if not is_encrypted:
-            raise SecretRefused("an invitation can be redeemed only over an encrypted connection")
+            raise SecretRejected("an invitation can be redeemed only over an encrypted connection")
         end_s = self._open.pop(code, 0.0)
         if end_s <= time.monotonic():
-            raise SecretRefused(
+            raise SecretRejected(
                 f"the invitation is not valid at {self._node.addresses.tcp}: it was already used, it is older "
                 "than an hour, or the node has restarted. Create a new one on that node: dsdb node invite"
             )
@@ -103,7 +103,7 @@ async def request_grant(invitation: str, addresses: Sequence[str]) -> Grant:
                 body = await peers.call(address, "POST", PATH + "?grant=1", code.encode(), timeout_s=_TIMEOUT_S)
                 if not body.startswith(_GRANT_PREFIX):
                     return Grant((body.strip(),))
-                return decode_answer(body.removeprefix(_GRANT_PREFIX), Grant, address)
+                return decode_response(body.removeprefix(_GRANT_PREFIX), Grant, address)
             except DSDBError as error:
                 reasons.append(f"{address}: {error.message}")
     finally:

@@ -10,10 +10,10 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from dsdbd.cluster.rpc.message_codec import decode_answer, decode_request, encode
+from dsdbd.cluster.rpc.message_codec import decode_request, decode_response, encode
 from dsdbd.cluster.rpc.secret import FILE_NAME, is_on_loopback, store_secrets
 from dsdbd.cluster.secrets.cluster_file import current_file_secret
-from dsdbd.errors import DSDBError, MembershipRefused, RequestError, Unavailable
+from dsdbd.errors import DSDBError, MembershipRejected, RequestError, Unavailable
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Iterator
@@ -121,15 +121,15 @@ class Keyring:
         if address == self._node.addresses.tcp:
             return await self._apply(request)
         body = await self._node.peers.call(address, "POST", PATH, encode(request), timeout_s=TIMEOUT_S)
-        return decode_answer(body, StepResponse, address)
+        return decode_response(body, StepResponse, address)
 
     async def receive(self, body: bytes) -> bytes:
-        """Run a step for another node and return the encoded response. Raises MembershipRefused or Unavailable."""
+        """Run a step for another node and return the encoded response. Raises MembershipRejected or Unavailable."""
         try:
             request = decode_request(body, StepRequest)
         except RequestError as error:
             # Version 0.2.0 does not order its renewals, so two of them could leave the nodes with different secrets.
-            raise MembershipRefused(
+            raise MembershipRejected(
                 "the nodes run different versions, and the secret can be renewed only after all nodes are upgraded"
             ) from error
         return encode(await self._apply(request))
@@ -145,12 +145,12 @@ class Keyring:
         config, here = self._node.config, self._node.addresses.tcp
         secret_file = config.meta.dir / FILE_NAME
         if config.meta.cluster_secret_file is not None:
-            raise MembershipRefused(
+            raise MembershipRejected(
                 f"{here} reads the secret from {config.meta.cluster_secret_file}, which DSDB does not change. Move "
                 f"that file to {secret_file}, remove [meta] cluster-secret-file, restart the node, and {_REPEAT}"
             )
         if self._coordinating:
-            raise MembershipRefused(f"{here} is already renewing the cluster secret; one renewal is enough")
+            raise MembershipRejected(f"{here} is already renewing the cluster secret; one renewal is enough")
         file = config.cluster_file
         if file is None or not await asyncio.to_thread(current_file_secret, file):
             return StepResponse(self._process)
@@ -173,15 +173,15 @@ class Keyring:
                 await self._store(request.secrets)
 
     def _check_order(self, request: StepRequest) -> None:
-        """Raise MembershipRefused unless the step belongs to the newest renewal and that renewal may continue."""
+        """Raise MembershipRejected unless the step belongs to the newest renewal and that renewal may continue."""
         here = self._node.addresses.tcp
         if request.process != self._process:
-            raise MembershipRefused(f"{here} has restarted during the renewal; {_REPEAT}")
+            raise MembershipRejected(f"{here} has restarted during the renewal; {_REPEAT}")
         if request.renewal < self._renewal:
-            raise MembershipRefused("a later renewal has superseded it; one renewal is enough")
+            raise MembershipRejected("a later renewal has superseded it; one renewal is enough")
         joining = next(iter(self._admitting), "" if request.step is Step.BEGIN else self._cancelled_by)
         if joining:
-            raise MembershipRefused(f'{joining} is joining the cluster; when "dsdb node list" shows it, {_REPEAT}')
+            raise MembershipRejected(f'{joining} is joining the cluster; when "dsdb node list" shows it, {_REPEAT}')
 
     async def _store(self, secrets: tuple[bytes, ...]) -> None:
         """Store the secrets, then use them."""

@@ -25,7 +25,7 @@ import msgspec
 import structlog
 
 from dsdbd.cluster.secrets.keyring import TIMEOUT_S, Step, StepRequest, StepResponse
-from dsdbd.errors import DSDBError, MembershipRefused, RequestError, SecretRefused, Unavailable
+from dsdbd.errors import DSDBError, MembershipRejected, RequestError, SecretRejected, Unavailable
 from dsdbd.meta.commands import RaiseFeatureLevel
 
 if TYPE_CHECKING:
@@ -58,7 +58,7 @@ class Renewed(msgspec.Struct, frozen=True):
 async def renew_secret(node: LocalNode, keyring: Keyring) -> Renewed:
     """Give all members a new secret.
 
-    Raises RequestError, MembershipRefused or Unavailable. The members continue to accept each other after any failure.
+    Raises RequestError, MembershipRejected or Unavailable. The members continue to accept each other after any failure.
     """
     await node.metadata.barrier(TIMEOUT_S)
     _check_cluster(node, keyring)
@@ -76,7 +76,7 @@ async def renew_secret(node: LocalNode, keyring: Keyring) -> Renewed:
         # A node that is admitted from now on cancels the renewal (``Keyring.admitting``).
         await node.metadata.barrier(TIMEOUT_S)
         if joined := _members(node) - members:
-            raise MembershipRefused(f"{min(joined)} joined the cluster during the renewal; {_UNCHANGED}: {_REPEAT}")
+            raise MembershipRejected(f"{min(joined)} joined the cluster during the renewal; {_UNCHANGED}: {_REPEAT}")
         old, new = node.peers.security.secret, secrets.token_hex(32).encode()
         await run(Step.USE, _UNCHANGED, old)
         await run(Step.SET, _UNCHANGED, old, new)
@@ -92,13 +92,13 @@ def _members(node: LocalNode) -> set[str]:
 
 
 def _check_cluster(node: LocalNode, keyring: Keyring) -> None:
-    """Raise RequestError or MembershipRefused if this node cannot coordinate a renewal."""
+    """Raise RequestError or MembershipRejected if this node cannot coordinate a renewal."""
     if not node.peers.security.secret:
         raise RequestError("this cluster has no secret: its nodes can be reached only from this host")
     if node.metadata.state.feature_level < 2:
-        raise MembershipRefused("some nodes run version 0.1.0, which cannot change the secret: upgrade them first")
+        raise MembershipRejected("some nodes run version 0.1.0, which cannot change the secret: upgrade them first")
     if not keyring.may_send_secrets:
-        raise MembershipRefused(
+        raise MembershipRejected(
             "this node does not encrypt its connections, so the new secret could be intercepted: set [cluster] "
             "encryption to auto, or run the command on another node"
         )
@@ -121,14 +121,14 @@ async def _run(keyring: Keyring, requests: Mapping[str, StepRequest], outcome: s
 def _explain(address: str, error: DSDBError, outcome: str) -> DSDBError:
     """Return the error for the operator when a member has failed a step."""
     if isinstance(error, RequestError):
-        return MembershipRefused(
+        return MembershipRejected(
             f"{address} runs an earlier version, which cannot renew the secret safely; {outcome}. Upgrade all nodes, "
             f"then {_REPEAT}"
         )
-    if isinstance(error, SecretRefused):
+    if isinstance(error, SecretRejected):
         return Unavailable(f"{outcome}: {error.message.removesuffix('.')}. Then {_REPEAT}")
-    if isinstance(error, MembershipRefused):
-        return MembershipRefused(f"this renewal was not completed: {error.message}")
+    if isinstance(error, MembershipRejected):
+        return MembershipRejected(f"this renewal was not completed: {error.message}")
     return Unavailable(
         f"{address} cannot take part in the renewal: {error.message}; {outcome}. Bring that node back or remove it "
         f"from the cluster, then {_REPEAT}"

@@ -12,7 +12,7 @@ import msgspec
 from dsdbd.config.line_numbers import KeyPath, locate_keys
 from dsdbd.config.sources import RANK_CLUSTER_FILE, Problem, Source
 from dsdbd.config.toml_file import parse_toml
-from dsdbd.text.typed_toml import meant_toml
+from dsdbd.text.typed_toml import repair_toml
 
 _QUOTED = r'"(?:\\.|[^"\\\n])*+"?'
 """The closing quote is optional, so that an unterminated string is scanned only once."""
@@ -32,7 +32,7 @@ class Document(msgspec.Struct, frozen=True):
 def read_document(text: str, name: str, source: Source) -> Document | None:
     """Parse a file. On a syntax error, add a problem to ``source`` and return None. ``name`` is used in messages."""
     if not text.lstrip().startswith("{"):
-        text = meant_toml(text)
+        text = repair_toml(text)
         content = parse_toml(text, name, source, RANK_CLUSTER_FILE)
         return None if content is None else Document(content, locate_keys(text))
     text = _LAST_COMMA.sub(lambda found: found[1] or "", _COMMENT.sub(_without_comment, text))

@@ -14,11 +14,11 @@ from dsdbd.config.schema.table import TOP
 from dsdbd.config.sources import RANK_CLUSTER_FILE, Problem, Source
 from dsdbd.system.own_names import is_own_address, own_names
 
-_MAX_NAMED = 20
+_MAX_LISTED_HOSTS = 20
 _HOSTNAME: KeyPath = (TOP, None, "hostname")
 
 
-def own_part(machines: MachinesFile, path: Path, sources: Sequence[Source]) -> tuple[Source, ClusterFile | None]:
+def local_settings(machines: MachinesFile, path: Path, sources: Sequence[Source]) -> tuple[Source, ClusterFile | None]:
     """Return the cluster file's settings for this host, and the file's other properties (None on error).
 
     ``sources`` are the sources with higher precedence, dsdb.conf first. A hostname in one of them selects this host's
@@ -87,5 +87,5 @@ def _names(machines: Sequence[Machine], wanted: str) -> str:
     names = [machine.name for machine in machines]
     close = difflib.get_close_matches(wanted, names, 1, 0)
     ordered = list(dict.fromkeys((*close, *names)))
-    further = f" and {len(ordered) - _MAX_NAMED} more" if len(ordered) > _MAX_NAMED else ""
-    return ", ".join(ordered[:_MAX_NAMED]) + further
+    further = f" and {len(ordered) - _MAX_LISTED_HOSTS} more" if len(ordered) > _MAX_LISTED_HOSTS else ""
+    return ", ".join(ordered[:_MAX_LISTED_HOSTS]) + further

@@ -104,8 +104,8 @@ class _Reader:
             machine, problems = read_machine(name, keys)
             if machine is not None:
                 self._found.machines.append(machine)
-            for key, sentence in problems:
-                self._problem((section, None, key.lower()), f"[machines.{name}] {sentence}")
+            for key, message in problems:
+                self._problem((section, None, key.lower()), f"[machines.{name}] {message}")
 
     def _read_secret(self) -> None:
         secret, path = (self._content.pop(key, "") for key in (_SECRET.key, _SECRET_FILE))
@@ -164,10 +164,10 @@ class _Reader:
         places = (key_path, (section, index, ""), (key_path[2], 0, ""))
         return next((self._lines[place] for place in places if place in self._lines), 0)
 
-    def _problem(self, key_path: KeyPath, sentence: str) -> None:
+    def _problem(self, key_path: KeyPath, message: str) -> None:
         line, name = self._line(key_path), self._found.name
         where = f"{name}:{line}" if line else name
-        self._found.source.problems.append(Problem(RANK_CLUSTER_FILE, line, f"{where}: {sentence}"))
+        self._found.source.problems.append(Problem(RANK_CLUSTER_FILE, line, f"{where}: {message}"))
 
 
 def _other_tables(content: Mapping[str, Any]) -> list[str]:

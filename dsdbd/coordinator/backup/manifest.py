@@ -246,7 +246,7 @@ class _FormatOnly(msgspec.Struct):
     format: int
 
 
-def number_of(name: str) -> int | None:
+def manifest_number(name: str) -> int | None:
     """Return the sequence number in a manifest file name such as ``meta.00``, or None for other names."""
     found = re.fullmatch(r"meta\.([0-9]{2,6})", name)
     return None if found is None else int(found[1])

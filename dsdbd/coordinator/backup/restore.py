@@ -53,13 +53,13 @@ if TYPE_CHECKING:
     from dsdbd.storage.blocks.tombstone import Tombstone
 
 _TIMEOUT_S = 60.0
-_MOST_VERSION = 1 << 62
+_MAX_VERSION = 1 << 62
 """The highest version accepted in a restore, which corresponds to the year 2116.
 
 Subsequent writes must have higher versions than the restored rows, so the limit leaves headroom. It still admits points
 that were written while a clock was several years ahead.
 """
-_SHOWN_CONFLICTS = 20
+_MAX_REPORTED_CONFLICTS = 20
 _compared_decoder = json_decoder(Compared)
 
 
@@ -75,7 +75,7 @@ class Restore:
     async def prepare(self, wanted: Preparation) -> Prepared:
         """Create missing databases, retention policies, field types and users, leaving existing ones unchanged.
 
-        Raises RequestError, FieldTypeConflict (before any change is made), MetaRefused, NoLeader or OutcomeUnknown. If
+        Raises RequestError, FieldTypeConflict (before any change is made), MetaRejected, NoLeader or OutcomeUnknown. If
         a crash interrupts the call, repeating the request creates the remaining objects.
         """
         await self._node.metadata.barrier(self._node.config.cluster.write_timeout_s)
@@ -85,8 +85,8 @@ class Restore:
         if conflicts:
             raise FieldTypeConflict(
                 "nothing was restored because field types in the backup conflict with this cluster: "
-                + "; ".join(conflicts[:_SHOWN_CONFLICTS])
-                + ("; and more" if len(conflicts) > _SHOWN_CONFLICTS else "")
+                + "; ".join(conflicts[:_MAX_REPORTED_CONFLICTS])
+                + ("; and more" if len(conflicts) > _MAX_REPORTED_CONFLICTS else "")
                 + '. Restore the database under a new name with "-newdb".'
             )
         done = Prepared([], [])
@@ -191,7 +191,7 @@ class Restore:
         if any(len(part) and part.versions is None for part in batch.points):
             raise RequestError("the points have no versions; use dsdb restore to send them")
         newest = max((part.newest_version(0) for part in batch.points), default=0)
-        if newest > _MOST_VERSION:
+        if newest > _MAX_VERSION:
             raise RequestError(
                 f"the points have version {newest}, which is too far in the future: the backup is corrupt"
             )

@@ -13,14 +13,14 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from dsdbd.cluster.metadata_catch_up import reach_index
-from dsdbd.cluster.rpc.message_codec import decode_answer, decode_request, encode
+from dsdbd.cluster.rpc.message_codec import decode_request, decode_response, encode
 from dsdbd.cluster.shard_map import key_of
 from dsdbd.coordinator.backup.manifest import ListedFile, OpenedShard, grid_digests
 from dsdbd.errors import DSDBError, NotFound, ShardUnavailable, Unavailable
 from dsdbd.meta.state import lookups
 from dsdbd.replication.repair.messages import COMPLETE_PATH, CompleteRequest
 from dsdbd.replication.transfer.messages import Listing, ListRequest
-from dsdbd.storage.segment.file_digest import PIECE_BYTES
+from dsdbd.storage.segment.file_digest import FILE_CHUNK_BYTES
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
@@ -33,7 +33,7 @@ if TYPE_CHECKING:
 
 _TIMEOUT_S = 600.0
 """The timeout for requests to an owner, which sends nothing while it flushes a shard or computes digests."""
-_TRIES = 3
+_MAX_LISTING_ATTEMPTS = 3
 """The maximum number of attempts to list a shard's files without a concurrent write changing its digests."""
 
 
@@ -44,7 +44,7 @@ class DigestsRequest(msgspec.Struct, frozen=True, array_like=True):
     index: int
 
 
-class DigestsAnswer(msgspec.Struct, frozen=True, array_like=True):
+class DigestsResponse(msgspec.Struct, frozen=True, array_like=True):
     """The per-measurement digests of one replica of a shard."""
 
     digests: dict[str, str]
@@ -96,14 +96,14 @@ class BackupSource:
             "GET",
             f"/internal/files/{token}/{index}?offset={offset}",
             timeout_s=_TIMEOUT_S,
-            piece_bytes=PIECE_BYTES,
+            piece_bytes=FILE_CHUNK_BYTES,
             last_resort=True,
         ) as pieces:
             yield pieces
 
     # --- digests
 
-    async def digests_at(self, owner: int, shard_id: int) -> DigestsAnswer:
+    async def digests_at(self, owner: int, shard_id: int) -> DigestsResponse:
         """Return the digests of an owner's replica of a shard. Raises Unavailable."""
         body = encode(DigestsRequest(shard_id, self._node.metadata.state.index))
         address = self._peer(owner).tcp_addr
@@ -111,7 +111,7 @@ class BackupSource:
             raw = await self.serve_digests(body)
         else:
             raw = await self._post(address, "/internal/backup/digests", body)
-        return decode_answer(raw, DigestsAnswer, address)
+        return decode_response(raw, DigestsResponse, address)
 
     async def serve_digests(self, body: bytes) -> bytes:
         """Handle ``POST /internal/backup/digests``.
@@ -129,7 +129,7 @@ class BackupSource:
             digests = await asyncio.to_thread(_digests, store, place)
         except OSError as error:
             raise ShardUnavailable(f"shard {wanted.shard_id} cannot be read: {error.strerror}") from error
-        return encode(DigestsAnswer(digests))
+        return encode(DigestsResponse(digests))
 
     # --- requests to the owners
 
@@ -151,12 +151,12 @@ class BackupSource:
         """
         before = await self.digests_at(owner, shard_id)
         peer = self._peer(owner)
-        for turn in range(_TRIES):
+        for turn in range(_MAX_LISTING_ATTEMPTS):
             body = encode(ListRequest(shard_id))
             raw = await self._post(peer.tcp_addr, "/internal/files", body)
-            listing = decode_answer(raw, Listing, peer.tcp_addr)
+            listing = decode_response(raw, Listing, peer.tcp_addr)
             after = await self.digests_at(owner, shard_id)
-            if after.digests == before.digests or turn == _TRIES - 1:
+            if after.digests == before.digests or turn == _MAX_LISTING_ATTEMPTS - 1:
                 break
             await self.close_shard(owner, listing.token)
             before = after
@@ -179,7 +179,7 @@ class BackupSource:
 
         def rank(owner: int) -> tuple[bool, bool, bool]:
             peer = lookups.data_node(node.metadata.state, owner)
-            away = peer is None or (owner != node.data_id and node.peers.lately_away(peer.tcp_addr))
+            away = peer is None or (owner != node.data_id and node.peers.recently_unreachable(peer.tcp_addr))
             return away, owner != prefer, owner != node.data_id
 
         return sorted(place.shard.owners, key=rank)

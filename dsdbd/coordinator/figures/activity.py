@@ -8,9 +8,9 @@ from collections import deque
 from typing import TYPE_CHECKING, NamedTuple
 
 from dsdbd.cluster.membership.messages import NodeActivity, WriteRate
-from dsdbd.coordinator.figures.node_figures import memory_figures
+from dsdbd.coordinator.figures.node_figures import memory_metrics
 from dsdbd.coordinator.writes.recent_points import SLICE_S, SLICES
-from dsdbd.system.clock import until_beat_s
+from dsdbd.system.clock import until_next_period_s
 from dsdbd.system.control_group import cpu_count
 
 if TYPE_CHECKING:
@@ -19,9 +19,9 @@ if TYPE_CHECKING:
     from dsdbd.coordinator.reads.running_queries import RunningQueries
     from dsdbd.coordinator.writes.points_writer import PointsWriter
 
-_SHOWN = 50
+_MAX_REPORTED_RATES = 50
 """The maximum number of measurements and of writers that a node reports. Rates are summed across nodes."""
-_REGISTERED = 10
+_MAX_RATES_IN_STATISTICS = 10
 """The number of top measurements and writers in the statistics. Each one creates a series in ``_internal``."""
 _RATE = "pointsPerSecond"
 _MAX_QUERIES = 100
@@ -51,7 +51,7 @@ class Activity:
     async def run(self) -> None:
         """Sample the counters and start a new time slice every two seconds, until cancelled."""
         while True:
-            await asyncio.sleep(until_beat_s(SLICE_S))
+            await asyncio.sleep(until_next_period_s(SLICE_S))
             self._counters.append(self._read())
             self._writer.recent.end_slice(self._counters[-1].at_s - self._counters[-2].at_s)
 
@@ -61,11 +61,11 @@ class Activity:
         return _Counters(self._node.clock.monotonic_s(), writes.point_req, writes.req, queries, time.process_time())
 
     def _top_measurements(self) -> TaggedCounters:
-        rates = self._writer.recent.measurements.rates(_REGISTERED)
+        rates = self._writer.recent.measurements.rates(_MAX_RATES_IN_STATISTICS)
         return [({"database": name[0], "measurement": name[1]}, {_RATE: rate}) for name, rate in rates.items()]
 
     def _top_writers(self) -> TaggedCounters:
-        rates = self._writer.recent.senders.rates(_REGISTERED)
+        rates = self._writer.recent.senders.rates(_MAX_RATES_IN_STATISTICS)
         return [({"writer": name}, {_RATE: rate}) for name, rate in rates.items()]
 
     def now(self) -> NodeActivity:
@@ -82,13 +82,17 @@ class Activity:
             queries=(last.queries - first.queries) / took_s,
             processor=(last.processor_s - first.processor_s) / took_s,
             processors=cpu_count(),
-            memory_bytes=memory_figures()["Alloc"],
+            memory_bytes=memory_metrics()["Alloc"],
             memory_total_bytes=self._node.memory.total_bytes,
             disk_free_bytes=free,
             disk_total_bytes=total,
             running=self._queries.stats()["queriesActive"],
             oldest_queries=tuple(self._queries.listed(self._node.clock.monotonic_s(), _MAX_QUERIES)),
-            measurements=tuple(WriteRate(*name, rate) for name, rate in recent.measurements.rates(_SHOWN).items()),
-            senders=tuple(WriteRate("", name, rate) for name, rate in recent.senders.rates(_SHOWN).items()),
+            measurements=tuple(
+                WriteRate(*name, rate) for name, rate in recent.measurements.rates(_MAX_REPORTED_RATES).items()
+            ),
+            senders=tuple(
+                WriteRate("", name, rate) for name, rate in recent.senders.rates(_MAX_REPORTED_RATES).items()
+            ),
             slow_queries=self._queries.slow.slowest(self._node.clock.monotonic_s()),
         )

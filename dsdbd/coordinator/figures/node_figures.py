@@ -10,8 +10,8 @@ import time
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from dsdbd.cluster.statistics import Figures
-from dsdbd.coordinator.figures.storage_figures import StorageFigures
+from dsdbd.cluster.statistics import StatisticsRow
+from dsdbd.coordinator.figures.storage_figures import StorageMetrics
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 _PAGE_BYTES = os.sysconf("SC_PAGE_SIZE")
 
 
-class NodeFigures:
+class NodeMetrics:
     """The metrics of one node. Counters accumulate from startup, and gauges report the current value."""
 
     def __init__(
@@ -40,28 +40,28 @@ class NodeFigures:
         self._detector = detector
         self._writes = writes
         self._queries = queries
-        self._storage = StorageFigures(node, storage)
+        self._storage = StorageMetrics(node, storage)
 
-    async def gather(self) -> list[Figures]:
+    async def gather(self) -> list[StatisticsRow]:
         """Return all metrics. Raises OSError."""
         return self.services() + await asyncio.to_thread(lambda: self._storage.engine() + self._storage.databases())
 
-    def counters(self) -> list[Figures]:
+    def counters(self) -> list[StatisticsRow]:
         """Return all metrics except per-database and per-shard metrics, sorted by name. Call on the event loop."""
         return sorted(self.services() + self._storage.engine(), key=lambda figures: figures.name)
 
-    def services(self) -> list[Figures]:
+    def services(self) -> list[StatisticsRow]:
         """Return the service, process, disk and peer metrics. Call on the event loop."""
         return [
-            Figures("write", {}, self._writes.figures()),
-            Figures("queryExecutor", {}, self._queries.stats()),
+            StatisticsRow("write", {}, self._writes.figures()),
+            StatisticsRow("queryExecutor", {}, self._queries.stats()),
             *self._node.statistics.figures(),
-            Figures("runtime", {}, _runtime()),
-            Figures("process", {}, self._process()),
-            Figures("cluster", {}, self._cluster()),
+            StatisticsRow("runtime", {}, _runtime()),
+            StatisticsRow("process", {}, self._process()),
+            StatisticsRow("cluster", {}, self._cluster()),
             *self._raft(),
             *self._disks(),
-            *(Figures("peer", {"peer": address}, values) for address, values in self._detector.figures().items()),
+            *(StatisticsRow("peer", {"peer": address}, values) for address, values in self._detector.figures().items()),
         ]
 
     def _process(self) -> dict[str, float]:
@@ -81,7 +81,7 @@ class NodeFigures:
             "nodesDown": len(self._detector.down_reasons().keys() - self._node.paused_nodes().values()),
         }
 
-    def _raft(self) -> Iterator[Figures]:
+    def _raft(self) -> Iterator[StatisticsRow]:
         raft = self._node.metadata.raft
         # A node that changes its address starts an empty Raft log as a learner, so its indexes would appear to go back.
         if raft is not None and (status := raft.status()).is_voter:
@@ -92,15 +92,15 @@ class NodeFigures:
                 "journalBytes": status.journal_bytes,
                 "term": status.term,
             }
-            yield Figures("raft", {}, values)
+            yield StatisticsRow("raft", {}, values)
 
-    def _disks(self) -> Iterator[Figures]:
+    def _disks(self) -> Iterator[StatisticsRow]:
         for directory, disk in self._node.disks.disks.items():
             values = {"free": disk.space.free, "reserve": disk.reserve, "total": disk.space.total}
-            yield Figures("disk", {"directory": directory}, values)
+            yield StatisticsRow("disk", {"directory": directory}, values)
 
 
-def memory_figures() -> dict[str, int]:
+def memory_metrics() -> dict[str, int]:
     """Return the memory usage of the process, using the names of the equivalent Go memstats fields."""
     sizes = Path("/proc/self/statm").read_text().split()
     resident, reserved = int(sizes[1]) * _PAGE_BYTES, int(sizes[0]) * _PAGE_BYTES
@@ -109,6 +109,6 @@ def memory_figures() -> dict[str, int]:
 
 
 def _runtime() -> dict[str, int]:
-    memory = memory_figures()
+    memory = memory_metrics()
     tasks = threading.active_count() + len(asyncio.all_tasks())
     return {**memory, "HeapInUse": memory["HeapAlloc"], "NumGoroutine": tasks}

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import defaultdict
 from typing import TYPE_CHECKING
 
-from dsdbd.cluster.statistics import Figures
+from dsdbd.cluster.statistics import StatisticsRow
 from dsdbd.meta.state import lookups
 from dsdbd.storage.reading.series_counts import SeriesCounter
 
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from dsdbd.storage.shard.shard import Shard
 
 
-class StorageFigures:
+class StorageMetrics:
     """Collects metrics for local replicas. Reports nothing while storage is opening or if the node has no storage."""
 
     def __init__(self, node: LocalNode, storage: LocalStore) -> None:
@@ -26,19 +26,19 @@ class StorageFigures:
         self._storage = storage
         self._series = SeriesCounter()
 
-    def engine(self) -> list[Figures]:
+    def engine(self) -> list[StatisticsRow]:
         """Return the storage engine's counters."""
         store = self._storage.opened
-        return [] if store is None else [Figures("storage", {}, dict(sorted(store.stats().items())))]
+        return [] if store is None else [StatisticsRow("storage", {}, dict(sorted(store.stats().items())))]
 
-    def databases(self) -> list[Figures]:
+    def databases(self) -> list[StatisticsRow]:
         """Return per-database and per-shard metrics. Raises OSError.
 
         This method can be slow after the data has changed, so call it from a worker thread.
         """
         databases = sorted(self._shards().items())
         counts = self._series.count({name: [shard for _, shard in shards] for name, shards in databases})
-        return [figures for name, shards in databases for figures in _of_database(name, counts[name], shards)]
+        return [figures for name, shards in databases for figures in _database_metrics(name, counts[name], shards)]
 
     def _shards(self) -> dict[str, list[tuple[str, Shard]]]:
         """Return the local shards by database, each with its retention policy name. Dropped shards are omitted."""
@@ -53,14 +53,14 @@ class StorageFigures:
         return found
 
 
-def _of_database(database: str, counts: SeriesCounts, shards: list[tuple[str, Shard]]) -> Iterator[Figures]:
+def _database_metrics(database: str, counts: SeriesCounts, shards: list[tuple[str, Shard]]) -> Iterator[StatisticsRow]:
     values = {"numMeasurements": counts.measurements, "numSeries": counts.series}
-    yield Figures("database", {"database": database}, values)
+    yield StatisticsRow("database", {"database": database}, values)
     for policy, shard in shards:
-        yield from _of_shard(database, policy, shard)
+        yield from _shard_metrics(database, policy, shard)
 
 
-def _of_shard(database: str, policy: str, shard: Shard) -> Iterator[Figures]:
+def _shard_metrics(database: str, policy: str, shard: Shard) -> Iterator[StatisticsRow]:
     sizes = shard.sizes()
     tags = {
         "database": database,
@@ -74,6 +74,6 @@ def _of_shard(database: str, policy: str, shard: Shard) -> Iterator[Figures]:
         "writePointsOk": shard.points,
         "writeReqOk": shard.writes,
     }
-    yield Figures("shard", tags, values)
-    yield Figures("tsm1_cache", tags, {"memBytes": shard.head_bytes})
-    yield Figures("tsm1_filestore", tags, {"diskBytes": sizes.file_bytes, "numFiles": sizes.files})
+    yield StatisticsRow("shard", tags, values)
+    yield StatisticsRow("tsm1_cache", tags, {"memBytes": shard.head_bytes})
+    yield StatisticsRow("tsm1_filestore", tags, {"diskBytes": sizes.file_bytes, "numFiles": sizes.files})

@@ -18,9 +18,9 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterator, Sequence
 
     from dsdbd.meta.state.lookups import ShardPlace
-    from dsdbd.query import OwnerAnswer
+    from dsdbd.query import OwnerResponse
 
-    Observer = Callable[[int, str, Sequence[ShardPlace], Awaitable[OwnerAnswer]], Awaitable[OwnerAnswer]]
+    Observer = Callable[[int, str, Sequence[ShardPlace], Awaitable[OwnerResponse]], Awaitable[OwnerResponse]]
 
 _Result = TypeVar("_Result")
 
@@ -80,8 +80,8 @@ class Cancellation:
         return self._set
 
     def observed(
-        self, owner: int, kind: str, places: Sequence[ShardPlace], answer: Awaitable[OwnerAnswer]
-    ) -> Awaitable[OwnerAnswer]:
+        self, owner: int, kind: str, places: Sequence[ShardPlace], answer: Awaitable[OwnerResponse]
+    ) -> Awaitable[OwnerResponse]:
         """Wrap a pending read from an owner in the EXPLAIN ANALYZE observer, if one is set.
 
         ``kind`` is the kind of the read request.

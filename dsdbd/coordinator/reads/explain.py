@@ -16,7 +16,7 @@ from dsdbd.limits import MAX_EXPLAINED_SHARDS
 from dsdbd.model.columns import Column
 from dsdbd.model.field_type import FieldType
 from dsdbd.model.timestamps import format_rfc3339nano
-from dsdbd.query import NestedPlan, OwnerAnswer, PartialResult, SeriesBlock, SeriesRows
+from dsdbd.query import NestedPlan, OwnerResponse, PartialResult, SeriesBlock, SeriesRows
 from dsdbd.query.plan.subquery_scope import is_subquery
 
 if TYPE_CHECKING:
@@ -46,8 +46,8 @@ class _RequestTimer:
         self.requests: dict[tuple[int, str], _RequestStats] = {}
 
     async def __call__(
-        self, owner: int, kind: str, places: Sequence[ShardPlace], requests: Awaitable[OwnerAnswer]
-    ) -> OwnerAnswer:
+        self, owner: int, kind: str, places: Sequence[ShardPlace], requests: Awaitable[OwnerResponse]
+    ) -> OwnerResponse:
         start_s = self._clock.monotonic_s()
         result = await requests
         entry = self.requests.setdefault((owner, kind), _RequestStats())

@@ -7,7 +7,7 @@ import operator
 from collections import deque
 from typing import TYPE_CHECKING
 
-from dsdbd.query import AnswerPart, SeriesBlock
+from dsdbd.query import ResultPart, SeriesBlock
 from dsdbd.query.tables.series_rows import InterleavedSeries
 
 if TYPE_CHECKING:
@@ -25,8 +25,8 @@ class _Cursor:
 
 
 async def interleave(
-    results: Sequence[AsyncGenerator[AnswerPart, None]], *, ascending: bool
-) -> AsyncGenerator[AnswerPart, None]:
+    results: Sequence[AsyncGenerator[ResultPart, None]], *, ascending: bool
+) -> AsyncGenerator[ResultPart, None]:
     """Yield the series of all results, buffering one part of each. Closes the results."""
     async with contextlib.AsyncExitStack() as stack:
         queues = [(await stack.enter_async_context(contextlib.aclosing(one)), deque[_Cursor]()) for one in results]
@@ -45,7 +45,7 @@ async def interleave(
                     cursors.popleft()
 
 
-def _take(cursors: Sequence[_Cursor], *, ascending: bool) -> AnswerPart:
+def _take(cursors: Sequence[_Cursor], *, ascending: bool) -> ResultPart:
     """Take series in result order until a block is exhausted: its successor may precede the remaining series."""
     precedes = operator.lt if ascending else operator.gt
     starts = [cursor.position for cursor in cursors]
@@ -68,4 +68,4 @@ def _take(cursors: Sequence[_Cursor], *, ascending: bool) -> AnswerPart:
         for number, (cursor, start) in enumerate(zip(cursors, starts, strict=True))
         if start < cursor.position
     }
-    return AnswerPart(list(blocks.values()) if len(runs) == 1 else InterleavedSeries(blocks, runs), continues)
+    return ResultPart(list(blocks.values()) if len(runs) == 1 else InterleavedSeries(blocks, runs), continues)

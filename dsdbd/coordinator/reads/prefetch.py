@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, NamedTuple
 import msgspec
 
 from dsdbd import query
-from dsdbd.cluster.rpc.message_codec import decode_answer, encode
+from dsdbd.cluster.rpc.message_codec import decode_response, encode
 from dsdbd.coordinator.reads.queried_shards import SchemaAndResult, SchemaAndSelect
 from dsdbd.limits import MAX_STATEMENT_CACHE_BYTES
 from dsdbd.model.memo import BoundedCache
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
     from dsdbd.coordinator.reads.scatter_gather import ReadRequest
-    from dsdbd.query import MeasurementSchema, OwnerAnswer, SelectPlan
+    from dsdbd.query import MeasurementSchema, OwnerResponse, SelectPlan
     from dsdbd.query.schema import Schemas
 
 _ENTRY_BYTES, _NAME_BYTES, _EXTENT_BYTES = 1_000, 150, 150
@@ -36,7 +36,7 @@ class Prefetched(NamedTuple):
 
     guessed: Schemas
     typed: query.TypedPlans
-    answers: list[OwnerAnswer]
+    answers: list[OwnerResponse]
     points_before: int
 
 
@@ -86,16 +86,16 @@ def combined_request(request: ReadRequest, times: tuple[int, int], step: query.F
 
 
 def split_responses(
-    responses: Sequence[OwnerAnswer],
-) -> tuple[dict[str, MeasurementSchema], list[OwnerAnswer]] | None:
+    responses: Sequence[OwnerResponse],
+) -> tuple[dict[str, MeasurementSchema], list[OwnerResponse]] | None:
     """Return the merged schemas and the partial results, or None if an owner does not support combined requests."""
-    schemas, partials = [], list["OwnerAnswer"]()
+    schemas, partials = [], list["OwnerResponse"]()
     for response in responses:
         if isinstance(response, query.SchemaAndPartial):
             schemas.append(response.schema)
             partials.append(b"" if response.partial is None else response.partial)
         elif isinstance(response, bytes) and response:
-            decoded = decode_answer(response, SchemaAndResult, "a shard owner")
+            decoded = decode_response(response, SchemaAndResult, "a shard owner")
             schemas.append(query.decode_schema(decoded.schema))
             partials.append(decoded.partial)
         else:

@@ -13,7 +13,7 @@ from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
 if TYPE_CHECKING:
     from collections.abc import Collection
 
-_MOST_NAMED = 20
+_MAX_LISTED_SHARDS = 20
 
 
 class ReadLevel(enum.Enum):
@@ -131,8 +131,8 @@ class ReadOptions(msgspec.Struct):
     def _missing_text(self) -> str:
         if not self.missing:
             return ""
-        named = ", ".join(map(str, sorted(self.missing)[:_MOST_NAMED]))
-        more = len(self.missing) - _MOST_NAMED
+        named = ", ".join(map(str, sorted(self.missing)[:_MAX_LISTED_SHARDS]))
+        more = len(self.missing) - _MAX_LISTED_SHARDS
         reason = next(iter(self.missing.values()))
         return (
             f"partial result: {len(self.missing)} shards could not be read: {named}"

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from dsdbd.errors import CopyBehind
+from dsdbd.errors import ReplicaBehind
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Sequence
@@ -82,7 +82,7 @@ class ReplicaHealth:
     async def wait_until_caught_up(self, places: Sequence[ShardPlace], *, refuse_behind: bool = False) -> None:
         """Wait until writes from crashed coordinators and previous owners have arrived. Raises ShardUnavailable.
 
-        If ``refuse_behind`` is true, raise CopyBehind when a replica may be missing points that other owners have.
+        If ``refuse_behind`` is true, raise ReplicaBehind when a replica may be missing points that other owners have.
         """
         node, repair = self._node, self._repair
         shared = [place.shard.id for place in places if len(place.shard.owners) > 1]
@@ -91,7 +91,7 @@ class ReplicaHealth:
             await repair.crashed_coordinators.wait_for(places)
             is_behind = refuse_behind and any(map(repair.crashed_coordinators.may_miss_writes, shared))
         if is_behind:
-            raise CopyBehind(f"data node {node.data_id} is still comparing its replicas with the other owners")
+            raise ReplicaBehind(f"data node {node.data_id} is still comparing its replicas with the other owners")
         await self._takeovers.wait_for(places, node.config.cluster.shard_mapper_timeout_s / 2)
 
     def _is_clean(self, owner: int, place: ShardPlace) -> bool:
@@ -129,7 +129,7 @@ class ReplicaHealth:
             # If local files are corrupt, prefer any other owner, even one whose state is unknown.
             return store is None or (shard is not None and shard.damages > 0 and not self.is_clean_locally(place))
         peer = self._peer(owner)
-        return peer is None or self._node.peers.lately_away(peer.tcp_addr)
+        return peer is None or self._node.peers.recently_unreachable(peer.tcp_addr)
 
 
 def best_by_rank(

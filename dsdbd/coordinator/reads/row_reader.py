@@ -114,10 +114,10 @@ class RowReader:
         the rows.
         """
         request = ShardsRequest(_aggregates_request(plan), self._places(plan, shards), plan, plan.min_ns, plan.max_ns)
-        answers = await self._scatter.gather(request, cancelled)
-        if any(answer == b"" for answer in answers if isinstance(answer, bytes)):
+        responses = await self._scatter.gather(request, cancelled)
+        if any(response == b"" for response in responses if isinstance(response, bytes)):
             return None
-        found: PartialResult = await cancelled.guard(self._work(merged, plan, answers))
+        found: PartialResult = await cancelled.guard(self._work(merged, plan, responses))
         self._counters["aggregates"] += 1
         return found
 
@@ -164,11 +164,11 @@ class RowReader:
             part = msgspec.structs.replace(plan, min_ns=slices.first_ns, max_ns=slices.last_ns)
             request = ReadRequest("rows", source.database, source.policy, [], most_rows=slices.most_rows)
             found = ShardsRequest(request, places_of(part), part, part.min_ns, part.max_ns)
-            answers = await self._scatter.gather(found, cancelled)
-            if any(answer == b"" for answer in answers):
+            responses = await self._scatter.gather(found, cancelled)
+            if any(response == b"" for response in responses):
                 slices.advance(None)
                 continue
-            batches = await cancelled.guard(self._work(_batches, answers))
+            batches = await cancelled.guard(self._work(_batches, responses))
             slices.advance(sum(batch.num_rows for batch in batches))
             if batches:
                 yield batches
@@ -184,12 +184,14 @@ def _aggregates_request(plan: SelectPlan) -> ReadRequest:
     return ReadRequest("aggregates", source.database, source.policy, [], most_rows=MAX_SQL_PUSHDOWN_GROUPS)
 
 
-def _batches(answers: Sequence[query.OwnerAnswer]) -> list[Any]:
-    parts = [query.decode_batches(answer) if isinstance(answer, bytes) else answer for answer in answers]
+def _batches(responses: Sequence[query.OwnerResponse]) -> list[Any]:
+    parts = [query.decode_batches(response) if isinstance(response, bytes) else response for response in responses]
     return [batch for part in parts if isinstance(part, query.RowBatches) for batch in part.batches]
 
 
-def merged(plan: SelectPlan, answers: Sequence[query.OwnerAnswer]) -> PartialResult:
+def merged(plan: SelectPlan, responses: Sequence[query.OwnerResponse]) -> PartialResult:
     """Decode and merge the partial results from all owners."""
-    parts = [query.decode_partial(plan, answer) if isinstance(answer, bytes) else answer for answer in answers]
+    parts = [
+        query.decode_partial(plan, response) if isinstance(response, bytes) else response for response in responses
+    ]
     return query.merge(plan, [part for part in parts if isinstance(part, query.PartialResult)])

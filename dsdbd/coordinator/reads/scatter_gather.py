@@ -24,11 +24,11 @@ from dsdbd.cluster.rpc.message_codec import encode
 from dsdbd.coordinator.reads.read_options import ReadLevel, ReadRange
 from dsdbd.coordinator.reads.replica_health import fewest_owners
 from dsdbd.errors import (
-    CopyBehind,
     DSDBError,
     NotFound,
     NotOwner,
     Overloaded,
+    ReplicaBehind,
     RequestError,
     ShardUnavailable,
     Unavailable,
@@ -44,7 +44,7 @@ if TYPE_CHECKING:
     from dsdbd.coordinator.reads.read_options import ReadOptions
     from dsdbd.coordinator.reads.replica_health import ReplicaHealth
     from dsdbd.meta.state.lookups import ShardPlace
-    from dsdbd.query import OwnerAnswer, SelectPlan
+    from dsdbd.query import OwnerResponse, SelectPlan
     from dsdbd.replication.repair.read_repair import ReadRepair
 
 
@@ -87,7 +87,7 @@ _REPAIR_TIMEOUT_S = 2.0
 _SKIP_REPAIRS_S = 30.0
 """After a timeout, queries skip the repair for this long, so that they do not add to the load of a busy cluster."""
 _SLOW_REPAIR = "the comparison is taking too long"
-_MOST_CORRECTIONS = 5
+_MAX_MOVED_SHARD_RETRIES = 5
 """The maximum number of times a shard is retried on an owner because another shard in the same request had moved.
 
 Several shards may move in succession.
@@ -117,7 +117,7 @@ class ShardsRequest(msgspec.Struct, frozen=True):
         return frozenset(names) if names and not self.request.patterns else None
 
 
-Answers = list["OwnerAnswer"]
+Responses = list["OwnerResponse"]
 
 
 class LocalRead(Protocol):
@@ -125,8 +125,8 @@ class LocalRead(Protocol):
 
     def __call__(
         self, part: ShardsRequest, places: Sequence[ShardPlace], cancelled: Cancellation, *, refuse_behind: bool
-    ) -> Awaitable[OwnerAnswer]:
-        """Read the given shards. If ``refuse_behind`` is true, raise CopyBehind for a possibly stale replica."""
+    ) -> Awaitable[OwnerResponse]:
+        """Read the given shards. If ``refuse_behind`` is true, raise ReplicaBehind for a possibly stale replica."""
 
 
 class _Failures(msgspec.Struct):
@@ -152,9 +152,9 @@ class _Failures(msgspec.Struct):
             self.reasons[shard_id] = error.message
             if isinstance(error, Overloaded):
                 self.overloaded.add(shard_id)
-            if isinstance(error, CopyBehind):
+            if isinstance(error, ReplicaBehind):
                 self.behind.add((owner, shard_id))
-            elif isinstance(error, NotOwner) and self.corrected[owner, shard_id] < _MOST_CORRECTIONS:
+            elif isinstance(error, NotOwner) and self.corrected[owner, shard_id] < _MAX_MOVED_SHARD_RETRIES:
                 self.corrected[owner, shard_id] += 1
             else:
                 self.tried.setdefault(shard_id, set()).add(owner)
@@ -176,7 +176,7 @@ class ScatterGather:
         self._read_locally = read_locally
         self._skip_repairs_until_s = float("-inf")
 
-    async def gather(self, part: ShardsRequest, cancelled: Cancellation) -> Answers:
+    async def gather(self, part: ShardsRequest, cancelled: Cancellation) -> Responses:
         """Return the responses for all shards of a request, using one local read and one request per remote owner.
 
         Raises ShardUnavailable if a shard has no reachable owner. If an owner rejects the request, its error is
@@ -196,8 +196,8 @@ class ScatterGather:
 
     async def gather_schemas(self, part: ShardsRequest, cancelled: Cancellation) -> dict[str, query.MeasurementSchema]:
         """Return the merged responses to a schema request. Raises the same errors as ``gather``."""
-        answers = await self.gather(part, cancelled)
-        return query.merge_schemas(query.decode_schema(raw) for raw in answers if isinstance(raw, bytes))
+        responses = await self.gather(part, cancelled)
+        return query.merge_schemas(query.decode_schema(raw) for raw in responses if isinstance(raw, bytes))
 
     async def _gather(
         self,
@@ -205,32 +205,32 @@ class ScatterGather:
         places: Iterable[ShardPlace],
         failures: _Failures,
         cancelled: Cancellation,
-    ) -> Answers:
+    ) -> Responses:
         chosen = self._choose_untried(places, failures, cancelled)
         # Send the remote requests before starting to read the local shards.
         owners = sorted(chosen, key=lambda owner: owner == self._node.data_id)
-        answer = [self._ask_or_next_owner(owner, part, chosen[owner], failures, cancelled) for owner in owners]
-        results = await cancelled.guard(asyncio.gather(*answer, return_exceptions=True))
-        answers: Answers = []
+        response = [self._read_with_failover(owner, part, chosen[owner], failures, cancelled) for owner in owners]
+        results = await cancelled.guard(asyncio.gather(*response, return_exceptions=True))
+        responses: Responses = []
         for result in results:
             if isinstance(result, BaseException):
                 raise result
-            answers += result
-        return answers
+            responses += result
+        return responses
 
-    async def _ask_or_next_owner(
+    async def _read_with_failover(
         self,
         owner: int,
         part: ShardsRequest,
         places: Sequence[ShardPlace],
         failures: _Failures,
         cancelled: Cancellation,
-    ) -> Answers:
+    ) -> Responses:
         """Read shards from one owner, and fail over to the remaining owners if the read fails."""
         try:
             is_behind = bool(failures.behind) and any((owner, place.shard.id) in failures.behind for place in places)
-            answer = self._ask(owner, part, places, cancelled, is_behind=is_behind)
-            return [await cancelled.observed(owner, part.request.kind, places, answer)]
+            response = self._read_from_owner(owner, part, places, cancelled, is_behind=is_behind)
+            return [await cancelled.observed(owner, part.request.kind, places, response)]
         except Unavailable as error:
             failures.note(owner, places, error)
             if isinstance(error, NotOwner):
@@ -285,7 +285,7 @@ class ScatterGather:
 
     # --- read requests
 
-    async def _ask(
+    async def _read_from_owner(
         self,
         owner: int,
         part: ShardsRequest,
@@ -293,7 +293,7 @@ class ScatterGather:
         cancelled: Cancellation,
         *,
         is_behind: bool,
-    ) -> OwnerAnswer:
+    ) -> OwnerResponse:
         """Read shards from one owner, repairing its replicas first if necessary.
 
         ``is_behind`` indicates that the owner has already rejected the read because its replica may be stale.
@@ -306,11 +306,11 @@ class ScatterGather:
         if not is_behind:
             return await self._read(owner, part, places, cancelled, refuse_behind=bool(shared))
         problem = await self._try_repair(owner, part, shared, options)
-        answer = await self._read(owner, part, places, cancelled, refuse_behind=False)
+        response = await self._read(owner, part, places, cancelled, refuse_behind=False)
         if problem and options.is_too_late_to_warn():  # The response started during this read.
-            return await self._ask(owner, part, places, cancelled, is_behind=True)
+            return await self._read_from_owner(owner, part, places, cancelled, is_behind=True)
         options.unverified = options.unverified or problem
-        return answer
+        return response
 
     async def _read(
         self,
@@ -320,8 +320,8 @@ class ScatterGather:
         cancelled: Cancellation,
         *,
         refuse_behind: bool,
-    ) -> OwnerAnswer:
-        """Read shards from a local or remote owner. With ``refuse_behind``, a stale replica raises CopyBehind."""
+    ) -> OwnerResponse:
+        """Read shards from a local or remote owner. With ``refuse_behind``, a stale replica raises ReplicaBehind."""
         if owner == self._node.data_id:
             return await self._read_locally(part, places, cancelled, refuse_behind=refuse_behind)
         argument = part.request.argument
@@ -351,7 +351,7 @@ class ScatterGather:
                 f"{peer.tcp_addr} runs DSDB 0.1.0, which cannot serve SQL or deletes by value; upgrade it first"
             ) from error
 
-    async def repair_own_replicas(self, part: ShardsRequest, options: ReadOptions) -> None:
+    async def repair_local_replicas(self, part: ShardsRequest, options: ReadOptions) -> None:
         """Try to repair local replicas that may be missing points, before another node reads them."""
         behind = [one for one in part.places if len(one.shard.owners) > 1 and not self._health.is_clean_locally(one)]
         if behind and (own := self._node.data_id) is not None:

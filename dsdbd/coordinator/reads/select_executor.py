@@ -18,7 +18,7 @@ from dsdbd.cluster.metadata_catch_up import reach_index
 from dsdbd.cluster.rpc.message_codec import decode_request
 from dsdbd.coordinator.reads import prefetch, subqueries
 from dsdbd.coordinator.reads.interleaving import interleave
-from dsdbd.coordinator.reads.local.executor import LocalExecutor, encode_answer, requested_plan
+from dsdbd.coordinator.reads.local.executor import LocalExecutor, encode_response, requested_plan
 from dsdbd.coordinator.reads.local.shards import LocalShards
 from dsdbd.coordinator.reads.queried_shards import requested_shards, schema_requests, shards_between, time_range
 from dsdbd.coordinator.reads.query_threads import QueryThreads
@@ -29,7 +29,7 @@ from dsdbd.coordinator.reads.show_executor import ShowExecutor
 from dsdbd.errors import RequestError, ShardUnavailable, Unavailable
 from dsdbd.limits import MAX_CACHED_STATEMENT_CHARS
 from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
-from dsdbd.query.output.documents import AnswerPart
+from dsdbd.query.output.documents import ResultPart
 from dsdbd.query.select_limits import limit_buckets
 
 if TYPE_CHECKING:
@@ -44,13 +44,13 @@ if TYPE_CHECKING:
     from dsdbd.influxql import ast
     from dsdbd.influxql.where import TimePart
     from dsdbd.meta.state.lookups import ShardPlace
-    from dsdbd.query import MeasurementSchema, OwnerAnswer, PartialResult, SelectPlan, Steps
+    from dsdbd.query import MeasurementSchema, OwnerResponse, PartialResult, SelectPlan, Steps
     from dsdbd.query.schema import Schemas
     from dsdbd.replication.repair.service import AntiEntropy
 
-_SMALL_BYTES = 256 << 10
+_MAX_INLINE_BYTES = 256 << 10
 """Partial results up to this size are encoded, decoded and merged on the event loop."""
-_FEW_NAMES = 4
+_MAX_INLINE_MEASUREMENTS = 4
 
 
 class _Select(msgspec.Struct, frozen=True):
@@ -79,21 +79,21 @@ class SelectExecutor:
 
     async def select(
         self, statement: ast.Select, now_ns: int, cancelled: Cancellation
-    ) -> AsyncGenerator[AnswerPart, None]:
+    ) -> AsyncGenerator[ResultPart, None]:
         """Return a generator that yields the result of a fully qualified SELECT in parts.
 
         Only one part is read ahead, so results do not accumulate for a slow client. Close the generator if you do not
         exhaust it. Both this method and the generator raise RequestError, NotFound, ShardUnavailable or QueryCancelled.
         """
         await self._threads.wait_for_turn(cancelled)
-        asked = _Select(statement, now_ns, query.time_parts(statement, now_ns), query.is_small_statement(statement))
-        schemas, prefetched = await self._schemas(asked, cancelled)
+        parsed = _Select(statement, now_ns, query.time_parts(statement, now_ns), query.is_small_statement(statement))
+        schemas, prefetched = await self._schemas(parsed, cancelled)
         if prefetched is not None and prefetch.have_same_columns(prefetched.guessed, schemas):
             plans, warning = prefetched.typed
         else:
-            may_be_small = asked.is_small and query.is_small_schema(schemas)
+            may_be_small = parsed.is_small and query.is_small_schema(schemas)
             plans, warning = await self._threads.step(
-                partial(self._plan, asked, schemas), cancelled, may_be_small=may_be_small
+                partial(self._plan, parsed, schemas), cancelled, may_be_small=may_be_small
             )
         cancelled.options.warning = cancelled.options.warning or warning
         if prefetched is not None:
@@ -110,22 +110,22 @@ class SelectExecutor:
         ]
         return results[0] if len(results) == 1 else interleave(results, ascending=statement.ascending)
 
-    def _plan(self, asked: _Select, schemas: Schemas) -> query.TypedPlans:
+    def _plan(self, parsed: _Select, schemas: Schemas) -> query.TypedPlans:
         """Plan a SELECT within the configured limits. Raises RequestError."""
-        typed = query.plan_by_types(asked.statement, schemas, asked.now_ns, asked.times)
+        typed = query.plan_by_types(parsed.statement, schemas, parsed.now_ns, parsed.times)
         if most := self._node.config.cluster.max_select_buckets:
             limited = [replace(one, plan=limit_buckets(one.plan, most)) for one in typed.plans]
             # The rows of a subquery are read regardless of the limit, so the outer statement is only checked.
-            typed = typed if query.has_subqueries(asked.statement) else typed._replace(plans=limited)
+            typed = typed if query.has_subqueries(parsed.statement) else typed._replace(plans=limited)
         return typed
 
-    async def run(self, steps: Steps, cancelled: Cancellation) -> AsyncGenerator[AnswerPart, None]:
+    async def run(self, steps: Steps, cancelled: Cancellation) -> AsyncGenerator[ResultPart, None]:
         """Execute the steps of a plan, and return a generator of result parts, as ``select`` does."""
         return self._stream(steps, await self._advance(steps, cancelled), cancelled)
 
     async def _stream(
         self, steps: Steps | None, emit: query.Emit | None, cancelled: Cancellation
-    ) -> AsyncGenerator[AnswerPart, None]:
+    ) -> AsyncGenerator[ResultPart, None]:
         while emit is not None:
             ahead = None if emit.last or steps is None else asyncio.ensure_future(self._advance(steps, cancelled))
             try:
@@ -157,7 +157,7 @@ class SelectExecutor:
         cancelled.fetches += 1
         if cancelled.fetches > 1:  # Many small fetches must not block the event loop either.
             await self._threads.wait_for_turn(cancelled)
-        answers: list[OwnerAnswer] = [] if step.onto is None else [step.onto]
+        answers: list[OwnerResponse] = [] if step.onto is None else [step.onto]
         kind, times = "groups" if step.groups else "select", query.read_range(step.plan)
         for source in step.plan.sources:
             request = ReadRequest(kind, source.database, source.policy, [], most_rows=step.most_rows)
@@ -165,18 +165,18 @@ class SelectExecutor:
         return await self._merge(step.plan, answers, cancelled)
 
     async def _merge(
-        self, plan: SelectPlan, answers: Sequence[OwnerAnswer], cancelled: Cancellation
+        self, plan: SelectPlan, answers: Sequence[OwnerResponse], cancelled: Cancellation
     ) -> PartialResult | None:
         if len(answers) == 1 and isinstance(answers[0], query.PartialResult):
             return answers[0]
         if b"" in [raw for raw in answers if isinstance(raw, bytes)]:
             return None
-        is_small = sum(map(_size_bytes, answers)) <= _SMALL_BYTES
+        is_small = sum(map(_size_bytes, answers)) <= _MAX_INLINE_BYTES
         return await self._threads.step(partial(merged, plan, answers), cancelled, may_be_small=is_small)
 
     async def _gather(
         self, request: ReadRequest, plan: SelectPlan | None, times: tuple[int, int], cancelled: Cancellation
-    ) -> list[OwnerAnswer]:
+    ) -> list[OwnerResponse]:
         """Read the shards that overlap an inclusive time range, and return one response per node."""
         shards = self._all_local(request, times, cancelled)
         if shards is not None:
@@ -208,29 +208,29 @@ class SelectExecutor:
             )
         await self._health.wait_until_caught_up(places, refuse_behind=when_behind is WhenBehind.REFUSE)
         plan = None
-        if len(request.argument) <= _SMALL_BYTES and request.kind in ("query", "select"):
+        if len(request.argument) <= _MAX_INLINE_BYTES and request.kind in ("query", "select"):
             plan = requested_plan(request)
         if when_behind is WhenBehind.REPAIR:
-            await self._scatter.repair_own_replicas(ShardsRequest(request, tuple(places), plan), cancelled.options)
+            await self._scatter.repair_local_replicas(ShardsRequest(request, tuple(places), plan), cancelled.options)
         answer = await self._run(request, self._executor.shards(places), plan, cancelled)
         if isinstance(answer, bytes):
             return answer
-        is_small = _size_bytes(answer) <= _SMALL_BYTES
-        return await self._threads.step(partial(encode_answer, answer), cancelled, may_be_small=is_small)
+        is_small = _size_bytes(answer) <= _MAX_INLINE_BYTES
+        return await self._threads.step(partial(encode_response, answer), cancelled, may_be_small=is_small)
 
     async def _read_locally(
         self, part: ShardsRequest, places: Sequence[ShardPlace], cancelled: Cancellation, *, refuse_behind: bool
-    ) -> OwnerAnswer:
+    ) -> OwnerResponse:
         await self._health.wait_until_caught_up(places, refuse_behind=refuse_behind)
         return await self._run(part.request, self._executor.shards(places), part.plan, cancelled)
 
     async def _run(
         self, request: ReadRequest, shards: FoundShards, plan: SelectPlan | None, cancelled: Cancellation
-    ) -> OwnerAnswer:
+    ) -> OwnerResponse:
         if request.kind == "show":
             is_small = len(request.argument) <= MAX_CACHED_STATEMENT_CHARS
         elif plan is None:
-            is_small = request.kind == "schema" and _names_few(request)
+            is_small = request.kind == "schema" and _has_few_measurements(request)
         else:
             is_small = request.kind in ("query", "select") and query.is_small_plan(plan)
         read = partial(self._executor.run, request, shards, cancelled, plan)
@@ -245,21 +245,23 @@ class SelectExecutor:
         )
         return schemas
 
-    async def _schemas(self, asked: _Select, cancelled: Cancellation) -> tuple[Schemas, prefetch.Prefetched | None]:
+    async def _schemas(self, parsed: _Select, cancelled: Cancellation) -> tuple[Schemas, prefetch.Prefetched | None]:
         """Return the schemas, and the partial results if the requests to other nodes could include a plan."""
-        requests, times = schema_requests(self._node.metadata.state, asked.statement), time_range(asked.times)
+        requests, times = schema_requests(self._node.metadata.state, parsed.statement), time_range(parsed.times)
         found: dict[Source, dict[str, MeasurementSchema]] = {}
         prefetched = None
         for source, request in requests.items():
             if (shards := self._all_local(request, times, cancelled)) is not None:
                 try:
                     read = partial(self._executor.schema, request, shards)
-                    found[source] = await self._threads.step(read, cancelled, may_be_small=_names_few(request))
+                    found[source] = await self._threads.step(
+                        read, cancelled, may_be_small=_has_few_measurements(request)
+                    )
                     continue
                 except Unavailable:
                     pass
-            may_guess = asked.is_small and len(requests) == 1
-            if may_guess and (both := await self._prefetch(asked, request, times, cancelled)) is not None:
+            may_guess = parsed.is_small and len(requests) == 1
+            if may_guess and (both := await self._prefetch(parsed, request, times, cancelled)) is not None:
                 found[source], prefetched = both
             else:
                 places = shards_between(self._node.metadata.state, *source, *times)
@@ -270,14 +272,14 @@ class SelectExecutor:
         return found, prefetched
 
     async def _prefetch(
-        self, asked: _Select, request: ReadRequest, times: tuple[int, int], cancelled: Cancellation
+        self, parsed: _Select, request: ReadRequest, times: tuple[int, int], cancelled: Cancellation
     ) -> tuple[dict[str, MeasurementSchema], prefetch.Prefetched] | None:
         """Request the schemas together with the result of a speculative plan. Returns None if that is not possible."""
         recent = self._recent_schemas.get(request)
         if not recent or not query.is_small_schema(guessed := {(request.database, request.policy): recent}):
             return None
         try:
-            typed = self._plan(asked, guessed)
+            typed = self._plan(parsed, guessed)
         except RequestError:
             return None  # The statement may be valid for the actual schemas.
         step = prefetch.whole_fetch(typed.plans[0].plan, guessed) if len(typed.plans) == 1 else None
@@ -319,15 +321,15 @@ class SelectExecutor:
         return self._scatter.choose_owners(shards_between(self._node.metadata.state, database, policy, min_ns, max_ns))
 
 
-def _finish(emit: query.Emit, cancelled: Cancellation) -> AnswerPart:
-    return AnswerPart(list(query.finish(emit.plan, emit.partial, cancelled)), continues=emit.continues)
+def _finish(emit: query.Emit, cancelled: Cancellation) -> ResultPart:
+    return ResultPart(list(query.finish(emit.plan, emit.partial, cancelled)), continues=emit.continues)
 
 
-def _names_few(request: ReadRequest) -> bool:
-    return 0 < len(request.names) <= _FEW_NAMES and not request.patterns
+def _has_few_measurements(request: ReadRequest) -> bool:
+    return 0 < len(request.names) <= _MAX_INLINE_MEASUREMENTS and not request.patterns
 
 
-def _size_bytes(answer: OwnerAnswer) -> int:
+def _size_bytes(answer: OwnerResponse) -> int:
     if isinstance(answer, query.SchemaAndPartial):
         return 0 if answer.partial is None else answer.partial.size_bytes()
     if isinstance(answer, query.RowBatches):

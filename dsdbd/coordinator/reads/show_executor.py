@@ -19,9 +19,9 @@ if TYPE_CHECKING:
     from dsdbd.coordinator.reads.cancellation import Cancellation
     from dsdbd.coordinator.reads.query_threads import QueryThreads
     from dsdbd.influxql import ast_show
-    from dsdbd.query import Listing, OwnerAnswer, SeriesBlock, SeriesRows
+    from dsdbd.query import Listing, OwnerResponse, SeriesBlock, SeriesRows
 
-    Gather = Callable[[ReadRequest, None, tuple[int, int], Cancellation], Awaitable[list[OwnerAnswer]]]
+    Gather = Callable[[ReadRequest, None, tuple[int, int], Cancellation], Awaitable[list[OwnerResponse]]]
 
 
 class ShowScope(NamedTuple):

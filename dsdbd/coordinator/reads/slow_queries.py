@@ -36,7 +36,7 @@ class FinishedQuery(Protocol):
     address: str
 
 
-class _Kept(NamedTuple):
+class _HeapEntry(NamedTuple):
     """A heap entry, ordered by duration. If durations are equal, the newer query ranks as slower."""
 
     duration_s: float
@@ -47,7 +47,7 @@ class _Kept(NamedTuple):
 
 class _Slice(msgspec.Struct):
     number: int
-    slowest: list[_Kept]
+    slowest: list[_HeapEntry]
     """A min-heap by duration, so the fastest recorded query is first."""
 
 
@@ -80,7 +80,7 @@ class SlowQueries:
             duration_s=duration_s,
             ended=ended,
         )
-        heapq.heappush(slowest, _Kept(duration_s, query.qid, now_s, shown))
+        heapq.heappush(slowest, _HeapEntry(duration_s, query.qid, now_s, shown))
 
     def slowest(self, now_s: float) -> tuple[SlowQuery, ...]:
         """Return the slowest queries that finished within the last hour, slowest first."""

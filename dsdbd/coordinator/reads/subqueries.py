@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, Protocol
 
 from dsdbd import query
 from dsdbd.limits import SLICE_ROWS
-from dsdbd.query import AnswerPart, NestedPlan, PartialCollector, SeriesBlock
+from dsdbd.query import NestedPlan, PartialCollector, ResultPart, SeriesBlock
 
 if TYPE_CHECKING:
     from asyncio import Future
@@ -28,7 +28,7 @@ class PlanRunner(Protocol):
     def work(self) -> Callable[..., Future[Any]]:
         """A callable that runs a function with the given arguments in a query thread."""
 
-    async def run(self, steps: query.Steps, cancelled: Cancellation) -> AsyncGenerator[AnswerPart, None]:
+    async def run(self, steps: query.Steps, cancelled: Cancellation) -> AsyncGenerator[ResultPart, None]:
         """Execute the steps of a plan, and return a generator of result parts."""
 
     async def fetch(self, step: query.Fetch, cancelled: Cancellation) -> query.PartialResult | None:
@@ -37,7 +37,7 @@ class PlanRunner(Protocol):
 
 async def parts(
     reads: PlanRunner, nested: NestedPlan, schemas: Schemas, cancelled: Cancellation
-) -> AsyncGenerator[AnswerPart, None]:
+) -> AsyncGenerator[ResultPart, None]:
     """Yield the result of a plan in parts. Raises RequestError if it needs too many rows in memory."""
     if not nested.inner:
         async with contextlib.aclosing(await reads.run(query.paginate(nested.plan, schemas), cancelled)) as found:
@@ -57,7 +57,7 @@ async def parts(
             async for part in found:
                 blocks = [rows for rows in part.series if isinstance(rows, SeriesBlock)]
                 await cancelled.guard(reads.work(fold, collected, number, inner, blocks, cancelled))
-    yield AnswerPart(await cancelled.guard(reads.work(_finished, collected, cancelled)))
+    yield ResultPart(await cancelled.guard(reads.work(_finished, collected, cancelled)))
 
 
 def fold(

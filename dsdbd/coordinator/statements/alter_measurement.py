@@ -52,7 +52,7 @@ async def alter_measurement(statement: ast.AlterMeasurement, context: StatementC
             raise RequestError(f'measurement "{statement.new_name}" already has points; nothing was renamed')
         await _copy(statement, concerned, version, context)
     for policy in concerned:
-        await _keep_former_fields(statement, policy, context)
+        await _register_unused_fields(statement, policy, context)
         await context.services.deleter.delete_older(policy, statement.name, version)
     # The field types are still needed if clients keep writing the old name, or if UNDROP can restore points under it.
     is_restorable = any(lookups.restorable_policies(context.node.metadata.state, database))
@@ -60,7 +60,7 @@ async def alter_measurement(statement: ast.AlterMeasurement, context: StatementC
         await context.node.metadata.propose(DropMeasurementSchema(database, statement.name))
 
 
-async def _keep_former_fields(
+async def _register_unused_fields(
     statement: ast.AlterMeasurement, policy: RetentionPolicy, context: StatementContext
 ) -> None:
     """Register fields without values under the new name, so that a delete does not mistake them for tags."""

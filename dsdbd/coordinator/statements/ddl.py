@@ -44,7 +44,7 @@ CHANGES = (
 async def change(statement: ast.Statement, context: StatementContext) -> None:
     """Execute a statement in ``CHANGES``. On return, the change is applied to this node's metadata.
 
-    Raises MetaRefused, MembershipRefused, NoLeader or OutcomeUnknown.
+    Raises MetaRejected, MembershipRejected, NoLeader or OutcomeUnknown.
     """
     if isinstance(statement, ast.DropServer):
         await _drop_server(statement, context)

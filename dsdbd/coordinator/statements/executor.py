@@ -21,7 +21,7 @@ from dsdbd.errors import RequestError
 from dsdbd.influxql import ast, ast_show
 from dsdbd.meta import show_tables
 from dsdbd.meta.state import Privilege, lookups
-from dsdbd.query import AnswerPart, SeriesBlock, SeriesRows
+from dsdbd.query import ResultPart, SeriesBlock, SeriesRows
 from dsdbd.text.redaction import REDACTED, redact
 
 if TYPE_CHECKING:
@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 
 POST_ONLY = (*CHANGES, *UNDROPS, ast.DropSeries, ast.DropMeasurement, ast.AlterMeasurement)
 """Statements that produce a warning to use POST if they are sent with GET. As in InfluxDB 1.x, DELETE does not."""
-Series: TypeAlias = Iterator[SeriesRows | SeriesBlock] | AsyncGenerator[AnswerPart, None]
+Series: TypeAlias = Iterator[SeriesRows | SeriesBlock] | AsyncGenerator[ResultPart, None]
 
 
 async def execute(statement: ast.Statement, context: StatementContext) -> Series:
@@ -135,7 +135,7 @@ def _show_metadata(statement: ast.Statement, context: StatementContext) -> list[
         case ast_show.ShowSubscriptions():
             return [rows_of(_without_passwords(table)) for table in show_tables.show_subscriptions(state)]
         case _:
-            raise RequestError(f"{statement_words(statement)} is not supported yet")
+            raise RequestError(f"{statement_keywords(statement)} is not supported yet")
 
 
 def _continuous_queries(state: MetaState, user: str | None) -> Iterator[SeriesRows]:
@@ -168,7 +168,7 @@ def _visible_databases(state: MetaState, user: str | None) -> show_tables.Table:
     return table._replace(rows=[row for row in table.rows if known.privileges.get(str(row[0]))])
 
 
-def statement_words(statement: ast.Statement) -> str:
+def statement_keywords(statement: ast.Statement) -> str:
     """Return a statement's keywords for an error message, such as ``SHOW QUERIES`` for ``ShowQueries``."""
     name = type(statement).__name__
     return "".join(" " + char if char.isupper() and position else char for position, char in enumerate(name)).upper()

@@ -9,7 +9,7 @@ import secrets
 
 _N, _R, _P = 1 << 14, 8, 1
 _SALT_BYTES = 18
-_FIRST_SALT_BYTES = 16
+_LEGACY_SALT_BYTES = 16
 """The salt length used by the first release, which accepted empty passwords."""
 
 
@@ -19,7 +19,7 @@ def hash_password(password: str) -> str:
     Hashing deliberately takes about 50 ms, so call this function from a worker thread.
     """
     salt = secrets.token_bytes(_SALT_BYTES)
-    return "$".join(("scrypt", str(_N), str(_R), str(_P), _text(salt), _text(_derive(password, salt, _N, _R, _P))))
+    return "$".join(("scrypt", str(_N), str(_R), str(_P), _base64(salt), _base64(_derive(password, salt, _N, _R, _P))))
 
 
 def verify_password(password: str, stored: str) -> bool:
@@ -38,7 +38,7 @@ def verify_password(password: str, stored: str) -> bool:
 def may_be_empty(stored: str) -> bool:
     """Return True if a hash was created by the first release, which accepted empty passwords."""
     parts = stored.split("$")
-    return len(parts) == 6 and len(parts[4]) == len(_text(bytes(_FIRST_SALT_BYTES)))
+    return len(parts) == 6 and len(parts[4]) == len(_base64(bytes(_LEGACY_SALT_BYTES)))
 
 
 def _derive(password: str, salt: bytes, n: int, r: int, p: int) -> bytes:
@@ -47,5 +47,5 @@ def _derive(password: str, salt: bytes, n: int, r: int, p: int) -> bytes:
     )
 
 
-def _text(data: bytes) -> str:
+def _base64(data: bytes) -> str:
     return base64.b64encode(data).decode()

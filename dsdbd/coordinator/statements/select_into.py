@@ -89,7 +89,7 @@ class SelectInto(msgspec.Struct, frozen=True):
         for part in parts:
             statements = [part]
             if has_many:
-                statements = _divided(part, await self.reads.schemas(part, now_ns, cancelled), now_ns)
+                statements = _split_by_field_types(part, await self.reads.schemas(part, now_ns, cancelled), now_ns)
             for one in statements:
                 written += await self._copy(one, target, now_ns, cancelled)
         return written
@@ -145,7 +145,7 @@ class SelectInto(msgspec.Struct, frozen=True):
             raise PartialWrite(f"partial write: {dropped[0].reason} dropped={sum(drop.count for drop in dropped)}")
 
 
-def _divided(select: ast.Select, schemas: Schemas, now_ns: int) -> list[ast.Select]:
+def _split_by_field_types(select: ast.Select, schemas: Schemas, now_ns: int) -> list[ast.Select]:
     """Split a statement so that each measurement is copied with its own field types.
 
     A measurement that cannot be read alone, such as one with a string field under ``mean(value)``, is read together
@@ -159,7 +159,7 @@ def _divided(select: ast.Select, schemas: Schemas, now_ns: int) -> list[ast.Sele
             return False
         return True
 
-    parts = query.divide_by_types(select, schemas)
+    parts = query.split_by_types(select, schemas)
     if len(parts) == 1:
         return parts
     valid = [part for part in parts if is_valid(part)]

@@ -9,8 +9,8 @@ from urllib.parse import quote
 import msgspec
 import structlog
 
-from dsdbd.cluster.membership.messages import QueryActivity, StatusAnswer
-from dsdbd.cluster.rpc.message_codec import decode_answer, encode
+from dsdbd.cluster.membership.messages import QueryActivity, StatusResponse
+from dsdbd.cluster.rpc.message_codec import decode_response, encode
 from dsdbd.coordinator.reads.running_queries import COLUMNS, Row, row_of
 from dsdbd.coordinator.statements.context import table_rows
 from dsdbd.coordinator.statements.users import is_administrator
@@ -25,10 +25,10 @@ if TYPE_CHECKING:
     from dsdbd.query import SeriesRows
 
 log = structlog.get_logger("query")
-_ASK_TIMEOUT_S = 2.0
+_REQUEST_TIMEOUT_S = 2.0
 
 
-def own_queries(node: LocalNode, queries: RunningQueries, *, checks_databases: bool) -> bytes:
+def local_queries(node: LocalNode, queries: RunningQueries, *, checks_databases: bool) -> bytes:
     """Return the running queries of this node, encoded for another node.
 
     ``checks_databases`` is False if that node runs version 0.2.0 or earlier, which expects SHOW QUERIES rows.
@@ -48,7 +48,7 @@ async def show_queries(node: LocalNode, queries: RunningQueries, user: str | Non
     others = [address for address in _hosts(state) if address != node.addresses.tcp]
     if not others:
         return table_rows("", COLUMNS, own)
-    answers = await asyncio.gather(*(_ask(node, address, user) for address in others))
+    answers = await asyncio.gather(*(_fetch_rows(node, address, user) for address in others))
     rows: list[tuple[object, ...]] = [(*row, node.addresses.tcp) for row in own]
     for address, answer in zip(others, answers, strict=True):
         rows += [(*row, address) for row in answer]
@@ -70,7 +70,7 @@ async def kill_query(node: LocalNode, queries: RunningQueries, qid: int, host: s
         raise Forbidden("only administrators can kill queries on other nodes while the cluster is being upgraded")
     if own:
         path += f"?user={quote(own, safe='')}"
-    await node.peers.call(address, "POST", path, timeout_s=_ASK_TIMEOUT_S)
+    await node.peers.call(address, "POST", path, timeout_s=_REQUEST_TIMEOUT_S)
 
 
 def find_host(state: MetaState, host: str) -> str:
@@ -100,21 +100,21 @@ def _hosts(state: MetaState) -> dict[str, set[str]]:
 
 async def _visible_rows(node: LocalNode, address: str, user: str | None) -> list[Row]:
     """Return the rows of another node that the user may see. Raises DSDBError and MsgspecError."""
-    answer = await node.peers.call(address, "GET", "/internal/queries?databases=1", timeout_s=_ASK_TIMEOUT_S)
-    listed = decode_answer(answer, list[QueryActivity | Row], address)
+    answer = await node.peers.call(address, "GET", "/internal/queries?databases=1", timeout_s=_REQUEST_TIMEOUT_S)
+    listed = decode_response(answer, list[QueryActivity | Row], address)
     state = node.metadata.state
     queries = [query for query in listed if isinstance(query, QueryActivity)]
     if old_rows := [row for row in listed if isinstance(row, tuple)]:
         if user is None or is_administrator(state, user):
             return old_rows
         # Rows from version 0.2.0 lack the query's language and user, but the node's status includes the user.
-        answer = await node.peers.call(address, "GET", "/cluster/state?activity=1", timeout_s=_ASK_TIMEOUT_S)
-        activity = decode_json(answer, StatusAnswer).activity
+        answer = await node.peers.call(address, "GET", "/cluster/state?activity=1", timeout_s=_REQUEST_TIMEOUT_S)
+        activity = decode_json(answer, StatusResponse).activity
         queries = list(activity.oldest_queries if activity else ())
     return [row_of(query) for query in queries if may_see_query(state, user, query)]
 
 
-async def _ask(node: LocalNode, address: str, user: str | None) -> list[Row]:
+async def _fetch_rows(node: LocalNode, address: str, user: str | None) -> list[Row]:
     try:
         return await _visible_rows(node, address, user)
     except Unavailable as error:

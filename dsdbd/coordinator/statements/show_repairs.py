@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 import structlog
 
-from dsdbd.cluster.rpc.message_codec import decode_answer, encode
+from dsdbd.cluster.rpc.message_codec import decode_response, encode
 from dsdbd.coordinator.statements.context import table_rows
 from dsdbd.errors import DSDBError
 from dsdbd.model.timestamps import format_rfc3339nano
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from dsdbd.replication.transfer.receiver import ShardReceiver
 
 log = structlog.get_logger("query")
-_ASK_TIMEOUT_S = 2.0
+_REQUEST_TIMEOUT_S = 2.0
 _COLUMNS = (
     "node",
     "shard",
@@ -38,12 +38,12 @@ _COLUMNS = (
 )
 
 
-def own_repairs(repair: AntiEntropy, transfer: ShardReceiver) -> bytes:
+def local_repairs(repair: AntiEntropy, transfer: ShardReceiver) -> bytes:
     """Return this node's repairs and shard transfers, encoded for another node."""
-    return encode(_own_rows(repair, transfer))
+    return encode(_local_rows(repair, transfer))
 
 
-def _own_rows(repair: AntiEntropy, transfer: ShardReceiver) -> list[Row]:
+def _local_rows(repair: AntiEntropy, transfer: ShardReceiver) -> list[Row]:
     rows = [
         *repair.progress(),
         *(
@@ -72,8 +72,8 @@ async def show_repairs(node: LocalNode, repair: AntiEntropy, transfer: ShardRece
     A node that is unreachable is reported in a row of its own.
     """
     peers = [peer for peer in node.metadata.state.data_nodes if peer.id != node.data_id]
-    answers = await asyncio.gather(*(_ask(node, peer.tcp_addr) for peer in peers))
-    found = [(node.data_id, _own_rows(repair, transfer))] if node.data_id is not None else []
+    answers = await asyncio.gather(*(_fetch_rows(node, peer.tcp_addr) for peer in peers))
+    found = [(node.data_id, _local_rows(repair, transfer))] if node.data_id is not None else []
     found += [(peer.id, answer) for peer, answer in zip(peers, answers, strict=True)]
     rows = [
         (number, row[0] or None, *row[1:9], format_rfc3339nano(row[9]) if row[9] else None, row[10])
@@ -83,10 +83,10 @@ async def show_repairs(node: LocalNode, repair: AntiEntropy, transfer: ShardRece
     return table_rows("", _COLUMNS, rows)
 
 
-async def _ask(node: LocalNode, address: str) -> list[Row]:
+async def _fetch_rows(node: LocalNode, address: str) -> list[Row]:
     try:
-        answer = await node.peers.call(address, "GET", PROGRESS_PATH, timeout_s=_ASK_TIMEOUT_S)
-        return decode_answer(answer, list[Row], address)
+        answer = await node.peers.call(address, "GET", PROGRESS_PATH, timeout_s=_REQUEST_TIMEOUT_S)
+        return decode_response(answer, list[Row], address)
     except DSDBError as error:
         reason = error.message
     log.warning("SHOW REPAIRS is incomplete: a node did not answer", address=address, reason=reason)

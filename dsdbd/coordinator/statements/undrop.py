@@ -35,7 +35,7 @@ UNDROPS = (ast.Undrop, ast.UndropDatabase, ast.UndropRetentionPolicy, ast.Undrop
 """The statements that ``undrop`` runs."""
 _LATE_WRITES_S = 1.0
 """How long to wait for in-flight writes that were routed with older metadata. Most take milliseconds."""
-_LEAST_KEEP_NS = 3600 * 10**9
+_MIN_UNDROP_PERIOD_NS = 3600 * 10**9
 
 
 def undrop_period_ns(node: LocalNode, *, now: bool) -> int:
@@ -133,7 +133,7 @@ async def _copy_back(entry: DroppedObject, back: Undropped, context: StatementCo
     node = context.node
     await propagate_metadata(node, context.services.detector)
     await asyncio.sleep(_LATE_WRITES_S)
-    keeping_ns = max(undrop_period_ns(node, now=False), _LEAST_KEEP_NS)
+    keeping_ns = max(undrop_period_ns(node, now=False), _MIN_UNDROP_PERIOD_NS)
     drop: commands.Command
     if entry.kind is DroppedKind.DATABASE:
         pairs = [(back.beside, name, name) for name in lookups.database(node.metadata.state, back.beside).policies]

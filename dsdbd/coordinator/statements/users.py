@@ -37,7 +37,7 @@ async def command_of(statement: ast.Statement, context: StatementContext) -> com
     state = context.node.metadata.state
     match statement:
         case ast.CreateUser(name, password, admin):
-            _refuse_empty(password)
+            _reject_empty_password(password)
             known = state.users.get(name)
             same = known is not None and known.admin == admin
             # Creating an identical user again is not an error. Verify the password, because a new hash would differ.
@@ -47,7 +47,7 @@ async def command_of(statement: ast.Statement, context: StatementContext) -> com
             first = context.user is None and login_required(context.node)
             return commands.CreateUser(name, await asyncio.to_thread(hash_password, password), admin, first)
         case ast.SetPassword(name, password):
-            _refuse_empty(password)
+            _reject_empty_password(password)
             lookups.user(state, name)
             return commands.UpdateUser(name, await asyncio.to_thread(hash_password, password))
         case ast.DropUser(name):
@@ -64,7 +64,7 @@ async def command_of(statement: ast.Statement, context: StatementContext) -> com
             raise RequestError(f"{type(statement).__name__} is not a metadata change")
 
 
-def _refuse_empty(password: str) -> None:
+def _reject_empty_password(password: str) -> None:
     if not password.strip():
         raise RequestError("the password is empty; choose a password, or check for an unset variable in your script")
 

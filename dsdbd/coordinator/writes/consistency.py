@@ -8,7 +8,7 @@ from collections.abc import Sequence
 
 import msgspec
 
-from dsdbd.errors import DSDBError, MembershipRefused, OutcomeUnknown, RequestError, ShardUnavailable, Unavailable
+from dsdbd.errors import DSDBError, MembershipRejected, OutcomeUnknown, RequestError, ShardUnavailable, Unavailable
 
 
 class Consistency(enum.Enum):
@@ -148,7 +148,7 @@ class AckCount(msgspec.Struct):
         return kind(f"write failed: no owner of shard {shard_id} stored the points: {why}")
 
 
-_FINAL_WORDS = {
+_NO_RETRY_PHRASES = {
     "partial write": "incomplete write",
     "points beyond retention policy": "points older than the retention policy",
     "field type conflict": "mismatched field type",
@@ -166,7 +166,7 @@ _FINAL_WORDS = {
 Agents and client libraries treat an error that contains one of the keys as a permanent failure or as a success,
 regardless of the HTTP status.
 """
-_ANY_FINAL_WORDS = re.compile("|".join(map(re.escape, _FINAL_WORDS)))
+_NO_RETRY_PATTERN = re.compile("|".join(map(re.escape, _NO_RETRY_PHRASES)))
 
 
 def client_error(error: BaseException) -> DSDBError:
@@ -176,14 +176,14 @@ def client_error(error: BaseException) -> DSDBError:
     stored nothing and returns 503. Retryable errors are reworded to avoid the phrases that make agents discard their
     points.
     """
-    if isinstance(error, MembershipRefused):
+    if isinstance(error, MembershipRejected):
         error = Unavailable(error.message)
     if not isinstance(error, DSDBError) or error.http_status == DSDBError.http_status:
         reason = error.message if isinstance(error, DSDBError) else "internal error; see the daemon log for details"
         error = OutcomeUnknown(f"{reason}; the points may have been stored, and it is safe to retry")
     if error.http_status < DSDBError.http_status:
         return error
-    text = _ANY_FINAL_WORDS.sub(lambda found: _FINAL_WORDS[found[0]], error.message)
+    text = _NO_RETRY_PATTERN.sub(lambda found: _NO_RETRY_PHRASES[found[0]], error.message)
     return error if text == error.message else type(error)(text)
 
 

@@ -16,7 +16,7 @@ import structlog
 
 from dsdbd import query
 from dsdbd.cluster.load.batched import in_groups
-from dsdbd.cluster.membership.messages import ProbeAnswer
+from dsdbd.cluster.membership.messages import ProbeResponse
 from dsdbd.cluster.metadata_catch_up import reach_index
 from dsdbd.cluster.rpc.channel import PeerUnreachable
 from dsdbd.cluster.rpc.message_codec import decode_request, encode
@@ -51,12 +51,12 @@ if TYPE_CHECKING:
 
 log = structlog.get_logger("write")
 _BARRIER_TIMEOUT_S = 5.0
-_HINTS_AT_ONCE = 256
-_SHARDS_AT_ONCE = 4
+_MAX_CONCURRENT_HINTS = 256
+_MAX_DELETE_THREADS = 4
 """The number of threads that apply a delete. Each shard syncs a separate file, and each thread syncs the WAL once."""
 _MAX_ROUNDS = 3
 """The maximum number of rounds in which a delete is sent, if shards keep moving to other nodes."""
-_RETRY_PAUSE_S = 0.1
+_RETRY_DELAY_S = 0.1
 """The delay before retrying owners that are up but failed. Requests can fail briefly after this node has stalled."""
 _OBSERVE_TIMEOUT_S = 2.0
 """The timeout for fetching a node's newest version, and for sending the delete's version to non-owners."""
@@ -191,7 +191,7 @@ class Deleter:
             try:
                 if isinstance(answer, BaseException):
                     raise answer
-                self._clock.observe(decode_json(answer, ProbeAnswer).version)
+                self._clock.observe(decode_json(answer, ProbeResponse).version)
             except (DSDBError, msgspec.MsgspecError) as error:
                 log.info("newest version of a data node unknown", address=peer.tcp_addr, reason=str(error))
 
@@ -231,7 +231,7 @@ class Deleter:
             if self._node.data_id not in lookups.write_targets(place.shard):
                 raise self._node.shards.not_owner(shard_id)
             wanted.append((key_of(place), decoded[at]))
-        some = (wanted[at::_SHARDS_AT_ONCE] for at in range(min(_SHARDS_AT_ONCE, len(wanted))))
+        some = (wanted[at::_MAX_DELETE_THREADS] for at in range(min(_MAX_DELETE_THREADS, len(wanted))))
         results = await asyncio.gather(
             *(asyncio.to_thread(store.delete_all, part) for part in some), return_exceptions=True
         )
@@ -239,7 +239,7 @@ class Deleter:
         for result in results:
             if isinstance(result, BaseException):
                 # Other owners may have applied the delete, and only the coordinator knows that this replica has not.
-                self._repair.suspect_refusing(*shards)
+                self._repair.suspect_after_failed_write(*shards)
                 raise result
         elsewhere = self._node.shards.elsewhere()
         for shard_id in shards:
@@ -334,7 +334,7 @@ class Deleter:
         """Retry failed owners that are up, until each shard has a majority or the shard writer timeout expires."""
         deadline_s = self._node.clock.monotonic_s() + self._node.config.cluster.shard_writer_timeout_s
         while (again := found.below_majority(self._detector.down())) and self._node.clock.monotonic_s() < deadline_s:
-            await asyncio.sleep(_RETRY_PAUSE_S)
+            await asyncio.sleep(_RETRY_DELAY_S)
             # The earlier failures still determine whether anything may have been deleted.
             found.may_have_deleted = found.may_have_deleted or any(
                 _may_have_deleted(found.failures[owner]) for owner in again
@@ -350,7 +350,7 @@ class Deleter:
         if not self._handoff.is_open:
             return {owner for owner, _ in missed_deletions}
         without_hint: set[int] = set()
-        for some in in_groups(missed_deletions, _HINTS_AT_ONCE):
+        for some in in_groups(missed_deletions, _MAX_CONCURRENT_HINTS):
             kept = await asyncio.gather(
                 *(
                     self._handoff.add_hint(owner, found.keys[shard_id], found.encoded[shard_id], kind=RecordKind.DELETE)

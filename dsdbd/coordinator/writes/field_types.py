@@ -40,9 +40,9 @@ if TYPE_CHECKING:
 
 _FIELD_BYTES = 32
 """The size of a field in a metadata command, excluding its name."""
-_HELD_S = 60.0
+_TYPE_CACHE_TTL_S = 60.0
 """How long a shard group's field types are cached, in case this node misses a delete notification."""
-_MOST_HELD = 10_000
+_MAX_TYPE_CACHE_ENTRIES = 10_000
 _TypesKey = tuple[tuple[int, ...], str]
 """The IDs of the shards of a shard group, and a measurement."""
 _ReadTypes = dict[_TypesKey, dict[str, FieldType]]
@@ -64,14 +64,14 @@ class FieldTypes:
     def __init__(self, node: LocalNode, reader: SelectExecutor) -> None:
         self._node = node
         self._reader = reader
-        self._held: dict[_TypesKey, tuple[float, dict[str, FieldType]]] = {}
+        self._type_cache: dict[_TypesKey, tuple[float, dict[str, FieldType]]] = {}
         """Cached field types with their expiry times. The cache is used to accept values, but never to reject them."""
         self._first_writes: dict[asyncio.Future[None], tuple[str, set[str]]] = {}
         """The unfinished writes that register fields, in order, each with its database and measurements."""
 
     def forget(self) -> None:
         """Clear the cached types, because a delete may have removed the last value of a field."""
-        self._held = {}
+        self._type_cache = {}
 
     async def settle(
         self,
@@ -172,11 +172,11 @@ class FieldTypes:
         database: str,
         policy: RetentionPolicy,
         points: Sequence[Points],
-        asked: Callable[[Sequence[Points]], dict[str, dict[str, FieldType]]],
+        requested: Callable[[Sequence[Points]], dict[str, dict[str, FieldType]]],
         finished: asyncio.Future[None] | None = None,
     ) -> RetentionPolicy:
-        """Register any new fields that ``asked`` extracts from the points, and return the updated retention policy."""
-        commands = await run_or_offload(_column_count(points), lambda: _new_fields(policy, asked(points)))
+        """Register any new fields that ``requested`` extracts from the points, and return the updated retention policy."""
+        commands = await run_or_offload(_column_count(points), lambda: _new_fields(policy, requested(points)))
         if commands and finished is not None:
             self._first_writes[finished] = database, {name for fields in commands for name in fields}
             finished.add_done_callback(self._first_writes.pop)
@@ -222,7 +222,7 @@ class FieldTypes:
         if state.feature_level < 1:
             # Nodes that run the first release can read only one type per field.
             return {name: dict(policy.schema.get(name) or {}) for name in names}
-        now_s, cache, shards = monotonic(), self._held, tuple(shard.id for shard in group.shards)
+        now_s, cache, shards = monotonic(), self._type_cache, tuple(shard.id for shard in group.shards)
         types: dict[str, dict[str, FieldType]] = {}
         for name in names:
             until_s, cached = cache.get((shards, name), (0.0, {}))
@@ -239,18 +239,18 @@ class FieldTypes:
         except (Unavailable, NotFound):
             # Accept the write. If a field ends up with two types, both are stored and returned.
             return types | {name: {} for name in unknown}
-        if len(cache) + len(unknown) > _MOST_HELD:
+        if len(cache) + len(unknown) > _MAX_TYPE_CACHE_ENTRIES:
             cache.clear()
         for name in unknown:
             types[name] = read[shards, name] = dict(found[name].fields) if name in found else {}
-            cache[shards, name] = now_s + _HELD_S, types[name]
+            cache[shards, name] = now_s + _TYPE_CACHE_TTL_S, types[name]
         return types
 
 
 def _new_fields(
-    policy: RetentionPolicy, asked: dict[str, dict[str, FieldType]]
+    policy: RetentionPolicy, requested: dict[str, dict[str, FieldType]]
 ) -> list[dict[str, dict[str, FieldType]]]:
-    return list(split_fields(lookups.unknown_fields(policy, asked)))
+    return list(split_fields(lookups.unknown_fields(policy, requested)))
 
 
 def _column_count(points: Sequence[Points]) -> int:
@@ -260,10 +260,10 @@ def _column_count(points: Sequence[Points]) -> int:
 
 def _first_types(points: Sequence[Points]) -> dict[str, dict[str, FieldType]]:
     """Return the first type that each field has in the points, by measurement and field name."""
-    asked: dict[str, dict[str, FieldType]] = {}
+    requested: dict[str, dict[str, FieldType]] = {}
     for measurement, key, kind in columns_of(points):
-        asked.setdefault(measurement, {}).setdefault(field_of(key), kind)
-    return asked
+        requested.setdefault(measurement, {}).setdefault(field_of(key), kind)
+    return requested
 
 
 async def has_mixed_types(points: Sequence[Points]) -> bool:
@@ -278,10 +278,10 @@ def _has_mixed_types(points: Sequence[Points]) -> bool:
 
 def _every_key(points: Sequence[Points]) -> dict[str, dict[str, FieldType]]:
     """Return the type of every field key in the points, by measurement."""
-    asked: dict[str, dict[str, FieldType]] = {}
+    requested: dict[str, dict[str, FieldType]] = {}
     for measurement, key, kind in columns_of(points):
-        asked.setdefault(measurement, {})[key] = kind
-    return asked
+        requested.setdefault(measurement, {})[key] = kind
+    return requested
 
 
 def _with_key(field: SampledField, known: Mapping[str, FieldType]) -> SampledField:
@@ -340,18 +340,18 @@ def split_fields(
     fields: Mapping[str, Mapping[str, FieldType]],
 ) -> Iterator[dict[str, dict[str, FieldType]]]:
     """Split new fields into groups that each fit in one metadata command, regardless of the characters in names."""
-    piece: dict[str, dict[str, FieldType]] = {}
+    chunk: dict[str, dict[str, FieldType]] = {}
     size_bytes = 0
     for measurement, types in fields.items():
         for key, kind in types.items():
-            cost_bytes = _FIELD_BYTES + len(key.encode()) + (0 if measurement in piece else len(measurement.encode()))
-            if piece and size_bytes + cost_bytes > limits.MAX_COMMAND_BYTES // 2:
-                yield piece
-                piece, size_bytes = {}, 0
-            piece.setdefault(measurement, {})[key] = kind
+            cost_bytes = _FIELD_BYTES + len(key.encode()) + (0 if measurement in chunk else len(measurement.encode()))
+            if chunk and size_bytes + cost_bytes > limits.MAX_COMMAND_BYTES // 2:
+                yield chunk
+                chunk, size_bytes = {}, 0
+            chunk.setdefault(measurement, {})[key] = kind
             size_bytes += cost_bytes
-    if piece:
-        yield piece
+    if chunk:
+        yield chunk
 
 
 def filter_rows(points: Sequence[Points], row_masks: Sequence[Bools]) -> tuple[list[Points], int]:

@@ -126,7 +126,7 @@ class LocalWriter:
         for shard_id in shard_ids:
             place = self._node.shards.get(shard_id)
             if place is None or place.shard.owners != (self._node.data_id,):
-                self._repair.suspect_refusing(shard_id)
+                self._repair.suspect_after_failed_write(shard_id)
 
     def _is_former_owner(self, shard_id: int) -> bool:
         """Return whether all replicas of a live shard are on other nodes, according to the newest metadata."""

@@ -56,7 +56,7 @@ log = structlog.get_logger("write")
 Forward = Callable[[str, str, "Sequence[Points]"], None]
 """A callback that receives the database, the retention policy and the points of a stored write."""
 EXPIRED_REASON = "points beyond retention policy"
-_LATE_S = 1.0
+_SEPARATE_RETRY_DEADLINE_S = 1.0
 """If a combined write takes longer than this to fail, its requests are not retried individually."""
 _MAX_INLINE_COLUMNS = 2_000
 """The maximum number of columns whose types are checked on the event loop instead of in a thread."""
@@ -66,7 +66,7 @@ _MAX_INLINE_TABLES, _MAX_INLINE_ROWS = 8, 1_000
 _MAX_INLINE_DECODE_BYTES = 32 << 10
 
 
-class Together(enum.Enum):
+class CombinedWriteOutcome(enum.Enum):
     """The outcome of storing the points of several requests as one write."""
 
     STORED = enum.auto()
@@ -174,7 +174,7 @@ class PointsWriter:
         points: Sequence[Points],
         consistency: Consistency | None,
         requests: int,
-    ) -> Together:
+    ) -> CombinedWriteOutcome:
         """Store the points of several requests as one write.
 
         Unless all points are stored, the caller must store each request separately, because an error can concern only
@@ -183,10 +183,14 @@ class PointsWriter:
         began_s, error = time.monotonic(), None
         try:
             if await self._write(database, policy, points, consistency, is_all_or_nothing=True):
-                return Together.NOT_STORED
+                return CombinedWriteOutcome.NOT_STORED
         except DSDBError as raised:
-            if time.monotonic() - began_s < _LATE_S:
-                return Together.MAYBE_STORED if isinstance(raised, OutcomeUnknown) else Together.NOT_STORED
+            if time.monotonic() - began_s < _SEPARATE_RETRY_DEADLINE_S:
+                return (
+                    CombinedWriteOutcome.MAYBE_STORED
+                    if isinstance(raised, OutcomeUnknown)
+                    else CombinedWriteOutcome.NOT_STORED
+                )
             error = raised.message
         if database != self._node.config.monitor.store_database:
             self.stats.req += requests
@@ -198,7 +202,7 @@ class PointsWriter:
                 self.stats.write_timeout += requests
         if error is not None:
             raise OutcomeUnknown(error)
-        return Together.STORED
+        return CombinedWriteOutcome.STORED
 
     async def finish(self) -> None:
         """Wait for replica writes that are still in progress after the client has received its response."""

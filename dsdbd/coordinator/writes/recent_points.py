@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 SLICE_S = 2.0
 SLICES = 5
 """The slices span ten seconds, the write interval of most agents. A shorter window would show agents intermittently."""
-_MOST_COUNTED_FIELDS = 20_000
+_SAMPLING_THRESHOLD_FIELDS = 20_000
 """The number of fields per slice after which writes are sampled. Counting this many takes a few milliseconds."""
 _MAX_UNCOUNTED_SAMPLES = 1_024
 """Small writes are counted together, which takes a fraction of the time because the code is in the CPU's caches."""
@@ -38,7 +38,7 @@ class _Slice(dict[Name, int]):
 
     def __missing__(self, name: Name) -> int:
         if len(self) >= 2 * MAX_COUNTED_NAMES:
-            greatest = _greatest(self, MAX_COUNTED_NAMES)
+            greatest = _top_counts(self, MAX_COUNTED_NAMES)
             self.clear()
             self.update(greatest)
         return 0
@@ -59,7 +59,7 @@ class RecentCounts(Generic[Name]):
 
     def end_slice(self, took_s: float) -> None:
         """Close the current slice, which lasted ``took_s`` seconds, and start a new slice."""
-        self._slices.append((took_s, _greatest(self.now, MAX_COUNTED_NAMES)))
+        self._slices.append((took_s, _top_counts(self.now, MAX_COUNTED_NAMES)))
         self.now = _Slice()
 
     def rates(self, most: int) -> dict[Name, float]:
@@ -68,7 +68,7 @@ class RecentCounts(Generic[Name]):
         for _, counts in self._slices:
             total.update(counts)
         duration_s = sum(took_s for took_s, _ in self._slices)
-        return {name: count / duration_s for name, count in _greatest(total, most).items()}
+        return {name: count / duration_s for name, count in _top_counts(total, most).items()}
 
 
 class RecentPoints:
@@ -110,7 +110,7 @@ class RecentPoints:
     def _weight(self, fields: int) -> int:
         """Return the sampling weight of a write: 1 normally; under load, 8 for one write in eight and otherwise 0."""
         self._counted_fields += fields
-        if self._counted_fields <= _MOST_COUNTED_FIELDS:
+        if self._counted_fields <= _SAMPLING_THRESHOLD_FIELDS:
             return 1
         self._turn = (self._turn + _GOLDEN_RATIO) % 1
         return _WEIGHT if self._turn * _WEIGHT < 1 else 0
@@ -123,6 +123,6 @@ class RecentPoints:
         self.senders.end_slice(took_s)
 
 
-def _greatest(counts: Mapping[Name, int], most: int) -> dict[Name, int]:
+def _top_counts(counts: Mapping[Name, int], most: int) -> dict[Name, int]:
     """Return the ``most`` names with the highest counts, in descending order."""
     return dict(heapq.nlargest(most, counts.items(), key=itemgetter(1)))

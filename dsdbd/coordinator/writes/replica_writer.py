@@ -137,7 +137,7 @@ class ReplicaWriter:
             if not undecided and not ready.done():
                 ready.set_result(None)
 
-        writes = [self._begin(part, consistency, on_decided, is_new=is_new) for part in owned]
+        writes = [self._start_write(part, consistency, on_decided, is_new=is_new) for part in owned]
         timeout_s = self._node.config.cluster.write_timeout_s
         if writes:
             self._send_to_owners(writes)
@@ -146,7 +146,7 @@ class ReplicaWriter:
             # In a local variable, the error and this frame would form a cycle that keeps the batches in memory.
             raise _error_of(parts, writes, timeout_s)
 
-    def _begin(
+    def _start_write(
         self, part: ShardWrite, consistency: Consistency | None, on_decided: Callable[[], None], *, is_new: bool
     ) -> ReplicatedBatch:
         key, shard, batch, encoded = part.key, part.shard, part.batch, part.encoded
@@ -208,7 +208,7 @@ class ReplicaWriter:
             if result is None and not write.revision:
                 write.version_checked.add(owner)
                 write.confirm(owner)
-                self._owner_answered(owner, write)
+                self._owner_responded(owner, write)
             else:
                 self._run_in_background(self._store_and_count(owner, write, [result]))
 
@@ -232,7 +232,7 @@ class ReplicaWriter:
                 self._slow_owners[owner] = self._slow_owners.get(owner, 0) + 1
             write.decide()
 
-    def _owner_answered(self, owner: int, write: ReplicatedBatch) -> None:
+    def _owner_responded(self, owner: int, write: ReplicatedBatch) -> None:
         """Record that an owner has acknowledged or failed, and finish the write if it was the last one pending."""
         if write.waiting_for:
             write.waiting_for.discard(owner)
@@ -303,7 +303,7 @@ class ReplicaWriter:
                     f"the write to owner {owner} failed: {type(error).__name__}; see the daemon log for details"
                 )
             )
-        self._owner_answered(owner, write)
+        self._owner_responded(owner, write)
 
     async def _store_at_owner(self, owner: int, write: ReplicatedBatch, first: Results) -> int:
         """Store a batch on an owner, or on its successor if the shard has moved, and return that node's ID.

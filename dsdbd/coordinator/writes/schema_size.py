@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
 _MEASUREMENT_BYTES, _FIELD_BYTES = 300, 100
 """The memory overhead of a measurement and of a field, excluding their names."""
-_MIN_PAUSE_S, _PAUSE_FACTOR = 1.0, 50
+_MIN_INTERVAL_S, _INTERVAL_FACTOR = 1.0, 50
 """The interval between counts is the larger of this minimum and this multiple of the last count's CPU time."""
 
 
@@ -39,10 +39,10 @@ class SchemaSize:
     async def update(self, state: MetaState) -> None:
         """Recompute the size if the metadata has changed and the minimum interval has elapsed."""
         if state.index != self._index and time.monotonic() >= self._next_s:
-            self._index, self._next_s = state.index, time.monotonic() + _MIN_PAUSE_S
+            self._index, self._next_s = state.index, time.monotonic() + _MIN_INTERVAL_S
             await asyncio.to_thread(self._count, state)
 
     def _count(self, state: MetaState) -> None:
         started_s = time.thread_time()
         self.size_bytes = schema_bytes(state)
-        self._next_s = time.monotonic() + max(_MIN_PAUSE_S, _PAUSE_FACTOR * (time.thread_time() - started_s))
+        self._next_s = time.monotonic() + max(_MIN_INTERVAL_S, _INTERVAL_FACTOR * (time.thread_time() - started_s))

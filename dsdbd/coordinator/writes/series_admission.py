@@ -172,9 +172,9 @@ class SeriesAdmission:
         request = SeriesRequest(shard.id, self._node.metadata.state.index, series)
         # One owner decides first. Otherwise, concurrent writes could fill each owner's quota with different series.
         first, *others = sorted(restricting & set(shard.owners))
-        verdicts = [await self._ask(first, request)]
+        verdicts = [await self._request_verdict(first, request)]
         request = msgspec.structs.replace(request, rejected=verdicts[0].rejected)
-        verdicts += await asyncio.gather(*(self._ask(one, request) for one in others))
+        verdicts += await asyncio.gather(*(self._request_verdict(one, request) for one in others))
         refusal = next((verdict for verdict in verdicts if verdict.cause), None)
         if refusal is None:
             return [], None
@@ -182,11 +182,13 @@ class SeriesAdmission:
         rejected = _union([verdict.rejected for verdict in verdicts], len(keys))
         if rejected.any():
             # An owner that is waiting for hints does not know all existing series.
-            verdicts += await asyncio.gather(*(self._ask(one, request) for one in set(shard.owners) - restricting))
+            verdicts += await asyncio.gather(
+                *(self._request_verdict(one, request) for one in set(shard.owners) - restricting)
+            )
             rejected &= ~_union([verdict.known for verdict in verdicts], len(keys))
         return [keys[position] for position in np.flatnonzero(rejected).tolist()], refusal
 
-    async def _ask(self, owner: int, request: SeriesRequest) -> SeriesVerdict:
+    async def _request_verdict(self, owner: int, request: SeriesRequest) -> SeriesVerdict:
         """Return an owner's verdict. An unavailable owner rejects nothing, and later receives the points as hints."""
         node = self._node
         if owner == node.data_id:

@@ -39,7 +39,7 @@ _start = attrgetter("start_ns")
 
 def is_covered(points: Sequence[Points], policy: RetentionPolicy, now_ns: int) -> bool:
     """Return True if every row falls in a live shard group and no row is beyond the retention policy."""
-    times = _times(points)
+    times = _timestamps(points)
     first_ns, last_ns = _time_range(times)
     if policy.duration_ns and first_ns < now_ns - policy.duration_ns:
         return False
@@ -70,7 +70,7 @@ def uncovered_times(points: Sequence[Points], policy: RetentionPolicy, at_most: 
     """Return the first uncovered timestamp in each shard group interval, ascending, up to ``at_most`` of them."""
     if not points:
         return []
-    times = _times(points)
+    times = _timestamps(points)
     times = np.unique(times[group_positions(times, policy.shard_groups) < 0])
     found: list[int] = []
     at = 0
@@ -106,7 +106,7 @@ def split_by_shard(
     if not parts:
         return []
     # There may be thousands of small tables, so look up the shard groups of all rows in one vectorized call.
-    times = _times(parts)
+    times = _timestamps(parts)
     only = _only_group(*_time_range(times), groups)
     if only is not None:
         for part in parts:
@@ -115,7 +115,7 @@ def split_by_shard(
     group_of_row = group_positions(times, groups)
     # The row offsets at which the shard group changes, followed by the total row count.
     cuts = [*(np.flatnonzero(np.diff(group_of_row)) + 1).tolist(), len(times)]
-    if may_join and _are_cut_small(parts, group_of_row, len(cuts)):
+    if may_join and _would_fragment(parts, group_of_row, len(cuts)):
         return _split_samples(Samples.of_tables(parts), groups)
     start = at = 0
     for part in parts:
@@ -132,7 +132,7 @@ def split_by_shard(
     return [ShardPoints(*found) for found in routed.values()]
 
 
-def _are_cut_small(parts: Sequence[Points], group_of_row: Int64s, stretches: int) -> bool:
+def _would_fragment(parts: Sequence[Points], group_of_row: Int64s, stretches: int) -> bool:
     """Return True if splitting by shard group would produce many small tables.
 
     ``stretches`` is the number of runs of consecutive rows that fall in the same shard group.
@@ -201,7 +201,7 @@ def _route_by_series(part: Points, group: ShardGroup, routed: dict[int, tuple[Sh
         routed.setdefault(shard.id, (shard, []))[1].append(selected)
 
 
-def _times(points: Sequence[Points]) -> Int64s:
+def _timestamps(points: Sequence[Points]) -> Int64s:
     """Return the timestamps of all rows."""
     if type(points) is Samples:
         return points.time_ns

@@ -44,7 +44,7 @@ class BackupRoutes:
         self._bodies.fit_into(services.node.memory, Share.REQUESTS)
         self._counters = {"completed": 0, "lastCompleted": 0}
         self._node.statistics.register("backup", self._counters)
-        self._node.metadata.on_change(self._note_own)
+        self._node.metadata.on_change(self._record_scheduled_backup)
 
     def routes(self) -> list[web.RouteDef]:
         """Return the backup and restore routes."""
@@ -99,7 +99,7 @@ class BackupRoutes:
         self._counters["lastCompleted"] = self._node.clock.now_ns() // 10**9
         return web.Response(status=204)
 
-    def _note_own(self, state: MetaState) -> None:
+    def _record_scheduled_backup(self, state: MetaState) -> None:
         """Update the time of the last backup from the metadata, which records scheduled backups.
 
         Every node therefore reports a scheduled backup, even after a restart.
@@ -127,7 +127,7 @@ class BackupRoutes:
     async def _points(self, request: web.Request) -> web.StreamResponse:
         await self._auth.require_admin(request)
         consistency = parse_consistency(request.query.get("consistency", "quorum"))
-        database, policy = _place(request)
+        database, policy = _database_and_policy(request)
         with self._bodies.held() as hold:
             body = await read_body(request, limits.MAX_RESTORE_BODY_BYTES, hold)
             dropped = await self._restore.store(database, policy, body, consistency)
@@ -135,14 +135,14 @@ class BackupRoutes:
 
     async def _compare(self, request: web.Request) -> web.StreamResponse:
         await self._auth.require_admin(request)
-        database, policy = _place(request)
+        database, policy = _database_and_policy(request)
         with self._bodies.held() as hold:
             body = await read_body(request, limits.MAX_RESTORE_BODY_BYTES, hold)
             return json_response(await self._restore.compare(database, policy, body))
 
     async def _digests(self, request: web.Request) -> web.StreamResponse:
         await self._auth.require_admin(request)
-        return json_response({"digests": await self._restore.digests(*_place(request))})
+        return json_response({"digests": await self._restore.digests(*_database_and_policy(request))})
 
 
 def _number(request: web.Request, name: str) -> int:
@@ -159,7 +159,7 @@ def _token(request: web.Request) -> str:
     return token
 
 
-def _place(request: web.Request) -> tuple[str, str]:
+def _database_and_policy(request: web.Request) -> tuple[str, str]:
     database, policy = request.query.get("database", ""), request.query.get("retention", "")
     if not database or not policy:
         raise RequestError("database and retention are required")

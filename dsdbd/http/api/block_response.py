@@ -55,7 +55,7 @@ class BlockResponse(Generic[_Response]):
         """True once the HTTP status has been sent, after which an error can no longer change the status."""
         self._client = client
         self._content_type = content_type
-        self._packs = packs and client.accepts_gzip
+        self._compresses = packs and client.accepts_gzip
         self._stall_timeout_s = stall_timeout_s
         self._held = bytearray()
 
@@ -84,7 +84,7 @@ class BlockResponse(Generic[_Response]):
         """Send a block and wait for the client to read it; close the connection if the client stalls."""
         if not self.is_begun:
             self.is_begun = True
-            await self._client.start(self._content_type, self.headers, gzip=self._packs)
+            await self._client.start(self._content_type, self.headers, gzip=self._compresses)
         await self._unless_stalled(self._client.write(block))
 
     async def _unless_stalled(self, sending: Awaitable[_Result]) -> _Result:
@@ -99,20 +99,20 @@ class BlockResponse(Generic[_Response]):
     async def finish(self) -> _Response:
         """Send the rest of the body. A small body is sent in a single write, with a Content-Length header."""
         if not self.is_begun:
-            if self._packs:
+            if self._compresses:
                 self.headers["Content-Encoding"] = "gzip"
-            body = isal_zlib.compress(self._held, _GZIP_LEVEL, _GZIP) if self._packs else bytes(self._held)
+            body = isal_zlib.compress(self._held, _GZIP_LEVEL, _GZIP) if self._compresses else bytes(self._held)
             return self._client.send(self._content_type, self.headers, body)
         if self._held:
             await self.write(bytes(self._held))
         return await self._unless_stalled(self._client.finish())
 
 
-def next_block(pieces: Iterator[bytes]) -> bytes:
+def next_block(chunks: Iterator[bytes]) -> bytes:
     """Concatenate chunks from the iterator until they fill a block; return empty bytes when it is exhausted."""
     block = bytearray()
-    for piece in pieces:
-        block += piece
+    for chunk in chunks:
+        block += chunk
         if len(block) >= _BLOCK_BYTES:
             break
     return bytes(block)

@@ -10,7 +10,7 @@ from aiohttp import web
 from dsdbd.cluster.secrets.renewal import renew_secret
 from dsdbd.decoding import decode_json
 from dsdbd.errors import Forbidden, RequestError
-from dsdbd.http.auth.node_signature import is_from_this_machine
+from dsdbd.http.auth.node_signature import is_from_this_host
 from dsdbd.http.server.audit_log import log_operation
 from dsdbd.http.server.request_body import read_body
 from dsdbd.http.server.responses import json_response
@@ -51,13 +51,13 @@ class ClusterAdmin:
         return json_response({"moves": await self._operations.moves()})
 
     async def _plan(self, request: web.Request) -> web.StreamResponse:
-        return json_response(await self._operations.plan(await self._order(request)))
+        return json_response(await self._operations.plan(await self._read_operation(request)))
 
     async def _apply(self, request: web.Request) -> web.StreamResponse:
-        order = await self._order(request)
-        duration = order.duration if order.op == "pause" else ""
-        log_operation(request, f"node {order.op}", node=order.node, to=order.to, duration=duration)
-        return json_response(await self._operations.apply(order))
+        operation = await self._read_operation(request)
+        duration = operation.duration if operation.op == "pause" else ""
+        log_operation(request, f"node {operation.op}", node=operation.node, to=operation.to, duration=duration)
+        return json_response(await self._operations.apply(operation))
 
     async def _invite(self, request: web.Request) -> web.StreamResponse:
         await self._require_owner(request)
@@ -76,13 +76,13 @@ class ClusterAdmin:
         client that has obtained the secret.
         """
         await self._auth.require_admin(request)
-        if not self._auth.enabled and not is_from_this_machine(request):
+        if not self._auth.enabled and not is_from_this_host(request):
             raise Forbidden(
                 "authentication is disabled, so only clients on the node's own host may do this: run the command "
                 "on that host, or enable authentication"
             )
 
-    async def _order(self, request: web.Request) -> OperationRequest:
+    async def _read_operation(self, request: web.Request) -> OperationRequest:
         await self._auth.require_admin(request)
         body = await read_body(request, _MAX_BODY_BYTES)
         try:

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 import msgspec
 from aiohttp import web
 
-from dsdbd.coordinator.figures.node_figures import memory_figures
+from dsdbd.coordinator.figures.node_figures import memory_metrics
 from dsdbd.coordinator.reads.cancellation import Cancellation
 from dsdbd.errors import RequestError
 from dsdbd.http.server.client_disconnect import cancel_when_gone
@@ -21,15 +21,15 @@ from dsdbd.model.timestamps import format_rfc3339nano
 from dsdbd.system.logs import RECENT
 
 if TYPE_CHECKING:
-    from dsdbd.cluster.statistics import Figures
+    from dsdbd.cluster.statistics import StatisticsRow
     from dsdbd.config import Config
     from dsdbd.coordinator.services import Services
     from dsdbd.http.auth.authorizer import Authorizer
     from dsdbd.http.server.request_stats import RequestStats
 
 _CONTENT_TYPE = {"Content-Type": "application/json; charset=utf-8"}
-_DEFAULT_S = 10
-_LONGEST_S = 6 * 3600
+_DEFAULT_PROFILE_S = 10
+_MAX_PROFILE_S = 6 * 3600
 
 
 class DebugPages:
@@ -52,7 +52,7 @@ class DebugPages:
         """Return all of the node's statistics as JSON."""
         await self._auth.require_admin(request)
         node = self._services.node
-        memory = memory_figures()
+        memory = memory_metrics()
         page: dict[str, Any] = {
             "system": {
                 "currentTime": format_rfc3339nano(node.clock.now_ns()),
@@ -95,19 +95,19 @@ def _node_files(config: Config) -> dict[str, str]:
 def _seconds(text: str) -> int:
     """Parse the ``seconds`` parameter of ``/debug/requests``. Raises RequestError if it is invalid."""
     if not text:
-        return _DEFAULT_S
+        return _DEFAULT_PROFILE_S
     if not (text.isascii() and text.removeprefix("-").isdigit() and len(text) < 18):
         raise RequestError(f'invalid value "{text}" for parameter "seconds": must be an integer')
-    if int(text) > _LONGEST_S:
+    if int(text) > _MAX_PROFILE_S:
         raise RequestError(f"exceeded maximum interval time: {int(text)}s > 6h")
     return max(int(text), 0)
 
 
-def _add(page: dict[str, Any], figures: Figures) -> None:
+def _add(page: dict[str, Any], figures: StatisticsRow) -> None:
     """Add statistics to ``page`` under the key that InfluxDB uses: the name followed by identifying tag values."""
     tags = figures.tags
-    told_apart = [tags["path"], tags["id"]] if {"path", "id"} <= tags.keys() else tags.values()
-    page[":".join((figures.name, *told_apart))] = {
+    key_parts = [tags["path"], tags["id"]] if {"path", "id"} <= tags.keys() else tags.values()
+    page[":".join((figures.name, *key_parts))] = {
         "name": figures.name,
         "tags": tags or None,
         "values": figures.values,

@@ -23,9 +23,9 @@ if TYPE_CHECKING:
 
 _WAIT = re.compile(r"(\d+(?:\.\d+)?)(ms|s|m|h)?")
 _UNIT_S = {"ms": 0.001, "s": 1.0, "m": 60.0, "h": 3600.0, None: 1.0}
-_LONGEST_WAIT_S = 3600.0
+_MAX_WAIT_S = 3600.0
 _POLL_S = 0.02
-_FLUX_REFUSAL = (
+_FLUX_DISABLED = (
     "Flux query service disabled: DSDB does not support Flux. Use InfluxQL at /query; in Grafana, select "
     "InfluxQL as the query language of the data source"
 )
@@ -59,7 +59,7 @@ class HealthPages:
 
     async def _flux(self, _: web.Request) -> web.StreamResponse:
         """Reject a Flux query, because DSDB does not support Flux."""
-        raise Forbidden(_FLUX_REFUSAL)
+        raise Forbidden(_FLUX_DISABLED)
 
     async def _status(self, request: web.Request) -> web.StreamResponse:
         """Respond to ``/status``, which old clients use instead of ``/ping``."""
@@ -133,4 +133,4 @@ def _seconds(text: str) -> float:
     found = _WAIT.fullmatch(text)
     if found is None:
         raise RequestError(f'wait_for_leader: invalid duration "{text}"; use a value such as 1s or 500ms')
-    return min(float(found[1]) * _UNIT_S[found[2]], _LONGEST_WAIT_S)
+    return min(float(found[1]) * _UNIT_S[found[2]], _MAX_WAIT_S)

@@ -18,23 +18,23 @@ if TYPE_CHECKING:
     Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]
 
 
-def refusal(config: Config, own_address: str) -> Handler:
+def rejecting_handler(config: Config, own_address: str) -> Handler:
     """Return the handler that rejects clients. ``own_address`` is this node's advertised address."""
-    sentence = where_the_api_is(config, own_address)
+    message = wrong_address_message(config, own_address)
 
-    async def refuse(_: web.Request) -> web.StreamResponse:
+    async def reject(_: web.Request) -> web.StreamResponse:
         # Like a closed port, a 503 makes agents buffer their points until their configuration is corrected.
-        raise Unavailable(sentence)
+        raise Unavailable(message)
 
-    return refuse
+    return reject
 
 
-def routes(api: Iterable[web.RouteDef], refuse: Handler) -> list[web.RouteDef]:
+def routes(api: Iterable[web.RouteDef], reject: Handler) -> list[web.RouteDef]:
     """Return the API's routes with every handler replaced by the rejecting handler."""
-    return [web.route(route.method, route.path, refuse) for route in api]
+    return [web.route(route.method, route.path, reject) for route in api]
 
 
-def where_the_api_is(config: Config, own_address: str) -> str:
+def wrong_address_message(config: Config, own_address: str) -> str:
     """Return the error message that directs a client from this node-to-node address to the API."""
     http = config.http
     here = "this address is for traffic between cluster nodes, not for clients"

@@ -43,7 +43,7 @@ class LocalAddress(NamedTuple):
     port: int
 
 
-def is_of_other_site(headers: Mapping[str, str], method: str, local: LocalAddress) -> bool:
+def is_cross_site(headers: Mapping[str, str], method: str, local: LocalAddress) -> bool:
     """Return True if a browser sent the request on behalf of a page that this node did not serve."""
     site, origin = headers.get("Sec-Fetch-Site", ""), headers.get("Origin", "")
     is_browser = headers.get("User-Agent", "").startswith("Mozilla/") and "Accept" in headers
@@ -128,7 +128,7 @@ def may_change(
     ``adds`` is true if the request only writes points. Scripts commonly write metrics about a page's visitors, so such
     writes are allowed if the browser sends a preflight request first, or if it sends only ``Origin``.
     """
-    if not is_of_other_site(headers, method, local):
+    if not is_cross_site(headers, method, local):
         return True
     if login_required:
         return has_credentials or not _is_embedded(headers)
@@ -139,7 +139,7 @@ def may_change(
     return has_preflight or "Sec-Fetch-Site" not in headers
 
 
-def refuse_other_site(
+def reject_cross_site(
     request: web.Request, params: Mapping[str, str], *, login_required: bool, adds: bool = False
 ) -> None:
     """Raise Forbidden if a browser requests a change on behalf of another site's page."""
@@ -175,14 +175,14 @@ def _only_reads(statement: ast.Statement) -> bool:
     return isinstance(statement, ast.Explain) or type(statement).__module__ == ast_show.__name__
 
 
-def refuse_other_sites(auth: Authorizer) -> Callable[[web.Request, Handler], Awaitable[web.StreamResponse]]:
+def cross_site_middleware(auth: Authorizer) -> Callable[[web.Request, Handler], Awaitable[web.StreamResponse]]:
     """Return middleware that rejects cross-site changes. ``/query`` is exempt because it checks each statement."""
 
     @web.middleware
     async def middleware(request: web.Request, handler: Handler) -> web.StreamResponse:
         if request.method not in _READ_METHODS and request.path != "/query":
             adds = kind_of(request.path) == "write"
-            refuse_other_site(request, request.query, login_required=auth.enabled, adds=adds)
+            reject_cross_site(request, request.query, login_required=auth.enabled, adds=adds)
         return await handler(request)
 
     return middleware

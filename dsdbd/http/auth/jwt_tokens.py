@@ -14,7 +14,9 @@ from dsdbd.errors import Unauthenticated
 from dsdbd.http.auth.credentials import LOGIN_HINT
 
 _HMAC = ("HS256", "HS384", "HS512")
-_OTHERS = frozenset(("none", "RS256", "RS384", "RS512", "ES256", "ES384", "ES512", "PS256", "PS384", "PS512"))
+_REJECTED_ALGORITHMS = frozenset(
+    ("none", "RS256", "RS384", "RS512", "ES256", "ES384", "ES512", "PS256", "PS384", "PS512")
+)
 """Known signing algorithms that are rejected, because letting the sender choose one would allow forged tokens."""
 _MAX_TOKEN_CHARS = 8_192
 """Longer tokens are rejected. HTTP servers do not accept longer header lines either."""
@@ -38,7 +40,7 @@ def user_of_token(token: str, secret: str, now_s: float) -> str:
     method = header.get("alg")
     if not isinstance(method, str):
         raise Unauthenticated("signing method (alg) is unspecified.")
-    if method in _OTHERS:
+    if method in _REJECTED_ALGORITHMS:
         raise Unauthenticated(f"unexpected signing method: {method}")
     if method not in _HMAC:
         raise Unauthenticated("signing method (alg) is unavailable.")

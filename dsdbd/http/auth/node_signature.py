@@ -9,7 +9,7 @@ from dsdbd import limits
 from dsdbd.cluster.load.byte_budget import ByteBudget
 from dsdbd.cluster.rpc import signing
 from dsdbd.cluster.rpc.secret import own_secret_file
-from dsdbd.errors import INVITATION_ADVICE, Overloaded, SecretRefused
+from dsdbd.errors import INVITATION_ADVICE, Overloaded, SecretRejected
 from dsdbd.http.server.request_body import read_body
 from dsdbd.http.server.responses import FROM_NODE
 from dsdbd.system.memory_budget import Share
@@ -87,7 +87,7 @@ class NodeSignatures:
     async def body_of(self, request: web.Request) -> AsyncIterator[bytes]:
         """Yield the body of a request from a node, charging it to a memory budget for the duration of the block.
 
-        Raises SecretRefused if the sender is not a node. The body is not read in that case, unless it is needed to
+        Raises SecretRejected if the sender is not a node. The body is not read in that case, unless it is needed to
         verify the signature.
         """
         if not request.get(FROM_NODE):
@@ -109,16 +109,16 @@ class NodeSignatures:
         headers = request.headers
         if signing.DIGEST_HEADER in headers or signing.SIGNATURE_HEADER not in headers or not request.body_exists:
             raise self.refusal(is_local=is_local(request))
-        budget, most_bytes = self._unsigned, limits.MAX_UNSIGNED_BODY_BYTES
+        budget, max_bytes = self._unsigned, limits.MAX_UNSIGNED_BODY_BYTES
         if self._may_be_older(request.remote or ""):
-            budget, most_bytes = self.bodies, limits.MAX_INTERNAL_BODY_BYTES
-        elif request.content_length is None or request.content_length > most_bytes:
+            budget, max_bytes = self.bodies, limits.MAX_INTERNAL_BODY_BYTES
+        elif request.content_length is None or request.content_length > max_bytes:
             # BodyTooLarge would be a permanent error. Overloaded lets the node retry once its address is known.
             raise Overloaded(
-                f"a request larger than {most_bytes} bytes must have headers that prove it comes from a node"
+                f"a request larger than {max_bytes} bytes must have headers that prove it comes from a node"
             )
         with budget.held() as hold:
-            body = await read_body(request, most_bytes, hold)
+            body = await read_body(request, max_bytes, hold)
             if not self._is_signed(request, signing.digest_of(body)):
                 raise self.refusal(is_local=is_local(request))
             self._accept(request)
@@ -141,15 +141,15 @@ class NodeSignatures:
             request.headers, secrets, method=request.method, path_qs=request.raw_path, digest=digest
         )
 
-    def refusal(self, *, is_local: bool) -> SecretRefused:
+    def refusal(self, *, is_local: bool) -> SecretRejected:
         """Return the error for a request without a valid node signature. ``is_local`` is true for a local client."""
         here = self._node.addresses.tcp
         if not self._node.peers.security.secret and not is_local:
-            return SecretRefused(
+            return SecretRejected(
                 f"{here} has no cluster secret and accepts node-to-node requests only from its own host, without "
                 "a proxy"
             )
-        return SecretRefused(
+        return SecretRejected(
             f"{here} rejected the request: it is not signed with this cluster's secret. {INVITATION_ADVICE}.",
             self._secret_file if is_local else "",
         )
@@ -164,7 +164,7 @@ def is_local(request: web.Request) -> bool:
     )
 
 
-def is_from_this_machine(request: web.Request) -> bool:
+def is_from_this_host(request: web.Request) -> bool:
     """Return True if the request came from this host without a proxy, over loopback or an external address."""
     transport = request.transport
     peer, own = (None if transport is None else transport.get_extra_info(one) for one in ("peername", "sockname"))

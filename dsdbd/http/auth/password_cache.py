@@ -27,7 +27,7 @@ _MAX_WAIT_S = 30.0
 """The maximum wait for a password check. Clients have usually timed out by then."""
 _MAX_PASSWORD_CHARS = 8_192
 """Longer passwords are rejected without hashing, because a queue full of them would exhaust memory."""
-_TOO_MANY = "too many password checks are pending; retry in a moment"
+_QUEUE_FULL_MESSAGE = "too many password checks are pending; retry in a moment"
 _Key = tuple[str, str, bytes]
 
 
@@ -86,14 +86,14 @@ class PasswordCache:
             # Unknown user names are probably guesses, so all of them share one turn regardless of their network.
             network = "" if stored is None else network_of(address)
             if not self._queue.add((network, credentials.name), _Login(key, credentials, stored, result)):
-                raise Overloaded(_TOO_MANY)
+                raise Overloaded(_QUEUE_FULL_MESSAGE)
             self._waiting[key] = result
             self._work()
         try:
             # Several requests may wait for this result, so cancelling one request must not cancel the check.
             return await asyncio.wait_for(asyncio.shield(result), _MAX_WAIT_S)
         except TimeoutError:
-            raise Overloaded(_TOO_MANY) from None
+            raise Overloaded(_QUEUE_FULL_MESSAGE) from None
 
     def _work(self) -> None:
         """Start the next password checks, one per thread. If all senders are backing off, schedule a retry."""

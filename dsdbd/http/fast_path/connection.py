@@ -29,9 +29,9 @@ from dsdbd.http.fast_path.request_head import (
     parse_head,
     parse_query,
 )
-from dsdbd.http.server.arriving_body import ArrivingBody
+from dsdbd.http.server.arriving_body import IncomingBody
 from dsdbd.http.server.middleware import CLIENT_GONE, INTERNAL_ERROR, access_line
-from dsdbd.http.server.request_body import unpack
+from dsdbd.http.server.request_body import decompress_gzip
 from dsdbd.http.server.request_metrics import REQUESTS
 from dsdbd.http.server.responses import formatted_error, header_text, new_request_id
 from dsdbd.inputs.intake import INLINE_BYTES
@@ -166,7 +166,7 @@ class FastPathConnection(asyncio.Protocol):
         self._transport: asyncio.Transport | None = None
         self._head: RequestHead | None = None
         self._query: QueryClient | None = None
-        self._body = ArrivingBody(path.handler.bodies)
+        self._body = IncomingBody(path.handler.bodies)
         self._pipelined = b""
         self._paused = False
         self._is_stalled = False
@@ -279,7 +279,7 @@ class FastPathConnection(asyncio.Protocol):
     def data_received(self, data: bytes) -> None:
         """Process received bytes as a new request or as body data, or forward them to aiohttp."""
         if self._aiohttp is not None:
-            if not (data.startswith(STARTS) and self._aiohttp.can_detach and self._begin(data)):
+            if not (data.startswith(STARTS) and self._aiohttp.can_detach and self._start_request(data)):
                 self._aiohttp.data_received(data)
         elif self.busy or self._pipelined or self._is_stalled:
             # Buffer the data until earlier requests have finished and the client has read their responses.
@@ -289,17 +289,17 @@ class FastPathConnection(asyncio.Protocol):
                 self._transport.pause_reading()
         elif self._head is not None:
             self._read_body(self._head, data)
-        elif not self._begin(data):
+        elif not self._start_request(data):
             assert self._transport is not None, "a transport exists while data is received"
             self._aiohttp = self._path.make_aiohttp()
             self._aiohttp.connection_made(self._transport)
             self._aiohttp.data_received(data)
 
-    def _begin(self, data: bytes) -> bool:
+    def _start_request(self, data: bytes) -> bool:
         """Start an ordinary request. Return False, without any effect, for a request that is left to aiohttp."""
         if self._must_use_tls:
             return False
-        return self._begin_query(data) if data.startswith(QUERY_STARTS) else self._begin_write(data)
+        return self._start_query(data) if data.startswith(QUERY_STARTS) else self._start_write(data)
 
     def _take_over(self) -> None:
         if self._aiohttp is not None:
@@ -321,7 +321,7 @@ class FastPathConnection(asyncio.Protocol):
 
     # --- queries
 
-    def _begin_query(self, data: bytes) -> bool:
+    def _start_query(self, data: bytes) -> bool:
         head, size = parse_query(data)
         if head is None or head.headers.size_bytes >= self._path.handler.max_body_bytes():
             return False
@@ -352,8 +352,10 @@ class FastPathConnection(asyncio.Protocol):
                 status = CLIENT_GONE
                 client.abort()
             else:
-                told = error if isinstance(error, DSDBError) else DSDBError(INTERNAL_ERROR)
-                response = _encode(formatted_error(told, client.content_type, is_query=True), client.common_headers())
+                reported = error if isinstance(error, DSDBError) else DSDBError(INTERNAL_ERROR)
+                response = _encode(
+                    formatted_error(reported, client.content_type, is_query=True), client.common_headers()
+                )
                 status, client.size_bytes = _outcome_of(response)
         finally:
             self._task = self._query = None
@@ -364,7 +366,7 @@ class FastPathConnection(asyncio.Protocol):
 
     # --- writes
 
-    def _begin_write(self, data: bytes) -> bool:
+    def _start_write(self, data: bytes) -> bool:
         head, size = parse_head(data)
         if head is None:
             return False
@@ -386,11 +388,11 @@ class FastPathConnection(asyncio.Protocol):
         try:
             body = self._body.take()
         except DSDBError as error:
-            self._answer(error)
+            self._respond(error)
             return
         coalescer = self._path.handler.coalescer
         if not (head.headers.packed or head.headers.has_samples) and coalescer.accepts(body):
-            coalescer.add(head.line.target, body, self._sender, self._answer)
+            coalescer.add(head.line.target, body, self._sender, self._respond)
         else:
             self._task = asyncio.get_running_loop().create_task(self._store(head, body))
 
@@ -400,16 +402,20 @@ class FastPathConnection(asyncio.Protocol):
         try:
             if head.headers.packed:
                 limit_bytes, is_small = handler.max_body_bytes(), len(body) <= INLINE_BYTES
-                body = unpack(body, limit_bytes) if is_small else await asyncio.to_thread(unpack, body, limit_bytes)
+                body = (
+                    decompress_gzip(body, limit_bytes)
+                    if is_small
+                    else await asyncio.to_thread(decompress_gzip, body, limit_bytes)
+                )
                 self._body.hold.grow(len(body))
             body_format = self._path.samples if head.headers.has_samples else LINE_PROTOCOL
             await handler.store(body, head.line.target, self._sender, body_format)
         except Exception as raised:  # the client gets a response in every case
             error = raised
         self._task = None
-        self._answer(error)
+        self._respond(error)
 
-    def _answer(self, error: BaseException | None) -> None:
+    def _respond(self, error: BaseException | None) -> None:
         """Send the response to the current write, and start the next request."""
         head = self._head
         assert head is not None, "a write is in progress"

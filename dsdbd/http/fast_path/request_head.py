@@ -15,7 +15,7 @@ from urllib.parse import parse_qsl
 from dsdbd.errors import RequestError, Unauthenticated
 from dsdbd.http.api.writes.formats import Target, target_of
 from dsdbd.http.auth.credentials import Credentials, UserPassword, credentials_of
-from dsdbd.http.server.request_params import as_meant
+from dsdbd.http.server.request_params import normalize_params
 from dsdbd.http.server.responses import JSON, content_type_for
 from dsdbd.text.redaction import RedactedText, redact
 
@@ -143,7 +143,7 @@ def parse_query(data: bytes) -> tuple[QueryHead | None, int]:
             return None, 0
         query, end = f"{query}&{body}", end + headers.size_bytes
     params = _parameters(query)
-    if params is None or "pretty" in (form := as_meant(params)):
+    if params is None or "pretty" in (form := normalize_params(params)):
         return None, 0
     return QueryHead(method, path_qs, form, headers), end
 
@@ -201,7 +201,7 @@ def _parse_line(first: bytes) -> RequestLine | None:
         return None
     try:
         pairs = parse_qsl(query, keep_blank_values=True, errors="strict")
-        params = as_meant(dict(reversed(pairs)))  # if a parameter is repeated, the first value wins
+        params = normalize_params(dict(reversed(pairs)))  # if a parameter is repeated, the first value wins
         target = target_of(params)
     except (ValueError, RequestError):
         return None

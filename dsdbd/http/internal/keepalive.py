@@ -26,7 +26,7 @@ def detached(making: Coroutine[object, object, bytes]) -> asyncio.Future[bytes]:
     return work
 
 
-async def answer_when_done(request: web.Request, making: Coroutine[object, object, bytes]) -> web.StreamResponse:
+async def respond_when_done(request: web.Request, making: Coroutine[object, object, bytes]) -> web.StreamResponse:
     """Respond with the bytes that a coroutine returns. The coroutine runs to completion if the peer disconnects.
 
     An error within ``KEEPALIVE_S`` is raised; a later error is sent at the end of the response body.
@@ -47,11 +47,11 @@ async def keep_alive(request: web.Request, work: asyncio.Future[bytes]) -> web.S
         await response.write(TAG_ALIVE)
         await asyncio.wait({work}, timeout=KEEPALIVE_S)
     try:
-        answer = work.result()
+        result = work.result()
     except DSDBError as error:
         await response.write(TAG_ERROR + error_body(error))
     else:
         await response.write(TAG_ANSWER)
-        await response.write(answer)
+        await response.write(result)
     await finish_stream(request, response)
     return response

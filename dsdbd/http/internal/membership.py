@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from aiohttp import web
 from msgspec.structs import replace
 
-from dsdbd.cluster.membership.messages import ProbeAnswer, VoteOffer, encode
+from dsdbd.cluster.membership.messages import ProbeResponse, VoteOffer, encode
 from dsdbd.cluster.membership.renaming import announcement
 from dsdbd.cluster.rpc import signing
 from dsdbd.coordinator.statements.visibility import for_older_node
@@ -33,16 +33,16 @@ class MembershipHandlers:
 
     async def hello(self, request: web.Request, _: bytes) -> web.StreamResponse:
         """Tell a node that wants to join which cluster this node belongs to."""
-        answer = self._admission.hello(request.headers.get(signing.SENDER_HEADER, ""))
-        return web.Response(body=encode(answer), content_type=JSON)
+        reply = self._admission.hello(request.headers.get(signing.SENDER_HEADER, ""))
+        return web.Response(body=encode(reply), content_type=JSON)
 
     async def state(self, request: web.Request, _: bytes) -> web.StreamResponse:
         """Return this node's part of the cluster status."""
-        answer = self._services.status.own(with_activity="activity" in request.query)
-        if answer.activity is not None and "databases" not in request.query:
-            queries = tuple(map(for_older_node, answer.activity.oldest_queries))
-            answer = replace(answer, activity=replace(answer.activity, oldest_queries=queries))
-        return web.Response(body=encode(answer), content_type=JSON)
+        reply = self._services.status.own(with_activity="activity" in request.query)
+        if reply.activity is not None and "databases" not in request.query:
+            queries = tuple(map(for_older_node, reply.activity.oldest_queries))
+            reply = replace(reply, activity=replace(reply.activity, oldest_queries=queries))
+        return web.Response(body=encode(reply), content_type=JSON)
 
     async def probe(self, request: web.Request, _: bytes) -> web.StreamResponse:
         """Respond to a peer's probe with this node's heartbeat."""
@@ -52,9 +52,9 @@ class MembershipHandlers:
         """Return the encoded heartbeat: this node's clock, and the state that peers need to route reads and writes."""
         services, node = self._services, self._node
         prober_disk = services.marks.others.get(sender)
-        answer = ProbeAnswer(
+        reply = ProbeResponse(
             node.uuid,
-            node.clock.machine_ns(),
+            node.clock.host_ns(),
             services.storage.opened is not None,
             services.repair.is_all_clean(),
             services.repair.stale_replicas.clear_index(),
@@ -75,17 +75,17 @@ class MembershipHandlers:
             protections=services.detector.protections,
             accepts_batch_lists=True,
         )
-        return encode(answer)
+        return encode(reply)
 
     async def prepare(self, request: web.Request, body: bytes) -> web.StreamResponse:
         """Validate a join request before the joining node changes anything on its disk."""
-        answer = await self._admission.prepare(body, forwarded="forwarded" in request.query)
-        return web.Response(body=answer, content_type=JSON)
+        reply = await self._admission.prepare(body, forwarded="forwarded" in request.query)
+        return web.Response(body=reply, content_type=JSON)
 
     async def join(self, request: web.Request, body: bytes) -> web.StreamResponse:
         """Add the requesting node to the cluster."""
-        answer = await self._admission.join(body, forwarded="forwarded" in request.query)
-        return web.Response(body=answer, content_type=JSON)
+        reply = await self._admission.join(body, forwarded="forwarded" in request.query)
+        return web.Response(body=reply, content_type=JSON)
 
     async def moved(self, _: web.Request, body: bytes) -> web.StreamResponse:
         """Record the new address that a cluster member has announced."""
@@ -99,8 +99,8 @@ class MembershipHandlers:
 
     async def leave(self, request: web.Request, body: bytes) -> web.StreamResponse:
         """Remove a node from the cluster."""
-        answer = await self._admission.leave(body, forwarded="forwarded" in request.query)
-        return web.Response(body=answer, content_type=JSON)
+        reply = await self._admission.leave(body, forwarded="forwarded" in request.query)
+        return web.Response(body=reply, content_type=JSON)
 
     async def redeem(self, request: web.Request) -> web.StreamResponse:
         """Exchange an invitation for the cluster secret. The request is unsigned because a new node has no secret."""

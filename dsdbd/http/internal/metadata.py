@@ -30,8 +30,8 @@ class MetadataHandlers:
         self._require_vote()
         if len(body) > MAX_COMMAND_BYTES:
             raise RequestError(f"the command has {len(body)} bytes, which exceeds the limit of {MAX_COMMAND_BYTES}")
-        answer = await self._node.metadata.propose_encoded(body, timeout_s=_COMMIT_TIMEOUT_S)
-        return web.Response(body=answer)
+        reply = await self._node.metadata.propose_encoded(body, timeout_s=_COMMIT_TIMEOUT_S)
+        return web.Response(body=reply)
 
     async def barrier(self, _request: web.Request, _: bytes) -> web.StreamResponse:
         """Wait until this node has applied all committed changes, and respond with the applied index."""

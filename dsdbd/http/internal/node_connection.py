@@ -19,7 +19,7 @@ from dsdbd.cluster.rpc.client import KEPT_ALIVE, TAG_ALIVE, TAG_ANSWER, TAG_ERRO
 from dsdbd.errors import TOO_LARGE, BodyTooLarge, DSDBError
 from dsdbd.http.auth.node_signature import is_between_loopback
 from dsdbd.http.internal.keepalive import KEEPALIVE_S
-from dsdbd.http.server.arriving_body import ArrivingBody
+from dsdbd.http.server.arriving_body import IncomingBody
 from dsdbd.http.server.middleware import INTERNAL_ERROR
 from dsdbd.http.server.request_metrics import REQUESTS
 from dsdbd.http.server.responses import JSON, error_body
@@ -87,11 +87,11 @@ class NodeConnection(asyncio.Protocol):
     def __init__(self, shared: NodeConnections, make_ordinary: Callable[[], asyncio.Protocol]) -> None:
         """Create the connection. ``make_ordinary`` creates the protocol that takes over for unsupported requests."""
         self._shared = shared
-        self._body = ArrivingBody(shared.signatures.bodies)
+        self._body = IncomingBody(shared.signatures.bodies)
         self._make_ordinary = make_ordinary
         self._transport: asyncio.Transport | None = None
         self._route: NodeRoute | None = None
-        self._answer: Callable[[bytes], Awaitable[bytes]] | None = None
+        self._handle_body: Callable[[bytes], Awaitable[bytes]] | None = None
         self._digest = ""
         self._early = b""
         self._began_s = 0.0
@@ -134,9 +134,9 @@ class NodeConnection(asyncio.Protocol):
         elif self._route is not None:
             self._read_body(data)
         else:
-            self._begin(data)
+            self._start_request(data)
 
-    def _begin(self, data: bytes) -> None:
+    def _start_request(self, data: bytes) -> None:
         """Start a request, or hand the connection over to the regular HTTP server."""
         assert self._transport is not None, "a transport exists while data is received"
         head = signing.read_head(data)
@@ -159,7 +159,7 @@ class NodeConnection(asyncio.Protocol):
         try:
             if head.body_bytes > limits.MAX_INTERNAL_BODY_BYTES:
                 raise BodyTooLarge(TOO_LARGE)
-            self._answer = self._route.begin(path, head.headers)
+            self._handle_body = self._route.begin(path, head.headers)
         except DSDBError as error:
             refusal = error
         self._body.begin(head.body_bytes, refusal)
@@ -173,22 +173,22 @@ class NodeConnection(asyncio.Protocol):
     async def _serve(self) -> None:
         """Process the current request, send its response, and start the next request."""
         assert self._route is not None, "a request is in progress"
-        status, answer = 500, b""
+        status, response = 500, b""
         if self._route.is_read:
             self._timer = asyncio.get_running_loop().call_later(KEEPALIVE_S, self._keep_alive)
         try:
             status, content = await self._response()
-            answer = _late_response(status, content) if self._is_kept_alive else _response(status, content)
+            response = _late_response(status, content) if self._is_kept_alive else _response(status, content)
         finally:
             if self._timer is not None:
                 self._timer.cancel()
                 self._timer, self._is_kept_alive = None, False
             REQUESTS.observe(self._route.name, status, time.perf_counter() - self._began_s)
             self._body.release()
-            self._task = self._route = self._answer = None
+            self._task = self._route = self._handle_body = None
             early, self._early = self._early, b""
             if self._transport is not None:
-                self._transport.write(answer)
+                self._transport.write(response)
                 if self._shared.stopping:
                     self.close()
                 elif early:
@@ -209,8 +209,8 @@ class NodeConnection(asyncio.Protocol):
             body = self._body.take()
             if signing.digest_of(body) != self._digest:
                 raise self._shared.signatures.refusal(is_local=self._is_loopback)
-            assert self._answer is not None, "an accepted request has a handler"
-            content = await self._answer(body)
+            assert self._handle_body is not None, "an accepted request has a handler"
+            content = await self._handle_body(body)
         except DSDBError as error:
             return error.http_status, error_body(error)
         except Exception:

@@ -11,11 +11,11 @@ from aiohttp import web
 
 from dsdbd.coordinator.reads.cancellation import Cancellation
 from dsdbd.coordinator.reads.scatter_gather import WhenBehind
-from dsdbd.coordinator.statements.show_queries import own_queries
+from dsdbd.coordinator.statements.show_queries import local_queries
 from dsdbd.coordinator.writes.remote_writer import BATCHES_PATH, ShardBatch
 from dsdbd.decoding import msgpack_decoder
 from dsdbd.errors import DSDBError, OutcomeUnknown, RequestError
-from dsdbd.http.internal.keepalive import KEEPALIVE_S, answer_when_done, keep_alive
+from dsdbd.http.internal.keepalive import KEEPALIVE_S, keep_alive, respond_when_done
 from dsdbd.http.server.client_disconnect import cancel_when_gone
 from dsdbd.http.server.middleware import INTERNAL_ERROR
 from dsdbd.http.server.responses import error_body
@@ -76,7 +76,7 @@ class PointHandlers:
             await self._deleter.receive(body)
             return b""
 
-        return await answer_when_done(request, delete())
+        return await respond_when_done(request, delete())
 
     async def serve_read(self, body: bytes, *, when_behind: WhenBehind) -> bytes:
         """Read shards. Cancelling the call also stops its worker thread."""
@@ -113,7 +113,9 @@ class PointHandlers:
 
     async def queries(self, request: web.Request, _: bytes) -> web.StreamResponse:
         """Return the queries that are running on this node."""
-        return web.Response(body=own_queries(self._node, self._queries, checks_databases="databases" in request.query))
+        return web.Response(
+            body=local_queries(self._node, self._queries, checks_databases="databases" in request.query)
+        )
 
     async def kill_query(self, request: web.Request, _: bytes) -> web.StreamResponse:
         """Kill a query that is running on this node."""

@@ -8,9 +8,9 @@ from typing import TYPE_CHECKING
 
 from aiohttp import web
 
-from dsdbd.coordinator.statements.show_repairs import own_repairs
+from dsdbd.coordinator.statements.show_repairs import local_repairs
 from dsdbd.errors import Unavailable
-from dsdbd.http.internal.keepalive import answer_when_done, detached
+from dsdbd.http.internal.keepalive import detached, respond_when_done
 from dsdbd.http.server.streaming import stream_body
 
 if TYPE_CHECKING:
@@ -32,11 +32,11 @@ class RepairHandlers:
 
     async def summaries(self, request: web.Request, body: bytes) -> web.StreamResponse:
         """Return one digest for each requested shard."""
-        return await answer_when_done(request, self._repair().digest_server.summaries(body))
+        return await respond_when_done(request, self._repair().digest_server.summaries(body))
 
     async def digests(self, request: web.Request, body: bytes) -> web.StreamResponse:
         """Return the digests of the individual parts of a shard."""
-        return await answer_when_done(request, self._repair().digest_server.digests(body))
+        return await respond_when_done(request, self._repair().digest_server.digests(body))
 
     async def export(self, request: web.Request, body: bytes) -> web.StreamResponse:
         """Stream the rows of the parts of a shard whose digests differ."""
@@ -45,7 +45,7 @@ class RepairHandlers:
 
     async def complete(self, request: web.Request, body: bytes) -> web.StreamResponse:
         """Repair this node's replica from the other owners before a quorum read."""
-        return await answer_when_done(request, self._repair().read_repair.answer(body))
+        return await respond_when_done(request, self._repair().read_repair.answer(body))
 
     async def serve_complete(self, body: bytes) -> bytes:
         """Do the work of ``complete``, which continues if the call is cancelled."""
@@ -53,8 +53,8 @@ class RepairHandlers:
 
     async def recent_writes(self, _request: web.Request, body: bytes) -> web.StreamResponse:
         """Return the shards that this node wrote to, as a coordinator, shortly before another node went down."""
-        return web.Response(body=await self._repair().crashed_coordinators.answer_recent_writes(body))
+        return web.Response(body=await self._repair().crashed_coordinators.serve_recent_writes(body))
 
     async def progress(self, _request: web.Request, _: bytes) -> web.StreamResponse:
         """Return this node's rows of SHOW REPAIRS."""
-        return web.Response(body=own_repairs(self._services.repair, self._services.transfer))
+        return web.Response(body=local_repairs(self._services.repair, self._services.transfer))

@@ -124,20 +124,20 @@ class NodeApi:
 
     def connections(self) -> NodeConnections:
         """Return the server that handles other nodes' writes, reads and probes without aiohttp."""
-        writes = NodeRoute("POST", _SHARD, "/internal/shards/{shard_id}", self._begin_write)
-        batches = NodeRoute("POST", _BATCHES, BATCHES_PATH, self._begin_batches)
-        probes = NodeRoute("GET", re.compile("/cluster/pulse"), "/cluster/pulse", self._begin_probe)
-        reads = NodeRoute("POST", _READ, "/internal/read", self._begin_read, is_read=True)
+        writes = NodeRoute("POST", _SHARD, "/internal/shards/{shard_id}", self._start_write)
+        batches = NodeRoute("POST", _BATCHES, BATCHES_PATH, self._start_batches)
+        probes = NodeRoute("GET", re.compile("/cluster/pulse"), "/cluster/pulse", self._start_probe)
+        reads = NodeRoute("POST", _READ, "/internal/read", self._start_read, is_read=True)
         # Read repairs share connections with reads, so they must be served here or the connection would move to
         # aiohttp.
-        repairs = NodeRoute("POST", re.compile(COMPLETE_PATH), COMPLETE_PATH, self._begin_read_repair, is_read=True)
+        repairs = NodeRoute("POST", re.compile(COMPLETE_PATH), COMPLETE_PATH, self._start_read_repair, is_read=True)
         return NodeConnections(self._signatures, (reads, batches, writes, probes, repairs))
 
-    def _begin_write(self, path: re.Match[str], headers: Mapping[str, str]) -> Callable[[bytes], Awaitable[bytes]]:
+    def _start_write(self, path: re.Match[str], headers: Mapping[str, str]) -> Callable[[bytes], Awaitable[bytes]]:
         self._check_member(headers)
         return self._points.begin_write(int(path[1]), dict(parse_qsl(path[2] or "")))
 
-    def _begin_batches(self, path: re.Match[str], headers: Mapping[str, str]) -> Callable[[bytes], Awaitable[bytes]]:
+    def _start_batches(self, path: re.Match[str], headers: Mapping[str, str]) -> Callable[[bytes], Awaitable[bytes]]:
         self._check_member(headers)
         return self._points.begin_batches({"index": path[1] or "0"})
 
@@ -145,15 +145,15 @@ class NodeApi:
         """Store a list of batches that arrives on a connection which was handed over to aiohttp."""
         return web.Response(body=await self._points.begin_batches(request.query)(body))
 
-    def _begin_read(self, path: re.Match[str], headers: Mapping[str, str]) -> Callable[[bytes], Awaitable[bytes]]:
+    def _start_read(self, path: re.Match[str], headers: Mapping[str, str]) -> Callable[[bytes], Awaitable[bytes]]:
         self._check_member(headers)
         return functools.partial(self._points.serve_read, when_behind=WhenBehind(path[1] or ""))
 
-    def _begin_read_repair(self, _: re.Match[str], headers: Mapping[str, str]) -> Callable[[bytes], Awaitable[bytes]]:
+    def _start_read_repair(self, _: re.Match[str], headers: Mapping[str, str]) -> Callable[[bytes], Awaitable[bytes]]:
         self._check_member(headers)
         return self._repair.serve_complete
 
-    def _begin_probe(self, _: re.Match[str], headers: Mapping[str, str]) -> Callable[[bytes], Awaitable[bytes]]:
+    def _start_probe(self, _: re.Match[str], headers: Mapping[str, str]) -> Callable[[bytes], Awaitable[bytes]]:
         self._check_member(headers)
 
         async def answer(_: bytes) -> bytes:

@@ -16,7 +16,7 @@ from dsdbd.http.server.streaming import stream_body
 from dsdbd.replication.repair.shard_sync import ShardSync
 from dsdbd.replication.transfer.file_server import FileServer
 from dsdbd.replication.transfer.final_sync import FinalSync
-from dsdbd.replication.transfer.messages import ListRequest, SizesAnswer, SizesRequest
+from dsdbd.replication.transfer.messages import ListRequest, SizesRequest, SizesResponse
 from dsdbd.replication.transfer.older_copies import trusted_since
 from dsdbd.storage.segment.file_digest import DIGEST_BYTES
 
@@ -58,8 +58,8 @@ class TransferHandlers:
         size_bytes = self._files.size_of(token, index)
         response = web.StreamResponse()
         response.content_length = max(0, size_bytes - int(text)) + DIGEST_BYTES
-        async with contextlib.aclosing(self._files.read(token, index, int(text))) as pieces:
-            return await stream_body(request, response, pieces)
+        async with contextlib.aclosing(self._files.read(token, index, int(text))) as chunks:
+            return await stream_body(request, response, chunks)
 
     async def close_files(self, request: web.Request, _: bytes) -> web.StreamResponse:
         """Release the lease on a shard's files that the token identifies."""
@@ -73,7 +73,7 @@ class TransferHandlers:
         except OSError as error:
             raise ShardUnavailable(f"cannot read the shard sizes: {error.strerror}") from error
         rate = self._config.transfer.max_throughput_bytes
-        return web.Response(body=encode(SizesAnswer(sizes, rate, self._handoff.counters["bytes"])))
+        return web.Response(body=encode(SizesResponse(sizes, rate, self._handoff.counters["bytes"])))
 
     async def absorb(self, _: web.Request, body: bytes) -> web.StreamResponse:
         """Store the writes that a shard's previous owner received after its files were copied."""

@@ -67,12 +67,12 @@ class PageFiles:
 
     async def index(self, request: web.Request) -> web.StreamResponse:
         """Serve the web UI's start page at ``GET /``. Load balancers take its status as a sign that the node is up."""
-        return self._answer(request, _INDEX)
+        return self._respond(request, _INDEX)
 
     async def _file(self, request: web.Request) -> web.StreamResponse:
-        return self._answer(request, request.match_info["path"])
+        return self._respond(request, request.match_info["path"])
 
-    def _answer(self, request: web.Request, path: str) -> web.StreamResponse:
+    def _respond(self, request: web.Request, path: str) -> web.StreamResponse:
         if self._assets is None:
             # Loaded lazily, because the web UI is never opened on most nodes.
             self._assets = read_assets(FILES)

@@ -60,20 +60,20 @@ def track_requests(server: web.Server) -> None:
 class AiohttpConnection(web.RequestHandler):
     """A connection of a server that was passed to ``track_requests``. ``is_idle``: no request is being handled."""
 
-    __slots__ = ("_is_writing_paused", "_missing_bytes", "_unanswered", "is_idle")
+    __slots__ = ("_is_writing_paused", "_missing_bytes", "_pending_requests", "is_idle")
 
     def __init__(self, *arguments: Any, **options: Any) -> None:
         super().__init__(*arguments, **options)
         self.is_idle = True
         self._is_writing_paused = False
-        self._unanswered = 0
+        self._pending_requests = 0
         self._missing_bytes: int | None = 0
         """The number of bytes left in the current request, or None once the request boundaries are unknown."""
 
     @property
     def can_detach(self) -> bool:
         """Whether every request has its response, and the next bytes start a new request."""
-        return self._missing_bytes == 0 and not self._unanswered and not self._is_writing_paused
+        return self._missing_bytes == 0 and not self._pending_requests and not self._is_writing_paused
 
     def detach(self) -> None:
         """Stop serving the connection, and leave its transport open."""
@@ -84,7 +84,7 @@ class AiohttpConnection(web.RequestHandler):
         """Count the requests that arrive, and pass them to aiohttp."""
         missing_bytes = self._missing_bytes
         if data and missing_bytes is not None:
-            self._unanswered += not missing_bytes
+            self._pending_requests += not missing_bytes
             missing_bytes = missing_bytes - len(data) if missing_bytes else body_bytes_after(data)
             self._missing_bytes = None if missing_bytes is None or missing_bytes < 0 else missing_bytes
         super().data_received(data)
@@ -96,7 +96,7 @@ class AiohttpConnection(web.RequestHandler):
         response, is_reset = await super().finish_response(request, resp, start_time)
         self.is_idle = True
         if response.keep_alive and not is_reset:
-            self._unanswered -= 1
+            self._pending_requests -= 1
         return response, is_reset
 
     def pause_writing(self) -> None:
@@ -121,6 +121,6 @@ class AiohttpConnection(web.RequestHandler):
             return super().handle_error(request, status, exc, message)
         reason = reason_of(exc.message)
         log.warning("broken request", client=request.remote, reason=reason)
-        answer = web.Response(status=status, text=f"Bad Request: {reason}\n")
-        answer.force_close()
-        return answer
+        response = web.Response(status=status, text=f"Bad Request: {reason}\n")
+        response.force_close()
+        return response

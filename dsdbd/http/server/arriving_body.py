@@ -11,7 +11,7 @@ if TYPE_CHECKING:
     from dsdbd.cluster.load.byte_budget import ByteBudget
 
 
-class ArrivingBody:
+class IncomingBody:
     """A reusable buffer for one request body at a time, whose size is known from the headers.
 
     A rejected body is still read to the end and discarded, because some clients do not read the response until they
@@ -22,12 +22,12 @@ class ArrivingBody:
         self.hold = Hold(budget)
         self.missing_bytes = 0
         self._parts: list[bytes] = []
-        self._refusal: DSDBError | None = None
+        self._rejection: DSDBError | None = None
 
     def begin(self, size_bytes: int, refusal: DSDBError | None = None) -> None:
         """Start a body of ``size_bytes`` bytes. If ``refusal`` is set, the body is discarded and ``take`` raises it."""
         self.missing_bytes = size_bytes
-        self._refusal = refusal
+        self._rejection = refusal
 
     def add(self, data: bytes) -> bytes:
         """Append received bytes to the body, and return any bytes that follow the end of the body."""
@@ -35,19 +35,19 @@ class ArrivingBody:
         if len(data) > self.missing_bytes:
             data, surplus = data[: self.missing_bytes], data[self.missing_bytes :]
         self.missing_bytes -= len(data)
-        if self._refusal is None:
+        if self._rejection is None:
             try:
                 self.hold.grow(len(data))
                 self._parts.append(data)
             except DSDBError as error:
-                self._refusal = error
+                self._rejection = error
                 self.release()
         return surplus
 
     def take(self) -> bytes:
         """Return the complete body and clear the buffer. If the body was rejected, raise that error instead."""
-        if self._refusal is not None:
-            raise self._refusal
+        if self._rejection is not None:
+            raise self._rejection
         parts, self._parts = self._parts, []
         return parts[0] if len(parts) == 1 else b"".join(parts)
 

@@ -33,13 +33,13 @@ _LONG_PATHS = tuple(f"{path}?" for path in (*QUERY_PATHS, *WRITE_PATHS))
 
 
 @web.middleware
-async def answer_errors(request: web.Request, handler: Handler) -> web.StreamResponse:
+async def handle_errors(request: web.Request, handler: Handler) -> web.StreamResponse:
     """Convert every exception into a response. An unexpected one becomes a 500 and is logged with a traceback."""
     try:
         return await handler(request)
     except DSDBError as error:
         if request.get(STREAMING):
-            return _broken_off(request)
+            return _abort(request)
         return error_response(error, request)
     except web.HTTPRequestEntityTooLarge:
         return error_response(BodyTooLarge(TOO_LARGE), request)
@@ -50,15 +50,15 @@ async def answer_errors(request: web.Request, handler: Handler) -> web.StreamRes
         text = "404 page not found\n" if error.status == 404 else "Method Not Allowed\n"
         return web.Response(status=error.status, text=text, headers={**allow, "X-Content-Type-Options": "nosniff"})
     except ConnectionError:
-        return _broken_off(request) if request.get(STREAMING) else _client_gone()
+        return _abort(request) if request.get(STREAMING) else _client_gone()
     except Exception:
         log.exception("internal error in a request", method=request.method, path=redact(request.path_qs))
         if request.get(STREAMING):
-            return _broken_off(request)
+            return _abort(request)
         return error_response(DSDBError(INTERNAL_ERROR), request)
 
 
-def refuse_plain(is_for_nodes: Callable[[web.Request], bool]) -> Middleware:
+def reject_plaintext(is_for_nodes: Callable[[web.Request], bool]) -> Middleware:
     """Return middleware that rejects plaintext client requests on a TLS address.
 
     Requests from other nodes are exempt; their handlers verify their signatures.
@@ -73,7 +73,7 @@ def refuse_plain(is_for_nodes: Callable[[web.Request], bool]) -> Middleware:
     return middleware
 
 
-def _broken_off(request: web.Request) -> web.Response:
+def _abort(request: web.Request) -> web.Response:
     """Abort the connection, which is the only way to tell the client that a partial response is incomplete."""
     if request.transport is not None:
         request.transport.abort()

@@ -48,7 +48,7 @@ async def read_body(
     encoding = request.headers.get("Content-Encoding", packed).lower().removeprefix("x-")
     if encoding in ("", "identity"):
         return body
-    unpacker = _UNPACKERS.get(encoding)
+    unpacker = _DECOMPRESSORS.get(encoding)
     if unpacker is None:
         raise RequestError(f'Content-Encoding "{encoding}" is not supported; send the body uncompressed or with gzip')
     if len(body) <= _INLINE_BYTES:
@@ -60,7 +60,7 @@ async def read_body(
     return unpacked
 
 
-def unpack(packed: bytes, limit_bytes: int) -> bytes:
+def decompress_gzip(packed: bytes, limit_bytes: int) -> bytes:
     """Decompress one or more gzip members, stopping at the limit so that a zip bomb cannot exhaust memory.
 
     Raises BodyTooLarge, or RequestError with InfluxDB 1.x's error messages.
@@ -90,7 +90,7 @@ def unpack(packed: bytes, limit_bytes: int) -> bytes:
     return b"".join(parts)
 
 
-def unpack_snappy(packed: bytes, limit_bytes: int) -> bytes:
+def decompress_snappy(packed: bytes, limit_bytes: int) -> bytes:
     """Decompress an unframed snappy block, as sent by Prometheus agents.
 
     The block starts with its uncompressed size, so BodyTooLarge is raised before anything is decompressed. Raises
@@ -114,7 +114,7 @@ def unpack_snappy(packed: bytes, limit_bytes: int) -> bytes:
     return unpacked
 
 
-_UNPACKERS = {"gzip": unpack, "snappy": unpack_snappy}
+_DECOMPRESSORS = {"gzip": decompress_gzip, "snappy": decompress_snappy}
 
 
 def _too_large() -> BodyTooLarge:

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from aiohttp import web
 
 from dsdbd.errors import RequestError
-from dsdbd.http.server.request_params import as_meant, check_encoding
+from dsdbd.http.server.request_params import check_encoding, normalize_params
 from dsdbd.text.typed_text import TextError, decode_text
 
 if TYPE_CHECKING:
@@ -24,7 +24,7 @@ async def parameters_of(request: web.Request) -> dict[str, str]:
         params = {**params, **await _posted(request)}
     if "\ufffd" in "".join(params.values()):
         check_encoding(request.rel_url.raw_query_string.encode() + await request.read())
-    return as_meant(params)
+    return normalize_params(params)
 
 
 async def _posted(request: web.Request) -> dict[str, str]:

@@ -11,7 +11,7 @@ from dsdbd.text.typed_text import plain_text
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-_WORDS = frozenset(
+_KEYWORD_PARAMS = frozenset(
     (
         *("async", "chunk_size", "chunked", "consistency", "epoch", "max_points", "partial", "precision", "pretty"),
         *("escape_formulas", "read_only"),
@@ -20,12 +20,12 @@ _WORDS = frozenset(
 """Parameters whose value is a keyword or a number. All other parameters may contain arbitrary text."""
 
 
-def as_meant(params: Mapping[str, str]) -> dict[str, str]:
+def normalize_params(params: Mapping[str, str]) -> dict[str, str]:
     """Return the parameters with keyword values, such as units and levels, lowercased and stripped of spaces."""
     meant = dict(params)  # This keeps the first value of a repeated parameter.
     for name in params:
         word = name.lower()
-        if word in _WORDS and (word == name or word not in params):
+        if word in _KEYWORD_PARAMS and (word == name or word not in params):
             meant[word] = plain_text(meant[name]).strip().lower()
     return meant
 

@@ -10,8 +10,8 @@ import msgspec
 from aiohttp import web
 
 from dsdbd.cluster.rpc.client import ErrorBody
-from dsdbd.errors import DSDBError, SecretRefused, Unauthenticated, Unavailable, VersionBehind
-from dsdbd.http.server.request_params import as_meant
+from dsdbd.errors import DSDBError, SecretRejected, Unauthenticated, Unavailable, VersionBehind
+from dsdbd.http.server.request_params import normalize_params
 from dsdbd.query import encode_error_msgpack
 from dsdbd.text.typed_text import visible_in_json
 from dsdbd.version import INFLUXDB_VERSION, VERSION
@@ -60,7 +60,7 @@ def error_response(error: DSDBError, request: web.Request | None = None) -> web.
         error,
         accepted(request) if is_formatted else JSON,
         is_query=request.path == "/query",
-        is_pretty=is_formatted and as_meant(request.query).get("pretty") == "true",
+        is_pretty=is_formatted and normalize_params(request.query).get("pretty") == "true",
         name_realm=request.app.get(REALM),
     )
 
@@ -106,7 +106,7 @@ def _csv_field(text: str) -> str:
 def error_body(error: DSDBError, *, with_code: bool = True) -> bytes:
     """Encode an error as a JSON document with a trailing newline."""
     seen = error.seen if isinstance(error, VersionBehind) else 0
-    file = error.file if isinstance(error, SecretRefused) else ""
+    file = error.file if isinstance(error, SecretRejected) else ""
     text = msgspec.json.encode(
         ErrorBody(visible_in_json(error.message), error.code if with_code else "", seen=seen, file=file)
     )

@@ -41,7 +41,7 @@ class _ConnectionLimit:
         self._make_protocol = make_protocol
         self._connections = connections
         self._max_connections = max_connections
-        self._of_nodes: set[Any] = set()
+        self._exempt: set[Any] = set()
         self._is_set = False
 
     def new_connection(self) -> Any:
@@ -51,20 +51,20 @@ class _ConnectionLimit:
             return self._make_protocol()
         if not was_set:
             # Existing connections were never classified as client or node, so a newly enabled limit exempts them.
-            self._of_nodes = set(self._connections())
+            self._exempt = set(self._connections())
         return _NewConnection(self)
 
     def has_room(self) -> bool:
         """Return True if the limit allows another client connection."""
         connections = set(self._connections())
-        self._of_nodes &= connections
-        return len(connections) - len(self._of_nodes) + len(self.silent) < self._max_connections()
+        self._exempt &= connections
+        return len(connections) - len(self._exempt) + len(self.silent) < self._max_connections()
 
     def admit(self, *, node: bool) -> Any:
         """Create the protocol for an admitted connection, exempting it from the limit if ``node`` is true."""
         protocol = self._make_protocol()
         if node:
-            self._of_nodes.add(protocol)
+            self._exempt.add(protocol)
         return protocol
 
 
@@ -74,8 +74,8 @@ class _NewConnection(asyncio.Protocol):
     def __init__(self, limit: _ConnectionLimit) -> None:
         self._limit = limit
         self._transport: asyncio.Transport | None = None
-        self._has_room = limit.has_room()
-        if self._has_room:
+        self._is_within_limit = limit.has_room()
+        if self._is_within_limit:
             limit.silent.add(self)
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
@@ -91,7 +91,7 @@ class _NewConnection(asyncio.Protocol):
         assert self._transport is not None, "a transport exists while data is received"
         self._limit.silent.discard(self)
         is_node = _SIGNED in data.lower() and self._limit.is_node(data, self._transport)
-        if not self._has_room and not is_node:
+        if not self._is_within_limit and not is_node:
             self._transport.close()
             return
         protocol = self._limit.admit(node=is_node)

@@ -47,7 +47,7 @@ class IdleConnections:
     def add(self, address: str, key: object, close: Callable[[], object]) -> None:
         """Track a new connection and its ``close`` callback. At the limit, close an older connection first."""
         if self._count >= self._limit:
-            self.make_room()
+            self.evict_one()
         self._close.setdefault(address, {})[key] = close
         self._count += 1
 
@@ -59,7 +59,7 @@ class IdleConnections:
             if not connections:
                 del self._close[address]
 
-    def make_room(self) -> bool:
+    def evict_one(self) -> bool:
         """Close the oldest connection of the address with the most connections. Return False if there are none."""
         if not self._close:
             return False

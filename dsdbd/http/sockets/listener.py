@@ -110,7 +110,7 @@ class Listener(msgspec.Struct):
             except (BlockingIOError, InterruptedError, ConnectionAbortedError):
                 return
             except OSError as error:
-                if self.idle.make_room():
+                if self.idle.evict_one():
                     return
                 # Out of file descriptors: pause instead of spinning; new connections wait in the backlog.
                 self.on_shortage()
@@ -123,9 +123,9 @@ class Listener(msgspec.Struct):
                 connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             # The kernel assigns the lowest free descriptor, so its value approximates the number of open files.
             is_short = connection.fileno() >= self._max_files
-            if is_short and not self.idle.make_room():
+            if is_short and not self.idle.evict_one():
                 self.on_shortage()
-            if not is_short and self._serve_at_once(connection):
+            if not is_short and self._serve_immediately(connection):
                 continue
             task = self._loop.create_task(self._dispatch(connection, peer[0]))
             self.idle.add(peer[0], task, task.cancel)
@@ -134,7 +134,7 @@ class Listener(msgspec.Struct):
             if is_short:
                 return  # let the closed connection release its descriptor before accepting the next one
 
-    def _serve_at_once(self, connection: socket.socket) -> bool:
+    def _serve_immediately(self, connection: socket.socket) -> bool:
         """Dispatch a connection immediately if its first bytes have already arrived, and return True if so."""
         try:
             head = _peek(connection)

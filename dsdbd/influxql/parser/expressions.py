@@ -55,9 +55,9 @@ PRECEDENCE: Final = {
 _MAX_INT64 = 2**63 - 1
 _MAX_UINT64 = 2**64 - 1
 _CASTS = ("float", "integer", "unsigned", "string", "boolean")
-_COMPARING = PRECEDENCE["="]
-_MATCHING = frozenset({"=~", "!~"})
-_LONG_CHAIN = 32
+_COMPARISON_PRECEDENCE = PRECEDENCE["="]
+_REGEX_OPERATORS = frozenset({"=~", "!~"})
+_MAX_UNBALANCED_TERMS = 32
 _MAX_OPERATORS = 100 * MAX_EXPRESSION_DEPTH
 """The maximum number of operators in an expression between two AND or OR operators.
 
@@ -130,19 +130,19 @@ def _quoted_path(names: list[str]) -> str:
 
 
 def _conjunction(cursor: Cursor) -> Expr:
-    first = _comparison(cursor, _unary(cursor), _COMPARING)
+    first = _comparison(cursor, _unary(cursor), _COMPARISON_PRECEDENCE)
     if cursor.kind != "AND":
         return first
     comparisons = [first]
     while cursor.accept("AND"):
         cursor.operators += 1
-        comparisons.append(_comparison(cursor, _unary(cursor), _COMPARING))
+        comparisons.append(_comparison(cursor, _unary(cursor), _COMPARISON_PRECEDENCE))
     return _join("AND", comparisons)
 
 
 def _join(op: str, terms: Sequence[Expr]) -> Expr:
     """Join terms left-associatively. A long chain is built as an equivalent balanced tree to limit its depth."""
-    if len(terms) > _LONG_CHAIN:
+    if len(terms) > _MAX_UNBALANCED_TERMS:
         middle = len(terms) // 2
         return BinaryExpr(op, _join(op, terms[:middle]), _join(op, terms[middle:]))
     expr = terms[0]
@@ -151,25 +151,25 @@ def _join(op: str, terms: Sequence[Expr]) -> Expr:
     return expr
 
 
-def _comparison(cursor: Cursor, left: Expr, least: int) -> Expr:
-    """Parse the operators after ``left`` that have precedence ``least`` or higher, which excludes AND and OR."""
+def _comparison(cursor: Cursor, left: Expr, min_precedence: int) -> Expr:
+    """Parse the operators after ``left`` that have precedence ``min_precedence`` or higher, which excludes AND and OR."""
     before = cursor.operators
-    while (strength := PRECEDENCE.get(cursor.kind, 0)) >= least:
+    while (precedence := PRECEDENCE.get(cursor.kind, 0)) >= min_precedence:
         op = cursor.kind
         cursor.advance()
         cursor.operators += 1
         if cursor.operators - before > _MAX_OPERATORS:
             # The expression would be rejected as too deep anyway, so stop before parsing the rest of it.
             raise _too_deep(cursor)
-        if op in _MATCHING:
+        if op in _REGEX_OPERATORS:
             right: Expr = require_regex(cursor)
         elif op == "!=" and cursor.kind in {"/", "REGEX"}:
             # Accept `!= /re/` as a synonym for `!~ /re/`, because the InfluxQL guide uses it.
             op, right = "!~", require_regex(cursor)
         else:
             right = _unary(cursor)
-        if PRECEDENCE.get(cursor.kind, 0) > strength:
-            right = _comparison(cursor, right, strength + 1)
+        if PRECEDENCE.get(cursor.kind, 0) > precedence:
+            right = _comparison(cursor, right, precedence + 1)
         left = BinaryExpr(op, left, right)
     return left
 

@@ -16,7 +16,7 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from dsdbd.influxql.parser.pasted_text import as_meant
+from dsdbd.influxql.parser.pasted_text import normalize_pasted_query
 from dsdbd.text.typed_text import unix_lines, visible
 
 if TYPE_CHECKING:
@@ -120,7 +120,7 @@ class Lexer:
 
     def __init__(self, text: str) -> None:
         text = unix_lines(text)
-        self.text = text if text.isascii() else as_meant(text)
+        self.text = text if text.isascii() else normalize_pasted_query(text)
         self._offset = 0
         self._end_passed = False
 

@@ -16,7 +16,7 @@ _QUOTED: Final = re.compile(
 )
 
 
-def as_meant(text: str) -> str:
+def normalize_pasted_query(text: str) -> str:
     """Replace typographic spaces and quotes with ASCII, except in strings, quoted names, regexes and comments.
 
     The only non-ASCII character that is valid elsewhere is the µ of a duration, so valid queries are unchanged.

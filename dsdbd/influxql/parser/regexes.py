@@ -12,7 +12,7 @@ from dsdbd.limits import MAX_REGEX_BYTES, MAX_REGEX_CHARS, MAX_REGEX_REPETITIONS
 from dsdbd.model.predicate import literal_alternatives
 
 # Maps the error messages of the RE2 C++ library to their equivalents in Go's regexp package.
-_GO_WORDING: Final = (
+_GO_ERROR_MESSAGES: Final = (
     ("missing ]: ", "missing closing ]"),
     ("missing ): ", "missing closing )"),
     ("unexpected ): ", "unexpected )"),
@@ -76,7 +76,7 @@ def _repetitions(pattern: str) -> int:
 def _reason(error: Exception) -> str:
     detail = error.args[0] if error.args else ""
     text = detail.decode("utf-8", "replace") if isinstance(detail, bytes) else str(detail)
-    for words, go_words in _GO_WORDING:
+    for words, go_words in _GO_ERROR_MESSAGES:
         if text.startswith(words):
             return f"{go_words}: `{text.removeprefix(words)}`"
     return text

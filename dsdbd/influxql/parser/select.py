@@ -28,8 +28,8 @@ from dsdbd.influxql.parser.expressions import PRECEDENCE, parse_expr, parse_rege
 from dsdbd.limits import MAX_SELECT_FIELDS
 
 _ONLY_TIME = "only ORDER BY time supported at this time"
-_CONDITION_STRENGTH = PRECEDENCE["="]
-_FILL_WORDS = {
+_COMPARISON_PRECEDENCE = PRECEDENCE["="]
+_FILL_KEYWORDS = {
     "null": FillKind.NULL,
     "none": FillKind.NONE,
     "previous": FillKind.PREVIOUS,
@@ -214,7 +214,7 @@ def _condition_operator(expr: Expr) -> str | None:
     """Return the comparison or logical operator that InfluxDB 1.x reports as invalid in a SELECT field, if any."""
     match expr:
         case BinaryExpr(op, lhs, rhs):
-            if PRECEDENCE[op] <= _CONDITION_STRENGTH:
+            if PRECEDENCE[op] <= _COMPARISON_PRECEDENCE:
                 return op
             return _condition_operator(rhs) or _condition_operator(lhs)
         case ParenExpr(inner):
@@ -258,8 +258,8 @@ def _fill_clause(cursor: Cursor) -> tuple[FillKind, int | float | None]:
     if len(call.args) != 1:
         raise cursor.error("fill requires an argument, e.g.: 0, null, none, previous, linear")
     match call.args[0]:
-        case VarRef(name, None) if name in _FILL_WORDS:
-            return _FILL_WORDS[name], None
+        case VarRef(name, None) if name in _FILL_KEYWORDS:
+            return _FILL_KEYWORDS[name], None
         case IntegerLiteral(value) | NumberLiteral(value):
             return FillKind.NUMBER, value
         case _:

@@ -16,7 +16,7 @@ from dsdbd.influxql.parser.select import parse_select
 from dsdbd.limits import MAX_QUERY_CHARS
 
 _Parse: TypeAlias = Callable[[Cursor], Statement]
-_Words: TypeAlias = Mapping[str, Union[_Parse, "_Words"]]
+_KeywordTable: TypeAlias = Mapping[str, Union[_Parse, "_KeywordTable"]]
 
 _CARDINALITY_OF: Final[Mapping[str, type[show.ShowCardinality]]] = {
     "FIELD": show.ShowFieldKeyCardinality,
@@ -56,16 +56,16 @@ def parse(text: str, params: Mapping[str, object] | None = None) -> tuple[Statem
 
 def _statement(cursor: Cursor) -> Statement:
     """Parse one statement, selecting the parse function by the statement's leading keywords."""
-    words: _Words = _STATEMENTS
+    keywords: _KeywordTable = _STATEMENTS
     while True:
         word = cursor.kind if cursor.kind != "IDENT" or cursor.quoted else cursor.text.upper()
-        entry = words.get(word)
+        entry = keywords.get(word)
         if entry is None:
-            raise cursor.expected(cursor.peek(), *(known for known in words if known not in _NOT_LISTED))
+            raise cursor.expected(cursor.peek(), *(known for known in keywords if known not in _NOT_LISTED))
         cursor.advance()
         if not isinstance(entry, Mapping):
             return entry(cursor)
-        words = entry
+        keywords = entry
 
 
 def _constant(statement: Statement) -> _Parse:
@@ -80,7 +80,7 @@ def _drop_server(role: ServerRole) -> _Parse:
     return lambda cursor: ddl.parse_drop_server(cursor, role)
 
 
-def _cardinality(of: str) -> _Words:
+def _cardinality(of: str) -> _KeywordTable:
     kind = _CARDINALITY_OF[of]
     return {
         "EXACT": {"CARDINALITY": lambda cursor: parser_show.parse_cardinality(cursor, kind, exact=True)},
@@ -93,7 +93,7 @@ def _with_module(kind: Callable[[str | None], Statement]) -> _Parse:
 
 
 # Syntax errors list the expected keywords in this order, which is InfluxDB 1.x's with DSDB's keywords inserted.
-_STATEMENTS: Final[_Words] = {
+_STATEMENTS: Final[_KeywordTable] = {
     "SELECT": parse_select,
     "DELETE": ddl.parse_delete,
     "SHOW": {

@@ -29,11 +29,11 @@ class CollectdDecoder:
     """
 
     def __init__(
-        self, types: Mapping[str, tuple[str, ...]], auth: AuthFile, least: SecurityLevel, *, joined: bool
+        self, types: Mapping[str, tuple[str, ...]], auth: AuthFile, min_level: SecurityLevel, *, joined: bool
     ) -> None:
         self._types = types
         self._auth = auth
-        self._least = least
+        self._min_level = min_level
         self._collector = _JoinedValues if joined else _SplitValues
 
     def __call__(self, messages: Sequence[Message]) -> Parsed:
@@ -42,7 +42,7 @@ class CollectdDecoder:
         refused = points.collected.refused
         for number, (packet, received_ns) in enumerate(messages, 1):
             try:
-                lists = read_packet(open_packet(packet, self._auth, self._least))
+                lists = read_packet(open_packet(packet, self._auth, self._min_level))
             except BadPacket as error:
                 refused.add(number, b"packet of %d bytes" % len(packet), str(error))
                 continue

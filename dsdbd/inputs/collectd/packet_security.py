@@ -33,14 +33,14 @@ class SecurityLevel(IntEnum):
 class AuthFile:
     """collectd's password file, which has one ``user: password`` line per sender and is reloaded when it changes."""
 
-    def __init__(self, path: Path | None, least: SecurityLevel) -> None:
+    def __init__(self, path: Path | None, min_level: SecurityLevel) -> None:
         """Load the file. Raises ConfigError if the security level requires passwords and none can be read."""
         self._path = path
         self._changed_ns = 0
         self._passwords: dict[bytes, bytes] = {}
-        if not self.passwords() and least is not SecurityLevel.NONE:
+        if not self.passwords() and min_level is not SecurityLevel.NONE:
             raise ConfigError(
-                f"[[collectd]] has security-level {least.name.lower()}, but no password can be read from its "
+                f"[[collectd]] has security-level {min_level.name.lower()}, but no password can be read from its "
                 f'auth-file {path or ""}: add a "user: password" line for each sender, and make the file '
                 "readable by dsdbd"
             )
@@ -64,22 +64,22 @@ def parse_passwords(table: bytes) -> dict[bytes, bytes]:
     return {user.strip(): password.strip() for user, _, password in pairs}
 
 
-def open_packet(packet: bytes, auth: AuthFile, least: SecurityLevel) -> bytes:
-    """Verify or decrypt a packet, and return its parts. Raises BadPacket if it is invalid or below ``least``."""
+def open_packet(packet: bytes, auth: AuthFile, min_level: SecurityLevel) -> bytes:
+    """Verify or decrypt a packet, and return its parts. Raises BadPacket if it is invalid or below ``min_level``."""
     kind, end = part_end(packet, 0)
     if kind == ENCRYPTED:
         if end != len(packet):
             raise BadPacket("the packet has trailing data after its encrypted part")
         return _decrypted(packet, auth.passwords())
-    if least is SecurityLevel.ENCRYPT:
+    if min_level is SecurityLevel.ENCRYPT:
         raise BadPacket("the packet is not encrypted, but security-level is encrypt")
     if kind == SIGNATURE:
         passwords = auth.passwords()
         # Like collectd, accept a signed packet without verifying it if no passwords are configured.
-        if passwords or least is SecurityLevel.SIGN:
+        if passwords or min_level is SecurityLevel.SIGN:
             _check_signature(packet, end, passwords)
         return packet[end:]
-    if least is SecurityLevel.SIGN:
+    if min_level is SecurityLevel.SIGN:
         raise BadPacket("the packet is not signed, but security-level is sign")
     return packet
 

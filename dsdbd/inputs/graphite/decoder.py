@@ -27,15 +27,15 @@ if TYPE_CHECKING:
 
     Floats = npt.NDArray[np.float64]
 
-_REMEMBERED_CHARS = 1_000
+_MAX_CACHED_NAME_CHARS = 1_000
 """The maximum length of a cached name. Longer names are parsed every time."""
-_MOST_SECONDS = MAX_TIME_NS // 10**9
+_MAX_SECONDS = MAX_TIME_NS // 10**9
 _NOW = "-1"
 """The special timestamp that means the time of arrival."""
 _COLUMNS = {"name": pa.dictionary(pa.int32(), pa.string()), "value": pa.float64(), "seconds": pa.float64()}
 _PLAIN = csv.ParseOptions(delimiter=" ", quote_char=False)
 _TYPES = csv.ConvertOptions(column_types=_COLUMNS, null_values=[])
-_NOWHERE = Target("", b"")
+_INVALID_TARGET = Target("", b"")
 """The placeholder target for names that cannot be stored."""
 
 
@@ -66,8 +66,8 @@ class GraphiteDecoder:
         names, values, seconds = (column.chunk(0) for column in table.columns)
         index, values, seconds = names.indices.to_numpy(), values.to_numpy(), seconds.to_numpy()
         targets = [self._target_of(name) for name in names.dictionary.to_pylist()]
-        is_good = (np.abs(seconds) <= _MOST_SECONDS) & (seconds != float(_NOW)) & ~np.isinf(values)
-        if not is_good.all() or any(target is _NOWHERE for target in targets):
+        is_good = (np.abs(seconds) <= _MAX_SECONDS) & (seconds != float(_NOW)) & ~np.isinf(values)
+        if not is_good.all() or any(target is _INVALID_TARGET for target in targets):
             return None
         has_value = ~np.isnan(values)
         if not has_value.all():
@@ -90,23 +90,23 @@ class GraphiteDecoder:
         targets = [self._target_of(name) for name in distinct]
         places = dict(zip(distinct, range(len(distinct)), strict=True))
         index = np.fromiter(map(places.__getitem__, names), np.int32, len(names))
-        is_storable = np.array([target is not _NOWHERE for target in targets], np.bool_)
+        is_storable = np.array([target is not _INVALID_TARGET for target in targets], np.bool_)
         times = _times(seconds, messages, counts)
-        good = np.isfinite(values) & (np.abs(seconds) <= _MOST_SECONDS) & is_storable[index]
+        good = np.isfinite(values) & (np.abs(seconds) <= _MAX_SECONDS) & is_storable[index]
         if not good.all():
-            self._refuse([lines[row] for row in np.flatnonzero(~good & ~np.isnan(values)).tolist()], refused)
+            self._reject([lines[row] for row in np.flatnonzero(~good & ~np.isnan(values)).tolist()], refused)
             index, times, values = index[good], times[good], values[good]
         points = Samples.of(targets, index, times, values)
         return Parsed(points, tuple(refused.first), (), len(values), refused.count, 0)
 
     def _target_of(self, name: str) -> Target:
-        return self._remembered(name) if len(name) <= _REMEMBERED_CHARS else self._target(name)
+        return self._remembered(name) if len(name) <= _MAX_CACHED_NAME_CHARS else self._target(name)
 
     def _target(self, name: str) -> Target:
         try:
             return self._named(name)
         except (BadSample, UnicodeEncodeError):
-            return _NOWHERE
+            return _INVALID_TARGET
 
     def _named(self, name: str) -> Target:
         """Return the series and field for a name. Raises BadSample, or UnicodeEncodeError if it is not UTF-8."""
@@ -122,7 +122,7 @@ class GraphiteDecoder:
             raise BadSample(reserved_name("field", target.measurement))
         return target._replace(field=meaning.field.rstrip("\\") or "value")
 
-    def _refuse(self, lines: Sequence[list[str]], refused: Refused) -> None:
+    def _reject(self, lines: Sequence[list[str]], refused: Refused) -> None:
         for line in lines[:MAX_REPORTED_LINES]:
             refused.add(1, _bytes_of(line), self._problem(*line))
         refused.count += len(lines[MAX_REPORTED_LINES:])

@@ -10,7 +10,7 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
 
-class Meaning(NamedTuple):
+class ParsedName(NamedTuple):
     """The measurement, tags and field parsed from a Graphite name. Parts that the template omits are empty."""
 
     measurement: str
@@ -28,7 +28,7 @@ class _Template(NamedTuple):
     parts: tuple[str, ...]
     tags: tuple[tuple[str, str], ...]
 
-    def apply(self, name: str, separator: str) -> Meaning:
+    def apply(self, name: str, separator: str) -> ParsedName:
         parts = name.split(".")
         found: dict[str, list[str]] = {key: [value] for key, value in self.tags}
         measurement: list[str] = []
@@ -46,7 +46,7 @@ class _Template(NamedTuple):
                 field = part
             elif word:
                 found.setdefault(word, []).append(part)
-        return Meaning(
+        return ParsedName(
             separator.join(measurement), {key: separator.join(values) for key, values in found.items()}, field
         )
 
@@ -103,13 +103,13 @@ class Templates:
             else:
                 self._otherwise = template
 
-    def apply(self, name: str) -> Meaning:
+    def apply(self, name: str) -> ParsedName:
         """Parse a name with the matching template. If no measurement results, the whole name is the measurement."""
         template = self._filters.find(name) or self._otherwise
         if template is None:
-            return Meaning(name, dict(self._tags), "value")
+            return ParsedName(name, dict(self._tags), "value")
         measurement, tags, field = template.apply(name, self._separator)
-        return Meaning(measurement or name, {**dict(self._tags), **tags}, field or "value")
+        return ParsedName(measurement or name, {**dict(self._tags), **tags}, field or "value")
 
 
 def _read(text: str) -> tuple[str, _Template]:

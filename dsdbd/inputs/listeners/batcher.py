@@ -10,7 +10,7 @@ import structlog
 from dsdbd.cluster.load.backoff import Backoff
 from dsdbd.errors import DSDBError, RequestError
 from dsdbd.inputs.intake import Destination
-from dsdbd.inputs.listeners.refusal_log import RefusalLog
+from dsdbd.inputs.listeners.refusal_log import RejectionLog
 from dsdbd.inputs.message import Decoder, Message
 from dsdbd.limits import MAX_WRITE_BODY_BYTES
 
@@ -94,7 +94,7 @@ class Batcher:
         self._limits = limits
         self._decode = decode
         self._count_points = count_points
-        self._refusals = RefusalLog(name)
+        self._rejections = RejectionLog(name)
         self._waiting: list[Message] = []
         self._points = 0
         self._bytes = 0
@@ -125,7 +125,7 @@ class Batcher:
                 log.error("stopped before received points were stored", listener=self._name)
                 self._task.cancel()
                 await asyncio.gather(self._task, return_exceptions=True)
-        self._refusals.close()
+        self._rejections.close()
 
     def add_source(self, source: Source) -> None:
         """Register a source, so that it is paused whenever the queue is full."""
@@ -158,7 +158,7 @@ class Batcher:
     def refuse(self, count: int, example: str) -> None:
         """Count and log input that a source discarded because it is not a valid message."""
         self.counters["pointsParseFail"] += count
-        self._refusals.add(count, example)
+        self._rejections.add(count, example)
 
     @property
     def sources(self) -> int:
@@ -209,7 +209,7 @@ class Batcher:
                 self._drop(0 if decoded is None else decoded.rows, "internal error")
                 return
             else:
-                lost = self._refusals.add_dropped(dropped)
+                lost = self._rejections.add_dropped(dropped)
                 self.counters["batchesTx"] += 1
                 self.counters["pointsTx"] += decoded.rows - lost
                 self.counters["pointsDropped"] += lost
@@ -218,11 +218,11 @@ class Batcher:
     async def _decode_batch(self, messages: list[Message]) -> Parsed:
         size_bytes = sum(len(message.data) for message in messages)
         decoded = await self._intake.decode(lambda: self._decode(messages), size_bytes)
-        refused = self._refusals.add_unreadable(decoded)
+        refused = self._rejections.add_unreadable(decoded)
         self.counters["pointsRx"] += decoded.rows + refused
         self.counters["pointsParseFail"] += refused
         return decoded
 
     def _drop(self, rows: int, reason: str) -> None:
         self.counters["pointsDropped"] += rows
-        self._refusals.add(rows, reason)
+        self._rejections.add(rows, reason)

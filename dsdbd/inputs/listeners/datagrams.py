@@ -19,7 +19,7 @@ _DATAGRAMS_PER_WAKEUP = 256
 _BUFFER_BYTES = 8 << 20
 """The receive buffer size to request if none is configured. The kernel may grant less."""
 _SO_RCVBUFFORCE, _SO_MEMINFO = 33, 55
-_MEMORY_FIGURES = struct.Struct("=9I")
+_MEMINFO = struct.Struct("=9I")
 """The result of SO_MEMINFO. The last value counts the datagrams dropped because the buffer was full."""
 
 
@@ -47,8 +47,8 @@ class DatagramSocket:
         """The number of datagrams that the kernel has dropped since the socket was opened."""
         if self._sock.fileno() < 0:
             return 0
-        figures = self._sock.getsockopt(socket.SOL_SOCKET, _SO_MEMINFO, _MEMORY_FIGURES.size)
-        return int(_MEMORY_FIGURES.unpack(figures)[-1])
+        meminfo = self._sock.getsockopt(socket.SOL_SOCKET, _SO_MEMINFO, _MEMINFO.size)
+        return int(_MEMINFO.unpack(meminfo)[-1])
 
     def pause(self) -> None:
         """Stop reading, so that datagrams accumulate in the socket's buffer."""

@@ -45,10 +45,14 @@ class OpentsdbConnection(LineConnection):
 
     def take(self, lines: bytes) -> None:
         """Reply to any ``version`` commands, and pass the lines to the batcher."""
-        asked = len(_VERSION_REQUEST.findall(lines))
+        version_requests = len(_VERSION_REQUEST.findall(lines))
         # Stop replying to a client that does not read, because the replies would accumulate in memory.
-        if asked and self.transport is not None and self.transport.get_write_buffer_size() < _MAX_UNREAD_BYTES:
-            self.transport.write(_VERSION * asked)
+        if (
+            version_requests
+            and self.transport is not None
+            and self.transport.get_write_buffer_size() < _MAX_UNREAD_BYTES
+        ):
+            self.transport.write(_VERSION * version_requests)
         super().take(lines)
 
     def _hand_over(self, data: bytes) -> None:

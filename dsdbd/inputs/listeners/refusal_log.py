@@ -15,10 +15,10 @@ if TYPE_CHECKING:
     from dsdbd.model.line_protocol.parsed import Parsed
 
 log = structlog.get_logger("input")
-_PAUSE_S = 60.0
+_LOG_INTERVAL_S = 60.0
 
 
-class RefusalLog:
+class RejectionLog:
     """A rate-limited log of the points that one listener rejected. Must be used on the event loop."""
 
     def __init__(self, listener: str) -> None:
@@ -59,7 +59,7 @@ class RefusalLog:
         self._timer = None
         if self._count:
             self._flush()
-            self._timer = asyncio.get_running_loop().call_later(_PAUSE_S, self._write)
+            self._timer = asyncio.get_running_loop().call_later(_LOG_INTERVAL_S, self._write)
 
     def _flush(self) -> None:
         if self._count:

@@ -15,8 +15,8 @@ from dsdbd.limits import MAX_KEY_BYTES
 if TYPE_CHECKING:
     from dsdbd.model.line_protocol.parsed import Parsed
 
-_LEAST_BYTES_PER_POINT: Final = 30
-_LEAST_BYTES_PER_COMMA: Final = 6
+_MIN_BYTES_PER_POINT: Final = 30
+_MIN_BYTES_PER_COMMA: Final = 6
 _MAX_TAGS: Final = MAX_KEY_BYTES // len(",a=b")
 
 
@@ -25,7 +25,7 @@ def decode_put(body: bytes) -> Parsed:
 
     Raises RequestError if the body is not a JSON object or array.
     """
-    check_entries(body.count(b","), _LEAST_BYTES_PER_COMMA, body)
+    check_entries(body.count(b","), _MIN_BYTES_PER_COMMA, body)
     try:
         found = msgspec.json.decode(body)
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
@@ -33,7 +33,7 @@ def decode_put(body: bytes) -> Parsed:
     if not isinstance(found, dict | list):
         raise RequestError("expected JSON array or hash")
     points = [found] if isinstance(found, dict) else found
-    check_entries(len(points), _LEAST_BYTES_PER_POINT, body)
+    check_entries(len(points), _MIN_BYTES_PER_POINT, body)
     samples = SampleCollector()
     for number, point in enumerate(points, 1):
         try:

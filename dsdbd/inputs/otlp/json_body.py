@@ -18,7 +18,7 @@ from dsdbd.inputs.json_entries import check_entries
 
 Integer = Annotated[int, msgspec.Meta(ge=-(2**63), le=2**63 - 1)]
 
-_LEAST_BYTES_PER_OBJECT = 8
+_MIN_BYTES_PER_OBJECT = 8
 """A lower bound on the average JSON object size. Real data points and attributes are about three times as large."""
 
 
@@ -158,7 +158,7 @@ class _Request(_Message):
 
 def read_json(body: bytes) -> _Request:
     """Parse a JSON request. Raises ValueError if it is invalid, or RequestError if it has too many objects."""
-    check_entries(body.count(b"{"), _LEAST_BYTES_PER_OBJECT, body)
+    check_entries(body.count(b"{"), _MIN_BYTES_PER_OBJECT, body)
     decoder = json_decoder(_Request, strict=False)
     try:
         try:

@@ -6,7 +6,7 @@ import re
 from typing import TYPE_CHECKING
 
 from dsdbd.errors import BodyTooLarge
-from dsdbd.inputs.series_names import refusal, series_of
+from dsdbd.inputs.series_names import rejection_reason, series_of
 from dsdbd.limits import MAX_KEY_BYTES, MAX_KNOWN_LABELS_BYTES, MAX_NEW_KEY_BYTES
 from dsdbd.model.samples import Target
 
@@ -100,7 +100,7 @@ def target_of(labels: Iterable[tuple[bytes, bytes]], suffix: str = "", bound: st
         tags["le"] = bound
     series = series_of(tags.get(_NAME) or _UNNAMED, tags)
     key = series.key()
-    reason = refusal(series, key)
+    reason = rejection_reason(series, key)
     if reason is not None:
         raise BadSeries(key, reason)
     return Target(series.measurement, key)

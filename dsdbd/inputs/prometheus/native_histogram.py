@@ -30,7 +30,7 @@ class HistogramSample(NamedTuple):
     value: float
 
 
-def ordinary_samples(histogram: Any) -> list[HistogramSample]:
+def classic_samples(histogram: Any) -> list[HistogramSample]:
     """Convert a native histogram to classic samples, or to none for a stale marker. Raises BadHistogram.
 
     Bucket counts are cumulative. A bound is emitted at the end of each bucket, and at the start of a bucket that
@@ -62,29 +62,29 @@ def _buckets(histogram: Any) -> Iterator[tuple[float, float]]:
     positive = _counts(histogram.positive_spans, histogram.positive_deltas, histogram.positive_counts)
     if schema == _CUSTOM_BOUNDS:
         bounds = histogram.custom_values
-        for place, more in positive:
-            yield (bounds[place] if 0 <= place < len(bounds) else math.inf), more
+        for index, more in positive:
+            yield (bounds[index] if 0 <= index < len(bounds) else math.inf), more
         return
     next_place = None
-    for place, more in reversed(negative):
-        if place + 1 != next_place:
-            yield -_bound(place, schema), 0.0
-        yield -_bound(place - 1, schema), more
-        next_place = place
+    for index, more in reversed(negative):
+        if index + 1 != next_place:
+            yield -_bound(index, schema), 0.0
+        yield -_bound(index - 1, schema), more
+        next_place = index
     zeros = histogram.zero_count_int or histogram.zero_count_float
     if zeros or negative:
         yield histogram.zero_threshold, zeros
     last_place = None
-    for place, more in positive:
-        if place - 1 != last_place:
-            yield _bound(place - 1, schema), 0.0
-        yield _bound(place, schema), more
-        last_place = place
+    for index, more in positive:
+        if index - 1 != last_place:
+            yield _bound(index - 1, schema), 0.0
+        yield _bound(index, schema), more
+        last_place = index
 
 
-def _bound(place: int, schema: int) -> float:
+def _bound(index: int, schema: int) -> float:
     """Return the upper bound of a bucket. There are 2**schema buckets per power of two."""
-    power, part = (place << -schema, 0) if schema < 0 else divmod(place, 1 << schema)
+    power, part = (index << -schema, 0) if schema < 0 else divmod(index, 1 << schema)
     try:
         return math.ldexp(2.0 ** (part / (1 << max(schema, 0))), power)
     except OverflowError:

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from msgspec.structs import replace
 
 from dsdbd.meta.apply.dropped import is_retained, retain_database, retain_policy
-from dsdbd.meta.apply.handler import check_name, need_database, need_policy
+from dsdbd.meta.apply.handler import check_name, require_database, require_policy
 from dsdbd.meta.refusals import policy_named_by_alias, refusal
 from dsdbd.meta.state import AUTOGEN, INTERNAL_DATABASE, Database, RetentionPolicy, ShortenedDuration
 from dsdbd.meta.state.changes import with_database, with_policy
@@ -42,7 +42,7 @@ def create_database(state: MetaState, command: CreateDatabase, _context: Context
         if existing is not None:
             return state, None
         return with_database(state, _with_autogen(state, command)), None
-    policy = _policy_of_spec(command.policy, _automatic_copies(state, command.name, command.max_replicas))
+    policy = _policy_of_spec(command.policy, _automatic_replication(state, command.name, command.max_replicas))
     if existing is None or not existing.policies:
         _check_durations(policy.duration_ns, policy.shard_group_duration_ns)
         database = with_policy(existing or Database(command.name), policy)
@@ -80,7 +80,7 @@ def create_retention_policy(state: MetaState, command: CreateRetentionPolicy, _c
     _check_minimum(command.duration_ns)
     shard_ns = effective_shard_group_duration(command.shard_group_duration_ns, command.duration_ns)
     _check_durations(command.duration_ns, shard_ns)
-    database = need_database(state, command.database)
+    database = require_database(state, command.database)
     level = command.consistency
     policy = RetentionPolicy(command.name, command.duration_ns, shard_ns, command.replica_n, consistency=level or None)
     existing = database.policies.get(command.name)
@@ -98,7 +98,7 @@ def create_retention_policy(state: MetaState, command: CreateRetentionPolicy, _c
 
 def update_retention_policy(state: MetaState, command: UpdateRetentionPolicy, context: Context) -> Applied:
     """Alter a retention policy. The shard group duration changes only if the command specifies it."""
-    database, policy = need_policy(state, command.database, command.name)
+    database, policy = require_policy(state, command.database, command.name)
     duration_ns = policy.duration_ns if command.duration_ns is None else command.duration_ns
     asked_ns = command.shard_group_duration_ns
     if command.duration_ns is not None:
@@ -130,7 +130,7 @@ def raise_replication(state: MetaState, command: RaiseReplication, _context: Con
     for database in state.databases.values():
         changed = database
         for policy in database.policies.values():
-            copies = _automatic_copies(state, database.name, command.cap)
+            copies = _automatic_replication(state, database.name, command.cap)
             if policy.replica_auto and policy.replica_n < copies:
                 changed = with_policy(changed, replace(policy, replica_n=copies))
         if changed is not database:
@@ -140,7 +140,7 @@ def raise_replication(state: MetaState, command: RaiseReplication, _context: Con
 
 def set_default_retention_policy(state: MetaState, command: SetDefaultRetentionPolicy, _context: Context) -> Applied:
     """Make a retention policy the default for its database."""
-    database, policy = need_policy(state, command.database, command.name)
+    database, policy = require_policy(state, command.database, command.name)
     return with_database(state, replace(database, default_rp=policy.name)), None
 
 
@@ -175,12 +175,12 @@ def _with_autogen(state: MetaState, command: CreateDatabase) -> Database:
     database = Database(command.name)
     if not command.autocreate:
         return database
-    copies = _automatic_copies(state, command.name, command.max_replicas)
+    copies = _automatic_replication(state, command.name, command.max_replicas)
     policy = RetentionPolicy(AUTOGEN, 0, effective_shard_group_duration(0, 0), copies, replica_auto=True)
     return replace(with_policy(database, policy), default_rp=AUTOGEN)
 
 
-def _automatic_copies(state: MetaState, database_name: str, cap: int) -> int:
+def _automatic_replication(state: MetaState, database_name: str, cap: int) -> int:
     if database_name == INTERNAL_DATABASE and state.feature_level < 1:
         return 1
     copies = max(1, len(state.data_nodes))

@@ -107,7 +107,7 @@ def without_privileges(state: MetaState, user: str) -> MetaState:
     return replace(state, dropped=dropped)
 
 
-def only_copies(state: MetaState, node_id: int) -> list[int]:
+def sole_replica_shards(state: MetaState, node_id: int) -> list[int]:
     """Return the IDs of the dropped shards whose only owner is ``node_id``."""
     return [place.shard.id for place in dropped_shards(state) if place.shard.owners == (node_id,)]
 

@@ -27,7 +27,7 @@ class Context(msgspec.Struct, frozen=True):
     now_ns: int
 
 
-def need_database(state: MetaState, name: str) -> Database:
+def require_database(state: MetaState, name: str) -> Database:
     """Return the named database, or raise Refusal if it does not exist."""
     found = state.databases.get(name)
     if found is None:
@@ -35,9 +35,9 @@ def need_database(state: MetaState, name: str) -> Database:
     return found
 
 
-def need_policy(state: MetaState, database_name: str, name: str) -> tuple[Database, RetentionPolicy]:
+def require_policy(state: MetaState, database_name: str, name: str) -> tuple[Database, RetentionPolicy]:
     """Return the named database and retention policy, or raise Refusal if either does not exist."""
-    database = need_database(state, database_name)
+    database = require_database(state, database_name)
     found = resolve_policy(database, name)
     if found is None:
         raise policy_not_found(name)

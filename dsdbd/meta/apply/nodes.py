@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
-from dsdbd.limits import MAX_TOMBSTONES
-from dsdbd.meta.apply.dropped import only_copies, without_owner
+from dsdbd.limits import MAX_REMOVED_NODES
+from dsdbd.meta.apply.dropped import sole_replica_shards, without_owner
 from dsdbd.meta.apply.moves import cancel_moves
 from dsdbd.meta.commands import CancelMoves
 from dsdbd.meta.placement import shard_owners
@@ -112,7 +112,7 @@ def drop_data_node(state: MetaState, command: DropDataNode, context: Context) ->
                 changed = with_policy(changed, without)
         if changed is not database:
             state = with_database(state, changed)
-    last_copies = [*(shard_id for shard_id, _ in removal.orphans), *only_copies(state, node.id)]
+    last_copies = [*(shard_id for shard_id, _ in removal.orphans), *sole_replica_shards(state, node.id)]
     if last_copies and not command.force:
         raise shards_not_replicated(last_copies)
     state = without_owner(replace(state, data_nodes=left), node.id)
@@ -183,16 +183,16 @@ class _NodeRemoval:
             return group
         for position, shard in enumerate(shards):
             if not shard.owners:
-                shards[position] = self._with_heir(shard, [other.owners for other in shards])
+                shards[position] = self._with_new_owner(shard, [other.owners for other in shards])
         if not self._left:
             # No data node is left. A group that is created later covers the interval again.
             return replace(group, shards=tuple(shards), deleted_at_ns=self._now_ns)
         return replace(group, shards=tuple(shards))
 
-    def _with_heir(self, shard: Shard, owner_lists: list[tuple[int, ...]]) -> Shard:
+    def _with_new_owner(self, shard: Shard, owner_lists: list[tuple[int, ...]]) -> Shard:
         """Assign an owner to an ownerless shard, preferring a node that has already received part of it."""
         preferred = self._preferred.get(shard.id) or next((copy.node for copy in shard.incoming), None)
-        chosen = shard_owners.heir(owner_lists, self._left, preferred)
+        chosen = shard_owners.choose_new_owner(owner_lists, self._left, preferred)
         self.orphans.append((shard.id, chosen))
         if chosen is None:
             return shard
@@ -204,8 +204,8 @@ class _NodeRemoval:
 def _create(state: MetaState, role: Role, command: AnyCreate) -> Applied:
     if any(node.uuid == command.uuid for node in _nodes(state, role)):
         return _change_addresses(state, role, command)
-    _refuse_removed(state, role, command.uuid)
-    _refuse_taken_address(state, command)
+    _reject_removed(state, role, command.uuid)
+    _reject_taken_address(state, command)
     number = state.max_node_id + 1
     state = replace(state, max_node_id=number)
     addresses = command.uuid, command.http_addr, command.tcp_addr
@@ -219,13 +219,13 @@ def _create(state: MetaState, role: Role, command: AnyCreate) -> Applied:
 
 def _update(state: MetaState, role: Role, command: AnyUpdate) -> Applied:
     if not any(node.uuid == command.uuid for node in _nodes(state, role)):
-        _refuse_removed(state, role, command.uuid)
+        _reject_removed(state, role, command.uuid)
         raise refusal("node_not_found")
     return _change_addresses(state, role, command)
 
 
 def _change_addresses(state: MetaState, role: Role, command: AnyCreate | AnyUpdate) -> Applied:
-    _refuse_taken_address(state, command)
+    _reject_taken_address(state, command)
     changes = {"http_addr": command.http_addr, "tcp_addr": command.tcp_addr}
     number = next(node.id for node in _nodes(state, role) if node.uuid == command.uuid)
     return _with_changes(state, role, command.uuid, changes), NodeRegistered(number)
@@ -251,7 +251,7 @@ def _nodes(state: MetaState, role: Role) -> tuple[Node, ...]:
     return state.nodes_by_role[role]
 
 
-def _refuse_removed(state: MetaState, role: Role, uuid: str) -> None:
+def _reject_removed(state: MetaState, role: Role, uuid: str) -> None:
     for stone in state.tombstones:
         returns = state.feature_level >= 2 and stone.reason == ROLE_SWITCHED_OFF
         if stone.uuid == uuid and stone.role is role and not returns:
@@ -270,7 +270,7 @@ def _refuse_removed(state: MetaState, role: Role, uuid: str) -> None:
             )
 
 
-def _refuse_taken_address(state: MetaState, command: AnyCreate | AnyUpdate) -> None:
+def _reject_taken_address(state: MetaState, command: AnyCreate | AnyUpdate) -> None:
     """Reject an address that is registered to another UUID, which indicates a lost disk or a misconfiguration."""
     wanted = (command.http_addr, command.tcp_addr)
     taken: list[str] = []
@@ -292,4 +292,4 @@ def _refuse_taken_address(state: MetaState, command: AnyCreate | AnyUpdate) -> N
 
 def _with_tombstone(state: MetaState, node: Node, role: Role, reason: str, context: Context) -> MetaState:
     stone = Tombstone(node.id, node.uuid, role, node.http_addr, node.tcp_addr, context.now_ns, reason)
-    return replace(state, tombstones=(*state.tombstones, stone)[-MAX_TOMBSTONES:])
+    return replace(state, tombstones=(*state.tombstones, stone)[-MAX_REMOVED_NODES:])

@@ -7,7 +7,7 @@ from urllib.parse import urlsplit
 
 from msgspec.structs import replace
 
-from dsdbd.meta.apply.handler import need_database, need_policy
+from dsdbd.meta.apply.handler import require_database, require_policy
 from dsdbd.meta.refusals import refusal, subscription_url_invalid
 from dsdbd.meta.results import FieldConflict, FixedFieldTypes
 from dsdbd.meta.state import ContinuousQuery, Subscription
@@ -31,7 +31,7 @@ SUBSCRIPTION_SCHEMES = ("http", "https", "udp")
 
 def create_fields(state: MetaState, command: CreateFields, _context: Context) -> Applied:
     """Record the types of new fields, and return the types of all requested fields."""
-    database, policy = need_policy(state, command.database, command.policy)
+    database, policy = require_policy(state, command.database, command.policy)
     changes: dict[str, FieldTypes] = {}
     held: dict[str, FieldTypes] = {}
     conflicts: list[FieldConflict] = []
@@ -55,7 +55,7 @@ def create_fields(state: MetaState, command: CreateFields, _context: Context) ->
 
 def drop_measurement_schema(state: MetaState, command: DropMeasurementSchema, _context: Context) -> Applied:
     """Remove a measurement's field types, so that new points can define different types."""
-    database = need_database(state, command.database)
+    database = require_database(state, command.database)
     changed = database
     for policy in database.policies.values():
         schema = policy.schema.without(command.measurement)
@@ -68,7 +68,7 @@ def drop_measurement_schema(state: MetaState, command: DropMeasurementSchema, _c
 
 def create_continuous_query(state: MetaState, command: CreateContinuousQuery, _context: Context) -> Applied:
     """Store a continuous query; reject it if a different query with the same name exists."""
-    database = need_database(state, command.database)
+    database = require_database(state, command.database)
     existing = database.continuous_queries.get(command.name)
     if existing is not None:
         if existing.query.lower() != command.query.lower():
@@ -104,7 +104,7 @@ def create_subscription(state: MetaState, command: CreateSubscription, _context:
     for url in command.destinations:
         if not _is_destination(url):
             raise subscription_url_invalid(url)
-    database, policy = need_policy(state, command.database, command.policy)
+    database, policy = require_policy(state, command.database, command.policy)
     if any(subscription.name == command.name for subscription in policy.subscriptions):
         raise refusal("subscription_exists")
     added = Subscription(command.name, command.mode, command.destinations)
@@ -114,7 +114,7 @@ def create_subscription(state: MetaState, command: CreateSubscription, _context:
 
 def drop_subscription(state: MetaState, command: DropSubscription, _context: Context) -> Applied:
     """Remove a subscription from a retention policy."""
-    database, policy = need_policy(state, command.database, command.policy)
+    database, policy = require_policy(state, command.database, command.policy)
     left = tuple(subscription for subscription in policy.subscriptions if subscription.name != command.name)
     if len(left) == len(policy.subscriptions):
         raise refusal("subscription_not_found")

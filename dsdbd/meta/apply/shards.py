@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from dsdbd.limits import MAX_SHARD_GROUPS_PER_WRITE
 from dsdbd.meta.apply.dropped import is_retained, retain_group, retain_shard
-from dsdbd.meta.apply.handler import change_shard, need_policy
+from dsdbd.meta.apply.handler import change_shard, require_policy
 from dsdbd.meta.placement import shard_owners, zones
 from dsdbd.meta.refusals import refusal, shards_not_replicated, too_many_groups
 from dsdbd.meta.results import CoveringShardGroups
@@ -38,7 +38,7 @@ _start = attrgetter("start_ns")
 
 def create_shard_groups(state: MetaState, command: CreateShardGroups, _context: Context) -> Applied:
     """Create the missing shard groups, so that every requested timestamp is covered."""
-    database, policy = need_policy(state, command.database, command.policy)
+    database, policy = require_policy(state, command.database, command.policy)
     if any(not MIN_TIME_NS <= time_ns <= MAX_TIME_NS for time_ns in command.times_ns):
         raise refusal("time_out_of_range")
     covering: dict[int, ShardGroup] = {}
@@ -93,7 +93,7 @@ def _new_group(
 
 def delete_shard_group(state: MetaState, command: DeleteShardGroup, context: Context) -> Applied:
     """Mark a shard group as deleted."""
-    database, policy = need_policy(state, command.database, command.policy)
+    database, policy = require_policy(state, command.database, command.policy)
     group = next((group for group in policy.shard_groups if group.id == command.id), None)
     if group is None:
         if any(deleted.id == command.id for deleted in policy.deleted_groups):

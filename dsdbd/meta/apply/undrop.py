@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 from msgspec.structs import replace
 
 from dsdbd.meta.apply.dropped import overlaps, with_groups_only, with_shards
-from dsdbd.meta.apply.handler import check_name, need_database
+from dsdbd.meta.apply.handler import check_name, require_database
 from dsdbd.meta.placement import shard_owners
 from dsdbd.meta.refusals import Refusal, name_taken, refusal
 from dsdbd.meta.results import Undropped
@@ -44,7 +44,7 @@ def undrop(state: MetaState, command: Undrop, _context: Context) -> Applied:
     if entry.kind is DroppedKind.DATABASE:
         state, restored = _restore_database(state, entry, content, command)
     else:
-        database = need_database(state, content.name)
+        database = require_database(state, content.name)
         (policy,) = content.policies.values()
         if entry.kind is DroppedKind.POLICY:
             state, restored = _restore_policy(state, database, policy, command)
@@ -61,7 +61,7 @@ def _with_owners(content: Database, node_ids: Sequence[int]) -> tuple[Database, 
         if shard.owners:
             return shard
         lost.append(shard.id)
-        owner = shard_owners.heir([other.owners for other in group.shards], node_ids, None)
+        owner = shard_owners.choose_new_owner([other.owners for other in group.shards], node_ids, None)
         assert owner is not None, "there are data nodes"
         return replace(shard, owners=(owner,))
 

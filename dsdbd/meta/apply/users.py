@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from msgspec.structs import replace
 
 from dsdbd.meta.apply.dropped import without_privileges
-from dsdbd.meta.apply.handler import need_database
+from dsdbd.meta.apply.handler import require_database
 from dsdbd.meta.refusals import refusal
 from dsdbd.meta.state import Privilege, User, authentication
 from dsdbd.meta.state.lookups import has_admin
@@ -56,14 +56,14 @@ def drop_user(state: MetaState, command: DropUser, _context: Context) -> Applied
 def set_privilege(state: MetaState, command: SetPrivilege, _context: Context) -> Applied:
     """Replace the privilege on one database: GRANT WRITE after GRANT ALL leaves WRITE, as in InfluxDB 1.x."""
     user = _need_user(state, command.user)
-    need_database(state, command.database)
+    require_database(state, command.database)
     return _with_privilege(state, user, command.database, command.privilege), None
 
 
 def revoke_privilege(state: MetaState, command: RevokePrivilege, _context: Context) -> Applied:
     """Revoke a privilege; if none remains, the database is still listed for the user as NO PRIVILEGES."""
     user = _need_user(state, command.user)
-    need_database(state, command.database)
+    require_database(state, command.database)
     held = user.privileges.get(command.database, Privilege.NONE)
     return _with_privilege(state, user, command.database, Privilege(held & ~command.privilege)), None
 

@@ -144,7 +144,7 @@ def plan_rebalance(
     """Plan spreading replicas across zones and then balancing the load to within ``TOLERANCE``."""
     cluster = ClusterLoad(state, sizes, down, closed)
     _spread(cluster, cluster.receivers)
-    while any(_even(cluster, measure) for measure in MEASURES):
+    while any(_balance(cluster, measure) for measure in MEASURES):
         pass
     return _plan(cluster)
 
@@ -287,7 +287,7 @@ def _spread(cluster: ClusterLoad, receivers: list[int]) -> None:
             cluster.move(shard, receiver, donor)
 
 
-def _even(cluster: ClusterLoad, measure: int) -> bool:
+def _balance(cluster: ClusterLoad, measure: int) -> bool:
     """Move replicas until one measure is balanced or no move helps; return True if any replica was moved."""
     target = cluster.target[measure]
     moved = False

@@ -76,7 +76,9 @@ def _rotated(nodes: tuple[int, ...], seed: int) -> tuple[int, ...]:
     return nodes[first:] + nodes[:first]
 
 
-def heir(owner_lists: Sequence[Sequence[int]], node_ids: Sequence[int], preferred: int | None) -> int | None:
+def choose_new_owner(
+    owner_lists: Sequence[Sequence[int]], node_ids: Sequence[int], preferred: int | None
+) -> int | None:
     """Choose an owner for an ownerless shard: ``preferred``, or the node with the fewest shards of the group."""
     if preferred in node_ids:
         return preferred

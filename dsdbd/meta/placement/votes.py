@@ -45,9 +45,9 @@ def wanted_votes(count: int) -> int:
     return count if count < 3 else 3 if count < 5 else 5
 
 
-def losses_borne(voters: int, there: int) -> int:
+def failures_tolerated(voters: int, live: int) -> int:
     """Return how many more voters can fail before the quorum is lost; negative if it is already lost."""
-    return there - (voters // 2 + 1)
+    return live - (voters // 2 + 1)
 
 
 def next_change(candidates: Sequence[Candidate], voters: Collection[str], leader: str) -> VoteChange | None:
@@ -73,5 +73,5 @@ def next_change(candidates: Sequence[Candidate], voters: Collection[str], leader
         (one for one in voting if one.address != leader),
         key=lambda one: (one.presence is Presence.LOST, by_zone[one.zone], one.presence is Presence.AWAY, one.address),
     )
-    there = sum(one.presence is Presence.THERE for one in voting if one is not weakest)
-    return VoteChange(weakest.address, votes=False) if losses_borne(len(voting) - 1, there) >= 0 else None
+    live = sum(one.presence is Presence.THERE for one in voting if one is not weakest)
+    return VoteChange(weakest.address, votes=False) if failures_tolerated(len(voting) - 1, live) >= 0 else None

@@ -334,7 +334,7 @@ class RaftCore(CoreStatus):
             case "prevote" | "request_vote" if self.abstains or self._is_new_learner():
                 return False
             case "prevote":
-                self._answer_prevote(node, message)
+                self._respond_to_prevote(node, message)
                 return False
             case "prevote_ok":
                 if node in self._SyncObj__otherNodes and not self.is_leader:
@@ -363,7 +363,7 @@ class RaftCore(CoreStatus):
                     return False
         return True
 
-    def _answer_prevote(self, node: Node, message: Message) -> None:
+    def _respond_to_prevote(self, node: Node, message: Message) -> None:
         last = self.journal.last
         theirs, mine = (message["last_log_term"], message["last_log_index"]), (last.term, last.log_index)
         willing = theirs > mine or (theirs == mine and self.prevote.yields_to(node.id, monotonic_s()))

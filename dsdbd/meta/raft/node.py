@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from dsdbd import limits
-from dsdbd.errors import BodyTooLarge, CorruptData, DSDBError, MetaRefused
+from dsdbd.errors import BodyTooLarge, CorruptData, DSDBError, MetaRejected
 from dsdbd.meta.raft.api import NotCommitted, PeerStatus, RaftStatus, RaftTimings, StateMachine
 from dsdbd.meta.raft.core import RaftCore
 from dsdbd.meta.raft.faults import DISK_FULL, ApplyFailed, storage_error
@@ -105,7 +105,7 @@ class RaftNode:
         self._thread = LoopThread("raft")
         self._locate = locate
         self._transport = PeerTransport(self_address)
-        self._answers = ReplyQueue()
+        self._replies = ReplyQueue()
         self._pending: dict[object, Callable[[Any, int], None]] = {}
         self._published: object = None
         self._running = False
@@ -248,13 +248,13 @@ class RaftNode:
 
         def callback(result: Any, reason: int) -> None:
             if self._pending.pop(key, None) is not None:
-                self._answers.put(here, answer, (result, reason))
+                self._replies.put(here, answer, (result, reason))
 
         def go() -> None:
             self._pending[key] = callback
             if not self._running or len(self._pending) > limits.MAX_RAFT_PROPOSALS:
                 callback(None, FAIL_REASON.QUEUE_FULL)
-                self._answers.flush()
+                self._replies.flush()
                 return
             submit(callback)
             self._ticker.kick()
@@ -280,7 +280,7 @@ class RaftNode:
     def _fail_pending(self) -> None:
         for callback in list(self._pending.values()):
             callback(None, FAIL_REASON.UNKNOWN_OUTCOME)
-        self._answers.flush()
+        self._replies.flush()
 
     # --- commands
 
@@ -288,7 +288,7 @@ class RaftNode:
         """Commit ``command``, here or through the leader, and return the result of the state machine.
 
         When it returns, this node's own state machine has applied the command. Raises NotCommitted, BodyTooLarge,
-        ValueError for the empty command, or MetaRefused when the state machine raised.
+        ValueError for the empty command, or MetaRejected when the state machine raised.
         """
         if not command:
             raise ValueError("the empty command is reserved for barriers")
@@ -298,7 +298,7 @@ class RaftNode:
             )
         answer = await self._commit(lambda done: self._core.submit(command, done), timeout_s)
         if isinstance(answer, ApplyFailed):
-            raise MetaRefused(
+            raise MetaRejected(
                 f"the metadata state machine rejected the command at index {answer.index}: {answer.error}"
             )
         return bytes(answer)
@@ -458,7 +458,7 @@ class RaftNode:
 
     def _after_tick(self) -> None:
         core = self._core
-        self._answers.flush()
+        self._replies.flush()
         if self._on_change is None:
             return
         view = core.role, core.leader, core.raftCurrentTerm, core.voters, core.removed, core.has_quorum
@@ -466,6 +466,6 @@ class RaftNode:
             self._published = view
             self._on_change(self.status())
 
-    def _report_refusal(self, peer: str, sentence: str) -> None:
-        if self._on_refused is not None and self._refusals.allow((peer, sentence), monotonic_s()):
-            self._on_refused(peer, sentence)
+    def _report_refusal(self, peer: str, message: str) -> None:
+        if self._on_refused is not None and self._refusals.allow((peer, message), monotonic_s()):
+            self._on_refused(peer, message)

@@ -13,18 +13,18 @@ class ReportLimiter:
     """Allows each distinct report once a minute, and limits the number of distinct reports."""
 
     def __init__(self) -> None:
-        self._told_s: dict[Hashable, float] = {}
+        self._reported_s: dict[Hashable, float] = {}
 
     def allow(self, key: Hashable, now_s: float) -> bool:
         """Return True if ``key`` may be reported at ``now_s``, and record the report."""
-        told_s = self._told_s.get(key)
+        told_s = self._reported_s.get(key)
         if told_s is not None and now_s - told_s < REPEAT_AFTER_S:
             return False
-        self._told_s.pop(key, None)
-        if len(self._told_s) >= _MAX_REMEMBERED:
-            oldest = next(iter(self._told_s))
-            if now_s - self._told_s[oldest] < REPEAT_AFTER_S:
+        self._reported_s.pop(key, None)
+        if len(self._reported_s) >= _MAX_REMEMBERED:
+            oldest = next(iter(self._reported_s))
+            if now_s - self._reported_s[oldest] < REPEAT_AFTER_S:
                 return False
-            del self._told_s[oldest]
-        self._told_s[key] = now_s
+            del self._reported_s[oldest]
+        self._reported_s[key] = now_s
         return True

@@ -8,9 +8,9 @@ if TYPE_CHECKING:
     from dsdbd.meta.state import BackupRun, MetaState
 
 _HOUR_NS = 3_600 * 10**9
-_PAUSES = 4
+_RETRY_INTERVAL_DIVISOR = 4
 """A failed backup is retried after the backup interval divided by this value, or half an hour if that is less."""
-_LATE = 2
+_OVERDUE_INTERVALS = 2
 """A backup is overdue if the last successful one is older than this many intervals."""
 
 
@@ -32,7 +32,7 @@ class LastBackup(NamedTuple):
     is_running: bool
 
 
-def may_begin(run: BackupRun | None, node: Candidate, now_ns: int, *, is_away: bool) -> bool:
+def may_start_backup(run: BackupRun | None, node: Candidate, now_ns: int, *, is_away: bool) -> bool:
     """Return True if a node may start a backup now; ``is_away`` means the last backup's node is unreachable.
 
     The node that made the last successful backup has priority, because its destination is known to work. After a
@@ -41,7 +41,7 @@ def may_begin(run: BackupRun | None, node: Candidate, now_ns: int, *, is_away: b
     """
     if run is None:
         return True
-    pause_ns, is_own = min(node.interval_ns // _PAUSES, _HOUR_NS // 2), run.node == node.uuid
+    pause_ns, is_own = min(node.interval_ns // _RETRY_INTERVAL_DIVISOR, _HOUR_NS // 2), run.node == node.uuid
     if not run.ended_ns:
         return (is_own or is_away) and now_ns >= run.begun_ns + pause_ns
     if is_own and run.ended_ns < node.started_ns and (run.problem or run.destination != node.destination):
@@ -72,7 +72,7 @@ def problems(state: MetaState, now_ns: int) -> list[str]:
                 "automatically"
             )
         ]
-    if run.good_ns and now_ns > run.good_ns + _LATE * run.interval_ns:
+    if run.good_ns and now_ns > run.good_ns + _OVERDUE_INTERVALS * run.interval_ns:
         age = f"the last successful backup to {run.destination} is {(now_ns - run.good_ns) // _HOUR_NS} hours old"
         return [f"{age}: start {_address(state, run.node)} or another node with [backup] destination"]
     return []

@@ -30,13 +30,13 @@ _FIELD_TYPES: dict[np.dtype[Any] | None, FieldType] = {
 _BOOLEAN = pa.bool_()
 _PREFIX = struct.Struct("<II")
 """The prefix of an Arrow IPC message: the continuation marker and the size of the message metadata."""
-_MARK = 0xFFFFFFFF
+_CONTINUATION_MARKER = 0xFFFFFFFF
 _MAX_LAYOUTS = 1_000
-_MAX_HEAD_BYTES = 16 << 10
-_MAX_ALIKE = 8
+_MAX_HEADER_BYTES = 16 << 10
+_MAX_TEMPLATES_PER_KEY = 8
 
 
-class Place(NamedTuple):
+class ColumnLocation(NamedTuple):
     """The location of one column in an Arrow IPC stream.
 
     ``dtype`` is None for bit-packed booleans. ``values_at`` and ``valid_at`` are the byte offsets of the values and of
@@ -66,12 +66,12 @@ class Place(NamedTuple):
 class Layout(NamedTuple):
     """The column locations, row count and total size of an Arrow IPC stream."""
 
-    places: tuple[Place, ...]
+    places: tuple[ColumnLocation, ...]
     rows: int
     size_bytes: int
 
 
-class _Nameless(NamedTuple):
+class _LayoutTemplate(NamedTuple):
     """A layout shared by streams that differ only in column names of equal length.
 
     ``schema`` is the encoded schema with the names zeroed, and ``names_at`` holds the byte range of each name.
@@ -83,8 +83,8 @@ class _Nameless(NamedTuple):
 
 
 _layouts: dict[bytes, Layout | None] = {}
-"""Cached layouts by stream header. None marks a stream that ``Place`` cannot describe."""
-_nameless: dict[tuple[int, bytes], list[_Nameless]] = {}
+"""Cached layouts by stream header. None marks a stream that ``ColumnLocation`` cannot describe."""
+_templates: dict[tuple[int, bytes], list[_LayoutTemplate]] = {}
 """Name-independent layouts, keyed by the schema size and the record batch metadata."""
 
 
@@ -94,15 +94,15 @@ def layout_of(stream: bytes) -> Layout | None:
     Return None for any other stream, including a corrupt stream.
     """
     schema_bytes = _message_end(stream, 0)
-    head = stream[: _message_end(stream, schema_bytes)]
-    if not schema_bytes or len(head) <= schema_bytes:
+    header = stream[: _message_end(stream, schema_bytes)]
+    if not schema_bytes or len(header) <= schema_bytes:
         return None
-    if head not in _layouts:
+    if header not in _layouts:
         if len(_layouts) >= _MAX_LAYOUTS:
             _layouts.clear()
-            _nameless.clear()
-        _layouts[head] = _find_nameless(head, schema_bytes) or _read_layout(stream, schema_bytes)
-    found = _layouts[head]
+            _templates.clear()
+        _layouts[header] = _layout_from_template(header, schema_bytes) or _read_layout(stream, schema_bytes)
+    found = _layouts[header]
     return found if found is not None and found.size_bytes == len(stream) else None
 
 
@@ -119,7 +119,7 @@ def _message_end(stream: bytes, at: int) -> int:
         return 0
     mark, size = _PREFIX.unpack_from(stream, at)
     end: int = at + _PREFIX.size + size
-    return end if mark == _MARK and end <= min(_MAX_HEAD_BYTES, len(stream)) else 0
+    return end if mark == _CONTINUATION_MARKER and end <= min(_MAX_HEADER_BYTES, len(stream)) else 0
 
 
 def _without_names(schema: bytes, names_at: Sequence[tuple[int, int]]) -> bytes:
@@ -129,19 +129,19 @@ def _without_names(schema: bytes, names_at: Sequence[tuple[int, int]]) -> bytes:
     return bytes(blank)
 
 
-def _find_nameless(head: bytes, schema_bytes: int) -> Layout | None:
+def _layout_from_template(header: bytes, schema_bytes: int) -> Layout | None:
     """Return a cached layout that differs from this header only in column names, with the names replaced."""
-    schema = head[:schema_bytes]
-    for known in _nameless.get((schema_bytes, head[schema_bytes:]), ()):
+    schema = header[:schema_bytes]
+    for known in _templates.get((schema_bytes, header[schema_bytes:]), ()):
         if _without_names(schema, known.names_at) == known.schema:
             names = [schema[start:stop].decode() for start, stop in known.names_at]
-            places = [Place(name, *place[1:]) for name, place in zip(names, known.layout.places, strict=True)]
+            places = [ColumnLocation(name, *place[1:]) for name, place in zip(names, known.layout.places, strict=True)]
             return known.layout._replace(places=tuple(places))
     return None
 
 
 def _read_layout(stream: bytes, schema_bytes: int) -> Layout | None:
-    begin = pa.py_buffer(stream).address
+    base_address = pa.py_buffer(stream).address
     with pa.ipc.open_stream(stream) as reader:
         batches = list(reader)
     if len(batches) != 1 or not batches[0].num_rows:
@@ -152,19 +152,19 @@ def _read_layout(stream: bytes, schema_bytes: int) -> Layout | None:
         if array.offset or (dtype is None and array.type != _BOOLEAN):
             return None
         valid, values = array.buffers()
-        valid_at = valid.address - begin if array.null_count else None
-        places.append(Place(name, dtype, values.address - begin, valid_at))
+        valid_at = valid.address - base_address if array.null_count else None
+        places.append(ColumnLocation(name, dtype, values.address - base_address, valid_at))
         for one in (values, valid if array.null_count else values):
-            if not 0 <= one.address - begin <= len(stream) - one.size:
+            if not 0 <= one.address - base_address <= len(stream) - one.size:
                 return None
     layout = Layout(tuple(places), batches[0].num_rows, len(stream))
     schema, names = stream[:schema_bytes], [place.name.encode() for place in places]
     starts = names_at(schema, names)
     if starts is not None:
         bounds = [(start, start + len(name)) for start, name in zip(starts, names, strict=True)]
-        alike = _nameless.setdefault((schema_bytes, stream[schema_bytes : _message_end(stream, schema_bytes)]), [])
-        alike.append(_Nameless(_without_names(schema, bounds), bounds, layout))
-        del alike[:-_MAX_ALIKE]
+        alike = _templates.setdefault((schema_bytes, stream[schema_bytes : _message_end(stream, schema_bytes)]), [])
+        alike.append(_LayoutTemplate(_without_names(schema, bounds), bounds, layout))
+        del alike[:-_MAX_TEMPLATES_PER_KEY]
     return layout
 
 

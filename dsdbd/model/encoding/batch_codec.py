@@ -53,19 +53,19 @@ _FORMAT_VERSIONS = 3
 """The format of batches in which at least one table has a version column."""
 _FORMAT_NUMBERS = 4
 """A legacy format that is only read: a single entry, with an empty measurement, holds float-only ``Samples``."""
-_FORMAT_PACKED = 5
+_FORMAT_COMPRESSED = 5
 """The compressed format: a single entry, with an empty measurement, holds a batch in another format."""
 _FORMAT_SAMPLES = 6
 """The format for ``Samples``, which are stored in a single entry with an empty measurement."""
-_PACKED_TABLES = 8
+_MIN_TABLES_TO_COMPRESS = 8
 """The minimum number of tables for compressing a batch. Small tables consist mostly of near-identical headers."""
-_MAX_PACKED_TABLE_BYTES = 8 << 10
+_MAX_TABLE_BYTES_TO_COMPRESS = 8 << 10
 """The maximum average table size for compression. Larger tables take longer to compress than to write."""
-_PACKED_SAMPLES_BYTES = 4 << 10
+_MIN_SAMPLES_BYTES_TO_COMPRESS = 4 << 10
 """The minimum encoded size for compressing samples. They shrink by 75% or more because series share most tags."""
-_MAX_PACKED_BYTES = 1 << 20
+_MAX_BYTES_TO_COMPRESS = 1 << 20
 """The maximum batch size for compression. The encoded size of larger batches is what bounds queue memory."""
-_packer = pa.Codec("lz4")
+_lz4 = pa.Codec("lz4")
 
 
 _encoder = msgspec.msgpack.Encoder()
@@ -81,7 +81,7 @@ _MAX_LAYOUT_BYTES = 16 << 10
 _Layout: TypeAlias = tuple[object, ...]
 
 
-class _Head(NamedTuple):
+class _StreamHeader(NamedTuple):
     """The cached header of an Arrow IPC stream, with its column names and their byte offsets."""
 
     content: bytes
@@ -89,12 +89,12 @@ class _Head(NamedTuple):
     names_at: list[int]
 
 
-_heads: dict[_Layout, _Head | None] = {}
+_headers: dict[_Layout, _StreamHeader | None] = {}
 """Cached stream headers, keyed by row count, field name lengths and field types, which most batches share.
 
 None marks a layout in which the columns are not stored contiguously.
 """
-_WORDS = (FieldType.FLOAT, FieldType.INTEGER)
+_FIXED_WIDTH_TYPES = (FieldType.FLOAT, FieldType.INTEGER)
 
 
 def encode_points(points: Points) -> bytes:
@@ -109,17 +109,17 @@ def encode_points(points: Points) -> bytes:
         return _encoded(points)
     names = [(_FIELD + name).encode() for name in points.fields]
     layout = len(points), *map(len, names), *[column.type for column in points.fields.values()]
-    head = _heads.get(layout)
-    if head is not None:
-        content: bytes | bytearray = head.content
-        if names != head.names:
+    header = _headers.get(layout)
+    if header is not None:
+        content: bytes | bytearray = header.content
+        if names != header.names:
             content = bytearray(content)
-            for at, name in zip(head.names_at, names, strict=True):
+            for at, name in zip(header.names_at, names, strict=True):
                 content[at : at + len(name)] = name
         return b"".join((content, *values, _END_OF_STREAM))
     encoded = _encoded(points)
-    if layout not in _heads:
-        _cache_head(layout, names, encoded, b"".join((*values, _END_OF_STREAM)))
+    if layout not in _headers:
+        _cache_header(layout, names, encoded, b"".join((*values, _END_OF_STREAM)))
     return encoded
 
 
@@ -136,7 +136,7 @@ def _plain_values(points: Points) -> list[Any]:
     """Return the column buffers in record batch layout, or [] if there are strings, booleans or missing values."""
     columns = points.fields.values()
     for column in columns:
-        if column.valid is not None or column.type not in _WORDS:
+        if column.valid is not None or column.type not in _FIXED_WIDTH_TYPES:
             return []
     gap = b"\0\0\0\0" if len(points) & 1 else b""
     return [
@@ -146,18 +146,18 @@ def _plain_values(points: Points) -> list[Any]:
     ]
 
 
-def _cache_head(layout: _Layout, names: list[bytes], encoded: bytes, values: bytes) -> None:
+def _cache_header(layout: _Layout, names: list[bytes], encoded: bytes, values: bytes) -> None:
     """Cache the stream header for a layout, provided that ``values`` matches the body that Arrow wrote."""
-    head = None
+    header = None
     if encoded.endswith(values):
         content = encoded[: len(encoded) - len(values)]
         if len(content) > _MAX_LAYOUT_BYTES:
             return
         places = names_at(content, names)
-        head = None if places is None else _Head(content, names, places)
-    if len(_heads) >= _MAX_LAYOUTS:
-        _heads.clear()
-    _heads[layout] = head
+        header = None if places is None else _StreamHeader(content, names, places)
+    if len(_headers) >= _MAX_LAYOUTS:
+        _headers.clear()
+    _headers[layout] = header
 
 
 def encode_batch(batch: Batch, *, may_pack: bool = False) -> bytes:
@@ -169,24 +169,26 @@ def encode_batch(batch: Batch, *, may_pack: bool = False) -> bytes:
     if type(batch.points) is Samples:
         item = _WirePoints("", list(batch.points.keys), encode_samples(batch.points))
         encoded = _encoder.encode(_WireBatch(_FORMAT_SAMPLES, batch.version, [item]))
-        is_packed = len(encoded) >= _PACKED_SAMPLES_BYTES
+        should_compress = len(encoded) >= _MIN_SAMPLES_BYTES_TO_COMPRESS
     else:
         items = [_WirePoints(p.measurement, list(p.series), encode_points(p)) for p in batch.points]
         own = any(points.versions is not None for points in batch.points)
         encoded = _encoder.encode(_WireBatch(_FORMAT_VERSIONS if own else _FORMAT, batch.version, items))
-        is_packed = len(items) >= _PACKED_TABLES and len(encoded) <= _MAX_PACKED_TABLE_BYTES * len(items)
-    if not may_pack or not is_packed or len(encoded) > _MAX_PACKED_BYTES:
+        should_compress = len(items) >= _MIN_TABLES_TO_COMPRESS and len(encoded) <= _MAX_TABLE_BYTES_TO_COMPRESS * len(
+            items
+        )
+    if not may_pack or not should_compress or len(encoded) > _MAX_BYTES_TO_COMPRESS:
         return encoded
-    packed = len(encoded).to_bytes(4, "little") + _packer.compress(encoded, asbytes=True)
-    return _encoder.encode(_WireBatch(_FORMAT_PACKED, batch.version, [_WirePoints("", [], packed)]))
+    packed = len(encoded).to_bytes(4, "little") + _lz4.compress(encoded, asbytes=True)
+    return _encoder.encode(_WireBatch(_FORMAT_COMPRESSED, batch.version, [_WirePoints("", [], packed)]))
 
 
-def _unpacked(table: bytes) -> bytes:
+def _decompress(table: bytes) -> bytes:
     """Decompress the payload of a compressed batch. Raises CorruptData or OSError if it is invalid."""
     size = int.from_bytes(table[:4], "little")
-    if size > _MAX_PACKED_BYTES:
+    if size > _MAX_BYTES_TO_COMPRESS:
         raise CorruptData(f"compressed batch declares an invalid size of {size} bytes")
-    unpacked: bytes = _packer.decompress(table[4:], decompressed_size=size, asbytes=True)
+    unpacked: bytes = _lz4.decompress(table[4:], decompressed_size=size, asbytes=True)
     return unpacked
 
 
@@ -226,9 +228,9 @@ def _array_length(encoded: bytes | memoryview) -> int:
 def _decode(data: bytes | memoryview, keys: Callable[[str, memoryview], Sequence[bytes]]) -> Batch:
     try:
         wire = _decoder.decode(data)
-        if wire.format == _FORMAT_PACKED:
+        if wire.format == _FORMAT_COMPRESSED:
             (item,) = wire.points
-            wire = _decoder.decode(_unpacked(item.table))
+            wire = _decoder.decode(_decompress(item.table))
         if wire.format in (_FORMAT_NUMBERS, _FORMAT_SAMPLES):
             (item,) = wire.points
             decode_columns = decode_numbers if wire.format == _FORMAT_NUMBERS else decode_samples

@@ -17,7 +17,7 @@ from dsdbd.model.field_type import TYPES, FieldType
 from dsdbd.model.samples import SampledField, Samples
 from dsdbd.model.words import NO_TEXTS
 
-_TypePlace = Annotated[int, msgspec.Meta(ge=0, lt=len(TYPES))]
+_TypeIndex = Annotated[int, msgspec.Meta(ge=0, lt=len(TYPES))]
 
 
 class _WireSamples(msgspec.Struct, array_like=True, forbid_unknown_fields=True):
@@ -30,7 +30,7 @@ class _WireSamples(msgspec.Struct, array_like=True, forbid_unknown_fields=True):
         text_ends: The end offset of each string in ``texts`` (int32).
     """
 
-    fields: list[tuple[str, str, _TypePlace]]
+    fields: list[tuple[str, str, _TypeIndex]]
     key_of: bytes
     field_of: bytes
     time_ns: bytes
@@ -55,15 +55,15 @@ _samples_decoder = msgpack_decoder(_WireSamples)
 _numbers_decoder = msgpack_decoder(_WireNumbers)
 _new_tuple = tuple.__new__
 """Creates a named tuple in a third of the time of its constructor."""
-_TYPE_PLACES = {kind: place for place, kind in enumerate(TYPES)}
+_TYPE_INDICES = {kind: place for place, kind in enumerate(TYPES)}
 
 
 def encode_samples(samples: Samples) -> bytes:
     """Encode all columns of ``samples`` except the series keys."""
-    text_ends, texts = _texts_as_bytes(samples.texts) if len(samples.texts) else (b"", b"")
+    text_ends, texts = _encode_strings(samples.texts) if len(samples.texts) else (b"", b"")
     return _encoder.encode(
         _WireSamples(
-            [(measurement, key, _TYPE_PLACES[kind]) for measurement, key, kind in samples.fields],
+            [(measurement, key, _TYPE_INDICES[kind]) for measurement, key, kind in samples.fields],
             samples.key_of.astype("<i4", copy=False).tobytes(),
             samples.field_of.astype("<i4", copy=False).tobytes(),
             samples.time_ns.astype("<i8", copy=False).tobytes(),
@@ -81,7 +81,7 @@ def decode_samples(keys: list[bytes], encoded: bytes) -> Samples:
     fields = [_new_tuple(SampledField, (measurement, key, TYPES[place])) for measurement, key, place in wire.fields]
     key_of, field_of = np.frombuffer(wire.key_of, "<i4"), np.frombuffer(wire.field_of, "<i4")
     times, words = np.frombuffer(wire.time_ns, "<i8"), np.frombuffer(wire.words, "<i8")
-    texts = _texts_of(wire.text_ends, wire.texts) if wire.text_ends else NO_TEXTS
+    texts = _decode_strings(wire.text_ends, wire.texts) if wire.text_ends else NO_TEXTS
     begins = (
         np.unpackbits(np.frombuffer(wire.begins, np.uint8), count=len(times)).view(np.bool_) if wire.begins else None
     )
@@ -96,8 +96,8 @@ def decode_numbers(keys: list[bytes], encoded: bytes) -> Samples:
     wire = _numbers_decoder.decode(encoded)
     field_of, key_of = np.frombuffer(wire.field_of, "<i4"), np.frombuffer(wire.key_of, "<i4")
     times, values = np.frombuffer(wire.time_ns, "<i8"), np.frombuffer(wire.values, "<i8")
-    if len(field_of) != len(keys) or not _are_places(key_of, keys):
-        raise _misfit()
+    if len(field_of) != len(keys) or not _are_valid_indices(key_of, keys):
+        raise _inconsistent_columns()
     fields = [SampledField(*field) for field in wire.fields]
     samples = Samples(keys, fields, key_of.astype(np.int32), field_of.astype(np.int32)[key_of], times, values)
     _check(samples)
@@ -109,8 +109,8 @@ def _check(samples: Samples) -> None:
     count = len(samples.key_of)
     fits = (
         count == len(samples.field_of) == len(samples.time_ns) == len(samples.words)
-        and _are_places(samples.key_of, samples.keys)
-        and _are_places(samples.field_of, samples.fields)
+        and _are_valid_indices(samples.key_of, samples.keys)
+        and _are_valid_indices(samples.field_of, samples.fields)
         and (samples.begins is None or not count or bool(samples.begins[0]))
     )
     texts = [field.type is FieldType.STRING for field in samples.fields]
@@ -118,14 +118,14 @@ def _check(samples: Samples) -> None:
         places = samples.words[np.array(texts)[samples.field_of]]
         fits = int(places.min()) >= 0 and int(places.max()) < len(samples.texts)
     if not fits:
-        raise _misfit()
+        raise _inconsistent_columns()
 
 
-def _misfit() -> CorruptData:
+def _inconsistent_columns() -> CorruptData:
     return CorruptData("batch of samples has inconsistent columns")
 
 
-def _are_places(places: Int32s, things: Sequence[object]) -> bool:
+def _are_valid_indices(places: Int32s, things: Sequence[object]) -> bool:
     """Return True if every index is valid for the sequence and every element is referenced at least once."""
     if not len(places):
         return not things
@@ -134,7 +134,7 @@ def _are_places(places: Int32s, things: Sequence[object]) -> bool:
     return unsigned.item(unsigned.argmax()) < len(things) == np.count_nonzero(np.bincount(places))
 
 
-def _texts_as_bytes(texts: Any) -> tuple[bytes, bytes]:
+def _encode_strings(texts: Any) -> tuple[bytes, bytes]:
     """Return the end offsets and the concatenated bytes of an Arrow string array."""
     _, offsets, content = texts.buffers()
     bounds: npt.NDArray[np.int32] = np.frombuffer(offsets, np.int32)[texts.offset : texts.offset + len(texts) + 1]
@@ -142,8 +142,8 @@ def _texts_as_bytes(texts: Any) -> tuple[bytes, bytes]:
     return (bounds[1:] - bounds[0]).astype("<i4", copy=False).tobytes(), joined
 
 
-def _texts_of(ends: bytes, joined: bytes) -> Any:
-    """Decode the output of ``_texts_as_bytes``. Raises ArrowException if the bytes are not valid strings."""
+def _decode_strings(ends: bytes, joined: bytes) -> Any:
+    """Decode the output of ``_encode_strings``. Raises ArrowException if the bytes are not valid strings."""
     bounds = np.concatenate([np.zeros(1, np.int32), np.frombuffer(ends, "<i4")])
     texts = pa.Array.from_buffers(pa.string(), len(bounds) - 1, [None, pa.py_buffer(bounds), pa.py_buffer(joined)])
     texts.validate(full=True)

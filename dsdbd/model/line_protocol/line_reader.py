@@ -11,7 +11,7 @@ from dsdbd.model.line_protocol.measurement_rows import MeasurementRows, samples_
 from dsdbd.model.line_protocol.parsed import Parsed, Refused, reserved_name, too_many_fields
 from dsdbd.model.samples import are_small
 
-_BLANKS = b" \t\0"
+_WHITESPACE = b" \t\0"
 _MARKS = re.compile(rb'[\\\n "=,]')
 """Matches the only bytes that affect where a line ends."""
 
@@ -84,7 +84,7 @@ def numbered_lines(body: bytes) -> Iterator[tuple[int, bytes]]:
     while at < len(body):
         end = body.find(b"\n", at)
         end = len(body) if end < 0 else end
-        at += end - at - len(body[at:end].lstrip(_BLANKS))
+        at += end - at - len(body[at:end].lstrip(_WHITESPACE))
         is_comment = body.startswith(b"#", at)
         if not is_comment:
             end = _line_end(body, at)

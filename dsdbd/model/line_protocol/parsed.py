@@ -11,7 +11,7 @@ from dsdbd.limits import MAX_COLUMNS_PER_WRITE, MAX_FIELD_SETS_PER_WRITE, MAX_LI
 from dsdbd.model.columns import Points
 from dsdbd.text.typed_text import visible_in_json
 
-_SHOWN_TEXT = 200
+_MAX_REPORTED_CHARS = 200
 """The number of characters of an oversized line to include in an error message."""
 
 
@@ -26,7 +26,7 @@ class LineError(msgspec.Struct, frozen=True):
     def of(number: int, line: bytes, reason: str) -> LineError:
         """Build the error for a line, truncating the line if it exceeds the size limit."""
         text = line.decode(errors="replace")
-        return LineError(number, text if len(line) <= MAX_LINE_BYTES else text[:_SHOWN_TEXT] + "…", reason)
+        return LineError(number, text if len(line) <= MAX_LINE_BYTES else text[:_MAX_REPORTED_CHARS] + "…", reason)
 
     @property
     def message(self) -> str:

@@ -135,13 +135,13 @@ class _Fields:
 
     def __init__(self, content: bytes) -> None:
         self._content = content
-        self._place = 0
+        self._offset = 0
 
     def text(self) -> str:
-        end = self._content.find(b"\0", self._place)
+        end = self._content.find(b"\0", self._offset)
         if end < 0:
             raise ProtocolViolation("unterminated string in message")
-        start, self._place = self._place, end + 1
+        start, self._offset = self._offset, end + 1
         try:
             return self._content[start:end].decode()
         except UnicodeDecodeError as error:
@@ -149,10 +149,10 @@ class _Fields:
 
     def number(self, form: str) -> int:
         try:
-            (number,) = struct.unpack_from(form, self._content, self._place)
+            (number,) = struct.unpack_from(form, self._content, self._offset)
         except struct.error as error:
             raise ProtocolViolation("message is too short") from error
-        self._place += struct.calcsize(form)
+        self._offset += struct.calcsize(form)
         return int(number)
 
     def numbers(self, form: str) -> tuple[int, ...]:
@@ -163,7 +163,7 @@ class _Fields:
         length = self.number(">i")
         if length < 0:
             return None
-        start, self._place = self._place, self._place + length
-        if self._place > len(self._content):
+        start, self._offset = self._offset, self._offset + length
+        if self._offset > len(self._content):
             raise ProtocolViolation("message is too short")
-        return self._content[start : self._place]
+        return self._content[start : self._offset]

@@ -37,7 +37,7 @@ class MessageReader:
         """Append received bytes to the buffer."""
         self._bytes += data
 
-    def trust(self) -> None:
+    def mark_authenticated(self) -> None:
         """Raise the message size limit after the client has authenticated."""
         self.max_bytes = MAX_SQL_MESSAGE_BYTES
 

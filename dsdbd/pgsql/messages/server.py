@@ -80,7 +80,7 @@ def columns(
     return _message(b"T", *parts)
 
 
-def copy_begins(column_count: int, *, is_binary: bool) -> bytes:
+def copy_out_response(column_count: int, *, is_binary: bool) -> bytes:
     """Return CopyOutResponse, which precedes the rows of a COPY."""
     return _message(b"H", struct.pack(">BH", is_binary, column_count), struct.pack(">H", is_binary) * column_count)
 

@@ -7,7 +7,7 @@ import msgspec
 from dsdbd.pgsql.values.copy import CopyFormat
 
 
-class Question(msgspec.Struct, frozen=True):
+class Query(msgspec.Struct, frozen=True):
     """A query for the SQL engine. ``offset`` is its start position in the client's query string."""
 
     text: str
@@ -47,7 +47,7 @@ class SetConfig(msgspec.Struct, frozen=True):
     ``question`` returns the other columns, followed by the three arguments of each call.
     """
 
-    question: Question
+    question: Query
     names: tuple[str, ...]
 
 
@@ -61,14 +61,14 @@ class Show(msgspec.Struct, frozen=True):
     """Show a setting. If no setting has that name, the statement is passed to the engine as ``question``."""
 
     name: str
-    question: Question
+    question: Query
 
 
 class Prepare(msgspec.Struct, frozen=True):
     """Create a prepared statement. ``types`` has the OIDs of the declared parameter types."""
 
     name: str
-    question: Question
+    question: Query
     types: tuple[int, ...] = ()
 
 
@@ -89,7 +89,7 @@ class DeclareCursor(msgspec.Struct, frozen=True):
     """Declare a cursor for a query. If ``is_held`` is true, the cursor outlives its transaction."""
 
     name: str
-    question: Question
+    question: Query
     is_held: bool
 
 
@@ -110,7 +110,7 @@ class CloseCursor(msgspec.Struct, frozen=True):
 class CopyOut(msgspec.Struct, frozen=True):
     """Send the result of a query with COPY TO STDOUT."""
 
-    question: Question
+    question: Query
     format: CopyFormat
 
 
@@ -120,7 +120,7 @@ class Ignored(msgspec.Struct, frozen=True):
     tag: str
 
 
-class Refused(msgspec.Struct, frozen=True):
+class Unsupported(msgspec.Struct, frozen=True):
     """An unsupported command. ``writes`` is true if it is rejected because SQL access is read-only."""
 
     word: str
@@ -128,7 +128,7 @@ class Refused(msgspec.Struct, frozen=True):
 
 
 Command = (
-    Question
+    Query
     | Begin
     | End
     | Savepoint
@@ -144,5 +144,5 @@ Command = (
     | CloseCursor
     | CopyOut
     | Ignored
-    | Refused
+    | Unsupported
 )

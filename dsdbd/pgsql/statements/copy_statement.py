@@ -8,7 +8,7 @@ import msgspec
 
 from dsdbd.pgsql.sqlstate import PgsqlError, SqlState
 from dsdbd.pgsql.statements import commands
-from dsdbd.pgsql.statements.commands import Command, Question
+from dsdbd.pgsql.statements.commands import Command, Query
 from dsdbd.pgsql.statements.tokens import TokenReader
 from dsdbd.pgsql.values.copy import CopyFormat
 from dsdbd.sql.statements.tokens import Kind
@@ -25,13 +25,13 @@ def parse_copy(reader: TokenReader, text: str) -> Command:
     """Parse a COPY statement. Raises PgsqlError."""
     reader.take()
     options: dict[str, Any] = {"format": "binary"} if reader.takes("binary") else {}
-    question = _question(reader, text)
+    question = _source_query(reader, text)
     if reader.sees("from"):
-        return commands.Refused("COPY FROM")
+        return commands.Unsupported("COPY FROM")
     reader.expect("to")
     if not reader.takes("stdout"):
         # The target is a file or a program on the server.
-        return commands.Refused("COPY TO a file", writes=False)
+        return commands.Unsupported("COPY TO a file", writes=False)
     reader.takes("with")
     if reader.takes("("):
         while True:
@@ -46,11 +46,11 @@ def parse_copy(reader: TokenReader, text: str) -> Command:
     return commands.CopyOut(question, _format(options))
 
 
-def _question(reader: TokenReader, text: str) -> Question:
+def _source_query(reader: TokenReader, text: str) -> Query:
     """Parse the source of a COPY: a query in parentheses, or a table name, for which a SELECT is built."""
     if reader.sees("("):
         start, end = reader.skip_parentheses()
-        return Question(text[start:end], start)
+        return Query(text[start:end], start)
     start = reader.next.start
     end = reader.next.end
     reader.name()
@@ -61,7 +61,7 @@ def _question(reader: TokenReader, text: str) -> Question:
     if reader.sees("("):
         first, last = reader.skip_parentheses()
         columns = text[first:last]
-    return Question(f"SELECT {columns} FROM {text[start:end]}", start)  # noqa: S608 - as the client wrote them
+    return Query(f"SELECT {columns} FROM {text[start:end]}", start)  # noqa: S608 - as the client wrote them
 
 
 def _option(reader: TokenReader, name: str, options: dict[str, Any]) -> None:

@@ -7,11 +7,11 @@ from typing import TYPE_CHECKING
 
 from dsdbd.pgsql.sqlstate import PgsqlError, SqlState
 from dsdbd.pgsql.statements import commands
-from dsdbd.pgsql.statements.commands import Command, Question
+from dsdbd.pgsql.statements.commands import Command, Query
 from dsdbd.pgsql.statements.copy_statement import parse_copy
 from dsdbd.pgsql.statements.prepared_statement import parse_execute, parse_prepare
 from dsdbd.pgsql.statements.set_config import parse_set_config
-from dsdbd.pgsql.statements.tokens import END, TokenReader, divide
+from dsdbd.pgsql.statements.tokens import END, TokenReader, split_statements
 from dsdbd.sql.catalog.names import quoted
 from dsdbd.sql.statements.tokens import Kind
 
@@ -39,7 +39,7 @@ def parse(text: str) -> list[Command]:
 
 def _parts(text: str) -> Iterator[tuple[TokenReader, int]]:
     """Yield a token reader and the end position of each non-empty statement."""
-    for start, end in divide(text):
+    for start, end in split_statements(text):
         reader = TokenReader(text, start, end)
         if reader.next is not END:
             yield reader, end
@@ -56,9 +56,9 @@ def _statement(text: str, reader: TokenReader, end: int) -> Command:
             reader.expect_end()
             return command
         if word == "select" and "set_config" in text[start:end].lower():
-            return parse_set_config(reader, text, end) or Question(text[start:end], start)
+            return parse_set_config(reader, text, end) or Query(text[start:end], start)
         if word == "show":
-            return _show(reader, Question(text[start:end], start))
+            return _show(reader, Query(text[start:end], start))
         if word == "declare":
             return _declare(reader, text, end)
         if word == "prepare":
@@ -67,8 +67,8 @@ def _statement(text: str, reader: TokenReader, end: int) -> Command:
             return parse_copy(reader, text)
         writes = _WRITES.fullmatch(word) is not None
         if writes or word in _UNKNOWN:
-            return commands.Refused(word.upper(), writes)
-    return Question(text[start:end], start)
+            return commands.Unsupported(word.upper(), writes)
+    return Query(text[start:end], start)
 
 
 def _begin(reader: TokenReader) -> Command:
@@ -184,7 +184,7 @@ def _reset(reader: TokenReader) -> Command:
     return commands.Assignment(_setting_name(reader, _dotted(reader)), tag="RESET")
 
 
-def _show(reader: TokenReader, question: Question) -> Command:
+def _show(reader: TokenReader, question: Query) -> Command:
     reader.take()
     if reader.next.kind not in (Kind.WORD, Kind.NAME):
         return question
@@ -223,7 +223,7 @@ def _declare(reader: TokenReader, text: str, end: int) -> Command:
     if reader.next is END:
         raise reader.unexpected()
     start = reader.next.start
-    return commands.DeclareCursor(name, Question(text[start:end], start), is_held)
+    return commands.DeclareCursor(name, Query(text[start:end], start), is_held)
 
 
 def _fetch(*, is_move: bool) -> Callable[[TokenReader], Command]:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dsdbd.pgsql.sqlstate import PgsqlError, SqlState
-from dsdbd.pgsql.statements.commands import Execute, Prepare, Question
+from dsdbd.pgsql.statements.commands import Execute, Prepare, Query
 from dsdbd.pgsql.statements.tokens import END, TokenReader
 from dsdbd.sql.catalog.types import postgres_types
 from dsdbd.sql.statements.tokens import Kind
@@ -23,7 +23,7 @@ def parse_prepare(reader: TokenReader, text: str, end: int) -> Prepare:
     reader.expect("as")
     if reader.next is END:
         raise reader.unexpected()
-    return Prepare(name, Question(text[reader.next.start : end], reader.next.start), tuple(types))
+    return Prepare(name, Query(text[reader.next.start : end], reader.next.start), tuple(types))
 
 
 def _type_oid(reader: TokenReader) -> int:

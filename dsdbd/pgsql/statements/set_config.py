@@ -10,7 +10,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from dsdbd.pgsql.sqlstate import PgsqlError, SqlState
-from dsdbd.pgsql.statements.commands import Question, SetConfig
+from dsdbd.pgsql.statements.commands import Query, SetConfig
 from dsdbd.pgsql.statements.tokens import END
 from dsdbd.sql.statements.tokens import Kind, Token
 
@@ -47,7 +47,7 @@ def parse_set_config(reader: TokenReader, text: str, end: int) -> SetConfig | No
         names.append(name)
         for value, kind in zip(values, _ARGUMENT_TYPES, strict=True):
             arguments.append(f"CAST({text[value[0].start : value[-1].end]} AS {kind})")
-    return SetConfig(Question(f"{text[start : columns[first][0].start]} {', '.join(arguments)} {tail}"), tuple(names))
+    return SetConfig(Query(f"{text[start : columns[first][0].start]} {', '.join(arguments)} {tail}"), tuple(names))
 
 
 def _expression(reader: TokenReader, *ends: str) -> list[Token]:

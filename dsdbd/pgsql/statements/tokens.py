@@ -15,7 +15,7 @@ END = Token(Kind.SYMBOL, "", -1, -1)
 """The sentinel that follows the last token."""
 
 
-def divide(text: str) -> Iterator[tuple[int, int]]:
+def split_statements(text: str) -> Iterator[tuple[int, int]]:
     """Yield the start and end position of each semicolon-separated statement. Raises PgsqlError."""
     start = 0
     for token in _tokens(text, 0, len(text), TOKEN_OR_PLAIN):

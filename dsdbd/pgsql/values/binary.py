@@ -28,11 +28,11 @@ POSTGRES_EPOCH_S = 946_684_800
 """The PostgreSQL epoch, 2000-01-01, in seconds since the Unix epoch."""
 _EPOCH_US, _EPOCH_DAYS = POSTGRES_EPOCH_S * 10**6, POSTGRES_EPOCH_S // 86_400
 _INTERVAL = np.dtype([("time", ">i8"), ("days", ">i4"), ("months", ">i4")])
-_ARRAY_HEAD = np.dtype(
+_ARRAY_HEADER = np.dtype(
     [("dimensions", ">i4"), ("has_null", ">i4"), ("type", ">i4"), ("length", ">i4"), ("first", ">i4")]
 )
-_EMPTY_HEAD_BYTES = 12
-_NUMBER_HEAD = np.dtype([("digits", ">i2"), ("weight", ">i2"), ("sign", ">u2"), ("places", ">i2")])
+_EMPTY_ARRAY_HEADER_BYTES = 12
+_NUMERIC_HEADER = np.dtype([("digits", ">i2"), ("weight", ">i2"), ("sign", ">u2"), ("places", ">i2")])
 _NEGATIVE = 0x4000
 _DIGIT = 10_000
 _LIMB_BITS = np.uint64(32)
@@ -111,7 +111,7 @@ def _numeric(values: pa.Array) -> pa.Array:
     used = digits != 0
     # Keep the digits from the first to the last nonzero digit.
     used = np.logical_or.accumulate(used, axis=1) & np.logical_or.accumulate(used[:, ::-1], axis=1)[:, ::-1]
-    heads = np.empty(len(values), _NUMBER_HEAD)
+    heads = np.empty(len(values), _NUMERIC_HEADER)
     heads["digits"] = used.sum(axis=1)
     heads["weight"] = np.where(used.any(axis=1), len(groups) - 1 - used.argmax(axis=1) if groups else 0, 0)
     heads["weight"] -= np.where(used.any(axis=1), -(-scale // 4), 0).astype(np.int16)
@@ -130,7 +130,7 @@ def _numeric_of_text(text: str) -> bytes:
     groups = np.array([int(padded[start : start + 4]) for start in range(0, len(padded), 4)], ">i2")
     digits = np.trim_zeros(groups)
     weight = (len(whole) - 1) // 4 - int(groups.astype(bool).argmax()) if len(digits) else 0
-    head = np.array((len(digits), weight, _NEGATIVE * text.startswith("-"), len(fraction)), _NUMBER_HEAD)
+    head = np.array((len(digits), weight, _NEGATIVE * text.startswith("-"), len(fraction)), _NUMERIC_HEADER)
     return bytes(head.tobytes() + digits.tobytes())
 
 
@@ -155,14 +155,14 @@ def _list(values: pa.Array) -> pa.Array:
     elements = sized(to_binary(lists.values))
     joined = pc.binary_join(list_of(lists, elements), b"")
     lengths = lists.value_lengths().fill_null(0).to_numpy()
-    heads = np.empty(len(lists), _ARRAY_HEAD)
+    heads = np.empty(len(lists), _ARRAY_HEADER)
     heads["dimensions"], heads["first"], heads["length"] = lengths > 0, 1, lengths
     nulls = np.concatenate([[0], np.cumsum(~valid(lists.values))])[lists.offsets.to_numpy()]
     heads["has_null"] = nulls[1:] > nulls[:-1]
     heads["type"] = postgres_type(lists.type.value_type).oid
     whole = fixed_size(heads)
     if not lengths.all():
-        whole = pc.if_else(pa.array(lengths > 0), whole, pc.binary_slice(whole, 0, _EMPTY_HEAD_BYTES))
+        whole = pc.if_else(pa.array(lengths > 0), whole, pc.binary_slice(whole, 0, _EMPTY_ARRAY_HEADER_BYTES))
     return pc.binary_join_element_wise(whole, joined, b"")
 
 

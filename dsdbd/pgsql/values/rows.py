@@ -15,8 +15,8 @@ if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
 DATA_ROW, COPY_DATA = b"D", b"d"
-_HEAD = np.dtype([("kind", "S1"), ("length", ">i4"), ("columns", ">i2")])
-_LINE_HEAD = np.dtype([("kind", "S1"), ("length", ">i4")])
+_ROW_HEADER = np.dtype([("kind", "S1"), ("length", ">i4"), ("columns", ">i2")])
+_LINE_HEADER = np.dtype([("kind", "S1"), ("length", ">i4")])
 _LENGTH_BYTES = 4
 """The length of a message includes the length field but not the type byte."""
 
@@ -24,9 +24,9 @@ _LENGTH_BYTES = 4
 def encode_rows(columns: Sequence[pa.Array], is_binary: Sequence[bool], zone: str, kind: bytes = DATA_ROW) -> pa.Buffer:
     """Encode each row as a DataRow message, or as a row of a binary COPY if ``kind`` is ``COPY_DATA``."""
     encoded = [to_binary(one) if binary else to_text(one, zone) for one, binary in zip(columns, is_binary, strict=True)]
-    heads = np.empty(len(columns[0]) if columns else 0, _HEAD)
+    heads = np.empty(len(columns[0]) if columns else 0, _ROW_HEADER)
     heads["kind"], heads["columns"] = kind, len(columns)
-    heads["length"] = _HEAD.itemsize - 1 + _LENGTH_BYTES * len(columns)
+    heads["length"] = _ROW_HEADER.itemsize - 1 + _LENGTH_BYTES * len(columns)
     for column in encoded:
         heads["length"] += pc.binary_length(column).fill_null(0).to_numpy()
     return _joined([fixed_size(heads), *with_lengths(encoded)])
@@ -34,7 +34,7 @@ def encode_rows(columns: Sequence[pa.Array], is_binary: Sequence[bool], zone: st
 
 def encode_lines(lines: pa.Array) -> pa.Buffer:
     """Encode each newline-terminated line as a CopyData message."""
-    heads = np.empty(len(lines), _LINE_HEAD)
+    heads = np.empty(len(lines), _LINE_HEADER)
     heads["kind"], heads["length"] = COPY_DATA, pc.binary_length(lines).to_numpy() + _LENGTH_BYTES
     return _joined([fixed_size(heads), lines])
 

@@ -58,14 +58,16 @@ def to_text(values: pa.Array, zone: str) -> pa.Array:
         return pa.array(texts, mask=~valid(values)).cast(pa.binary())
     texts = values.cast(pa.string())
     if kind == pa.float64():
-        texts = _mended(texts, values, pc.invert(_is_usual(values)), float_text)
+        texts = _reformat_masked(texts, values, pc.invert(_is_usual(values)), float_text)
     elif pa.types.is_decimal(kind):
-        texts = _mended(texts, values, pc.match_substring(texts, "E"), "{:f}".format)
+        texts = _reformat_masked(texts, values, pc.match_substring(texts, "E"), "{:f}".format)
     elif pa.types.is_time(kind):
-        texts = _mended(_trimmed(texts), values.cast(pa.int64()), pc.equal(values.cast(pa.int64()), _DAY_US), _midnight)
+        texts = _reformat_masked(
+            _trimmed(texts), values.cast(pa.int64()), pc.equal(values.cast(pa.int64()), _DAY_US), _midnight
+        )
     elif pa.types.is_date(kind):
         days = values.cast(pa.int32()).cast(pa.int64())
-        texts = _mended(texts, days, _is_far(days, _DAY_US), _far_date)
+        texts = _reformat_masked(texts, days, _is_far(days, _DAY_US), _far_date)
     return texts.cast(pa.binary())
 
 
@@ -92,7 +94,7 @@ def _one_by_one(values: pa.Array, text_of: Callable[[Any], str]) -> pa.Array:
     return pa.array(texts, pa.string()).cast(pa.binary())
 
 
-def _mended(texts: pa.Array, values: pa.Array, odd: pa.Array, text_of: Callable[[Any], str]) -> pa.Array:
+def _reformat_masked(texts: pa.Array, values: pa.Array, odd: pa.Array, text_of: Callable[[Any], str]) -> pa.Array:
     """Return ``texts`` with the entries selected by the mask ``odd`` reformatted by ``text_of``."""
     if not pc.any(odd).as_py():
         return texts
@@ -112,8 +114,8 @@ def _hex(values: pa.Array) -> pa.Array:
     first, last = int(offsets[0]), int(offsets[-1])
     data = values.buffers()[2]
     digits = (b"" if data is None else memoryview(data)[first:last]).hex().encode()
-    places = pa.py_buffer(((offsets.astype(np.int64) - first) * 2).astype(np.int32))
-    whole = pa.Array.from_buffers(pa.binary(), len(values), [None, places, pa.py_buffer(digits)])
+    indexes = pa.py_buffer(((offsets.astype(np.int64) - first) * 2).astype(np.int32))
+    whole = pa.Array.from_buffers(pa.binary(), len(values), [None, indexes, pa.py_buffer(digits)])
     return pc.if_else(values.is_valid(), pc.binary_join_element_wise(b"\\x", whole, b""), None)
 
 
@@ -124,7 +126,7 @@ def _timestamp(values: pa.Array, zone: str) -> pa.Array:
         times_us = np.where(np.abs(times_us) == INFINITY_US, times_us, times_us + offsets)
     times = pa.array(times_us, mask=~valid(values))
     texts = _trimmed(times.cast(pa.timestamp("us")).cast(pa.string()))
-    texts = _mended(texts, times, _is_far(times, 1), _far_time)
+    texts = _reformat_masked(texts, times, _is_far(times, 1), _far_time)
     if offsets is not None:
         is_finite = pc.less(pc.abs(times), INFINITY_US)
         texts = pc.binary_join_element_wise(texts, pc.if_else(is_finite, _offset_texts(offsets), ""), "")
@@ -135,7 +137,7 @@ def _timestamp(values: pa.Array, zone: str) -> pa.Array:
 
 def _offset_texts(offsets_us: Any) -> pa.Array | str:
     """Format UTC offsets as ``+01`` or ``-03:30``. Return a single string if all offsets are equal."""
-    distinct, places = np.unique(offsets_us, return_inverse=True)
+    distinct, indexes = np.unique(offsets_us, return_inverse=True)
     texts = []
     for offset_us in distinct.tolist():
         minutes, seconds = divmod(abs(offset_us) // SECOND_US, 60)
@@ -143,7 +145,7 @@ def _offset_texts(offsets_us: Any) -> pa.Array | str:
         while len(parts) > 1 and not parts[-1]:
             del parts[-1]
         texts.append(("-" if offset_us < 0 else "+") + ":".join(f"{part:02}" for part in parts))
-    return texts[0] if len(texts) == 1 else pa.array(texts).take(pa.array(places))
+    return texts[0] if len(texts) == 1 else pa.array(texts).take(pa.array(indexes))
 
 
 def _trimmed(texts: pa.Array) -> pa.Array:
@@ -208,5 +210,5 @@ def variable_lists(values: pa.Array) -> pa.Array:
 def list_of(lists: pa.Array, elements: pa.Array) -> pa.Array:
     """Return a list array with the offsets and nulls of ``lists`` and the values of ``elements``."""
     # The offsets are copied because Arrow cannot combine sliced offsets with a mask.
-    places = pa.array(lists.offsets.to_numpy().copy())
-    return pa.ListArray.from_arrays(places, elements, mask=lists.is_null())
+    indexes = pa.array(lists.offsets.to_numpy().copy())
+    return pa.ListArray.from_arrays(indexes, elements, mask=lists.is_null())

@@ -11,7 +11,7 @@ _MIN_ROWS_PER_BUCKET = 16
 """The minimum average number of rows per bucket for which searching beats dividing every timestamp."""
 _MIN_ROWS = 2_048
 """The minimum number of rows for a search. For fewer rows, dividing every timestamp is faster."""
-_CORRECTIONS = 2
+_MAX_CORRECTION_ROWS = 2
 """The maximum number of rows by which an estimated position is corrected before using binary search.
 
 Points usually arrive at regular intervals, so most estimates are close.
@@ -109,7 +109,7 @@ def _search(
     rows_per_ns = (ends - run_starts - 1) / np.maximum(last - origin, 1.0)
     expected = np.ceil((edge - origin[run]) * rows_per_ns[run])
     at = begin + np.clip(expected, 0, end - begin - 1).astype(np.int64)
-    for _ in range(_CORRECTIONS):
+    for _ in range(_MAX_CORRECTION_ROWS):
         at -= (at > begin) & (times[at - 1] >= edge)
         at += (at < end - 1) & (times[at] < edge)
     wrong = np.flatnonzero((times[at] < edge) | ((at > begin) & (times[at - 1] >= edge)))

@@ -110,11 +110,11 @@ def _lay_out_rows(plan: SelectPlan, ranges: Sequence[tuple[int, int]], table: Ta
         source, of_group, bucket = lay_out_local_rows(plan, ranges, table)
         return _FilledRows(source, table.group[of_group], bucket)
     if most:
-        left_out = np.maximum(counts - most, 0)
-        counts = counts - left_out
+        omitted = np.maximum(counts - most, 0)
+        counts = counts - omitted
         if not plan.ascending:
-            first = first + left_out * plan.interval_ns
-            row_step -= np.repeat(left_out, lengths)
+            first = first + omitted * plan.interval_ns
+            row_step -= np.repeat(omitted, lengths)
     total = int(counts.sum())
     check_filled_rows(plan, total)
     offsets = np.cumsum(counts) - counts

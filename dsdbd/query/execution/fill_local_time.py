@@ -27,7 +27,7 @@ def lay_out_local_rows(
     """
     starts = run_starts(table.group)
     lengths = run_lengths(starts, len(table))
-    due = _buckets_due(plan, ranges, table)
+    due = _expected_buckets(plan, ranges, table)
     begins = np.zeros(len(starts), dtype=np.int64)
     if not plan.bounded_below:
         begins = np.searchsorted(due, table.bucket[starts])
@@ -49,7 +49,7 @@ def lay_out_local_rows(
     return sources, groups, np.concatenate([bucket for _, bucket in parts])
 
 
-def _buckets_due(plan: SelectPlan, ranges: Sequence[tuple[int, int]], table: Table) -> Int64s:
+def _expected_buckets(plan: SelectPlan, ranges: Sequence[tuple[int, int]], table: Table) -> Int64s:
     """Return the starts of all buckets that overlap the time ranges, from the first row if there is no lower bound."""
     found: list[Int64s] = []
     for low_ns, high_ns in ranges:

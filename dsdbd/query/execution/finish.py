@@ -42,7 +42,7 @@ def finish(
     query_memory.reserve(partial.size_bytes())
     if not plan.calls:
         assert tables[0] is not None
-        yield from _series_block(plan, _apply_limits(plan, _in_answer_order(plan, tables[0])), {})
+        yield from _series_block(plan, _apply_limits(plan, _in_result_order(plan, tables[0])), {})
         return
     if states is not None:
         together = _finish_calls_together(plan, states)
@@ -77,7 +77,7 @@ def _finish_calls_together(plan: SelectPlan, states: AggregateStates) -> tuple[T
         return None  # Limits and the first bucket differ per call.
     rows = _table_of_states(states, columns)
     rows = fill_calls(plan, plan.calls, rows) if plan.interval_ns else _at_range_start(plan, rows)
-    rows = _apply_limits(plan, _in_answer_order(plan, rows))
+    rows = _apply_limits(plan, _in_result_order(plan, rows))
     return rows, {
         position: rows.columns[name]
         for position, (name, value) in enumerate(columns.items())
@@ -102,7 +102,7 @@ def _at_range_start(plan: SelectPlan, table: Table) -> Table:
     return replace(table, time=np.full(len(table), start_ns, dtype=np.int64))
 
 
-def _in_answer_order(plan: SelectPlan, table: Table) -> Table:
+def _in_result_order(plan: SelectPlan, table: Table) -> Table:
     return table if plan.ascending else table.take(np.arange(len(table) - 1, -1, -1))
 
 
@@ -118,7 +118,7 @@ def _finish_call(plan: SelectPlan, call: CallPlan, table: Table, cancelled: Call
         # Groups and buckets are reversed, but distinct values and selected points keep their order in a bucket.
         table = table.take(np.lexsort((np.arange(len(table)), -table.bucket, -table.group)))
     else:
-        table = _in_answer_order(plan, table)
+        table = _in_result_order(plan, table)
     sequences = range_starts(plan.call_ranges(call)) if plan.parts and call.transforms else []
     if sequences:
         # Treat each time range as a separate sequence, so that transformations do not span the gaps.

@@ -12,10 +12,10 @@ import pyarrow as pa
 
 from dsdbd.model.columns import Bools, Column, Int32s, Int64s
 from dsdbd.model.field_type import FieldType
-from dsdbd.model.scan import Edge, ManyRequest, Piece, ScanRequest, SeriesSet, runs_of
+from dsdbd.model.scan import Edge, MultiScanRequest, ScanChunk, ScanRequest, SeriesSet, runs_of
 from dsdbd.query.functions.expressions import evaluate, to_mask
 from dsdbd.query.logical_plan import FieldLeaf, MeasurementPlan, Ref, SelectPlan, Slot, TagLeaf, predicate_from_wire
-from dsdbd.query.shard_reader import JoiningReader, ShardReader
+from dsdbd.query.shard_reader import MultiMeasurementReader, ShardReader
 from dsdbd.query.tables.column_ops import can_cast, cast_column, dictionary_column
 from dsdbd.query.tables.groups import GroupSet, group_series, tag_values
 from dsdbd.query.tables.sorting import run_lengths
@@ -32,7 +32,7 @@ class ScannedRows(msgspec.Struct, frozen=True):
         derived: True if the rows come from a subquery, whose tags may be stored as columns.
     """
 
-    points: Piece
+    points: ScanChunk
     groups: GroupSet
     row_numbers: Int64s | None
     run_series: Int32s
@@ -88,8 +88,12 @@ class ScannedRows(msgspec.Struct, frozen=True):
                 yield rows
 
     @staticmethod
-    def together(
-        plan: SelectPlan, measurements: Sequence[MeasurementPlan], reader: JoiningReader, lower: int, upper: int
+    def read_combined(
+        plan: SelectPlan,
+        measurements: Sequence[MeasurementPlan],
+        reader: MultiMeasurementReader,
+        lower: int,
+        upper: int,
     ) -> tuple[list[ScannedRows], Mapping[str, ShardReader]]:
         """Scan many small measurements together, and return their rows and readers for the remaining measurements.
 
@@ -98,7 +102,7 @@ class ScannedRows(msgspec.Struct, frozen=True):
         """
         refs = [ref for ref in (*plan.refs, *(call.ref for call in plan.calls)) if ref.type not in ("tag", "unknown")]
         types = {ref.name: ref.field_type for ref in refs}
-        request = ManyRequest(
+        request = MultiScanRequest(
             measurements=[one.name for one in measurements],
             types=types,
             predicate=predicate_from_wire(measurements[0].predicate),

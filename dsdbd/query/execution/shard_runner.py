@@ -18,10 +18,10 @@ from dsdbd.query.execution.row_batches import scan_every_row
 from dsdbd.query.execution.scan import ScannedRows
 from dsdbd.query.logical_plan import MeasurementPlan, SelectPlan, predicate_from_wire
 from dsdbd.query.plan.subquery_scope import read_range
-from dsdbd.query.shard_reader import JoiningReader, ShardReader
+from dsdbd.query.shard_reader import MultiMeasurementReader, ShardReader
 from dsdbd.query.tables.groups import group_series
 
-_MANY = 16
+_MIN_MEASUREMENTS_FOR_COMBINED_SCAN = 16
 
 
 def run_partial(
@@ -41,7 +41,7 @@ def run_partial(
     collected = PartialCollector(plan, most_rows)
     measurements = _measurements(plan, source)
     left: list[Mapping[str, ShardReader] | None] = [None] * len(readers)
-    if len(measurements) >= _MANY:
+    if len(measurements) >= _MIN_MEASUREMENTS_FOR_COMBINED_SCAN:
         left = [_add_small(plan, measurements, reader, collected) for reader in readers]
     if None not in left:
         named = {name for others in left for name in others or ()}
@@ -80,7 +80,7 @@ def _add_small(
     Return readers for the remaining measurements, or None if a combined scan is not possible. The overhead of scanning
     a measurement separately equals the cost of thousands of rows.
     """
-    if not isinstance(reader, JoiningReader):
+    if not isinstance(reader, MultiMeasurementReader):
         return None
     first = measurements[0]
     if any(one.filter is not None or one.derived or one.predicate != first.predicate for one in measurements):
@@ -89,7 +89,7 @@ def _add_small(
     if len({ref.name for ref in refs}) < len(refs):
         return None  # a combined scan reads each field as a single type
     scanned = read_range(plan)
-    found, left = ScannedRows.together(plan, measurements, reader, *scanned)
+    found, left = ScannedRows.read_combined(plan, measurements, reader, *scanned)
     for rows in found:
         _add(collected, plan, rows, scanned, all_rows=False)
     return left

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from dsdbd.influxql import ast
-from dsdbd.limits import SMALL_ANSWER_CELLS
+from dsdbd.limits import SMALL_RESPONSE_CELLS
 from dsdbd.query.functions.transforms import FORECASTS, INDICATORS
 
 if TYPE_CHECKING:
@@ -19,7 +19,7 @@ _MAX_ENCODED_BYTES = 4_096
 """The maximum encoded size of a small statement or plan, a proxy for its number of columns and conditions."""
 _MAX_MEASUREMENTS = 4
 _MAX_FIELDS = 256
-_MAX_PARTIAL_BYTES = 32 * SMALL_ANSWER_CELLS
+_MAX_PARTIAL_BYTES = 32 * SMALL_RESPONSE_CELLS
 _MAX_WINDOW = 64
 _SLOW_TRANSFORMS = FORECASTS | INDICATORS
 _encoder = msgspec.msgpack.Encoder()
@@ -62,4 +62,4 @@ def is_small_result(plan: SelectPlan, partial: PartialResult) -> bool:
             rows, groups = rows + len(part.group), max(groups, len(part.groups.name_codes))
     if plan.interval_ns and plan.fill != "none":
         rows = max(rows, ((plan.max_ns - plan.min_ns) // plan.interval_ns + 1 + lead) * groups)
-    return rows * (len(plan.columns) + 1) <= SMALL_ANSWER_CELLS
+    return rows * (len(plan.columns) + 1) <= SMALL_RESPONSE_CELLS

@@ -19,7 +19,7 @@ import pyarrow.compute as pc
 from dsdbd.model.columns import Column, Int32s, Int64s
 from dsdbd.model.field_type import FieldType
 from dsdbd.model.predicate import TagPredicate, matches
-from dsdbd.model.scan import KeyColumn, MeasurementSummary, Piece, ScanRequest, SeriesSet, TagColumn
+from dsdbd.model.scan import KeyColumn, MeasurementSummary, ScanChunk, ScanRequest, SeriesSet, TagColumn
 from dsdbd.model.series import Series
 from dsdbd.model.string_dictionary import StringDictionary
 from dsdbd.model.timestamps import MIN_TIME_NS
@@ -178,7 +178,7 @@ class SubqueryShard(msgspec.Struct, frozen=True):
         measurement_codes = self.rows.groups.name_codes[self.groups_of_series]
         return np.flatnonzero(measurement_codes == names.index(measurement))
 
-    def scan(self, request: ScanRequest) -> Iterator[Piece]:
+    def scan(self, request: ScanRequest) -> Iterator[ScanChunk]:
         """Yield all rows of a measurement. The subquery has already applied the time range."""
         series = self.series(request.measurement, request.predicate)
         if not len(series):
@@ -196,7 +196,7 @@ class SubqueryShard(msgspec.Struct, frozen=True):
             if column is not None:
                 columns[name] = column if rows is None else column.take(rows)
         starts = run_starts(index)
-        yield Piece(series, index[starts], starts, time_ns, columns)
+        yield ScanChunk(series, index[starts], starts, time_ns, columns)
 
     def _column(self, name: str) -> Column | None:
         """Return the subquery column or GROUP BY tag with the given name, or None. Absent tags are empty strings."""

@@ -93,11 +93,11 @@ def _groups(wire: _Wire) -> GroupSet:
     if any(not pa.types.is_string(one.type) or one.null_count for one in texts):
         raise CorruptData("a partial query result has group names that are not strings")
     codes = _columns(wire.groups)
-    codes_of = [_places(codes[str(number)], len(one)) for number, one in enumerate(texts)]
+    codes_of = [_checked_indices(codes[str(number)], len(one)) for number, one in enumerate(texts)]
     return GroupSet(texts[0], codes_of[0], tuple(texts[1:]), tuple(codes_of[1:]))
 
 
-def _places(array: Any, size: int) -> Any:
+def _checked_indices(array: Any, size: int) -> Any:
     """Return the indices as a NumPy array. Raises CorruptData unless all are int32 values in [0, ``size``)."""
     places = array.to_numpy()
     if places.dtype != np.int32 or (len(places) and (int(places.min()) < 0 or int(places.max()) >= size)):
@@ -126,7 +126,7 @@ def _column(array: Any) -> Column:
 
 def _states(wire: _Wire) -> AggregateStates:
     groups, arrays = _groups(wire), _columns(wire.rows)
-    group = _places(arrays["group"], len(groups))
+    group = _checked_indices(arrays["group"], len(groups))
     return AggregateStates(groups, group, _numbers(arrays["bucket"]), _row_columns(arrays))
 
 
@@ -135,7 +135,7 @@ def _table(wire: _Wire) -> Table:
     members = _columns(wire.series_keys)[""]
     if not pa.types.is_binary(members.type) or members.null_count:
         raise CorruptData("a partial query result has series without keys")
-    group = _places(arrays["group"], len(groups))
-    member = _places(arrays["member"], len(members))
+    group = _checked_indices(arrays["group"], len(groups))
+    member = _checked_indices(arrays["member"], len(members))
     bucket, time = _numbers(arrays["bucket"]), _numbers(arrays["time"])
     return Table(groups, members, group, bucket, time, member, _row_columns(arrays))

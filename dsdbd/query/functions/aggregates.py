@@ -31,7 +31,7 @@ from dsdbd.query.tables.table import Table, sort_table
 _NUMBERS = frozenset({FieldType.FLOAT, FieldType.INTEGER})
 _COMPARABLE = _NUMBERS | {FieldType.BOOLEAN}
 _ALL = frozenset(FieldType)
-_LONG_RUN = 64
+_MIN_ROWS_TO_SORT_PER_RUN = 64
 PartialForm = Literal["states", "selected_point", "top_points", "all_points"]
 _SINGLE_POINT_SELECTORS = frozenset({"min", "max", "first", "last"})
 POINT_ORDER_MATTERS = frozenset({"raw", "integral"})
@@ -150,8 +150,8 @@ def selection_criteria(function: str, value: Column, time: Int64s, series: Int32
 
     by_series: list[Criterion] = [] if series is None else [(lambda rows: series[rows], False)]
     if function in ("first", "last"):
-        least = function == "first"
-        return [(by_time, not least), (by_rank, not (least and value.type is FieldType.BOOLEAN)), *by_series]
+        is_first = function == "first"
+        return [(by_time, not is_first), (by_rank, not (is_first and value.type is FieldType.BOOLEAN)), *by_series]
     return [(by_value, function == "max"), (by_time, False), *by_series]
 
 
@@ -161,12 +161,12 @@ def select_rows(rows: Int64s, run: Int64s, criteria: Sequence[Criterion]) -> tup
     ``run`` holds the run of each entry in ``rows``, in ascending order. A run keeps several rows only if they tie on
     all criteria.
     """
-    for numbers, greatest in criteria:
+    for numbers, largest_wins in criteria:
         starts = run_starts(run)
         if len(starts) == len(rows):
             break
         numbers_of_rows = numbers(rows)
-        extreme = (np.maximum if greatest else np.minimum).reduceat(numbers_of_rows, starts)
+        extreme = (np.maximum if largest_wins else np.minimum).reduceat(numbers_of_rows, starts)
         keep = numbers_of_rows == np.repeat(extreme, run_lengths(starts, len(rows)))
         rows, run = rows[keep], run[keep]
     return rows, run
@@ -203,7 +203,7 @@ def _median_or_percentile(call: CallPlan, table: Table) -> Table:
 
 def _sorted_runs(values: Any, starts: Int64s, lengths: Int64s) -> Any:
     """Sort the values of each run."""
-    if len(starts) * _LONG_RUN > len(values):
+    if len(starts) * _MIN_ROWS_TO_SORT_PER_RUN > len(values):
         return values[np.lexsort((values, np.repeat(np.arange(len(starts)), lengths)))]
     values = values.copy()
     # For long runs, sorting each one costs less than sorting all rows by run and value.

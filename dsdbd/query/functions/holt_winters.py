@@ -26,7 +26,7 @@ from dsdbd.query.logical_plan import SelectPlan, Transform
 from dsdbd.query.tables.sorting import run_lengths, run_starts
 from dsdbd.query.tables.table import Table
 
-_GUESSES = (0.3, 0.7)
+_INITIAL_GUESSES = (0.3, 0.7)
 """The initial guesses that the search tries for each of alpha, beta, gamma and phi."""
 _EPSILON = 1.0e-4
 _HALF = 0.5
@@ -34,7 +34,7 @@ _MIN_VECTOR_POWERS = 64
 """The number of powers above which NumPy is faster than scalar arithmetic."""
 _PARAMETERS_WITHOUT_SEASON = 6
 """The number of parameters in a non-seasonal model."""
-_PRECISION = 56
+_PRECISION_BITS = 56
 """The number of significant bits in a float, plus a safety margin."""
 
 
@@ -119,10 +119,10 @@ def _best_fit(series: list[float], season: int, ahead: int, cancelled: Callable[
             raise QueryCancelled("query interrupted")
 
     least_error, best = math.inf, None
-    for alpha in _GUESSES:
-        for beta in _GUESSES:
-            for gamma in _GUESSES:
-                for phi in _GUESSES:
+    for alpha in _INITIAL_GUESSES:
+        for beta in _INITIAL_GUESSES:
+            for gamma in _INITIAL_GUESSES:
+                for phi in _INITIAL_GUESSES:
                     start[:4] = [alpha, beta, gamma, phi]
                     error, parameters = minimise_error(series, start, _EPSILON, MAX_STEPS, check)
                     if error < least_error or best is None:
@@ -266,7 +266,7 @@ def _damping(phi: float, size: int) -> list[float]:
     distinct = count
     if 0 < phi < 1:
         # Skip powers that are too small to change a floating-point sum of about phi.
-        distinct = min(count, 2 + int(_PRECISION / -math.log2(phi)))
+        distinct = min(count, 2 + int(_PRECISION_BITS / -math.log2(phi)))
     if distinct > _MIN_VECTOR_POWERS:
         sums: list[float] = np.add.accumulate(np.array([phi, *_powers(phi, distinct)])).tolist()
     else:

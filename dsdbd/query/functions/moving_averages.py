@@ -39,13 +39,13 @@ def indicator(transform: Transform, table: Table) -> Table:
         for at in range(start, start + length, _CHUNK_VALUES):
             end = min(at + _CHUNK_VALUES, start + length)
             indicators[at:end] = [add(value) for value in values[at:end].astype(np.float64).tolist()]
-    keep = np.arange(len(table)) - np.repeat(starts, lengths) >= values_held_back(transform)
+    keep = np.arange(len(table)) - np.repeat(starts, lengths) >= hold_period(transform)
     if transform.name in _DROP_INFINITE:
         keep &= ~np.isinf(indicators)
     return table.with_columns({"value": Column(FieldType.FLOAT, indicators)}).where(keep)
 
 
-def values_held_back(transform: Transform) -> int:
+def hold_period(transform: Transform) -> int:
     """Return the number of values that an average or indicator consumes before it produces its first result."""
     period = transform.arg
     if transform.second >= 0:

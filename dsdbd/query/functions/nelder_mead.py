@@ -34,11 +34,11 @@ def minimise(
     root = math.sqrt(size + 1)
     near = (root - 1 + size) / (size * math.sqrt(2))
     far = (root - 1) / (size * math.sqrt(2))
-    corners = [list(start)]
-    corners += [[(near if one == place else far) + start[place] for place in range(size)] for one in range(size)]
-    values = [function(corner, _UNBOUNDED) for corner in corners]
+    vertices = [list(start)]
+    vertices += [[(near if one == place else far) + start[place] for place in range(size)] for one in range(size)]
+    values = [function(vertex, _UNBOUNDED) for vertex in vertices]
     for _ in range(most_steps):
-        _step(function, corners, values)
+        _step(function, vertices, values)
         spread = 0.0
         mean = _sequential_sum(values) / (size + 1)
         for value in values:
@@ -46,9 +46,9 @@ def minimise(
             spread += distance * distance / size
         if math.sqrt(spread) < epsilon:
             break
-    least = values.index(min(values))
-    best = list(corners[least])
-    return function(corners[least], _UNBOUNDED), best
+    best_index = values.index(min(values))
+    best = list(vertices[best_index])
+    return function(vertices[best_index], _UNBOUNDED), best
 
 
 def _sequential_sum(numbers: Iterable[float]) -> float:
@@ -56,45 +56,45 @@ def _sequential_sum(numbers: Iterable[float]) -> float:
     return sum(numbers, 0.0) if sys.version_info < (3, 12) else reduce(add, numbers, 0.0)
 
 
-def _step(function: Function, corners: list[list[float]], values: list[float]) -> None:
+def _step(function: Function, vertices: list[list[float]], values: list[float]) -> None:
     """Reflect, expand or contract the worst vertex, or shrink the simplex toward the best vertex."""
-    size = len(corners) - 1
+    size = len(vertices) - 1
     low, high = min(values), max(values)
-    least, worst = values.index(low), values.index(high)
+    best_index, worst = values.index(low), values.index(high)
     second = values.index(max([value for value in values if value < high], default=low))
-    others = corners[:worst] + corners[worst + 1 :]
+    others = vertices[:worst] + vertices[worst + 1 :]
     middle = [_sequential_sum(column) / size for column in zip(*others, strict=True)]
-    reflected = [m + (m - w) for m, w in zip(middle, corners[worst], strict=True)]
+    reflected = [m + (m - w) for m, w in zip(middle, vertices[worst], strict=True)]
     value = function(reflected, high)
     if low <= value < values[second]:
-        corners[worst], values[worst] = list(reflected), value
+        vertices[worst], values[worst] = list(reflected), value
     if value < low:
         stretched = [m + 2.0 * (r - m) for m, r in zip(middle, reflected, strict=True)]
         further = function(stretched, value)
         if further < value:
-            corners[worst], values[worst] = stretched, further
+            vertices[worst], values[worst] = stretched, further
         else:
-            corners[worst], values[worst] = list(reflected), value
+            vertices[worst], values[worst] = list(reflected), value
     # If all vertices have equal values, the second-worst vertex is also the worst and has already moved.
     if value < values[second]:
         return
     if value < values[worst]:
         closer = [m + 0.5 * (r - m) for m, r in zip(middle, reflected, strict=True)]
     else:
-        closer = [m - 0.5 * (m - w) for m, w in zip(middle, corners[worst], strict=True)]
+        closer = [m - 0.5 * (m - w) for m, w in zip(middle, vertices[worst], strict=True)]
     contracted = function(closer, values[worst])
     if contracted < values[worst]:
-        corners[worst], values[worst] = closer, contracted
+        vertices[worst], values[worst] = closer, contracted
     else:
-        _shrink(function, corners, values, (least, worst, second))
+        _shrink(function, vertices, values, (best_index, worst, second))
 
 
-def _shrink(function: Function, corners: list[list[float]], values: list[float], places: tuple[int, int, int]) -> None:
+def _shrink(function: Function, vertices: list[list[float]], values: list[float], places: tuple[int, int, int]) -> None:
     """Move all vertices halfway toward the best vertex, and re-evaluate only the two worst."""
-    least, worst, second = places
-    best = corners[least]
-    for corner, other in enumerate(corners):
-        if corner != least:
-            corners[corner] = [b + (o - b) / 2.0 for b, o in zip(best, other, strict=True)]
-    values[worst] = function(corners[worst], _UNBOUNDED)
-    values[second] = function(corners[second], _UNBOUNDED)
+    best_index, worst, second = places
+    best = vertices[best_index]
+    for vertex, other in enumerate(vertices):
+        if vertex != best_index:
+            vertices[vertex] = [b + (o - b) / 2.0 for b, o in zip(best, other, strict=True)]
+    values[worst] = function(vertices[worst], _UNBOUNDED)
+    values[second] = function(vertices[second], _UNBOUNDED)

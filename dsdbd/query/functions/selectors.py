@@ -24,7 +24,7 @@ TOP_BOTTOM = frozenset({"top", "bottom"})
 MULTI_POINT_SELECTORS = TOP_BOTTOM | {"sample"}
 _GOLDEN_RATIO_64 = 0x9E3779B97F4A7C15
 _CHUNK_KEYS = 1 << 16
-_LONG_RUN = 64
+_MIN_ROWS_TO_PRUNE_RUN = 64
 
 
 def select_points(
@@ -65,7 +65,7 @@ def _candidates(call: CallPlan, weight: Any, runs: Int64s) -> Int64s:
     """Return the indices of the candidate points, pruning points in long runs that cannot be selected."""
     max_points = 1 if call.apart else int(call.arg)
     lengths = run_lengths(runs, len(weight))
-    long = np.flatnonzero(lengths > max(_LONG_RUN, 4 * max_points))
+    long = np.flatnonzero(lengths > max(_MIN_ROWS_TO_PRUNE_RUN, 4 * max_points))
     keep = np.ones(len(weight), dtype=np.bool_)
     # For long runs, finding each run's threshold is cheaper than sorting all points.
     for start, length in zip(runs[long].tolist(), lengths[long].tolist(), strict=True):
@@ -76,7 +76,7 @@ def _candidates(call: CallPlan, weight: Any, runs: Int64s) -> Int64s:
 
 def merge(call: CallPlan, table: Table) -> Table:
     """Repeat the selection on concatenated partial results, and sort the points by group, bucket and time."""
-    apart = [_text_codes(table.columns[f"b{place}"]) for place in range(len(call.apart))]
+    apart = [_string_codes(table.columns[f"b{place}"]) for place in range(len(call.apart))]
     value = table.columns["value"]
     rows = select_points(call, table.group, table.bucket, table.time, table.series, table.series_keys, value, apart)
     return sort_table(table.take(rows))
@@ -98,7 +98,7 @@ def _value_weights(call: CallPlan, value: Column) -> Any:
     return ~value.values if value.values.dtype == np.int64 else -value.values
 
 
-def _text_codes(column: Column) -> Any:
+def _string_codes(column: Column) -> Any:
     """Return a dictionary code for each string in the column, with -1 for missing values."""
     texts = decode_dictionary(column).to_arrow().dictionary_encode()
     return texts.indices.fill_null(-1).to_numpy()

@@ -13,7 +13,7 @@ import numpy as np
 from dsdbd.model.columns import Int64s
 
 _RANGE = 2.0**64
-_EXACT = 1 << 53
+_MAX_EXACT_FLOAT_INTEGER = 1 << 53
 """Integers below this magnitude convert to floats exactly."""
 
 
@@ -36,7 +36,7 @@ def as_floats(wrapped: Int64s, rounded: Any) -> Any:
 def means(wrapped: Int64s, multiples: Int64s | None, counts: Int64s) -> Any:
     """Divide wide sums by their positive counts, so that rounding keeps each mean within the range of its inputs."""
     found = wrapped / counts
-    large = (wrapped >= _EXACT) | (wrapped <= -_EXACT)
+    large = (wrapped >= _MAX_EXACT_FLOAT_INTEGER) | (wrapped <= -_MAX_EXACT_FLOAT_INTEGER)
     if multiples is not None:
         large |= multiples != 0
     rows = np.flatnonzero(large)

@@ -17,7 +17,7 @@ import pyarrow.compute as pc
 
 from dsdbd.errors import RequestError
 from dsdbd.model.columns import ARROW_TYPES, Column, Int32s, Int64s
-from dsdbd.query.output.documents import AnswerPart
+from dsdbd.query.output.documents import ResultPart
 from dsdbd.query.tables.column_ops import is_string_list
 from dsdbd.query.tables.series_rows import SeriesBlock, SeriesRows
 from dsdbd.query.tables.sorting import run_lengths
@@ -51,7 +51,7 @@ class ArrowDocument:
         self._writer = self._schema = None
         self._take()
 
-    def part(self, part: AnswerPart) -> Iterator[bytes]:
+    def part(self, part: ResultPart) -> Iterator[bytes]:
         """Encode the next part of the result, with one record batch per series or block."""
         for rows in part.series:
             batch = _record_batch(rows)
@@ -130,14 +130,14 @@ def _key_columns(rows: SeriesRows | SeriesBlock) -> Iterator[tuple[str, str, Any
     """Yield the role, name and values of the measurement column and of each tag column."""
     if isinstance(rows, SeriesRows):
         codes = np.zeros(len(rows), dtype=np.int32)
-        yield "measurement", "name", _texts(pa.array([rows.name]), codes)
+        yield "measurement", "name", _dictionary_array(pa.array([rows.name]), codes)
         for key, value in (rows.tags or {}).items():
-            yield "tag", key, _texts(pa.array([value]), codes, absent="")
+            yield "tag", key, _dictionary_array(pa.array([value]), codes, absent="")
         return
     lengths, groups = run_lengths(rows.starts, len(rows)), rows.groups
-    yield "measurement", "name", _texts(groups.names, _spread(groups.name_codes[rows.group], lengths))
+    yield "measurement", "name", _dictionary_array(groups.names, _spread(groups.name_codes[rows.group], lengths))
     for key, texts, codes in zip(rows.dimensions, groups.texts, groups.codes, strict=True):
-        yield "tag", key, _texts(texts, _spread(codes[rows.group], lengths), absent="")
+        yield "tag", key, _dictionary_array(texts, _spread(codes[rows.group], lengths), absent="")
 
 
 def _spread(codes: Int32s, lengths: Int64s) -> Int32s:
@@ -145,7 +145,7 @@ def _spread(codes: Int32s, lengths: Int64s) -> Int32s:
     return np.repeat(codes, lengths)
 
 
-def _texts(texts: Any, codes: Int32s, absent: str | None = None) -> Any:
+def _dictionary_array(texts: Any, codes: Int32s, absent: str | None = None) -> Any:
     """Build a dictionary array with only the strings that ``codes`` references. The value ``absent`` becomes null."""
     used, places = np.unique(codes, return_inverse=True)
     few = texts.take(pa.array(used))

@@ -17,9 +17,9 @@ from dsdbd.model.columns import Column, Int64s
 from dsdbd.model.field_type import FieldType
 from dsdbd.query.output.text_matrix import (
     Part,
-    arrow_texts,
     blank_cells,
     fixed_width,
+    format_with_arrow,
     integer_parts,
     long_decimal_parts,
     longest_text,
@@ -28,7 +28,7 @@ from dsdbd.query.output.text_matrix import (
     short_decimal_parts,
 )
 from dsdbd.query.tables.column_ops import is_dictionary, is_string_list
-from dsdbd.query.time_zones import offset_texts
+from dsdbd.query.time_zones import local_times_and_suffixes
 from dsdbd.text.spreadsheet_cells import escape, escape_text
 
 _ESCAPED = {ord(c): f"\\u{ord(c):04x}" for c in "<>&\u2028\u2029"}
@@ -41,7 +41,7 @@ _encode = msgspec.json.Encoder().encode
 _BOOLEANS = np.array([b"false", b"true"])
 _MIN_PLAIN, _MAX_PLAIN = 1e-4, 1e15
 """The range of floats that msgspec's JSON encoder writes without an exponent, as Go does."""
-_MAX_SHARED_TEXTS = 1 << 16
+_MAX_PREFORMATTED_STRINGS = 1 << 16
 """The maximum dictionary size for which a column's distinct strings are formatted once, up front."""
 
 
@@ -64,7 +64,7 @@ class Cells(Protocol):
         """Format the cells in rows ``start`` to ``stop`` as fixed-width parts."""
 
 
-class CellTexts:
+class CellFormatter:
     """Formats the cells of one column, encoding each distinct string only once."""
 
     def __init__(self, column: Column, style: CellStyle) -> None:
@@ -76,7 +76,7 @@ class CellTexts:
             self._list_cells = fixed_width(
                 pa.array([style.lists(texts) for texts in column.values.to_pylist()], pa.string())
             )
-        if is_dictionary(column) and 0 < len(column.values.dictionary) <= _MAX_SHARED_TEXTS:
+        if is_dictionary(column) and 0 < len(column.values.dictionary) <= _MAX_PREFORMATTED_STRINGS:
             self._distinct_cells = self._encode_distinct(column.values.dictionary)
 
     def width(self, start: int, stop: int) -> int:
@@ -123,21 +123,21 @@ class CellTexts:
 
 
 def float_parts(values: Any, *, exponents: bool = True) -> list[Part]:
-    """Format floats as fixed-width parts, with the same output as ``float_texts``."""
+    """Format floats as fixed-width parts, with the same output as ``format_floats``."""
     parts, others = short_decimal_parts(values)
     if others is None:
         return parts
     if not parts:
         parts, others = long_decimal_parts(values)
     if bool(others.all()):
-        return [fixed_width(float_texts(values, exponents=exponents))]
+        return [fixed_width(format_floats(values, exponents=exponents))]
     if not bool(others.any()):
         return parts
     other_values = values[others]
     if exponents:
         texts = _encode(floats_for_encoder(other_values))[1:-1].split(b",")
     else:
-        texts = [text.encode() for text in float_texts(other_values, exponents=exponents).to_pylist()]
+        texts = [text.encode() for text in format_floats(other_values, exponents=exponents).to_pylist()]
     return overwrite_cells(parts, others, texts)
 
 
@@ -146,18 +146,18 @@ def time_parts(times_ns: Int64s, unit_ns: int | None, timezone: str = "") -> lis
     if unit_ns is not None:
         return integer_parts(scaled_times(times_ns, unit_ns))
     if timezone:
-        local_ns, ends = offset_texts(timezone, times_ns)
+        local_ns, ends = local_times_and_suffixes(timezone, times_ns)
         return [b'"', *rfc3339_parts(local_ns)[:-1], ends, b'"']
     return [b'"', *rfc3339_parts(times_ns), b'"']
 
 
-def float_texts(values: Any, *, exponents: bool = True) -> Any:
+def format_floats(values: Any, *, exponents: bool = True) -> Any:
     """Format floats as the shortest decimals that round-trip, like Go's encoding/json, and return an Arrow array.
 
     Magnitudes below 1e-6 or of at least 1e21 use an exponent, unless ``exponents`` is False (for CSV). In JSON,
     non-finite values are written as null.
     """
-    texts = arrow_texts(np.ascontiguousarray(values, dtype=np.float64))
+    texts = format_with_arrow(np.ascontiguousarray(values, dtype=np.float64))
     size = np.abs(values)
     unusual = (size >= 1e10) & (size < 1e21)
     if not exponents:
@@ -176,7 +176,7 @@ def float_texts(values: Any, *, exponents: bool = True) -> Any:
 
 
 def floats_for_encoder(values: Any) -> list[Any]:
-    """Prepare floats for msgspec's JSON encoder so that its output matches ``float_texts``.
+    """Prepare floats for msgspec's JSON encoder so that its output matches ``format_floats``.
 
     The encoder writes most floats with the same shortest digits as Go. The exceptions are preformatted: whole numbers,
     to which the encoder would append ".0", and very large or very small numbers.
@@ -187,12 +187,12 @@ def floats_for_encoder(values: Any) -> list[Any]:
     usual = (size >= _MIN_PLAIN) & (size < _MAX_PLAIN) & (np.trunc(values) != values)
     if not usual.all():
         for place in np.flatnonzero(~usual).tolist():
-            prepared[place] = msgspec.Raw(float_text(prepared[place]).encode())
+            prepared[place] = msgspec.Raw(format_float(prepared[place]).encode())
     return prepared
 
 
-def float_text(value: float) -> str:
-    """Format a single float for JSON, with the same output as ``float_texts``."""
+def format_float(value: float) -> str:
+    """Format a single float for JSON, with the same output as ``format_floats``."""
     if not math.isfinite(value):
         return "null"
     text = repr(value)

@@ -11,8 +11,8 @@ import numpy as np
 from dsdbd.limits import ENCODE_ROWS
 from dsdbd.model.columns import Int64s
 from dsdbd.model.timestamps import PRECISION_NS
-from dsdbd.query.output.cells import CSV, SPREADSHEET_CSV, CellTexts, time_parts
-from dsdbd.query.output.json_encoder import piece_rows
+from dsdbd.query.output.cells import CSV, SPREADSHEET_CSV, CellFormatter, time_parts
+from dsdbd.query.output.json_encoder import rows_per_chunk
 from dsdbd.query.output.text_matrix import ZERO_BYTE, Part, join_rows
 from dsdbd.query.tables.series_rows import SeriesBlock, SeriesRows
 from dsdbd.text.spreadsheet_cells import escape_text
@@ -60,11 +60,11 @@ def _row_prefixes(rows: SeriesRows | SeriesBlock, first: int, last: int, escaped
 
 
 def _rows(rows: SeriesRows | SeriesBlock, unit_ns: int, escaped: bool) -> Iterator[bytes]:
-    cells = [CellTexts(column, SPREADSHEET_CSV if escaped else CSV) for column in rows.data]
+    cells = [CellFormatter(column, SPREADSHEET_CSV if escaped else CSV) for column in rows.data]
     starts: Int64s = rows.starts if isinstance(rows, SeriesBlock) else np.zeros(1, dtype=np.int64)
     start = 0
     while start < len(rows):
-        stop = start + piece_rows(cells, start, min(start + ENCODE_ROWS, len(rows)))
+        stop = start + rows_per_chunk(cells, start, min(start + ENCODE_ROWS, len(rows)))
         first, last = int(np.searchsorted(starts, start, side="right")) - 1, int(np.searchsorted(starts, stop))
         series = np.searchsorted(starts, np.arange(start, stop), side="right") - 1 - first
         parts: list[Part] = [np.array(_row_prefixes(rows, first, last, escaped))[series]]

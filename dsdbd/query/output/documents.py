@@ -16,7 +16,7 @@ from msgspec.structs import replace
 from dsdbd.model.timestamps import PRECISION_NS
 from dsdbd.query.output.cells import json_string
 from dsdbd.query.output.csv_encoder import CsvWriter
-from dsdbd.query.output.json_encoder import StatementResult, encode_interleaved, encode_series, series_head
+from dsdbd.query.output.json_encoder import StatementResult, encode_interleaved, encode_series, series_header
 from dsdbd.query.tables.column_ops import concat
 from dsdbd.query.tables.series_rows import InterleavedSeries, SeriesBlock, SeriesRows, in_any_order, iterate_series
 from dsdbd.query.tables.sorting import run_lengths
@@ -28,7 +28,7 @@ PARTIAL_MARK_ROWS = 10_000
 _NEVER_PARTIAL = -(1 << 62)
 
 
-class AnswerPart(msgspec.Struct, frozen=True):
+class ResultPart(msgspec.Struct, frozen=True):
     """A part of a statement's result. If ``continues`` is set, its first series extends the previous part's last."""
 
     series: Sequence[SeriesRows | SeriesBlock]
@@ -73,7 +73,7 @@ class JsonDocument:
         """Roll back to the marked position. The caller must discard the output written since the mark."""
         self._series, self._held = False, b""
 
-    def part(self, part: AnswerPart) -> Iterator[bytes]:
+    def part(self, part: ResultPart) -> Iterator[bytes]:
         """Encode the next part of the result, which adds new series or extends the last series."""
         if type(part.series) is InterleavedSeries and not part.continues and not _has_long_series(part.series):
             yield from self._add_series(encode_interleaved(part.series, self._unit_ns), part.series[-1])
@@ -103,7 +103,7 @@ class JsonDocument:
         """Append rows to the most recently written series."""
         if len(rows) == 0:
             return
-        opening = len(series_head(rows.name, rows.tags, rows.columns)) + len(_VALUES)
+        opening = len(series_header(rows.name, rows.tags, rows.columns)) + len(_VALUES)
         pieces = encode_series(rows, self._unit_ns)
         first = b""
         while len(first) < opening:
@@ -186,7 +186,7 @@ class CsvDocument:
         """Roll back to the marked position. The caller must discard the output written since the mark."""
         self._writer = self._marked
 
-    def part(self, part: AnswerPart) -> Iterator[bytes]:
+    def part(self, part: ResultPart) -> Iterator[bytes]:
         """Encode the next part of the result, which adds new series or extends the last series."""
         yield from self._writer.series(self._statement, part.series)
 
@@ -218,7 +218,7 @@ class Chunker:
         self._held: StatementResult | None = None
         """The most recent chunk, which is withheld until it is known whether another chunk follows."""
 
-    def part(self, part: AnswerPart) -> Iterator[StatementResult]:
+    def part(self, part: ResultPart) -> Iterator[StatementResult]:
         """Add the next part of the result and yield the chunks that it completes."""
         for number, rows in enumerate(iterate_series(part.series)):
             if number or not part.continues:
@@ -241,7 +241,7 @@ class Chunker:
             yield from self._hold(partial=False)
 
     def _hold(self, *, partial: bool) -> Iterator[StatementResult]:
-        whole = replace(_join_pieces(self._pieces), partial=partial)
+        whole = replace(_concat_slices(self._pieces), partial=partial)
         self._pieces = []
         if self._held is not None:
             yield replace(self._held, partial=True)
@@ -253,7 +253,7 @@ class Chunker:
         yield self._result if self._held is None else self._held
 
 
-def _join_pieces(pieces: Sequence[SeriesRows]) -> SeriesRows:
+def _concat_slices(pieces: Sequence[SeriesRows]) -> SeriesRows:
     if len(pieces) == 1:
         return pieces[0]
     data = tuple(concat(list(columns)) for columns in zip(*(piece.data for piece in pieces), strict=True))

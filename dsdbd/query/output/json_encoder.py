@@ -15,7 +15,7 @@ import pyarrow as pa
 from dsdbd.limits import ENCODE_ROWS
 from dsdbd.model.columns import Column, Int32s, Int64s
 from dsdbd.model.timestamps import PRECISION_NS
-from dsdbd.query.output.cells import JSON, Cells, CellTexts, json_string, json_strings_of_list, time_parts
+from dsdbd.query.output.cells import JSON, CellFormatter, Cells, json_string, json_strings_of_list, time_parts
 from dsdbd.query.output.column_buffers import buffers_of
 from dsdbd.query.output.json_indent import Indenter
 from dsdbd.query.output.text_matrix import Part, join_rows
@@ -29,7 +29,7 @@ except ImportError:
     _compiled = None
 _SERIES_START = b',{"name":'
 """Precedes each series of a block. It cannot occur in a JSON string, in which quotes are escaped."""
-_PIECE_BYTES = 1 << 22
+_CHUNK_BYTES = 1 << 22
 _COMMAS = np.full(ENCODE_ROWS, ord(","), dtype=np.uint8)
 
 
@@ -54,13 +54,13 @@ def encode_results_json(
     If ``epoch`` is set, timestamps are integers in that unit (see PRECISION_NS; an unknown unit means nanoseconds, as
     in InfluxDB 1.x). Otherwise, they are RFC 3339 strings in the series' time zone or in UTC.
     """
-    pieces = _results(results, PRECISION_NS.get(epoch, 1) if epoch else None)
+    chunks = _results(results, PRECISION_NS.get(epoch, 1) if epoch else None)
     if not pretty:
-        yield from pieces
+        yield from chunks
         return
     layout = Indenter()
-    for piece in pieces:
-        yield layout.text(piece)
+    for chunk in chunks:
+        yield layout.text(chunk)
 
 
 def _results(results: Iterable[StatementResult], unit_ns: int | None) -> Iterator[bytes]:
@@ -108,7 +108,7 @@ def encode_series(rows: SeriesRows | SeriesBlock, unit_ns: int | None) -> Iterat
     """Yield the JSON objects of a series or block in chunks. If ``unit_ns`` is None, timestamps use RFC 3339."""
     if isinstance(rows, SeriesRows):
         tail = b',"partial":true}' if rows.partial else b"}"
-        head = series_head(rows.name, rows.tags, rows.columns)
+        head = series_header(rows.name, rows.tags, rows.columns)
         if len(rows) == 0:
             yield head + tail
             return
@@ -119,7 +119,7 @@ def encode_series(rows: SeriesRows | SeriesBlock, unit_ns: int | None) -> Iterat
         yield from _encode_columns(series, unit_ns)
     else:
         yield from _encode_columns(
-            _SeriesOfRows(rows.starts, _block_heads(rows), rows.data, rows.time_column, b"]}", rows.timezone), unit_ns
+            _SeriesOfRows(rows.starts, _block_headers(rows), rows.data, rows.time_column, b"]}", rows.timezone), unit_ns
         )
 
 
@@ -138,7 +138,7 @@ def encode_interleaved(series: InterleavedSeries, unit_ns: int | None) -> Iterat
         while number < last:
             texts.append(opening + text if starts_series else text)
             size, opening = size + len(text), _SERIES_START
-            if size > _PIECE_BYTES:
+            if size > _CHUNK_BYTES:
                 yield b"".join(texts)
                 texts, size = [], 0
             number, starts_series, text = next(fragments[key], (last, False, b""))
@@ -149,8 +149,8 @@ def encode_interleaved(series: InterleavedSeries, unit_ns: int | None) -> Iterat
 def _fragments(block: SeriesBlock, unit_ns: int | None) -> Iterator[tuple[int, bool, bytes]]:
     """Yield a block's JSON split at ``_SERIES_START``, as (series index, whether the series starts here, bytes)."""
     number = -1
-    for piece in encode_series(block, unit_ns):
-        rest, *started = (piece if number >= 0 else b"," + piece).split(_SERIES_START)
+    for chunk in encode_series(block, unit_ns):
+        rest, *started = (chunk if number >= 0 else b"," + chunk).split(_SERIES_START)
         if rest:
             yield number, False, rest
         for text in started:
@@ -158,7 +158,7 @@ def _fragments(block: SeriesBlock, unit_ns: int | None) -> Iterator[tuple[int, b
             yield number, True, text
 
 
-def series_head(name: str, tags: Mapping[str, str] | None, columns: Sequence[str]) -> bytes:
+def series_header(name: str, tags: Mapping[str, str] | None, columns: Sequence[str]) -> bytes:
     """Return the start of a series' JSON object, up to and including its column names."""
     head = []
     if name:
@@ -169,7 +169,7 @@ def series_head(name: str, tags: Mapping[str, str] | None, columns: Sequence[str
     return ("{" + ",".join(head)).encode()
 
 
-def _block_heads(block: SeriesBlock) -> Callable[[int, int], list[bytes]]:
+def _block_headers(block: SeriesBlock) -> Callable[[int, int], list[bytes]]:
     """Return a function that builds the JSON that precedes the values for a range of the block's series."""
     groups = block.groups
     end = f'"columns":[{",".join(json_strings_of_list(list(block.columns)))}],"values":['
@@ -206,13 +206,13 @@ def _encode_columns(rows: _SeriesOfRows, unit_ns: int | None) -> Iterator[bytes]
         stop = min(start + step, size)
         first, last = (0, len(starts)) if stop - start == size else starts.searchsorted((start, stop)).tolist()
         heads = rows.heads(first, last) if last > first else []
-        text, stop = writer.write(starts, heads, rows.tail, start, stop, size, _PIECE_BYTES)
+        text, stop = writer.write(starts, heads, rows.tail, start, stop, size, _CHUNK_BYTES)
         yield text
         start, step = stop, min(2 * (stop - start), ENCODE_ROWS)
 
 
 def _encode_with_numpy(rows: _SeriesOfRows, unit_ns: int | None) -> Iterator[bytes]:
-    cells, size = [CellTexts(column, JSON) for column in rows.data], len(rows)
+    cells, size = [CellFormatter(column, JSON) for column in rows.data], len(rows)
     lasts = np.append(rows.starts[1:], size) - 1
     start = 0
     while start < size:
@@ -221,15 +221,15 @@ def _encode_with_numpy(rows: _SeriesOfRows, unit_ns: int | None) -> Iterator[byt
         separators = _COMMAS[: stop - start].copy()
         separators[last_rows - start] = ord("\n")
         text, stop = _write_rows(rows, cells, unit_ns, separators, start, stop)
-        yield _insert_heads(rows, start, stop, text.split(b"\n"))
+        yield _insert_headers(rows, start, stop, text.split(b"\n"))
         start = stop
 
 
 def _write_rows(
-    rows: _SeriesOfRows, cells: Sequence[CellTexts], unit_ns: int | None, separators: Any, start: int, stop: int
+    rows: _SeriesOfRows, cells: Sequence[CellFormatter], unit_ns: int | None, separators: Any, start: int, stop: int
 ) -> tuple[bytes, int]:
     """Return the JSON for a range of rows, each followed by its separator, and the index of the next row."""
-    stop = start + piece_rows(cells, start, stop)
+    stop = start + rows_per_chunk(cells, start, stop)
     parts: list[Part] = []
     for position, cell in enumerate(cells):
         parts.append(b"," if position else b"[")
@@ -240,7 +240,7 @@ def _write_rows(
     return join_rows([*parts, b"]", separators[: stop - start]], stop - start), stop
 
 
-def _insert_heads(rows: _SeriesOfRows, start: int, stop: int, texts: list[bytes]) -> bytes:
+def _insert_headers(rows: _SeriesOfRows, start: int, stop: int, texts: list[bytes]) -> bytes:
     """Insert the opening and closing JSON of each series around its encoded rows.
 
     ``texts`` holds rows ``start`` to ``stop``, split after each series. Its last entry is empty if a series ends at
@@ -266,7 +266,7 @@ def _insert_heads(rows: _SeriesOfRows, start: int, stop: int, texts: list[bytes]
     return b"".join(out)
 
 
-def piece_rows(cells: Sequence[Cells], start: int, stop: int) -> int:
+def rows_per_chunk(cells: Sequence[Cells], start: int, stop: int) -> int:
     """Return how many rows from ``start`` to encode in one chunk: up to ``stop``, or fewer if cells are wide."""
     width = sum(cell.width(start, stop) for cell in cells)
-    return max(min(stop - start, _PIECE_BYTES // max(width, 1)), 1)
+    return max(min(stop - start, _CHUNK_BYTES // max(width, 1)), 1)

@@ -21,26 +21,26 @@ class Indenter:
         """Restore the state that ``mark`` saved."""
         self._depth, self._last_token = self._marked
 
-    def text(self, piece: bytes) -> bytes:
+    def text(self, chunk: bytes) -> bytes:
         """Indent the next chunk of JSON."""
         out: list[bytes] = []
-        for match in _TOKENS.finditer(piece):
-            word = match[0]
+        for match in _TOKENS.finditer(chunk):
+            token = match[0]
             opened = self._last_token in (b"[", b"{")
-            if word in (b"]", b"}"):
+            if token in (b"]", b"}"):
                 self._depth -= 1
-                out.append(word if opened else self._line() + word)
+                out.append(token if opened else self._line() + token)
             else:
                 if opened:
                     out.append(self._line())
-                if word in (b"[", b"{"):
+                if token in (b"[", b"{"):
                     self._depth += 1
-                out.append(word)
-                if word == b",":
+                out.append(token)
+                if token == b",":
                     out.append(self._line())
-                elif word == b":":
+                elif token == b":":
                     out.append(b" ")
-            self._last_token = word
+            self._last_token = token
         return b"".join(out)
 
     def _line(self) -> bytes:

@@ -14,12 +14,12 @@ import msgspec
 import numpy as np
 
 from dsdbd.errors import RequestError
-from dsdbd.limits import ENCODE_CELLS, ENCODE_ROWS, MAX_MSGPACK_ANSWER_BYTES
+from dsdbd.limits import ENCODE_CELLS, ENCODE_ROWS, MAX_MSGPACK_RESPONSE_BYTES
 from dsdbd.model.columns import Column, Int64s
 from dsdbd.model.field_type import FieldType
 from dsdbd.model.timestamps import PRECISION_NS
 from dsdbd.query.output.cells import scaled_times
-from dsdbd.query.output.documents import AnswerPart
+from dsdbd.query.output.documents import ResultPart
 from dsdbd.query.output.json_encoder import StatementResult
 from dsdbd.query.tables.column_ops import decode_dictionary
 from dsdbd.query.tables.series_rows import SeriesRows, iterate_series
@@ -38,7 +38,7 @@ def encode_results_msgpack(results: Iterable[StatementResult], *, epoch: str | N
     document = MsgpackDocument(epoch=epoch)
     for result in results:
         document.begin(result.statement_id, result.messages)
-        for _ in document.part(AnswerPart(tuple(result.series))):
+        for _ in document.part(ResultPart(tuple(result.series))):
             pass
         document.end(result.error, partial=result.partial)
     yield from document.pieces()
@@ -68,7 +68,7 @@ class MsgpackDocument:
 
     can_tell_errors = True
 
-    def __init__(self, *, epoch: str | None, most_bytes: int = MAX_MSGPACK_ANSWER_BYTES) -> None:
+    def __init__(self, *, epoch: str | None, most_bytes: int = MAX_MSGPACK_RESPONSE_BYTES) -> None:
         self._unit_ns = PRECISION_NS.get(epoch, 1) if epoch else None
         self._most_bytes = most_bytes
         self._statement = 0
@@ -94,7 +94,7 @@ class MsgpackDocument:
         self._series = []
         self.size_bytes = self._done_bytes
 
-    def part(self, part: AnswerPart) -> Iterator[bytes]:
+    def part(self, part: ResultPart) -> Iterator[bytes]:
         """Encode the next part of the result, yielding control every few milliseconds.
 
         Raises RequestError if the response exceeds the size limit.
@@ -102,7 +102,7 @@ class MsgpackDocument:
         continues = part.continues and bool(self._series)
         for rows in iterate_series(part.series):
             if not continues:
-                self._series.append(_begin_series(rows))
+                self._series.append(_start_series(rows))
                 self.size_bytes += len(self._series[-1].head)
             continues = False
             self._series[-1].partial = rows.partial
@@ -135,12 +135,12 @@ class MsgpackDocument:
 
     def _result(self, *, partial: bool) -> Iterator[bytes]:
         size = 2 + bool(self._messages) + partial
-        yield _map_head(size) + _encode("statement_id") + _encode(self._statement)
+        yield _map_header(size) + _encode("statement_id") + _encode(self._statement)
         if self._messages:
             yield _encode("messages") + _encode(self._messages)
-        yield _encode("series") + _array_head(len(self._series))
+        yield _encode("series") + _array_header(len(self._series))
         for series in self._series:
-            yield _map_head(series.pairs + series.partial) + series.head + _array_head(series.rows)
+            yield _map_header(series.pairs + series.partial) + series.head + _array_header(series.rows)
             yield from series.pieces
             if series.partial:
                 yield _PARTIAL
@@ -149,11 +149,11 @@ class MsgpackDocument:
 
     def pieces(self) -> Iterator[bytes]:
         """Yield the complete document in chunks."""
-        yield _map_head(1) + _encode("results") + _array_head(self._count)
+        yield _map_header(1) + _encode("results") + _array_header(self._count)
         yield from self._results
 
 
-def _begin_series(rows: SeriesRows) -> _Series:
+def _start_series(rows: SeriesRows) -> _Series:
     head = []
     if rows.name:
         head.append(_encode("name") + _encode(rows.name))
@@ -170,7 +170,7 @@ def _encode_rows(rows: SeriesRows, start: int, stop: int, unit_ns: int | None) -
         for position, column in enumerate(rows.data)
     ]
     encoded = _encode(list(zip(*cells, strict=True)))
-    return encoded[len(_array_head(stop - start)) :]
+    return encoded[len(_array_header(stop - start)) :]
 
 
 def _times(times_ns: Int64s, unit_ns: int | None) -> list[Any]:
@@ -194,12 +194,12 @@ def _cells(column: Column, start: int, stop: int) -> list[Any]:
     return [value if valid else None for value, valid in zip(values, piece.valid.tolist(), strict=True)]
 
 
-def _map_head(size: int) -> bytes:
+def _map_header(size: int) -> bytes:
     """Return the MessagePack header for a map of up to 15 entries."""
     return bytes((0x80 | size,))
 
 
-def _array_head(size: int) -> bytes:
+def _array_header(size: int) -> bytes:
     if size < 16:
         return bytes((0x90 | size,))
     if size < 1 << 16:

@@ -26,7 +26,7 @@ Part = Any
 """A column of the text matrix: constant bytes, or a NumPy array with one fixed-width item per row."""
 _GROUP = 10_000
 _DECIMALS = 10_000.0
-_EXACT = 1e15
+_MAX_EXACT_DECIMAL = 1e15
 """The bound below which every decimal has at most 15 digits and therefore maps to a distinct float."""
 
 
@@ -144,18 +144,18 @@ def _strip_trailing_zeros(digits: Any) -> Any:
 def whole_parts(values: Any) -> list[Part]:
     """Format non-negative int64 or uint64 values as decimal digits."""
     digits = _digits()
-    greatest = int(values.max(initial=0))
-    if greatest < _GROUP:
+    maximum = int(values.max(initial=0))
+    if maximum < _GROUP:
         return [digits.take(values.astype(np.int64) + 2 * _GROUP)]
     parts: list[Part] = []
     group = values.dtype.type(_GROUP)
     last = True
-    while greatest:
+    while maximum:
         above = values // group
         place = (values - above * group).astype(np.int64)
         place += np.where(above == 0, (2 if last else 1) * _GROUP, 0)
         parts.append(digits.take(place))
-        values, greatest, last = above, greatest // _GROUP, False
+        values, maximum, last = above, maximum // _GROUP, False
     return parts[::-1]
 
 
@@ -181,7 +181,7 @@ def short_decimal_parts(values: Any) -> tuple[list[Part], Bools | None]:
     """
     with np.errstate(all="ignore"):
         scaled = np.rint(np.abs(values) * _DECIMALS)
-        fits = (scaled < _EXACT) & (scaled / _DECIMALS == np.abs(values))
+        fits = (scaled < _MAX_EXACT_DECIMAL) & (scaled / _DECIMALS == np.abs(values))
     if not bool(fits.all()):
         if int(np.count_nonzero(fits)) * 4 < len(values):
             return [], np.ones(len(values), dtype=np.bool_)
@@ -252,14 +252,14 @@ def rfc3339_parts(times_ns: Int64s) -> list[Part]:
     of_day = seconds - days * 86_400
     minute = of_day // 60
     first = int(days.min())
-    texts = _day_texts(first, int(days.max()) - first + 1, days)
+    texts = _format_dates(first, int(days.max()) - first + 1, days)
     parts: list[Part] = [texts, _minutes().take(minute), _two_digits().take(of_day - minute * 60)]
     if bool(nanoseconds.any()):
         parts += _fraction_parts(nanoseconds)
     return [*parts, b"Z"]
 
 
-def _day_texts(first: int, count: int, days: Int64s) -> Part:
+def _format_dates(first: int, count: int, days: Int64s) -> Part:
     if count <= len(days):
         table = np.datetime_as_string(np.arange(first, first + count).astype("datetime64[D]")).astype("S10")
         return table[days - first]
@@ -279,6 +279,6 @@ def _fraction_parts(nanoseconds: Int64s) -> list[Part]:
     return parts
 
 
-def arrow_texts(values: Any) -> Any:
+def format_with_arrow(values: Any) -> Any:
     """Format numbers as an Arrow string array, using Arrow's cast."""
     return pc.cast(pa.array(values), pa.string())

@@ -19,18 +19,18 @@ from msgspec.structs import replace
 
 from dsdbd.model.columns import Bools, Column, Int64s
 from dsdbd.model.field_type import FieldType
-from dsdbd.query.output.documents import AnswerPart
+from dsdbd.query.output.documents import ResultPart
 from dsdbd.query.tables.column_ops import concat, decode_dictionary
 from dsdbd.query.tables.series_rows import SeriesBlock, SeriesRows
 from dsdbd.query.tables.sorting import run_lengths, run_starts, stable_order
 
-_CELLS = 8
+_MAX_CELLS_PER_BUCKET = 8
 """The maximum number of cells per bucket. More cells give a more exact bucket count but buffer more rows."""
-_HELD = 16
+_BUFFERED_ROWS_FACTOR = 16
 """The number of rows to buffer per series, as a multiple of ``max_rows``: twice what per-cell sampling can keep."""
 
 
-class SeriesThinner:
+class SeriesDownsampler:
     """Downsamples every series of one statement to about ``max_rows`` rows. Not thread-safe.
 
     A series only exceeds ``max_rows`` if that is too few rows to hold the minimum and maximum of all its columns.
@@ -45,7 +45,7 @@ class SeriesThinner:
         self._is_thinned = False
         """True if the buffer holds a single series that has already been downsampled per cell."""
 
-    def part(self, part: AnswerPart) -> list[SeriesRows | SeriesBlock]:
+    def part(self, part: ResultPart) -> list[SeriesRows | SeriesBlock]:
         """Add the next part of the result, and return the downsampled series that are now complete."""
         blocks = [rows for rows in part.series if isinstance(rows, SeriesBlock) and rows.time_column is not None]
         if len(blocks) < len(part.series):
@@ -54,8 +54,8 @@ class SeriesThinner:
         if not blocks:
             return []
         if part.continues and self._held:
-            *complete, last = _single_at_end(self._held)
-            first, *others = _single_at_begin(blocks)
+            *complete, last = _isolate_last_series(self._held)
+            first, *others = _isolate_first_series(blocks)
             self._held = [replace(last, data=_joined(last, first))]
             found = self._thinned(complete)
             if others:
@@ -79,7 +79,7 @@ class SeriesThinner:
             is_long = run_lengths(rows.starts, len(rows)) > self._max_rows
             if always or bool(is_long.any()):
                 self.has_thinned = True
-                found.append(_take(rows, _needed(rows, self._max_rows) | _spread(~is_long & (not always), rows)))
+                found.append(_take(rows, _rows_to_keep(rows, self._max_rows) | _spread(~is_long & (not always), rows)))
             else:
                 found.append(rows)
         return found
@@ -87,22 +87,22 @@ class SeriesThinner:
     def _limit_held(self) -> None:
         """Downsample a long, incomplete series per cell to bound the size of the buffer."""
         rows = self._held[0]
-        if len(self._held) > 1 or len(rows.starts) > 1 or len(rows) <= _HELD * self._max_rows:
+        if len(self._held) > 1 or len(rows.starts) > 1 or len(rows) <= _BUFFERED_ROWS_FACTOR * self._max_rows:
             return
-        few = _take(rows, _needed(rows, self._max_rows, by_cells=True))
+        few = _take(rows, _rows_to_keep(rows, self._max_rows, by_cells=True))
         # Decode dictionaries, which would otherwise keep the strings of the dropped rows in memory.
         self._held = [replace(few, data=tuple(map(decode_dictionary, few.data)))]
         self._is_thinned = True
 
 
-def _single_at_end(blocks: Sequence[SeriesBlock]) -> list[SeriesBlock]:
+def _isolate_last_series(blocks: Sequence[SeriesBlock]) -> list[SeriesBlock]:
     """Split the blocks so that the last series is in a separate block."""
     *others, rows = blocks
     size = len(rows.starts)
     return [*blocks] if size == 1 else [*others, rows.series(0, size - 1), rows.series(size - 1, size)]
 
 
-def _single_at_begin(blocks: Sequence[SeriesBlock]) -> list[SeriesBlock]:
+def _isolate_first_series(blocks: Sequence[SeriesBlock]) -> list[SeriesBlock]:
     """Split the blocks so that the first series is in a separate block."""
     rows, *others = blocks
     size = len(rows.starts)
@@ -125,7 +125,7 @@ def _take(rows: SeriesBlock, kept: Bools) -> SeriesBlock:
     return replace(rows, starts=np.searchsorted(places, rows.starts), data=data)
 
 
-def _needed(rows: SeriesBlock, max_rows: int, *, by_cells: bool = False) -> Bools:
+def _rows_to_keep(rows: SeriesBlock, max_rows: int, *, by_cells: bool = False) -> Bools:
     """Return a mask of the rows to keep when each series is downsampled per bucket, or per cell if ``by_cells``."""
     columns = [column for place, column in enumerate(rows.data) if place != rows.time_column]
     bucket = _bucket_of_rows(rows, _bucket_counts(rows, columns, max_rows), by_cells=by_cells)
@@ -177,11 +177,13 @@ def _mark_first(kept: Bools, found: Bools, bucket: Int64s) -> None:
 
 def _bucket_counts(rows: SeriesBlock, columns: Sequence[Column], max_rows: int) -> Int64s:
     """Return the number of buckets for each series: as many as ``max_rows`` allows, but at least one."""
-    stay = np.zeros(len(rows.starts), dtype=np.int64)
+    rows_per_bucket = np.zeros(len(rows.starts), dtype=np.int64)
     for column in columns:
         rows_each = 1 if column.type is FieldType.STRING else 2
-        stay += rows_each if column.valid is None else rows_each * np.logical_or.reduceat(column.valid, rows.starts)
-    counts: Int64s = np.maximum((max_rows - 2) // np.maximum(stay, 1), 1)
+        rows_per_bucket += (
+            rows_each if column.valid is None else rows_each * np.logical_or.reduceat(column.valid, rows.starts)
+        )
+    counts: Int64s = np.maximum((max_rows - 2) // np.maximum(rows_per_bucket, 1), 1)
     return counts
 
 
@@ -190,7 +192,7 @@ def _bucket_of_rows(rows: SeriesBlock, counts: Int64s, *, by_cells: bool) -> Int
     assert rows.time_column is not None
     times = rows.data[rows.time_column].values
     low, high = np.minimum.reduceat(times, rows.starts), np.maximum.reduceat(times, rows.starts)
-    most = _CELLS * counts
+    most = _MAX_CELLS_PER_BUCKET * counts
     # Timestamp differences may need uint64. The initial estimate of the cell size in bits is never too high.
     span = high.view(np.uint64) - low.view(np.uint64)
     bits = np.maximum(np.frexp(span.astype(np.float64))[1] - np.frexp(most.astype(np.float64))[1] - 1, 0)

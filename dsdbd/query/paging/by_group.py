@@ -31,7 +31,7 @@ def group_slices(plan: SelectPlan, estimate: RowEstimate, goal_rows: int, *, fin
     rows_per_series = estimate.rows / max(float(series.sum()), 1.0)
     if plan.limit and not is_filtered(plan):
         rows_per_series = min(rows_per_series, float((plan.limit + plan.offset) * estimate.shard_count))
-    order = yield from _groups_of_answer(plan, groups, goal_rows)
+    order = yield from _result_groups(plan, groups, goal_rows)
     groups_left = plan.slimit if plan.ascending else 0
     at, share, max_groups = 0, 1.0, MAX_SLICE_GROUPS
     while at < len(order):
@@ -63,7 +63,7 @@ def group_slices(plan: SelectPlan, estimate: RowEstimate, goal_rows: int, *, fin
         max_groups = min(max_groups * 4, MAX_SLICE_GROUPS)
 
 
-def _groups_of_answer(
+def _result_groups(
     plan: SelectPlan, groups: GroupSet, goal_rows: int
 ) -> Generator[Fetch | Emit, PartialResult | None, Int64s]:
     """Return the groups that may appear in the result, in result order, after applying SOFFSET.

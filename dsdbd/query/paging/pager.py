@@ -24,7 +24,7 @@ from dsdbd.query.schema import Schemas
 _MAX_SLICES_TO_TRY = 16
 """A query with selective filters is first tried as a single fetch if it would need at most this many slices."""
 
-_FEW_ROWS = 16_384
+_MAX_ROWS_FOR_SINGLE_AGGREGATE_FETCH = 16_384
 """The number of rows that can be aggregated in the time that one additional fetch would take."""
 
 
@@ -47,7 +47,7 @@ def paginate(plan: SelectPlan, schemas: Schemas, goal_rows: int = 0) -> Steps:
         return
     if plan.calls:
         # Above this size, the first buckets hold a small fraction of the rows and are found in one or two fetches.
-        goal = min(goal, _FEW_ROWS)
+        goal = min(goal, _MAX_ROWS_FOR_SINGLE_AGGREGATE_FETCH)
     extents = _extents(plan, schemas)
     is_small = sum(one.rows for of_name in extents.values() for one in of_name) <= goal
     # A few raw points can still be too large for one slice, if they have long strings.
@@ -116,17 +116,17 @@ def _bucket_pages(plan: SelectPlan, estimates: Mapping[str, RowEstimate], goal: 
 def _raw_point_pages(plan: SelectPlan, estimates: Mapping[str, RowEstimate], goal: int) -> Steps:
     if plan.soffset and not plan.dimensions:
         return  # Each measurement is one series, and SOFFSET excludes it.
-    packs: list[list[str]] = []
+    batches: list[list[str]] = []
     rows = 0.0
     for name, estimate in estimates.items():
         if not estimate.shard_count:
             continue
-        if not packs or rows + estimate.rows > goal:
-            packs.append([])
+        if not batches or rows + estimate.rows > goal:
+            batches.append([])
             rows = 0.0
-        packs[-1].append(name)
+        batches[-1].append(name)
         rows += estimate.rows
-    for names, final in _mark_last(packs):
+    for names, final in _mark_last(batches):
         part = _restrict_to_measurements(plan, names)
         if sum(estimates[name].rows for name in names) <= goal:
             reply = yield Fetch(part, MAX_OVERSHOOT * goal)
@@ -142,10 +142,10 @@ def _raw_point_pages(plan: SelectPlan, estimates: Mapping[str, RowEstimate], goa
                 yield from time_slices(measurement_plan, estimates[name], goal, final=end)
 
 
-def _mark_last(packs: list[list[str]]) -> Iterator[tuple[list[str], bool]]:
+def _mark_last(batches: list[list[str]]) -> Iterator[tuple[list[str], bool]]:
     """Yield each batch of measurements together with a flag that is True for the last batch."""
-    for number, names in enumerate(packs, 1):
-        yield names, number == len(packs)
+    for number, names in enumerate(batches, 1):
+        yield names, number == len(batches)
 
 
 def _restrict_to_measurements(plan: SelectPlan, names: list[str]) -> SelectPlan:

@@ -35,13 +35,13 @@ class SelectListSummary(msgspec.Struct):
     only_selectors: bool = True
 
 
-def check_argument_count(name: str, got: int, least: int, most: int | None = None) -> None:
+def check_argument_count(name: str, got: int, minimum: int, maximum: int | None = None) -> None:
     """Raise RequestError if a function is called with the wrong number of arguments."""
-    if most is None and got != least:
-        raise RequestError(f"invalid number of arguments for {name}, expected {least}, got {got}")
-    if most is not None and not least <= got <= most:
+    if maximum is None and got != minimum:
+        raise RequestError(f"invalid number of arguments for {name}, expected {minimum}, got {got}")
+    if maximum is not None and not minimum <= got <= maximum:
         raise RequestError(
-            f"invalid number of arguments for {name}, expected at least {least} but no more than {most}, got {got}"
+            f"invalid number of arguments for {name}, expected at least {minimum} but no more than {maximum}, got {got}"
         )
 
 
@@ -137,15 +137,15 @@ def check_indicator(call: ast.Call, summary: SelectListSummary) -> None:
         hold = args[2]
         if not isinstance(hold, ast.IntegerLiteral):
             raise RequestError(f"{name} hold period must be an integer")
-        least = 1 if name == "triple_exponential_derivative" else 0
-        if hold.value < least and hold.value != -1:
-            raise RequestError(f"{name} hold period must be greater than or equal to {least}")
+        minimum = 1 if name == "triple_exponential_derivative" else 0
+        if hold.value < minimum and hold.value != -1:
+            raise RequestError(f"{name} hold period must be greater than or equal to {minimum}")
     if len(args) > 3:
-        words = ("exponential", "simple") if name in EXPONENTIAL_AVERAGES else ("none", "exponential", "simple")
+        warmup_types = ("exponential", "simple") if name in EXPONENTIAL_AVERAGES else ("none", "exponential", "simple")
         if not isinstance(args[3], ast.StringLiteral):
             raise RequestError(f"{name} warmup type must be a string")
-        if args[3].value not in words:
-            raise RequestError(f"{name} warmup type must be one of: " + " ".join(f"'{word}'" for word in words))
+        if args[3].value not in warmup_types:
+            raise RequestError(f"{name} warmup type must be one of: " + " ".join(f"'{word}'" for word in warmup_types))
     smoothed = len(args) > 3 and args[3] != ast.StringLiteral("none")
     if name == "chande_momentum_oscillator" and period.value == 1 and not smoothed:
         raise RequestError(f"{name} period must be greater than 1 without a warmup type")

@@ -10,7 +10,7 @@ from dsdbd.errors import RequestError
 from dsdbd.influxql import ast
 from dsdbd.model.field_type import FieldType
 from dsdbd.query.functions.aggregates import INPUT_TYPES, result_type
-from dsdbd.query.functions.moving_averages import values_held_back
+from dsdbd.query.functions.moving_averages import hold_period
 from dsdbd.query.functions.selectors import TOP_BOTTOM
 from dsdbd.query.functions.transforms import FORECASTS, INDICATORS
 from dsdbd.query.logical_plan import CallPlan, Ref, Transform
@@ -62,7 +62,7 @@ def _lead_of(transform: Transform) -> int:
     if transform.name in FORECASTS or transform.name == "cumulative_sum":
         return 0
     if transform.name in INDICATORS:
-        return values_held_back(transform)
+        return hold_period(transform)
     return transform.arg - 1 if transform.name == "moving_average" else 1
 
 

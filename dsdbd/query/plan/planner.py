@@ -140,8 +140,8 @@ class Planner:
         """True when planning a subquery, in which a type mismatch yields missing values instead of an error."""
         self._refs: list[Ref] = []
         self._calls: list[CallPlan] = []
-        self._ref_places: dict[Ref, int] = {}
-        self._call_places: dict[tuple[object, ...], int] = {}
+        self._ref_indices: dict[Ref, int] = {}
+        self._call_indices: dict[tuple[object, ...], int] = {}
         self.measurements: list[tuple[tuple[str, str], str, MeasurementSchema]] = []
         """Source, name and schema of every measurement that is read.
 
@@ -154,7 +154,7 @@ class Planner:
 
     def plan(self, select: ast.Select, times: Sequence[TimePart] = ()) -> SelectPlan:
         """Plan a statement without subqueries. ``times`` is its ``time_parts`` result, if already computed."""
-        refuse_unsupported(select)
+        reject_unsupported(select)
         self._resolve_measurements(select)
         key = _select_list_key(select, self.source_schema)
         cached = None if key is None else _select_lists.get(key)
@@ -164,7 +164,7 @@ class Planner:
             if with_offset:
                 plan = replace(plan, offset_ns=group_by_time(with_offset, self._now_ns)[1])
             self._refs, self._calls = plan.refs, plan.calls
-            return _checked(self._with_sources(plan, self._time_ranges(select, plan.interval_ns, times)))
+            return _check_bucket_limit(self._with_sources(plan, self._time_ranges(select, plan.interval_ns, times)))
         simple = simplify_select(select)
         interval_and_offset = group_by_time(simple.dimensions, self._now_ns)
         check_select(simple, has_interval=interval_and_offset[0] > 0)
@@ -265,7 +265,7 @@ class Planner:
             timezone="" if select.timezone in (None, "UTC") else select.timezone,
         )
         plan = self._with_sources(plan, parts)
-        return _checked(plan if outer is None else outer.apply_to(plan))
+        return _check_bucket_limit(plan if outer is None else outer.apply_to(plan))
 
     def _time_ranges(
         self, select: ast.Select, interval_ns: int, known: Sequence[TimePart] = ()
@@ -425,14 +425,14 @@ class Planner:
         raise RequestError(f"the select list cannot use this expression: {to_text(expr)}")
 
     def _ref_slot(self, ref: Ref) -> Slot:
-        place = self._ref_places.setdefault(ref, len(self._refs))
+        place = self._ref_indices.setdefault(ref, len(self._refs))
         if place == len(self._refs):
             self._refs.append(ref)
         return Slot("ref", place)
 
     def _call_slot(self, call: CallPlan) -> Slot:
         key = (call.function, call.ref, call.arg, call.any_type, *call.transforms, *call.apart)
-        place = self._call_places.setdefault(key, len(self._calls))
+        place = self._call_indices.setdefault(key, len(self._calls))
         if place == len(self._calls):
             self._calls.append(call)
         return Slot("call", place)
@@ -456,7 +456,7 @@ class Planner:
         elif isinstance(first, ast.Call):
             name, first = "count_distinct", first.args[0]
         assert isinstance(first, ast.VarRef)
-        planned = plan_aggregate(name, self._ref(first), call, transforms, self._apart_ref, self._now_ns)
+        planned = plan_aggregate(name, self._ref(first), call, transforms, self._partition_ref, self._now_ns)
         if (
             name == "count"
             and first.name in self.source_schema.mixed_fields
@@ -465,7 +465,7 @@ class Planner:
             return replace(planned, any_type=True)
         return planned
 
-    def _apart_ref(self, ref: ast.VarRef) -> Ref:
+    def _partition_ref(self, ref: ast.VarRef) -> Ref:
         """Resolve an extra argument of ``top`` or ``bottom``.
 
         A subquery is grouped by it, so it is then always a tag.
@@ -584,13 +584,13 @@ def _common_sources(parts: list[PlanPart]) -> list[SourcePlan]:
     return common
 
 
-def refuse_unsupported(select: ast.Select) -> None:
+def reject_unsupported(select: ast.Select) -> None:
     """Raise RequestError if the statement is ordered by anything other than time."""
     if any(sort.name not in ("", "time") for sort in select.sort):
         raise RequestError("only ORDER BY time supported at this time")
 
 
-def _checked(plan: SelectPlan) -> SelectPlan:
+def _check_bucket_limit(plan: SelectPlan) -> SelectPlan:
     """Return the plan, or raise RequestError if it produces too many buckets. ``fill(none)`` is exempt."""
     if not plan.interval_ns or not plan.bounded_below or not plan.calls or plan.fill == "none":
         return plan

@@ -58,7 +58,7 @@ def pin_fields(select: ast.Select, schemas: Schemas) -> ast.Select:
     return replace(select, condition=with_field_casts(select.condition, names))
 
 
-def divide_by_types(select: ast.Select, schemas: Schemas) -> list[ast.Select]:
+def split_by_types(select: ast.Select, schemas: Schemas) -> list[ast.Select]:
     """Split a statement into one statement per set of measurements whose fields and tags have the same types.
 
     A result column has a single type, so if ``value`` is a number in one measurement and a string in another, a single

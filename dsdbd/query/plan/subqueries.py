@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from dsdbd.errors import RequestError
 from dsdbd.influxql import ast
 from dsdbd.query.logical_plan import CallPlan, Expr, MathCall, Op, OutputColumn, Ref, SelectPlan, Slot, SourcePlan
-from dsdbd.query.plan.planner import Planner, refuse_unsupported
+from dsdbd.query.plan.planner import Planner, reject_unsupported
 from dsdbd.query.plan.select_list import simplify_select
 from dsdbd.query.plan.subquery_scope import OuterScope, is_subquery, subquery_source
 from dsdbd.query.plan.validation import check_select, group_by_time
@@ -51,15 +51,17 @@ def has_subqueries(select: ast.Select) -> bool:
 
 def resolve_select(select: ast.Select, schemas: Schemas, now_ns: int) -> ResolvedSelect:
     """Validate a SELECT and its subqueries, and resolve their names. Raises RequestError."""
-    select = _with_own_zones(simplify_select(select))
+    select = _propagate_time_zone(simplify_select(select))
     _check(select, now_ns, interval=False)
     return _resolve_names(select, schemas, now_ns)
 
 
-def _with_own_zones(select: ast.Select) -> ast.Select:
+def _propagate_time_zone(select: ast.Select) -> ast.Select:
     """Propagate ``tz()`` to every subquery that lacks it, so that its day boundaries match the outer statement."""
     sources = tuple(
-        ast.SubQuery(_with_own_zones(replace(source.statement, timezone=source.statement.timezone or select.timezone)))
+        ast.SubQuery(
+            _propagate_time_zone(replace(source.statement, timezone=source.statement.timezone or select.timezone))
+        )
         if isinstance(source, ast.SubQuery)
         else source
         for source in select.sources
@@ -77,7 +79,7 @@ class ResolvedSelect(msgspec.Struct, frozen=True):
 
 def _check(select: ast.Select, now_ns: int, *, interval: bool) -> None:
     """Validate a statement and its subqueries. ``interval`` is True if the outer statement has GROUP BY time."""
-    refuse_unsupported(select)
+    reject_unsupported(select)
     own = group_by_time(select.dimensions, now_ns)[0] > 0
     check_select(select, has_interval=own or interval, inherited=interval and not own)
     for source in select.sources:

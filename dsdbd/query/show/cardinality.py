@@ -24,7 +24,7 @@ _NAMES: dict[type[Any], str] = {
     show.ShowTagKeyCardinality: "TAG KEY EXACT",
     show.ShowFieldKeyCardinality: "FIELD KEY",
 }
-_PIECE = 1 << 12
+_GROUPS_PER_BATCH = 1 << 12
 """The number of groups converted to Python objects per batch."""
 
 
@@ -74,7 +74,7 @@ def grouped_counts(
     for name, series in sets.items():
         group, firsts = _groups(series, keys)
         counts = _counts(statement, series, group, len(firsts), accepts)
-        values = [_value_texts(series, key, firsts) for key in keys]
+        values = [_tag_values(series, key, firsts) for key in keys]
         table = pa.table([*values, pa.array(counts)], names=[*names, "count"])
         if isinstance(statement, show.ShowMeasurementCardinality):
             tables.append(table)
@@ -90,8 +90,8 @@ def _rows(name: str, keys: Sequence[str], table: Any) -> Iterator[SeriesRows]:
     if keys:
         order = pc.sort_indices(table, sort_keys=[(column, "ascending") for column in table.column_names[:-1]])
         table = table.take(order)
-    for start in range(0, len(table), _PIECE):
-        *values, counts = [column.to_pylist() for column in table.slice(start, _PIECE).columns]
+    for start in range(0, len(table), _GROUPS_PER_BATCH):
+        *values, counts = [column.to_pylist() for column in table.slice(start, _GROUPS_PER_BATCH).columns]
         for place, number in enumerate(counts):
             tags = {key: texts[place] for key, texts in zip(keys, values, strict=True)} if keys else None
             yield from count_rows(name, tags, number)
@@ -125,7 +125,7 @@ def _groups(series: SeriesSet, keys: Sequence[str]) -> tuple[Int64s, Int64s]:
     return group, firsts
 
 
-def _value_texts(series: SeriesSet, key: str, rows: Int64s) -> Any:
+def _tag_values(series: SeriesSet, key: str, rows: Int64s) -> Any:
     """Return a tag's value for the series at indices ``rows``, with "" for series that do not have the tag."""
     column = series.tags.get(key)
     if column is None:

@@ -148,8 +148,8 @@ def _mask(expr: ast.Expr, every: SeriesSet, reader: ShardReader) -> Bools:
         case ast.BinaryExpr("OR", lhs, rhs):
             return _mask(lhs, every, reader) | _mask(rhs, every, reader)
         case ast.BinaryExpr("=" | "!=" as op, ast.VarRef(left), ast.VarRef(right)) if left != "_name":
-            left_texts = _texts(every, left)
-            same: Bools = np.asarray(pc.equal(left_texts, _texts(every, right))) & np.asarray(
+            left_texts = _tag_values(every, left)
+            same: Bools = np.asarray(pc.equal(left_texts, _tag_values(every, right))) & np.asarray(
                 pc.not_equal(left_texts, "")
             )
             return same if op == "=" else ~same
@@ -158,7 +158,7 @@ def _mask(expr: ast.Expr, every: SeriesSet, reader: ShardReader) -> Bools:
     return matches
 
 
-def _texts(series: SeriesSet, key: str) -> Any:
+def _tag_values(series: SeriesSet, key: str) -> Any:
     column = series.tags.get(key)
     if column is None:
         return TagColumn(np.full(len(series), -1, dtype=np.int32), ("",)).to_arrow().fill_null("")

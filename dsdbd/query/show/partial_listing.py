@@ -26,11 +26,11 @@ _STRING_BYTES = 64
 """The estimated memory of a string in a list."""
 _SET_BYTES = 32 << 10
 """Merging the series of a measurement takes as long as merging this many bytes of strings."""
-_BATCH = 1 << 16
-_Packed: TypeAlias = list[str] | bytes
-Texts: TypeAlias = Any
+_ROWS_PER_BATCH = 1 << 16
+_EncodedStrings: TypeAlias = list[str] | bytes
+Strings: TypeAlias = Any
 """A collection of strings: a list if it is small (to avoid Arrow overhead), otherwise a ``large_string`` array."""
-Groups: TypeAlias = Mapping[str, Texts]
+Groups: TypeAlias = Mapping[str, Strings]
 _NO_GROUPS: Groups = MappingProxyType({})
 
 
@@ -73,11 +73,11 @@ class NameListing:
         if isinstance(other, NameListing):
             self.add_all(other.measurements())
             return
-        found = _decoded(other, dict[str, dict[str, _Packed]])
+        found = _decoded(other, dict[str, dict[str, _EncodedStrings]])
         for groups in found.values():
             for group, packed in groups.items():
                 if isinstance(packed, bytes):
-                    groups[group] = _unpack(packed, pa.large_string())
+                    groups[group] = _decode_array(packed, pa.large_string())
         self.add_all(found)
 
     def size_bytes(self) -> int:
@@ -87,27 +87,27 @@ class NameListing:
     def measurements(self) -> Mapping[str, Groups]:
         """Return the distinct strings of each measurement and group. Nothing is sorted, and a group can be empty."""
         for name, later in self._later.items():
-            parts: dict[str, list[Texts]] = {}
+            parts: dict[str, list[Strings]] = {}
             for groups in (self._first[name], *later):
                 for group, texts in groups.items():
                     parts.setdefault(group, []).append(texts)
-            self._first[name] = {group: distinct_texts(texts) for group, texts in parts.items()}
+            self._first[name] = {group: distinct_strings(texts) for group, texts in parts.items()}
         self._later = {}
         return self._first
 
     def encode(self) -> bytes:
         """Encode the listing as MessagePack."""
-        content: dict[str, dict[str, _Packed]] = {}
+        content: dict[str, dict[str, _EncodedStrings]] = {}
         for name, groups in self.measurements().items():
             left = self._limit
             content[name] = packed = {}
             for group in sorted(groups):
                 texts = groups[group]
                 if self._limit:
-                    texts = sorted_texts(texts)[:left] if len(texts) > left else texts
+                    texts = sort_strings(texts)[:left] if len(texts) > left else texts
                     left -= len(texts)
                 if len(texts):
-                    packed[group] = _pack(texts)
+                    packed[group] = _encode_strings(texts)
         return msgspec.msgpack.encode(content)
 
 
@@ -116,7 +116,7 @@ class SeriesListing:
 
     def __init__(self) -> None:
         self._sets: dict[str, SeriesSet] = {}
-        self._united: dict[str, SeriesIndex] = {}
+        self._merged_indexes: dict[str, SeriesIndex] = {}
 
     def add(self, name: str, series: SeriesSet) -> None:
         """Add distinct series of a measurement. Raises RequestError if they have too many tag keys."""
@@ -132,9 +132,9 @@ class SeriesListing:
         if first is None:
             self._sets[name] = series
             return
-        index = self._united.get(name)
+        index = self._merged_indexes.get(name)
         if index is None:
-            index = self._united[name] = SeriesIndex()
+            index = self._merged_indexes[name] = SeriesIndex()
             _add_series(index, first)
         _add_series(index, series)
         self._sets[name] = index.subset(name, np.arange(len(index), dtype=np.int64))
@@ -153,10 +153,10 @@ class SeriesListing:
 
     def encode(self) -> bytes:
         """Encode the listing as MessagePack with embedded Arrow streams."""
-        content: dict[str, tuple[int, dict[str, tuple[_Packed, bytes]]]] = {}
+        content: dict[str, tuple[int, dict[str, tuple[_EncodedStrings, bytes]]]] = {}
         for name, series in self._sets.items():
             tags = {
-                key: (_pack(StringDictionary.of(column.values).array), _stream(pa.array(column.codes)))
+                key: (_encode_strings(StringDictionary.of(column.values).array), _stream(pa.array(column.codes)))
                 for key, column in series.tags.items()
             }
             content[name] = (len(series), tags)
@@ -168,24 +168,24 @@ class SeriesListing:
             for name, series in other._sets.items():
                 self.add(name, series)
             return
-        content = _decoded(other, dict[str, tuple[int, dict[str, tuple[_Packed, bytes]]]])
+        content = _decoded(other, dict[str, tuple[int, dict[str, tuple[_EncodedStrings, bytes]]]])
         for name, (count, packed) in content.items():
             tags = {}
             for key, (values, codes) in packed.items():
-                texts = StringDictionary(_unpack(values, pa.large_string()))
-                tags[key] = TagColumn(_unpack(codes, pa.int32()).to_numpy(), texts)
+                texts = StringDictionary(_decode_array(values, pa.large_string()))
+                tags[key] = TagColumn(_decode_array(codes, pa.int32()).to_numpy(), texts)
                 _check_codes(tags[key], count)
             if not tags and count > 1:
                 raise CorruptData(f"partial result has {count} series without any tag, but at most one is possible")
             self.add(name, SeriesSet(name, (), np.arange(count, dtype=np.int64), tags))
 
 
-def sorted_texts(texts: Texts) -> Texts:
+def sort_strings(texts: Strings) -> Strings:
     """Sort strings by their bytes."""
     return sorted(texts) if isinstance(texts, list) else texts.take(pc.sort_indices(texts))
 
 
-def distinct_texts(parts: Sequence[Texts]) -> Texts:
+def distinct_strings(parts: Sequence[Strings]) -> Strings:
     """Return the union of several string collections, each of which has no duplicates."""
     if len(parts) == 1:
         return parts[0]
@@ -194,12 +194,12 @@ def distinct_texts(parts: Sequence[Texts]) -> Texts:
     return pc.unique(pa.concat_arrays([as_array(part) for part in parts]))
 
 
-def as_array(texts: Texts) -> Any:
+def as_array(texts: Strings) -> Any:
     """Return the strings as an Arrow ``large_string`` array."""
     return pa.array(texts, pa.large_string()) if isinstance(texts, list) else texts
 
 
-def as_list(texts: Texts) -> list[str]:
+def as_list(texts: Strings) -> list[str]:
     """Return the strings as a Python list."""
     found: list[str] = texts if isinstance(texts, list) else texts.to_pylist()
     return found
@@ -216,7 +216,7 @@ def _check_codes(column: TagColumn, count: int) -> None:
         raise CorruptData("partial result is inconsistent: tag codes do not match the tag values")
 
 
-def _pack(texts: Texts) -> _Packed:
+def _encode_strings(texts: Strings) -> _EncodedStrings:
     return as_list(texts) if len(texts) <= _MAX_PLAIN_LIST else _stream(as_array(texts))
 
 
@@ -224,13 +224,13 @@ def _stream(array: Any) -> bytes:
     sink = pa.BufferOutputStream()
     schema = pa.schema([("v", array.type)])
     with pa.ipc.new_stream(sink, schema, options=pa.ipc.IpcWriteOptions(compression="lz4", use_threads=False)) as out:
-        for start in range(0, len(array), _BATCH):
-            out.write_batch(pa.RecordBatch.from_arrays([array[start : start + _BATCH]], schema=schema))
+        for start in range(0, len(array), _ROWS_PER_BATCH):
+            out.write_batch(pa.RecordBatch.from_arrays([array[start : start + _ROWS_PER_BATCH]], schema=schema))
     encoded: bytes = sink.getvalue().to_pybytes()
     return encoded
 
 
-def _unpack(packed: _Packed, expected: Any) -> Any:
+def _decode_array(packed: _EncodedStrings, expected: Any) -> Any:
     if isinstance(packed, list):
         return pa.array(packed, expected)
     try:

@@ -8,7 +8,7 @@ import msgspec
 import numpy as np
 
 from dsdbd.model.predicate import TagPredicate
-from dsdbd.model.scan import Edge, MeasurementSummary, Piece, ScanRequest, SeriesSet
+from dsdbd.model.scan import Edge, MeasurementSummary, ScanChunk, ScanRequest, SeriesSet
 from dsdbd.query.shard_reader import ShardReader
 from dsdbd.query.show.conditions import take_series
 from dsdbd.storage import CatalogReader
@@ -51,7 +51,7 @@ class SeriesInTime(msgspec.Struct, frozen=True):
         """Return the summary of a measurement, regardless of the range."""
         return self.reader.summary(measurement)
 
-    def scan(self, request: ScanRequest) -> Iterator[Piece]:
+    def scan(self, request: ScanRequest) -> Iterator[ScanChunk]:
         """Scan the underlying shards without applying this reader's time range."""
         return self.reader.scan(request)
 

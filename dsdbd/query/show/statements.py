@@ -39,10 +39,10 @@ from dsdbd.query.show.partial_listing import (
     Groups,
     NameListing,
     SeriesListing,
-    Texts,
+    Strings,
     as_array,
-    distinct_texts,
-    sorted_texts,
+    distinct_strings,
+    sort_strings,
 )
 from dsdbd.query.show.series_in_time import SeriesInTime
 from dsdbd.query.tables.groups import GroupSet
@@ -176,7 +176,7 @@ def _name_counts(statement: Cardinality, listing: NameListing) -> Iterator[Serie
             number = len(groups)
         else:
             # A value that occurs under several tag keys is counted once.
-            number = len(distinct_texts(list(groups.values())))
+            number = len(distinct_strings(list(groups.values())))
         yield from count_rows(name, None, number)
 
 
@@ -259,9 +259,9 @@ def _groups_of_series(
             yield {}
 
 
-def _field_groups(summary: MeasurementSummary) -> dict[str, Texts]:
+def _field_groups(summary: MeasurementSummary) -> dict[str, Strings]:
     """Return the type names of each field in a measurement summary."""
-    groups: dict[str, Texts] = {key: [kind.value] for key, kind in summary.fields.items()}
+    groups: dict[str, Strings] = {key: [kind.value] for key, kind in summary.fields.items()}
     for key, kinds in summary.changed.items():
         groups[key] = list({kind.value for kind in kinds.values()})
     return groups
@@ -289,7 +289,7 @@ def _listing(statement: show.SchemaStatement, listing: NameListing) -> Iterator[
         return
     if isinstance(statement, show.ShowSeries):
         keys = [texts for name in names for texts in found[name].values()]
-        yield from _table("", ("key",), [(sorted_texts(distinct_texts(keys)),)] if keys else [], limit, offset)
+        yield from _table("", ("key",), [(sort_strings(distinct_strings(keys)),)] if keys else [], limit, offset)
         return
     titles: tuple[str, ...] = (
         ("key", "value") if isinstance(statement, show.ShowTagValues) else ("fieldKey", "fieldType")
@@ -304,7 +304,7 @@ def _listing(statement: show.SchemaStatement, listing: NameListing) -> Iterator[
         if name is None:
             return
         yield from _table(
-            name, titles, [piece[-len(titles) :] for piece in _key_value_pieces(found[name])], limit, offset
+            name, titles, [chunk[-len(titles) :] for chunk in _key_value_chunks(found[name])], limit, offset
         )
 
 
@@ -348,22 +348,22 @@ def _small_tables(
     return SeriesBlock(tables, numbers, np.array(starts, np.int64), (), titles, data, time_column=None), large
 
 
-def _key_value_pieces(groups: Groups) -> Iterator[tuple[Any, ...]]:
+def _key_value_chunks(groups: Groups) -> Iterator[tuple[Any, ...]]:
     """Yield a measurement's listing as sorted (key, value) column pairs, one pair per group."""
     for group in sorted(groups):
-        texts = sorted_texts(as_array(groups[group]))
+        texts = sort_strings(as_array(groups[group]))
         yield pa.repeat(pa.scalar(group, pa.large_string()), len(texts)), texts
 
 
 def _table(
-    name: str, titles: tuple[str, ...], pieces: Sequence[tuple[Any, ...]], limit: int, offset: int
+    name: str, titles: tuple[str, ...], chunks: Sequence[tuple[Any, ...]], limit: int, offset: int
 ) -> Iterator[SeriesRows]:
     """Concatenate chunks of string columns into a result table, and apply LIMIT and OFFSET."""
-    if not pieces:
+    if not chunks:
         return
     columns = []
     for place in range(len(titles)):
-        parts = [piece[place] for piece in pieces]
+        parts = [chunk[place] for chunk in chunks]
         if all(isinstance(part, list) for part in parts):
             few = [*chain.from_iterable(parts)][offset : offset + limit if limit else None]
             columns.append(Column(FieldType.STRING, pa.array(few, pa.string())))

@@ -12,9 +12,15 @@ import pyarrow as pa
 
 from dsdbd.model.columns import Int32s, Int64s
 from dsdbd.model.scan import SeriesSet
-from dsdbd.query.tables.sorting import merge_sorted_texts, number_distinct_rows, sorted_texts, stable_order, take_texts
+from dsdbd.query.tables.sorting import (
+    merge_sorted_dictionaries,
+    number_distinct_rows,
+    sorted_dictionary,
+    stable_order,
+    take_strings,
+)
 
-_FEW_SERIES = 64
+_MAX_SERIES_WITHOUT_ARROW = 64
 _STRING = pa.string()
 _CACHED_NAMES = 256
 """The cache size for measurement name arrays. Creating an Arrow array costs more than grouping a few series."""
@@ -62,7 +68,7 @@ def group_series(series: SeriesSet, dimensions: Sequence[str]) -> tuple[GroupSet
         names, of_series = _name_array(series.measurement), np.zeros(size, dtype=np.int32)
         if not dimensions:
             return single_group(series.measurement, min(size, 1)), of_series
-        if 0 < size <= _FEW_SERIES:
+        if 0 < size <= _MAX_SERIES_WITHOUT_ARROW:
             return _group_few(names, series, dimensions)
     else:
         names, of_series = pa.array(series.of_many[0], pa.string()), series.of_many[1]
@@ -74,8 +80,8 @@ def group_series(series: SeriesSet, dimensions: Sequence[str]) -> tuple[GroupSet
         values, codes = _sorted_tag_values(series, tag_key)
         texts.append(values)
         columns.append(codes)
-    one_each, number = number_distinct_rows(columns, [len(names), *map(len, texts)], size)
-    name_codes, *codes_of = (codes[one_each] for codes in columns)
+    representatives, number = number_distinct_rows(columns, [len(names), *map(len, texts)], size)
+    name_codes, *codes_of = (codes[representatives] for codes in columns)
     return GroupSet(names, name_codes, tuple(texts), tuple(codes_of)), number
 
 
@@ -125,10 +131,10 @@ def tag_values(series: SeriesSet, tag_key: str, positions: Int32s | None = None)
         used = np.unique(codes)
         used = used[used >= 0].astype(np.int64)
     if len(used) == len(column.values):
-        return take_texts(column.values, used), codes
+        return take_strings(column.values, used), codes
     places = np.searchsorted(used, codes).astype(np.int32)
     places[codes < 0] = -1
-    return take_texts(column.values, used), places
+    return take_strings(column.values, used), places
 
 
 def _sorted_tag_values(series: SeriesSet, tag_key: str) -> tuple[Any, Int32s]:
@@ -136,9 +142,9 @@ def _sorted_tag_values(series: SeriesSet, tag_key: str) -> tuple[Any, Int32s]:
     values, codes = tag_values(series, tag_key)
     absent = codes < 0
     if bool(absent.any()):
-        values, places = sorted_texts(pa.concat_arrays([pa.array([""], pa.string()), values]), distinct=True)
+        values, places = sorted_dictionary(pa.concat_arrays([pa.array([""], pa.string()), values]), distinct=True)
         return values, places[codes + 1]
-    values, places = sorted_texts(values, distinct=True)
+    values, places = sorted_dictionary(values, distinct=True)
     return values, places[codes]
 
 
@@ -147,17 +153,19 @@ def merge_groups(parts: Sequence[GroupSet]) -> tuple[GroupSet, list[Int32s]]:
     first = parts[0]
     if all(part is first for part in parts[1:]):
         return first, [np.arange(len(first), dtype=np.int32)] * len(parts)
-    names, name_maps = merge_sorted_texts([part.names for part in parts])
+    names, name_maps = merge_sorted_dictionaries([part.names for part in parts])
     columns = [np.concatenate([places[part.name_codes] for places, part in zip(name_maps, parts, strict=True)])]
     texts = []
     for dimension in range(len(first.texts)):
-        values, maps = merge_sorted_texts([part.texts[dimension] for part in parts])
+        values, maps = merge_sorted_dictionaries([part.texts[dimension] for part in parts])
         texts.append(values)
         columns.append(
             np.concatenate([places[part.codes[dimension]] for places, part in zip(maps, parts, strict=True)])
         )
-    one_each, number = number_distinct_rows(columns, [len(names), *map(len, texts)], len(columns[0]))
-    merged = GroupSet(names, columns[0][one_each], tuple(texts), tuple(codes[one_each] for codes in columns[1:]))
+    representatives, number = number_distinct_rows(columns, [len(names), *map(len, texts)], len(columns[0]))
+    merged = GroupSet(
+        names, columns[0][representatives], tuple(texts), tuple(codes[representatives] for codes in columns[1:])
+    )
     return merged, np.split(number, np.cumsum([len(part) for part in parts])[:-1])
 
 

@@ -12,7 +12,7 @@ import pyarrow.compute as pc
 from dsdbd.model.columns import Int32s, Int64s
 
 _KEY_BOUND = 1 << 62
-_TEXTS_AT_ONCE = 10_000
+_STRINGS_PER_BATCH = 10_000
 
 
 def run_starts(*keys: Any) -> Int64s:
@@ -69,8 +69,8 @@ def number_distinct_rows(columns: Sequence[Any], sizes: Sequence[int], rows: int
         if bound * size >= _KEY_BOUND:
             _, key, bound = _renumber_without_gaps(key, bound)
         key, bound = (codes.astype(np.int64) if bound == 1 else key * size + codes), bound * size
-    one_each, number, _ = _renumber_without_gaps(key, bound)
-    return one_each, number.astype(np.int32)
+    representatives, number, _ = _renumber_without_gaps(key, bound)
+    return representatives, number.astype(np.int32)
 
 
 def _renumber_without_gaps(key: Int64s, bound: int) -> tuple[Int64s, Int64s, int]:
@@ -81,9 +81,9 @@ def _renumber_without_gaps(key: Int64s, bound: int) -> tuple[Int64s, Int64s, int
         place = np.full(bound, -1, dtype=np.int64)
         place[key] = np.arange(len(key))
         present = np.flatnonzero(place >= 0)
-        one_each = place[present]
+        representatives = place[present]
         place[present] = np.arange(len(present))
-        return one_each, place[key], len(present)
+        return representatives, place[key], len(present)
     order = stable_order(key, bound)
     ordered = key if order is None else key[order]
     starts = run_starts(ordered)
@@ -95,16 +95,16 @@ def _renumber_without_gaps(key: Int64s, bound: int) -> tuple[Int64s, Int64s, int
     return order[starts], number, len(starts)
 
 
-def take_texts(values: Sequence[str], positions: Int64s) -> Any:
+def take_strings(values: Sequence[str], positions: Int64s) -> Any:
     """Return the strings at the given indices as an Arrow array, built in batches to hold the GIL only briefly."""
     parts = [
-        pa.array([values[place] for place in positions[start : start + _TEXTS_AT_ONCE].tolist()], _STRING)
-        for start in range(0, max(len(positions), 1), _TEXTS_AT_ONCE)
+        pa.array([values[place] for place in positions[start : start + _STRINGS_PER_BATCH].tolist()], _STRING)
+        for start in range(0, max(len(positions), 1), _STRINGS_PER_BATCH)
     ]
     return parts[0] if len(parts) == 1 else pa.concat_arrays(parts)
 
 
-def sorted_texts(texts: Any, *, distinct: bool = False) -> tuple[Any, Int32s]:
+def sorted_dictionary(texts: Any, *, distinct: bool = False) -> tuple[Any, Int32s]:
     """Return the distinct strings in ascending order, and the int32 index of each input string among them.
 
     Strings are ordered by their UTF-8 bytes, which is the same as code point order. Set ``distinct`` if the input is
@@ -125,12 +125,12 @@ def sorted_texts(texts: Any, *, distinct: bool = False) -> tuple[Any, Int32s]:
     return encoded.dictionary.take(order), rank[encoded.indices.to_numpy()]
 
 
-def merge_sorted_texts(parts: Sequence[Any]) -> tuple[Any, list[Int32s]]:
+def merge_sorted_dictionaries(parts: Sequence[Any]) -> tuple[Any, list[Int32s]]:
     """Return the union of sorted, duplicate-free string arrays, and for each array the new index of each string."""
     first = parts[0]
     if all(part is first or part.equals(first) for part in parts[1:]):
         return first, [np.arange(len(first), dtype=np.int32)] * len(parts)
-    union, places = sorted_texts(pa.concat_arrays(parts))
+    union, places = sorted_dictionary(pa.concat_arrays(parts))
     return union, np.split(places, np.cumsum([len(part) for part in parts])[:-1])
 
 

@@ -14,11 +14,11 @@ from dsdbd.model.columns import Bools, Column, Int32s, Int64s
 from dsdbd.model.scan import KeyColumn
 from dsdbd.query.tables.column_ops import concat, is_dictionary
 from dsdbd.query.tables.groups import GroupSet, merge_groups
-from dsdbd.query.tables.sorting import merge_sorted_texts, number_distinct_rows, run_starts, sorted_texts
+from dsdbd.query.tables.sorting import merge_sorted_dictionaries, number_distinct_rows, run_starts, sorted_dictionary
 
 _KEY_BYTES = 24
 """The bytes per row for the group, bucket, timestamp and series columns."""
-_FEW_KEYS = 8
+_MAX_KEYS_BUILT_INDIVIDUALLY = 8
 """The maximum number of series keys to build individually. A bulk call costs as much as about ten keys."""
 NO_SERIES_KEYS = pa.array([b""], pa.binary())
 """The placeholder series keys for tables in which the series of a row is irrelevant."""
@@ -85,7 +85,7 @@ def concat_tables(tables: Sequence[Table]) -> Table:
     if len(tables) == 1:
         return tables[0]
     groups, group_maps = merge_groups([table.groups for table in tables])
-    series_keys, key_maps = merge_sorted_texts([table.series_keys for table in tables])
+    series_keys, key_maps = merge_sorted_dictionaries([table.series_keys for table in tables])
     columns = {name: concat([table.columns[name] for table in tables]) for name in tables[0].columns}
     return Table(
         groups,
@@ -130,11 +130,11 @@ def encode_series_keys(keys: Sequence[bytes], numbers: Int64s) -> tuple[Any, Int
 
     ``numbers`` holds the index in ``keys`` of each row's series.
     """
-    one_each, number = number_distinct_rows([numbers], [int(numbers.max(initial=0)) + 1], len(numbers))
-    distinct = numbers[one_each]
-    if isinstance(keys, KeyColumn) and len(distinct) > _FEW_KEYS:
+    representatives, number = number_distinct_rows([numbers], [int(numbers.max(initial=0)) + 1], len(numbers))
+    distinct = numbers[representatives]
+    if isinstance(keys, KeyColumn) and len(distinct) > _MAX_KEYS_BUILT_INDIVIDUALLY:
         keys_array = keys.array(distinct).cast(pa.binary())
     else:
         keys_array = pa.array([keys[place] for place in distinct.tolist()], pa.binary())
-    series_keys, places = sorted_texts(keys_array, distinct=True)
+    series_keys, places = sorted_dictionary(keys_array, distinct=True)
     return series_keys, places[number]

@@ -21,9 +21,9 @@ if TYPE_CHECKING:
 
     from dsdbd.storage import ShardKey
 
-MOST_BYTES = 64 << 10
+MAX_MERGED_RECORD_BYTES = 64 << 10
 """The maximum size of a record that is merged. For larger records, the per-request overhead is negligible."""
-MOST_REQUESTS = 16
+MAX_CONCURRENT_REQUESTS = 16
 """The maximum number of concurrent hint delivery requests to one owner."""
 
 
@@ -40,7 +40,7 @@ def merge_hints(records: Sequence[Record], most: int) -> list[MergedHints]:
     found: dict[ShardKey, list[tuple[int, Batch]]] = {}
     for place, record in enumerate(records[:most]):
         batch = _small_batch(record) if most > 1 else None
-        if (batch is None or record.key not in found) and len(merged) + len(found) >= MOST_REQUESTS:
+        if (batch is None or record.key not in found) and len(merged) + len(found) >= MAX_CONCURRENT_REQUESTS:
             break
         if batch is None:
             merged.append(MergedHints((place,), record))
@@ -59,7 +59,7 @@ def merge_hints(records: Sequence[Record], most: int) -> list[MergedHints]:
 
 def _small_batch(record: Record) -> Batch | None:
     """Return a record's decoded batch if the record can be merged with others, and None otherwise."""
-    if record.kind is not RecordKind.WRITE or len(record.payload) > MOST_BYTES:
+    if record.kind is not RecordKind.WRITE or len(record.payload) > MAX_MERGED_RECORD_BYTES:
         return None
     try:
         batch = decode_batch(bytes(record.payload))
@@ -78,10 +78,10 @@ def merge_batches(batches: Sequence[Batch]) -> Batch:
             versions = np.full(len(points), batch.version, np.int64) if points.versions is None else points.versions
             layout = (points.measurement, *((name, column.type) for name, column in points.fields.items()))
             alike.setdefault(layout, []).append(structs.replace(points, versions=versions))
-    return Batch(max(batch.version for batch in batches), tuple(map(_one_after_another, alike.values())))
+    return Batch(max(batch.version for batch in batches), tuple(map(_concatenate, alike.values())))
 
 
-def _one_after_another(parts: Sequence[Points]) -> Points:
+def _concatenate(parts: Sequence[Points]) -> Points:
     series = dict.fromkeys(key for part in parts for key in part.series)
     numbers = {key: number for number, key in enumerate(series)}
     index = [np.array([numbers[key] for key in part.series], np.int32)[part.series_index] for part in parts]

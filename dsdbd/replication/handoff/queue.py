@@ -22,7 +22,7 @@ from dsdbd.limits import MAX_HANDOFF_CORRUPT_BYTES
 from dsdbd.storage.bad_sectors import read_around_bad_sectors
 from dsdbd.storage.problems import CORRUPT_DIR
 from dsdbd.storage.settings import ShardKey
-from dsdbd.storage.wal.format import Damage, Record, RecordKind, encode_record, read_records
+from dsdbd.storage.wal.format import CorruptionReport, Record, RecordKind, encode_record, read_records
 from dsdbd.storage.wal.log import LogWriter, Position, log_files
 from dsdbd.system import durable_files
 from dsdbd.system.free_space import Disks
@@ -68,7 +68,7 @@ class HandoffQueue:
         # Never reuse the number of a deleted file, because the cursor would skip the new file.
         newest = max([self._cursor[0], *(number for number, _ in files)])
         self._log = LogWriter(directory, newest, min(segment_bytes, max(max_size_bytes // 4, 1 << 10)))
-        self._begun = (newest, 0.0)
+        self._active_file = (newest, 0.0)
         self._sizes = {number: path.stat().st_size for number, path in files}
         # For a file written before the restart, only the time of its last record is known.
         self._since_s = {number: path.stat().st_mtime for number, path in files}
@@ -106,13 +106,13 @@ class HandoffQueue:
             if refusal := self._disks.refusal(size, "hh") if points else "":
                 self.lost_shards.update(record.key for record in records)
                 raise DiskFull(f"cannot store hints in {self.directory}: {refusal}")
-            if not 0 <= time.time() - self._begun[1] < FILE_AGE_S:
+            if not 0 <= time.time() - self._active_file[1] < FILE_AGE_S:
                 # The next record starts a new file.
                 self._log.close()
             number = self._log.append(records)
-            if number != self._begun[0]:
-                self._begun = number, time.time()
-                self._since_s[number] = self._begun[1]
+            if number != self._active_file[0]:
+                self._active_file = number, time.time()
+                self._since_s[number] = self._active_file[1]
             self._sizes[number] = (self.directory / f"{number:08d}.wal").stat().st_size
             if self._records is not None and self._records[0] == number:
                 self._records = None
@@ -208,18 +208,18 @@ class HandoffQueue:
         if self._records is None or self._records[0] != number or self._records[2] != size:
             path = self.directory / f"{number:08d}.wal"
             data, unreadable_at = read_around_bad_sectors(path)
-            damage = Damage()
+            damage = CorruptionReport()
             records = list(read_records(memoryview(data), damage, last_file=number == max(self._sizes, default=number)))
             damage.add_unreadable(unreadable_at)
             if unreadable_at and not records:
                 raise OSError(errno.EIO, os.strerror(errno.EIO), str(path))
             if damage.corrupt_at:
-                self._quarantine_damaged(path, data)
+                self._quarantine_corrupt(path, data)
                 self.lost_shards.update(record.key for _, record in records)
             self._records = (number, records, size)
         return self._records[1]
 
-    def _quarantine_damaged(self, path: Path, data: bytes) -> None:
+    def _quarantine_corrupt(self, path: Path, data: bytes) -> None:
         kept = self.directory / CORRUPT_DIR / path.name
         if not kept.exists():
             durable_files.make_dirs(kept.parent)

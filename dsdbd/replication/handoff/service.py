@@ -23,7 +23,7 @@ from dsdbd.cluster.health import NOTICE, WARN, Check
 from dsdbd.cluster.load.backoff import Backoff
 from dsdbd.cluster.load.byte_budget import ByteBudget
 from dsdbd.decoding import decode_json
-from dsdbd.errors import CorruptData, DSDBError, MembershipRefused, OutcomeUnknown, RequestError, Unavailable
+from dsdbd.errors import CorruptData, DSDBError, MembershipRejected, OutcomeUnknown, RequestError, Unavailable
 from dsdbd.meta.state import lookups
 from dsdbd.replication.handoff.coalesce import MergedHints, merge_hints
 from dsdbd.replication.handoff.messages import encode_delete_hint
@@ -48,9 +48,9 @@ _LOST_FILE = "lost.json"
 _SEND_BYTES = 4 << 20
 """The maximum number of bytes to read from a hint queue at a time."""
 _BARRIER_TIMEOUT_S = 5.0
-_MOST_REFUSALS = 10
+_MAX_FAILURES_BEFORE_QUARANTINE = 10
 """The number of consecutive failures after which a rejected hint or an unreadable queue file is quarantined."""
-_TIME_CHECKS, _TIME_PAUSE_S = 100, 0.1
+_TIME_CHECKS, _TIME_CHECK_INTERVAL_S = 100, 0.1
 """The number and interval of startup checks for an agreed cluster time, after which delivery starts without it."""
 _POLL_S = 0.5
 """How often a sender that is backing off checks whether the owner is reachable again."""
@@ -100,7 +100,7 @@ class HintedHandoff:
     async def open(self) -> None:
         """Open the hint queues that exist on disk. Raises OSError."""
         await self._run_in_thread(self._load)
-        self._count()
+        self._update_gauges()
         self._node.statistics.register("handoff", self.counters)
         self.is_open = True
 
@@ -164,7 +164,7 @@ class HintedHandoff:
                             done.set_result(None)
         finally:
             target.flushing = False
-            self._count()
+            self._update_gauges()
 
     def note_lost_hints(self, owner: int, keys: Collection[ShardKey]) -> None:
         """Mark shards for repair because an owner is missing writes for which no hints exist."""
@@ -176,7 +176,7 @@ class HintedHandoff:
             shards = [key.shard_id for key in fresh]
             log.warning("replica is missing points and no hint exists", owner=owner, shards=shards)
             self._threads.submit(self._save_lost)
-        self._count()
+        self._update_gauges()
 
     def lost_hints(self) -> dict[int, dict[ShardKey, int]]:
         """Return the shards with lost hints by owner, each with a sequence number that increases on every loss."""
@@ -194,10 +194,10 @@ class HintedHandoff:
         if done:
             # If the node crashes before this is saved, the repair is simply repeated.
             self._threads.submit(self._save_lost)
-        self._count()
+        self._update_gauges()
 
     def _save_lost(self) -> None:
-        stored = {str(owner): sorted(keys, key=_number) for owner, keys in list(self._lost_hints.items()) if keys}
+        stored = {str(owner): sorted(keys, key=_shard_id) for owner, keys in list(self._lost_hints.items()) if keys}
         try:
             durable_files.write_atomic(self._config.dir / _LOST_FILE, msgspec.json.encode(stored))
         except OSError as error:
@@ -248,7 +248,7 @@ class HintedHandoff:
                 )
         for owner, keys in sorted(self._lost_hints.items()):
             if keys:
-                shards = ", ".join(str(key.shard_id) for key in sorted(keys, key=_number)[:10])
+                shards = ", ".join(str(key.shard_id) for key in sorted(keys, key=_shard_id)[:10])
                 found.append(
                     (
                         owner,
@@ -270,8 +270,8 @@ class HintedHandoff:
             for _ in range(_TIME_CHECKS):
                 if self._detector.agreed_time() is not None:
                     break
-                await asyncio.sleep(_TIME_PAUSE_S)
-            await self._expire_by_right_clock()
+                await asyncio.sleep(_TIME_CHECK_INTERVAL_S)
+            await self._expire_if_clock_agrees()
             group.create_task(self._expire_regularly())
             senders: dict[int, asyncio.Task[None]] = {}
             while True:
@@ -297,13 +297,13 @@ class HintedHandoff:
                 failures += 1
                 pause_s = self._backoff.pause_s(failures)
                 log.info("hints wait for their owner", owner=target.owner, reason=str(error), pause_s=pause_s)
-                await self._pause(target, pause_s)
+                await self._wait_for_retry(target, pause_s)
                 continue
             failures = 0
             rate = self._config.retry_rate_limit_bytes
             if rate:
                 await asyncio.sleep(delivered / rate)
-        self._count()
+        self._update_gauges()
         log.info("hint queue drained", owner=target.owner)
 
     async def _deliver_batch(self, target: _Target) -> int:
@@ -315,7 +315,7 @@ class HintedHandoff:
                 del records[: await self._send_group(target, records)]
         finally:
             await self._run_in_thread(target.queue.save)
-            self._count()
+            self._update_gauges()
         return size
 
     async def _send_group(self, target: _Target, records: Sequence[tuple[Position, Record]]) -> int:
@@ -334,7 +334,7 @@ class HintedHandoff:
                 if len(hint.places) > 1 and _is_record_error(error):
                     # Resend the hints individually to find out which one is rejected.
                     return at
-                await self._quarantine_refused(target, record, error)
+                await self._quarantine_rejected(target, record, error)
             target.refusals = 0
             target.queue.delivered(position)
         target.concurrent = min(2 * target.concurrent, _MAX_CONCURRENT)
@@ -354,12 +354,12 @@ class HintedHandoff:
             return
         self.counters["delivered"] += len(hint.places)
 
-    async def _quarantine_refused(self, target: _Target, record: Record, error: BaseException) -> None:
+    async def _quarantine_rejected(self, target: _Target, record: Record, error: BaseException) -> None:
         """Quarantine a permanently rejected hint so that it does not block the queue; otherwise re-raise the error."""
         if not isinstance(error, DSDBError) or not _is_record_error(error):
             raise error
         target.refusals += 1
-        if not isinstance(error, RequestError | CorruptData) and target.refusals < _MOST_REFUSALS:
+        if not isinstance(error, RequestError | CorruptData) and target.refusals < _MAX_FAILURES_BEFORE_QUARANTINE:
             raise error
         log.error(
             "hint quarantined: the owner refuses it",
@@ -377,7 +377,7 @@ class HintedHandoff:
             records = await self._run_in_thread(target.queue.next, _SEND_BYTES)
         except OSError as error:
             target.read_failures += error.errno == errno.EIO
-            if target.read_failures >= _MOST_REFUSALS:
+            if target.read_failures >= _MAX_FAILURES_BEFORE_QUARANTINE:
                 # The file's shards are unknown, so rely on anti-entropy, which compares all shards.
                 await self._run_in_thread(target.queue.quarantine_oldest_file)
                 target.read_failures = 0
@@ -415,14 +415,14 @@ class HintedHandoff:
             path, body = "/internal/delete", encode_delete_hint(key, body, node.metadata.state.index)
         await node.peers.call(peer.tcp_addr, "POST", path, body, timeout_s=node.config.cluster.shard_writer_timeout_s)
 
-    async def _pause(self, target: _Target, pause_s: float) -> None:
+    async def _wait_for_retry(self, target: _Target, pause_s: float) -> None:
         """Wait for the backoff delay, or until the owner is reachable again."""
         target.woken.clear()
         left_s = pause_s
         while left_s > 0:
             turn_s = min(left_s, _POLL_S)
             # Keeps the age of the oldest hint current.
-            self._count()
+            self._update_gauges()
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(turn_s):
                     await target.woken.wait()
@@ -460,12 +460,12 @@ class HintedHandoff:
     async def _expire_regularly(self) -> None:
         while True:
             await asyncio.sleep(self._config.purge_interval_s)
-            await self._expire_by_right_clock()
+            await self._expire_if_clock_agrees()
 
-    async def _expire_by_right_clock(self) -> None:
+    async def _expire_if_clock_agrees(self) -> None:
         """Discard expired hints, but only if the local clock, which timestamps the files, agrees with the cluster."""
         agreed = self._detector.agreed_time()
-        if agreed is not None and abs(agreed.now_ns - self._node.clock.machine_ns()) <= TOLERANCE_NS:
+        if agreed is not None and abs(agreed.now_ns - self._node.clock.host_ns()) <= TOLERANCE_NS:
             await self._expire()
 
     async def _expire(self) -> None:
@@ -480,9 +480,9 @@ class HintedHandoff:
                 lost, queue.lost_shards = queue.lost_shards, set()
                 self.note_lost_hints(target.owner, list(lost))
             self._log_unreadable(target)
-        self._count()
+        self._update_gauges()
 
-    def _count(self) -> None:
+    def _update_gauges(self) -> None:
         queues = [target.queue for target in list(self._targets.values())]
         self.counters["bytes"] = sum(queue.size_bytes for queue in queues)
         self.counters["asideBytes"] = sum(queue.quarantined_bytes for queue in queues)
@@ -501,8 +501,8 @@ class HintedHandoff:
 
 def _is_record_error(error: BaseException) -> bool:
     """Return True if an error concerns the hint itself, rather than the network or the owner's current state."""
-    return isinstance(error, DSDBError) and not isinstance(error, Unavailable | OutcomeUnknown | MembershipRefused)
+    return isinstance(error, DSDBError) and not isinstance(error, Unavailable | OutcomeUnknown | MembershipRejected)
 
 
-def _number(key: ShardKey) -> int:
+def _shard_id(key: ShardKey) -> int:
     return key.shard_id

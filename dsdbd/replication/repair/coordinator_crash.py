@@ -21,11 +21,11 @@ import structlog
 
 from dsdbd.cluster.load.batched import in_groups
 from dsdbd.cluster.rpc.channel import Lane
-from dsdbd.cluster.rpc.message_codec import decode_answer, decode_request, encode
+from dsdbd.cluster.rpc.message_codec import decode_request, decode_response, encode
 from dsdbd.errors import DSDBError
 from dsdbd.meta.state import lookups
-from dsdbd.replication.repair.messages import RECENT_WRITES_PATH, Range, RecentWritesAnswer, RecentWritesRequest
-from dsdbd.system.clock import until_beat_s
+from dsdbd.replication.repair.messages import RECENT_WRITES_PATH, Range, RecentWritesRequest, RecentWritesResponse
+from dsdbd.system.clock import until_next_period_s
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Collection, Iterable, Mapping, Sequence
@@ -41,10 +41,10 @@ _MARGIN_S = 3.0
 """A safety margin for the one-second check interval, clock propagation between nodes, and process pauses."""
 _REMEMBERED_S = 120.0
 """How long recent writes are remembered. If a node was unreachable for longer, all replicas are compared."""
-_MOST_SHARDS = 1024
+_MAX_FAST_PATH_SHARDS = 1024
 """The maximum number of shards repaired by this fast path, newest writes first. The rest are marked suspect."""
-_AT_ONCE = 4
-_ASK_TIMEOUT_S = 2.0
+_MAX_CONCURRENT_PULLS = 4
+_REQUEST_TIMEOUT_S = 2.0
 _METADATA_TIMEOUT_S = 2.0
 
 
@@ -175,13 +175,13 @@ class CrashedCoordinators:
 
     # --- for other nodes
 
-    async def answer_recent_writes(self, body: bytes) -> bytes:
+    async def serve_recent_writes(self, body: bytes) -> bytes:
         """Handle a RecentWritesRequest."""
         request = decode_request(body, RecentWritesRequest)
         places = self._node.shards.all()
         touched = self._recent_writes.shards(self._now_s() - request.ago_s)
         shared = [one for one in touched if one in places and request.data_id in places[one].shard.owners]
-        return encode(RecentWritesAnswer(self._node.metadata.state.index, shared))
+        return encode(RecentWritesResponse(self._node.metadata.state.index, shared))
 
     # --- background repair
 
@@ -201,7 +201,7 @@ class CrashedCoordinators:
                 await self._run_check(self._checks[0])
             self._changed.clear()
             try:
-                async with asyncio.timeout(until_beat_s(_TICK_S)):
+                async with asyncio.timeout(until_next_period_s(_TICK_S)):
                     await self._changed.wait()
             except TimeoutError:
                 pass
@@ -225,13 +225,13 @@ class CrashedCoordinators:
             return
         found = await self._recently_written_shards(self._co_owners() - {check.number}, ago_s)
         turns = nodes_by_shard(found)
-        late = list(turns)[_MOST_SHARDS:]
+        late = list(turns)[_MAX_FAST_PATH_SHARDS:]
         if late:
             self._suspect(shards=late)
-        check.open = {shard_id: asyncio.Event() for shard_id in list(turns)[:_MOST_SHARDS]}
+        check.open = {shard_id: asyncio.Event() for shard_id in list(turns)[:_MAX_FAST_PATH_SHARDS]}
         check.asked.set()
         part = Range(since=max(1, self._recent_writes.version(since_s)), coordinator=check.number)
-        for some in in_groups(list(check.open), _AT_ONCE):
+        for some in in_groups(list(check.open), _MAX_CONCURRENT_PULLS):
             await asyncio.gather(*(self._pull_shard(check, shard_id, turns[shard_id], part) for shard_id in some))
 
     async def _pull_shard(self, check: _Check, shard_id: int, nodes: Iterable[int], part: Range) -> None:
@@ -263,7 +263,9 @@ class CrashedCoordinators:
         If a peer is unreachable, a full comparison with that peer is scheduled instead.
         """
         asked = sorted(nodes)
-        results = await asyncio.gather(*(self._ask(node_id, ago_s) for node_id in asked), return_exceptions=True)
+        results = await asyncio.gather(
+            *(self._fetch_recent_writes(node_id, ago_s) for node_id in asked), return_exceptions=True
+        )
         found: dict[int, Sequence[int]] = {}
         for node_id, result in zip(asked, results, strict=True):
             if isinstance(result, DSDBError | TimeoutError):
@@ -273,21 +275,21 @@ class CrashedCoordinators:
                 raise result
             else:
                 found[node_id] = result.shards
-        index = max((result.index for result in results if isinstance(result, RecentWritesAnswer)), default=0)
+        index = max((result.index for result in results if isinstance(result, RecentWritesResponse)), default=0)
         # A shard may be too new to appear in this node's metadata.
         await self._node.metadata.wait_index(index, _METADATA_TIMEOUT_S)
         return found
 
-    async def _ask(self, node_id: int, ago_s: float) -> RecentWritesAnswer:
+    async def _fetch_recent_writes(self, node_id: int, ago_s: float) -> RecentWritesResponse:
         peer = lookups.data_node(self._node.metadata.state, node_id)
         assert peer is not None, "the node ID comes from the metadata"
         body = encode(RecentWritesRequest(self._node.data_id or 0, ago_s))
-        async with asyncio.timeout(_ASK_TIMEOUT_S):
+        async with asyncio.timeout(_REQUEST_TIMEOUT_S):
             # Reads wait for this response, so the request must not queue behind shard transfers.
             raw = await self._node.peers.call(
-                peer.tcp_addr, "POST", RECENT_WRITES_PATH, body, timeout_s=_ASK_TIMEOUT_S, lane=Lane.CONTROL
+                peer.tcp_addr, "POST", RECENT_WRITES_PATH, body, timeout_s=_REQUEST_TIMEOUT_S, lane=Lane.CONTROL
             )
-        return decode_answer(raw, RecentWritesAnswer, peer.tcp_addr)
+        return decode_response(raw, RecentWritesResponse, peer.tcp_addr)
 
     def _now_s(self) -> float:
         return self._node.clock.monotonic_s()

@@ -26,12 +26,12 @@ from dsdbd.replication.repair.messages import (
     FRAME_END,
     FRAME_ERROR,
     FRAME_ROWS,
-    DigestsAnswer,
     DigestsRequest,
+    DigestsResponse,
     ExportRequest,
     Range,
-    SummariesAnswer,
     SummariesRequest,
+    SummariesResponse,
     Summary,
     WireGrid,
     decode_digest_request,
@@ -56,9 +56,9 @@ if TYPE_CHECKING:
 log = structlog.get_logger("repair")
 _Args = ParamSpec("_Args")
 _Result = TypeVar("_Result")
-_GRIDS_AT_ONCE = 64
+_MAX_GRIDS_PER_RESPONSE = 64
 """The maximum number of measurements per response. Each measurement's grid is at most 8 kB."""
-_ALIVE_S = 1.0
+_KEEPALIVE_INTERVAL_S = 1.0
 _METADATA_TIMEOUT_S = 5.0
 
 
@@ -110,7 +110,7 @@ class DigestServer:
         self._foreground = ThreadPoolExecutor(2, thread_name_prefix="dsdb-repair")
         self._is_closed = False
         self._cached: dict[int, _CachedTotals] = {}
-        self._adding_up: defaultdict[int, asyncio.Lock] = defaultdict(asyncio.Lock)
+        self._totals_locks: defaultdict[int, asyncio.Lock] = defaultdict(asyncio.Lock)
         """Per-shard locks, so that concurrent comparisons with several nodes compute the totals only once."""
 
     def run(self, function: Callable[_Args, _Result], *args: _Args.args, **kwargs: _Args.kwargs) -> Future[_Result]:
@@ -154,7 +154,7 @@ class DigestServer:
         A cached result has a ``took_s`` of 0, unless it is specific to the version bound ``below``.
         """
         shard_id = place.shard.id
-        async with self._adding_up[shard_id]:
+        async with self._totals_locks[shard_id]:
             store = self._storage.opened
             shard = None if store is None else store.shard(shard_id)
             if shard is None:
@@ -176,9 +176,9 @@ class DigestServer:
     def forget_except(self, shards: Collection[int]) -> None:
         """Discard the cached totals of all shards that are not in ``shards``."""
         self._cached = {shard_id: cached for shard_id, cached in self._cached.items() if shard_id in shards}
-        for shard_id in self._adding_up.keys() - shards:
-            if not self._adding_up[shard_id].locked():
-                del self._adding_up[shard_id]
+        for shard_id in self._totals_locks.keys() - shards:
+            if not self._totals_locks[shard_id].locked():
+                del self._totals_locks[shard_id]
 
     async def summaries(self, body: bytes) -> bytes:
         """Handle a SummariesRequest. Shards that are unknown or unreadable on this node are omitted."""
@@ -195,7 +195,7 @@ class DigestServer:
                 log.info("replica comparison failed", shard=shard_id, node=request.data_id, reason=error.message)
                 continue
             found.append(Summary(shard_id, totals.total, totals.tombstones))
-        return encode(SummariesAnswer(found, self._handoff.queued_bytes(request.data_id)))
+        return encode(SummariesResponse(found, self._handoff.queued_bytes(request.data_id)))
 
     async def digests(self, body: bytes) -> bytes:
         """Handle a DigestsRequest. Raises ShardUnavailable."""
@@ -207,7 +207,7 @@ class DigestServer:
             for name, grid in content.grids.items()
             if name > request.after and len(grid.places) and grid.total != request.totals.get(name)
         )
-        grids = [_wire(name, content.grids[name]) for name in names[:_GRIDS_AT_ONCE]]
+        grids = [_wire(name, content.grids[name]) for name in names[:_MAX_GRIDS_PER_RESPONSE]]
         if not names and not request.after:
             # Values that only the requester has need no pull, but they may mean that it is missing one of our
             # tombstones.
@@ -215,7 +215,7 @@ class DigestServer:
             grids = [WireGrid(min(only_there), b"", b"")] if only_there else []
         same = tombstone_sum(content.tombstones) == request.tombstones
         tombstones = b"" if same else encode_tombstones(content.tombstones)
-        return encode(DigestsAnswer(grids, tombstones, more=len(names) > len(grids)))
+        return encode(DigestsResponse(grids, tombstones, more=len(names) > len(grids)))
 
     async def export(self, body: bytes) -> AsyncGenerator[bytes, None]:
         """Yield the response frames for an ExportRequest. Raises ShardUnavailable only before the first frame."""
@@ -239,7 +239,7 @@ class DigestServer:
             while True:
                 making = self.run(_next_frame, rows)
                 while not making.done():
-                    await asyncio.wait({making}, timeout=_ALIVE_S)
+                    await asyncio.wait({making}, timeout=_KEEPALIVE_INTERVAL_S)
                     if not making.done():
                         yield bytes([FRAME_ALIVE])
                 frame = making.result()

@@ -14,7 +14,7 @@ from dsdbd.cluster.load.backoff import Backoff
 from dsdbd.cluster.load.batched import in_groups
 from dsdbd.errors import DSDBError
 from dsdbd.meta.state import lookups
-from dsdbd.system.clock import until_beat_s
+from dsdbd.system.clock import until_next_period_s
 
 if TYPE_CHECKING:
     from dsdbd.cluster.local_node import LocalNode
@@ -24,10 +24,10 @@ if TYPE_CHECKING:
 
 log = structlog.get_logger("repair")
 _POLL_S = 1.0
-_FIRST_PAUSE_S = 2.0
-_LONGEST_PAUSE_S = 4.0
+_INITIAL_BACKOFF_S = 2.0
+_MAX_BACKOFF_S = 4.0
 """The maximum retry delay, which bounds how long an owner remains stale after a lossy network link recovers."""
-_SHARDS_AT_ONCE = 128
+_MAX_SHARDS_PER_REQUEST = 128
 _BARRIER_TIMEOUT_S = 5.0
 
 
@@ -35,28 +35,28 @@ class RetryTimes:
     """Schedules repair retries for each owner, with capped exponential backoff."""
 
     def __init__(self, longest_pause_s: float) -> None:
-        self._backoff = Backoff(_FIRST_PAUSE_S, longest_pause_s)
+        self._backoff = Backoff(_INITIAL_BACKOFF_S, longest_pause_s)
         self._failures: dict[int, int] = {}
-        self._again_s: dict[int, float] = {}
+        self._retry_at_s: dict[int, float] = {}
 
     def is_due(self, owner: int, now_s: float) -> bool:
         """Return True if the owner's backoff delay has elapsed."""
-        return now_s >= self._again_s.get(owner, float("-inf"))
+        return now_s >= self._retry_at_s.get(owner, float("-inf"))
 
     def failed(self, owner: int, now_s: float) -> None:
         """Record a failed attempt."""
         failures = self._failures[owner] = self._failures.get(owner, 0) + 1
-        self._again_s[owner] = now_s + self._backoff.pause_s(failures)
+        self._retry_at_s[owner] = now_s + self._backoff.pause_s(failures)
 
     def succeeded(self, owner: int) -> None:
         """Record a successful attempt."""
         self._failures.pop(owner, None)
-        self._again_s.pop(owner, None)
+        self._retry_at_s.pop(owner, None)
 
     def reset(self) -> None:
         """Reset the backoff for all owners, because the next attempt is likely to succeed."""
         self._failures.clear()
-        self._again_s.clear()
+        self._retry_at_s.clear()
 
 
 class LostHints:
@@ -69,14 +69,14 @@ class LostHints:
         self._detector = detector
         self._handoff = handoff
         self._read_repair = read_repair
-        self._attempts = RetryTimes(min(_LONGEST_PAUSE_S, node.config.anti_entropy.check_interval_s))
+        self._attempts = RetryTimes(min(_MAX_BACKOFF_S, node.config.anti_entropy.check_interval_s))
         # The repair needs all owners, so retry when any node becomes reachable again.
         detector.on_serving(lambda _: self._attempts.reset())
 
     async def run(self) -> None:
         """Check for lost hints every second; runs until cancelled."""
         while True:
-            await asyncio.sleep(until_beat_s(_POLL_S))
+            await asyncio.sleep(until_next_period_s(_POLL_S))
             for owner, keys in self._handoff.lost_hints().items():
                 if not self._attempts.is_due(owner, self._now_s()) or self._detector.is_down(owner):
                     continue
@@ -104,7 +104,7 @@ class LostHints:
             return
         places = self._node.shards.all()
         owned = sorted(one for one in shards if one in places and owner in places[one].shard.owners)
-        for some in in_groups(owned, _SHARDS_AT_ONCE):
+        for some in in_groups(owned, _MAX_SHARDS_PER_REQUEST):
             await self._read_repair.repair_from_all(owner, [places[one] for one in some])
 
     def _now_s(self) -> float:

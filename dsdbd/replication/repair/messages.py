@@ -48,7 +48,7 @@ class Summary(msgspec.Struct, frozen=True, array_like=True):
     tombstones: int = 0
 
 
-class SummariesAnswer(msgspec.Struct, frozen=True, array_like=True):
+class SummariesResponse(msgspec.Struct, frozen=True, array_like=True):
     """The response to a SummariesRequest. ``kept_bytes`` is the size of the hints queued for the requester."""
 
     summaries: list[Summary]
@@ -118,7 +118,7 @@ class WireGrid(msgspec.Struct, frozen=True, array_like=True):
     sums: bytes
 
 
-class DigestsAnswer(msgspec.Struct, frozen=True, array_like=True):
+class DigestsResponse(msgspec.Struct, frozen=True, array_like=True):
     """The grids of the measurements whose totals differ, sorted by name.
 
     ``more`` is True if further measurements follow the last name. If the only differences are measurements that exist
@@ -175,7 +175,7 @@ class RecentWritesRequest(msgspec.Struct, frozen=True, array_like=True):
     ago_s: float
 
 
-class RecentWritesAnswer(msgspec.Struct, frozen=True, array_like=True):
+class RecentWritesResponse(msgspec.Struct, frozen=True, array_like=True):
     """The recently written shard IDs, newest first. ``index`` is the responder's metadata index."""
 
     index: int

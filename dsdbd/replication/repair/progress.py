@@ -10,7 +10,7 @@ import msgspec
 if TYPE_CHECKING:
     from dsdbd.meta.state.lookups import ShardPlace
 
-_MOST_ENDED = 100
+_MAX_FINISHED_PULLS = 100
 
 RUNNING, DONE, FAILED = "running", "done", "failed"
 Row = tuple[int, str, str, str, int | None, int | None, str, int, int, int, str]
@@ -38,7 +38,7 @@ class RepairProgress(msgspec.Struct):
         return cls(place.shard.id, place.database.name, place.policy.name, from_node, to_node, now_ns)
 
     @property
-    def brought_anything(self) -> bool:
+    def received_data(self) -> bool:
         """True if any data or tombstones were received from the other node."""
         return bool(self.rows or self.bytes or self.tombstones)
 
@@ -64,7 +64,7 @@ class RecentRepairs:
 
     def __init__(self) -> None:
         self._running: list[RepairProgress] = []
-        self._ended: deque[RepairProgress] = deque(maxlen=_MOST_ENDED)
+        self._ended: deque[RepairProgress] = deque(maxlen=_MAX_FINISHED_PULLS)
 
     def begin(self, one: RepairProgress) -> None:
         """Register a pull that is starting."""
@@ -74,10 +74,10 @@ class RecentRepairs:
         """Mark a pull as finished. A successful pull that received nothing is discarded."""
         self._running.remove(one)
         one.state, one.error = (FAILED, error) if error else (DONE, "")
-        if one.brought_anything or error:
+        if one.received_data or error:
             self._ended.append(one)
 
     def rows(self) -> list[Row]:
         """Return the SHOW REPAIRS rows for pulls that received data or failed, oldest first."""
-        running = [one for one in self._running if one.brought_anything]
+        running = [one for one in self._running if one.received_data]
         return [one.row() for one in sorted([*self._ended, *running], key=lambda one: one.started_ns)]

@@ -15,7 +15,7 @@ import numpy as np
 from dsdbd.cluster.load.batched import in_groups
 from dsdbd.cluster.load.rate_limiter import RateLimiter
 from dsdbd.cluster.rpc.client import error_from_body
-from dsdbd.cluster.rpc.message_codec import decode_answer, encode
+from dsdbd.cluster.rpc.message_codec import decode_response, encode
 from dsdbd.cluster.shard_map import key_of
 from dsdbd.errors import CorruptData, DSDBError, Overloaded, ShardUnavailable
 from dsdbd.meta.state import lookups
@@ -31,8 +31,8 @@ from dsdbd.replication.repair.messages import (
     FRAME_END,
     FRAME_ERROR,
     FRAME_ROWS,
-    DigestsAnswer,
     DigestsRequest,
+    DigestsResponse,
     ExportRequest,
     Range,
 )
@@ -54,14 +54,14 @@ if TYPE_CHECKING:
 
 _TIMEOUT_S = 10.0
 """The idle timeout for a peer, which sends keepalives while it computes a response."""
-_MEASUREMENTS_AT_ONCE = 8
+_MAX_CONCURRENT_MEASUREMENTS = 8
 """The number of measurements to pull concurrently. Agents write hundreds of small ones, so latency dominates."""
-_PIECE_BYTES = 1 << 20
+_CHUNK_BYTES = 1 << 20
 _MAX_FRAME_BYTES = 64 << 20
 _ROUNDS = 4
 """The maximum number of comparisons per pull. Newly received tombstones change which rows differ."""
-_FULL_TURNS = 20
-_FULL_PAUSE_S = 0.5
+_MAX_OVERLOAD_ATTEMPTS = 20
+_OVERLOAD_RETRY_DELAY_S = 0.5
 
 
 class Pulled(NamedTuple):
@@ -120,24 +120,24 @@ class Puller:
         for _ in range(_ROUNDS):
             own = await self._digest_server.content(place, part)
             took_s += own.took_s
-            answer = await self._ask(place, from_node, part, own, "")
+            response = await self._fetch_digests(place, from_node, part, own, "")
             theirs = own.tombstones
-            if answer.tombstones:
-                theirs = decode_tombstones(answer.tombstones)
-                missing = missing_tombstones(own.tombstones, theirs, horizon, rows_differ=bool(answer.grids))
+            if response.tombstones:
+                theirs = decode_tombstones(response.tombstones)
+                missing = missing_tombstones(own.tombstones, theirs, horizon, rows_differ=bool(response.grids))
                 if missing:
                     await self._delete(place, missing, progress)
                     continue
-            if not answer.grids:
+            if not response.grids:
                 shared_tombstones = _shared_tombstones(own.tombstones, theirs, horizon if part.is_all else 0)
                 return Pulled(equal=True, shared_tombstones=shared_tombstones, took_s=took_s)
-            await self._pull_grids(place, from_node, part, own, answer, progress)
+            await self._pull_grids(place, from_node, part, own, response, progress)
             return Pulled(equal=False, shared_tombstones=_shared_tombstones(own.tombstones, theirs, 0), took_s=took_s)
         raise ShardUnavailable(f"the tombstones of shard {place.shard.id} are changing faster than they can be pulled")
 
-    async def _ask(
+    async def _fetch_digests(
         self, place: ShardPlace, from_node: int, part: Range, own: ReplicaContent, after: str
-    ) -> DigestsAnswer:
+    ) -> DigestsResponse:
         peer = self._address(from_node)
         request = DigestsRequest(
             self._node.metadata.state.index,
@@ -155,7 +155,7 @@ class Puller:
         raw = await self._node.peers.call(
             peer, "POST", DIGESTS_PATH, encode(request), timeout_s=_TIMEOUT_S, last_resort=self._last_resort
         )
-        return decode_answer(raw, DigestsAnswer, peer)
+        return decode_response(raw, DigestsResponse, peer)
 
     async def _delete(self, place: ShardPlace, missing: Sequence[Tombstone], progress: RepairProgress) -> None:
         self._clock.observe(max(one.version for one in missing))
@@ -170,21 +170,21 @@ class Puller:
         from_node: int,
         part: Range,
         own: ReplicaContent,
-        answer: DigestsAnswer,
+        response: DigestsResponse,
         progress: RepairProgress,
     ) -> None:
         store = self._storage.opened
         assert store is not None, "its content has been read"
         replica = store.make_replica(key_of(place), place.group.start_ns, place.group.end_ns)
         while True:
-            for some in in_groups(answer.grids, _MEASUREMENTS_AT_ONCE):
+            for some in in_groups(response.grids, _MAX_CONCURRENT_MEASUREMENTS):
                 pulls = (self._pull_grid(place, from_node, part, own, wire, replica, progress) for wire in some)
                 for failure in await asyncio.gather(*pulls, return_exceptions=True):
                     if failure is not None:
                         raise failure
-            if not answer.more:
+            if not response.more:
                 return
-            answer = await self._ask(place, from_node, part, own, answer.grids[-1].measurement)
+            response = await self._fetch_digests(place, from_node, part, own, response.grids[-1].measurement)
 
     async def _pull_grid(
         self,
@@ -237,7 +237,7 @@ class Puller:
             EXPORT_PATH,
             encode(request),
             timeout_s=_TIMEOUT_S,
-            piece_bytes=_PIECE_BYTES,
+            piece_bytes=_CHUNK_BYTES,
             last_resort=self._last_resort,
         )
         async with stream as pieces:
@@ -259,14 +259,14 @@ class Puller:
     async def _submit(self, place: ShardPlace, batch: Batch) -> None:
         store = self._storage.opened
         assert store is not None, "its content has been read"
-        for turn in range(_FULL_TURNS):
+        for turn in range(_MAX_OVERLOAD_ATTEMPTS):
             try:
                 stored = await self._digest_server.run(store.submit, key_of(place), batch)
             except Overloaded:
                 # Back off, because client writes have priority.
-                if turn + 1 == _FULL_TURNS:
+                if turn + 1 == _MAX_OVERLOAD_ATTEMPTS:
                     raise
-                await asyncio.sleep(_FULL_PAUSE_S)
+                await asyncio.sleep(_OVERLOAD_RETRY_DELAY_S)
             else:
                 await asyncio.wrap_future(stored)
                 return

@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 _TIMEOUT_S = 10.0
 """The idle timeout for a peer, which sends keepalives while it computes a response."""
 _METADATA_TIMEOUT_S = 5.0
-_AT_ONCE = 4
+_MAX_CONCURRENT_SHARDS = 4
 """The number of shards per request that are repaired concurrently."""
 
 
@@ -61,7 +61,7 @@ class ReadRepair:
             return
         wanted = None if measurements is None else sorted(measurements)
         shards = [place.shard.id for place in places]
-        await self._ask(owner, shards, wanted, min_ns, max_ns, everyone=False)
+        await self._request_repair(owner, shards, wanted, min_ns, max_ns, everyone=False)
 
     async def repair_from_all(self, owner: int, places: Sequence[ShardPlace]) -> None:
         """Make an owner pull from all other owners. Raises ShardUnavailable if any of them is unreachable."""
@@ -69,7 +69,7 @@ class ReadRepair:
             await self._complete(places, Range(), everyone=True)
         else:
             shards = [place.shard.id for place in places]
-            await self._ask(owner, shards, None, MIN_NS, MAX_NS, everyone=True)
+            await self._request_repair(owner, shards, None, MIN_NS, MAX_NS, everyone=True)
 
     async def answer(self, body: bytes) -> bytes:
         """Handle a CompleteRequest. Raises NotOwner or ShardUnavailable."""
@@ -88,7 +88,7 @@ class ReadRepair:
         return b""
 
     async def _complete(self, places: Sequence[ShardPlace], part: Range, *, everyone: bool = False) -> None:
-        for some in in_groups(places, _AT_ONCE):
+        for some in in_groups(places, _MAX_CONCURRENT_SHARDS):
             results = await asyncio.gather(
                 *(self._complete_one(place, part, everyone=everyone) for place in some), return_exceptions=True
             )
@@ -131,7 +131,7 @@ class ReadRepair:
             )
         self._counters["completed"] += 1
 
-    async def _ask(
+    async def _request_repair(
         self, owner: int, shards: list[int], measurements: list[str] | None, min_ns: int, max_ns: int, *, everyone: bool
     ) -> None:
         peer = lookups.data_node(self._node.metadata.state, owner)

@@ -25,17 +25,17 @@ comparisons to 1% of one CPU.
 """
 PAIRS_PER_S = 100
 """The maximum rate of routine comparisons. A node with many replica pairs lengthens the interval to meet it."""
-SELDOM = 30
+LOW_PRIORITY_INTERVAL_FACTOR = 30
 """The interval multiplier for shards that change constantly and are not worth frequent comparison."""
 _SOON_COST_SHARE = 10
 _SOON_TURNS = 3
 """The number of comparisons after a difference that use ``_SOON_COST_SHARE`` instead of ``COST_SHARE``."""
 HANDOFF_TURNS = 10
 """The number of comparisons that defer to a peer's hinted handoff while its hint queue is not shrinking."""
-_MOST_HANDOFF_TURNS = 600
-SOON_S = 1.0
+_MAX_HANDOFF_DEFERRALS = 600
+INITIAL_RETRY_DELAY_S = 1.0
 """The initial delay after a comparison that failed or found pending hints. Failures double it, up to the interval."""
-_LONGEST_PAUSE_S = 1024.0
+_MAX_BACKOFF_S = 1024.0
 
 
 class _PairState(msgspec.Struct):
@@ -85,11 +85,11 @@ class RepairSchedule:
 
     def __init__(self, interval_s: float) -> None:
         self._interval_s = interval_s
-        self._backoff = Backoff(SOON_S, min(interval_s, _LONGEST_PAUSE_S))
+        self._backoff = Backoff(INITIAL_RETRY_DELAY_S, min(interval_s, _MAX_BACKOFF_S))
         self._states: dict[Pair, _PairState] = {}
         self._others: dict[int, tuple[int, ...]] = {}
         self._seldom: Collection[int] = ()
-        self._begun = False
+        self._is_initialized = False
 
     def set_pairs(self, others: Mapping[int, Sequence[int]], now_s: float, seldom: Collection[int] = ()) -> None:
         """Set the local shards, each with its other owners. The first call must use up-to-date metadata.
@@ -101,12 +101,14 @@ class RepairSchedule:
         for pair in wanted:
             if pair not in self._states:
                 # Replicas created after startup are initially consistent: they are either empty or fully transferred.
-                self._states[pair] = _PairState(now_s, complete=self._begun, is_suspect=not self._begun)
+                self._states[pair] = _PairState(
+                    now_s, complete=self._is_initialized, is_suspect=not self._is_initialized
+                )
         # Other threads read both dictionaries, so the states must exist before the pairs are published.
         self._others = {shard: tuple(nodes) for shard, nodes in others.items()}
         for pair in self._states.keys() - set(wanted):
             del self._states[pair]
-        self._begun = True
+        self._is_initialized = True
 
     def due(self, now_s: float) -> dict[int, list[int]]:
         """Return the shards that are due for comparison, grouped by the node to compare them with."""
@@ -133,7 +135,7 @@ class RepairSchedule:
                 self._mark_suspect(state)
                 state.complete = complete and lightly
 
-    def suspect_refusing(self, shard: int, now_s: float) -> None:
+    def suspect_after_failed_write(self, shard: int, now_s: float) -> None:
         """Schedule an early comparison of a replica that rejected a write or delete that peers may have stored."""
         for other in self._others.get(shard, ()):
             state = self._states.get((shard, other))
@@ -176,7 +178,9 @@ class RepairSchedule:
         )
         state.left_to_handoff = state.stalled_turns = 0
         # If the remote replica is missing values, it must pull them first. This node then compares again.
-        interval_s = max(self._interval_s, len(self._states) / PAIRS_PER_S) * (SELDOM if pair[0] in self._seldom else 1)
+        interval_s = max(self._interval_s, len(self._states) / PAIRS_PER_S) * (
+            LOW_PRIORITY_INTERVAL_FACTOR if pair[0] in self._seldom else 1
+        )
         wait_s = interval_s if result.equal else self._pause_s(state)
         share = COST_SHARE if result.equal or state.failures >= _SOON_TURNS else _SOON_COST_SHARE
         state.failures = 0 if result.equal else state.failures + 1
@@ -210,9 +214,9 @@ class RepairSchedule:
         state.stalled_turns = 0 if queued_bytes < state.queued_bytes else state.stalled_turns + 1
         state.queued_bytes = queued_bytes
         state.left_to_handoff += 1
-        if state.stalled_turns > HANDOFF_TURNS or state.left_to_handoff > _MOST_HANDOFF_TURNS:
+        if state.stalled_turns > HANDOFF_TURNS or state.left_to_handoff > _MAX_HANDOFF_DEFERRALS:
             return False
-        state.due_s = now_s + SOON_S
+        state.due_s = now_s + INITIAL_RETRY_DELAY_S
         return True
 
     def next_due_s(self) -> float | None:
@@ -226,7 +230,7 @@ class RepairSchedule:
         """
         others = self._others.get(shard)
         if others is None:
-            return self._begun  # the shard has just been created
+            return self._is_initialized  # the shard has just been created
         missing = peers_for_majority((0, *others))
         for node in others:
             if (state := self._states.get((shard, node))) is not None:

@@ -15,20 +15,20 @@ import structlog
 from dsdbd.cluster.clocks.hybrid_logical_clock import SettledVersions
 from dsdbd.cluster.load.batched import in_groups
 from dsdbd.cluster.load.rate_limiter import RateLimiter
-from dsdbd.cluster.rpc.message_codec import decode_answer, encode
+from dsdbd.cluster.rpc.message_codec import decode_response, encode
 from dsdbd.errors import DSDBError
 from dsdbd.meta.state import lookups
 from dsdbd.replication.repair.coordinator_crash import CrashedCoordinators
 from dsdbd.replication.repair.digest_server import DigestServer
 from dsdbd.replication.repair.lost_hints import LostHints
-from dsdbd.replication.repair.messages import SUMMARIES_PATH, Range, SummariesAnswer, SummariesRequest, Summary
+from dsdbd.replication.repair.messages import SUMMARIES_PATH, Range, SummariesRequest, SummariesResponse, Summary
 from dsdbd.replication.repair.progress import RecentRepairs, RepairProgress
 from dsdbd.replication.repair.puller import Pulled, Puller
 from dsdbd.replication.repair.quarantine_check import QuarantineCheck
 from dsdbd.replication.repair.read_repair import ReadRepair
 from dsdbd.replication.repair.schedule import MAX_VERSION, ComparisonResult, RepairSchedule
 from dsdbd.replication.repair.stale_replicas import StaleReplicas, may_forget_tombstones
-from dsdbd.system.clock import until_beat_s
+from dsdbd.system.clock import until_next_period_s
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Mapping, Sequence
@@ -48,12 +48,12 @@ if TYPE_CHECKING:
 log = structlog.get_logger("repair")
 _SETTLE_S = 2.0
 """In a shard that is receiving writes, values newer than this may still be in flight and are not compared."""
-_SHARDS_AT_ONCE = 128
+_MAX_SHARDS_PER_REQUEST = 128
 """The maximum number of shards whose totals are fetched in one request."""
 _TIMEOUT_S = 10.0
 """The idle timeout for a peer, which sends keepalives while it computes a response."""
-_LEAST_PAUSE_S = 0.05
-_LONGEST_PAUSE_S = 1.0
+_MIN_SLEEP_S = 0.05
+_MAX_SLEEP_S = 1.0
 _BARRIER_TIMEOUT_S = 5.0
 
 
@@ -96,7 +96,7 @@ class AntiEntropy:
         self._changed = asyncio.Event()
         self._rounds: dict[int, asyncio.Task[None]] = {}
         self._seen_changes: dict[int, tuple[int, float]] = {}
-        self._known_damages: dict[int, tuple[Shard, int]] = {}
+        self._known_corruptions: dict[int, tuple[Shard, int]] = {}
         self.stale_replicas = StaleReplicas(node, storage)
         self._owned: dict[int, tuple[int, ...]] = {}
         self._owned_index = 0
@@ -131,8 +131,10 @@ class AntiEntropy:
         if self._detector.may_have_missed_writes():
             return False
         # Another thread may have found corruption that has not been reported to the schedule yet.
-        damages = self._damages(shard_id)
-        return (damages is None or damages == self._known_damages.get(shard_id)) and self._schedule.is_clean(shard_id)
+        damages = self._corruptions(shard_id)
+        return (damages is None or damages == self._known_corruptions.get(shard_id)) and self._schedule.is_clean(
+            shard_id
+        )
 
     def is_all_clean(self) -> bool:
         """Return True if all local replicas are up to date. The result may be slightly stale."""
@@ -153,15 +155,15 @@ class AntiEntropy:
         shard = None if self._storage.opened is None else self._storage.opened.shard(shard_id)
         return 0 if shard is None else self._schedule.settled_tombstone_version(shard_id, shard.tombstones())
 
-    def suspect_refusing(self, *shards: int) -> None:
+    def suspect_after_failed_write(self, *shards: int) -> None:
         """Mark replicas as suspect because they rejected a write or delete that other owners may have stored."""
         for shard_id in shards:
-            self._schedule.suspect_refusing(shard_id, self._now_s())
+            self._schedule.suspect_after_failed_write(shard_id, self._now_s())
         self._all_clean = self._schedule.all_clean()
 
     def on_damage(self, shard_id: int) -> None:
         """Schedule an immediate comparison of a shard in which a corrupt file was found."""
-        self._suspect_damaged([shard_id])
+        self._suspect_corrupt([shard_id])
         self._changed.set()
 
     def progress(self) -> list[Row]:
@@ -183,7 +185,7 @@ class AntiEntropy:
             error = f"stopped: {type(failure).__name__}"
             raise
         finally:
-            self._recent.end(progress, error if progress.brought_anything else "")
+            self._recent.end(progress, error if progress.received_data else "")
             self.counters["rows"] += progress.rows
             self.counters["bytes"] += progress.bytes
             self.counters["deletions"] += progress.tombstones
@@ -201,11 +203,11 @@ class AntiEntropy:
                 group.create_task(self.crashed_coordinators.run())
                 while True:
                     self._changed.clear()
-                    self._begin_rounds(group)
+                    self._start_rounds(group)
                     next_s = self._schedule.next_due_s()
-                    pause_s = _LONGEST_PAUSE_S if next_s is None else next_s - self._now_s()
+                    pause_s = _MAX_SLEEP_S if next_s is None else next_s - self._now_s()
                     try:
-                        async with asyncio.timeout(min(max(pause_s, _LEAST_PAUSE_S), until_beat_s(_LONGEST_PAUSE_S))):
+                        async with asyncio.timeout(min(max(pause_s, _MIN_SLEEP_S), until_next_period_s(_MAX_SLEEP_S))):
                             await self._changed.wait()
                     except TimeoutError:
                         pass
@@ -218,11 +220,11 @@ class AntiEntropy:
             try:
                 await self._node.metadata.barrier(_BARRIER_TIMEOUT_S)
             except DSDBError:
-                await asyncio.sleep(_LONGEST_PAUSE_S)
+                await asyncio.sleep(_MAX_SLEEP_S)
             else:
                 return
 
-    def _begin_rounds(self, group: asyncio.TaskGroup) -> None:
+    def _start_rounds(self, group: asyncio.TaskGroup) -> None:
         own, now_s = self._node.data_id, self._now_s()
         if own is None or self._storage.opened is None:
             return
@@ -241,7 +243,7 @@ class AntiEntropy:
             self._schedule.set_pairs(owned, now_s, seldom)
             self.digest_server.forget_except(owned)
             self._seen_changes = {one: seen for one, seen in self._seen_changes.items() if one in owned}
-            self._known_damages = {one: seen for one, seen in self._known_damages.items() if one in owned}
+            self._known_corruptions = {one: seen for one, seen in self._known_corruptions.items() if one in owned}
         self._may_forget_tombstones = self._no_stale_replicas(own)
         self.counters["unequal"] = self._schedule.unequal_count()
         self._all_clean = self._schedule.all_clean()
@@ -273,7 +275,7 @@ class AntiEntropy:
     async def _compare_all(self, node_id: int, shards: Sequence[int]) -> None:
         """Compare shards with one peer, in sequential batches. Never raises."""
         try:
-            for some in in_groups(shards, _SHARDS_AT_ONCE):
+            for some in in_groups(shards, _MAX_SHARDS_PER_REQUEST):
                 try:
                     await self._compare(node_id, some)
                 except DSDBError as error:
@@ -293,8 +295,8 @@ class AntiEntropy:
         places = [place for shard_id in shards if (place := self._node.shards.get(shard_id)) is not None]
         if peer is None or not places or self._node.data_id is None:
             return
-        self._suspect_damaged(place.shard.id for place in places)
-        comparisons = {place.shard.id: self._begin_comparison((place.shard.id, node_id)) for place in places}
+        self._suspect_corrupt(place.shard.id for place in places)
+        comparisons = {place.shard.id: self._start_comparison((place.shard.id, node_id)) for place in places}
         request = SummariesRequest(
             self._node.metadata.state.index,
             self._node.data_id,
@@ -304,8 +306,8 @@ class AntiEntropy:
         # Both nodes compute their totals at the same time.
         answering = asyncio.ensure_future(call)
         try:
-            own_totals = await self._own_totals(node_id, places, comparisons)
-            answer = decode_answer(await answering, SummariesAnswer, peer.tcp_addr)
+            own_totals = await self._local_totals(node_id, places, comparisons)
+            answer = decode_response(await answering, SummariesResponse, peer.tcp_addr)
         finally:
             answering.cancel()
             await asyncio.gather(answering, return_exceptions=True)
@@ -317,7 +319,7 @@ class AntiEntropy:
                 continue
             await self._repair_difference(place, node_id, own, other, answer.kept_bytes, comparisons[place.shard.id])
 
-    async def _own_totals(
+    async def _local_totals(
         self, node_id: int, places: Sequence[ShardPlace], comparisons: Mapping[int, _Comparison]
     ) -> dict[int, ReplicaTotals]:
         """Return the totals of the local replicas, skipping any replica that cannot be read."""
@@ -361,21 +363,21 @@ class AntiEntropy:
         result = comparison.result(pulled.shared_tombstones, own.took_s + pulled.took_s, equal=pulled.equal)
         self._schedule.record_result(pair, result, self._now_s())
 
-    def _suspect_damaged(self, shards: Iterable[int]) -> None:
+    def _suspect_corrupt(self, shards: Iterable[int]) -> None:
         """Mark replicas as suspect if corrupt files were found in them since the last call."""
         for shard_id in shards:
-            damages = self._damages(shard_id)
-            if damages is not None and self._known_damages.get(shard_id) != damages:
-                self._known_damages[shard_id] = damages
+            damages = self._corruptions(shard_id)
+            if damages is not None and self._known_corruptions.get(shard_id) != damages:
+                self._known_corruptions[shard_id] = damages
                 self._schedule.suspect(self._now_s(), shards={shard_id})
                 self._all_clean = False
 
-    def _damages(self, shard_id: int) -> tuple[Shard, int] | None:
+    def _corruptions(self, shard_id: int) -> tuple[Shard, int] | None:
         """Return a local shard and its number of corrupt files, or None if it has no corrupt files."""
         shard = None if self._storage.opened is None else self._storage.opened.shard(shard_id)
         return None if shard is None or not shard.damages else (shard, shard.damages)
 
-    def _begin_comparison(self, pair: tuple[int, int]) -> _Comparison:
+    def _start_comparison(self, pair: tuple[int, int]) -> _Comparison:
         below = 0 if self._schedule.needs_full_comparison(pair) else self._version_bound(pair[0])
         return _Comparison(Range(below=below), self._schedule.suspicions(pair))
 

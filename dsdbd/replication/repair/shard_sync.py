@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from dsdbd.meta.state.lookups import ShardPlace
     from dsdbd.replication.repair.puller import Puller
 
-_ON_THEIR_WAY_NS = 2_000_000_000
+_IN_FLIGHT_WINDOW_NS = 2_000_000_000
 """Versions older than this have reached nearly every reachable owner."""
 
 
@@ -42,7 +42,7 @@ class ShardSync:
     async def pull_settled(self, place: ShardPlace, from_node: int) -> int:
         """Pull all rows below a recent version, and return that version. Raises the same errors as ``pull``."""
         # Versions track the highest version seen, so one fast clock advances the versions of all nodes.
-        bound = max(self._node.clock.now_ns(), self._clock.last) - _ON_THEIR_WAY_NS
+        bound = max(self._node.clock.now_ns(), self._clock.last) - _IN_FLIGHT_WINDOW_NS
         await self._pull(place, from_node, Range(below=bound))
         return bound
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from dsdbd import limits
-from dsdbd.cluster.membership.peer_state import UNTOLD_S
+from dsdbd.cluster.membership.peer_state import NOT_REPORTED_S
 from dsdbd.replication.handoff.queue import FILE_AGE_S
 
 if TYPE_CHECKING:
@@ -44,11 +44,11 @@ class TombstoneGrace:
         if not others:
             return limits.LATE_BATCH_NS
         others_s = self._detector.max_hint_age_s(others)
-        if others_s == UNTOLD_S:
+        if others_s == NOT_REPORTED_S:
             return NEVER_NS
         return max(limits.LATE_BATCH_NS, int(max(others_s, hint_lifetime_s(self._node)) * 1e9))
 
     def machine_grace_ns(self) -> int:
         """Return the grace period for ages measured with the local clock, extended by how far that clock is ahead."""
         agreed_ns = self._detector.agreed_now_ns()
-        return NEVER_NS if agreed_ns is None else self.grace_ns() + max(0, self._node.clock.machine_ns() - agreed_ns)
+        return NEVER_NS if agreed_ns is None else self.grace_ns() + max(0, self._node.clock.host_ns() - agreed_ns)

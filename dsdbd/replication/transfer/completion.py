@@ -38,7 +38,7 @@ def may_complete(shard: Shard, replaces: int, compared: Collection[int], down: C
     return must <= set(compared)
 
 
-def may_answer(
+def may_serve(
     shard: Shard,
     replaces: int,
     compared: Collection[int],

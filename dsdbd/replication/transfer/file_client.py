@@ -14,10 +14,10 @@ import threading
 from typing import TYPE_CHECKING
 
 from dsdbd.cluster.rpc.channel import PeerUnreachable
-from dsdbd.cluster.rpc.message_codec import decode_answer, encode
+from dsdbd.cluster.rpc.message_codec import decode_response, encode
 from dsdbd.errors import CorruptData, DSDBError
-from dsdbd.replication.transfer.messages import FileEntry, Listing, ListRequest, SizesAnswer, SizesRequest, new_digest
-from dsdbd.storage.segment.file_digest import DIGEST_BYTES, PIECE_BYTES
+from dsdbd.replication.transfer.messages import FileEntry, Listing, ListRequest, SizesRequest, SizesResponse, new_digest
+from dsdbd.storage.segment.file_digest import DIGEST_BYTES, FILE_CHUNK_BYTES
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 
 _LIST_TIMEOUT_S = 120.0
 """The timeout for listing a shard's files, which is long because the owner first flushes its head."""
-_SILENCE_S = 30.0
+_IDLE_TIMEOUT_S = 30.0
 """The idle timeout for a file stream. On resume, the owner first rereads the skipped bytes to compute the digest."""
 _SIZES_TIMEOUT_S = 10.0
 _SYNC_BYTES = 16 << 20
@@ -43,7 +43,7 @@ async def listing(peers: PeerClient, address: str, shard_id: int) -> AsyncIterat
     """
     body = encode(ListRequest(shard_id))
     raw = await peers.call(address, "POST", "/internal/files", body, timeout_s=_LIST_TIMEOUT_S)
-    found = decode_answer(raw, Listing, address)
+    found = decode_response(raw, Listing, address)
     try:
         yield found
     finally:
@@ -77,23 +77,25 @@ async def fetch(
         path = f"/internal/files/{token}/{index}?offset={copy.size_bytes}"
         # If the owner goes down, pending calls are cancelled. The stream converts the cancellation to an error that
         # identifies the node, but only inside this block.
-        async with peers.stream(address, "GET", path, timeout_s=_SILENCE_S, piece_bytes=PIECE_BYTES) as stream:
-            came, connection = stream.take_over()
+        async with peers.stream(
+            address, "GET", path, timeout_s=_IDLE_TIMEOUT_S, piece_bytes=FILE_CHUNK_BYTES
+        ) as stream:
+            received, connection = stream.take_over()
             copy.receives_from(address, connection)
-            await asyncio.to_thread(copy.take, came)
-            left -= len(came)
+            await asyncio.to_thread(copy.take, received)
+            left -= len(received)
             while left > 0:
                 if connection is None:
                     piece = await anext(stream, b"")
                     if not piece:
-                        raise _ends_early(address)
+                        raise _truncated_error(address)
                     await loop.run_in_executor(threads, copy.take, piece)
                     size_bytes = len(piece)
                 else:
-                    size_bytes = await loop.run_in_executor(threads, copy.receive, min(left, PIECE_BYTES))
+                    size_bytes = await loop.run_in_executor(threads, copy.receive, min(left, FILE_CHUNK_BYTES))
                 left -= size_bytes
                 await pace(size_bytes)
-        await pace(len(came))
+        await pace(len(received))
         whole = await asyncio.to_thread(copy.is_whole)
     finally:
         copy.disconnect()
@@ -107,14 +109,14 @@ async def fetch(
     return copy.digest()
 
 
-async def sizes_at(peers: PeerClient, address: str, shard_ids: Iterable[int] = ()) -> SizesAnswer:
+async def sizes_at(peers: PeerClient, address: str, shard_ids: Iterable[int] = ()) -> SizesResponse:
     """Return the sizes of the given shards on a node, or of all its shards if ``shard_ids`` is empty.
 
     Raises PeerUnreachable or the node's error.
     """
     body = encode(SizesRequest(tuple(shard_ids)))
     raw = await peers.call(address, "POST", "/internal/sizes", body, timeout_s=_SIZES_TIMEOUT_S)
-    return decode_answer(raw, SizesAnswer, address)
+    return decode_response(raw, SizesResponse, address)
 
 
 class _PartialFile:
@@ -133,11 +135,11 @@ class _PartialFile:
         self._unsynced_bytes = 0
         self._address = ""
         self._connection: socket.socket | None = None
-        self._buffer = memoryview(bytearray(PIECE_BYTES))
+        self._buffer = memoryview(bytearray(FILE_CHUNK_BYTES))
         self.size_bytes = 0
         if self._file.seek(0, os.SEEK_END) > wanted_bytes:
             self._file.truncate(0)
-        while data := os.pread(self._file.fileno(), PIECE_BYTES, self.size_bytes):
+        while data := os.pread(self._file.fileno(), FILE_CHUNK_BYTES, self.size_bytes):
             self._digest.update(data)
             self.size_bytes += len(data)
 
@@ -150,25 +152,25 @@ class _PartialFile:
         """Set the connection that ``receive`` reads from. The connection is closed together with the file."""
         self._address, self._connection = address, connection
         if connection is not None:
-            connection.settimeout(_SILENCE_S)
+            connection.settimeout(_IDLE_TIMEOUT_S)
 
     def receive(self, size_bytes: int) -> int:
         """Receive and append ``size_bytes`` bytes, and return the count. Raises PeerUnreachable or OSError."""
         with self._lock:
-            came = 0
-            while came < size_bytes:
-                came += self._receive_some(self._buffer[came:size_bytes])
-            self._take(self._buffer[:came])
-            return came
+            received = 0
+            while received < size_bytes:
+                received += self._receive_some(self._buffer[received:size_bytes])
+            self._take(self._buffer[:received])
+            return received
 
     def _receive_some(self, space: memoryview) -> int:
         try:
-            came = 0 if self._connection is None else self._connection.recv_into(space)
+            received = 0 if self._connection is None else self._connection.recv_into(space)
         except OSError as error:
             raise PeerUnreachable(f"no answer from {self._address}: {error.strerror or error}", sent=True) from error
-        if not came:
-            raise _ends_early(self._address)
-        return came
+        if not received:
+            raise _truncated_error(self._address)
+        return received
 
     def take(self, data: bytes) -> None:
         """Append bytes from the stream, which consists of the file contents followed by the digest."""
@@ -213,5 +215,5 @@ class _PartialFile:
             self._file.close()
 
 
-def _ends_early(address: str) -> PeerUnreachable:
+def _truncated_error(address: str) -> PeerUnreachable:
     return PeerUnreachable(f"no answer from {address}: the file stream ended unexpectedly", sent=True)

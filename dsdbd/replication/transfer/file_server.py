@@ -17,14 +17,14 @@ import msgspec
 import structlog
 
 from dsdbd import limits
-from dsdbd.cluster.load.background_threads import gentle_threads
+from dsdbd.cluster.load.background_threads import low_priority_executor
 from dsdbd.cluster.shard_map import key_of
 from dsdbd.errors import NotFound, Overloaded, RequestError, ShardUnavailable
 from dsdbd.meta.state import lookups
 from dsdbd.replication.transfer.messages import FileEntry, Listing, new_digest, wire_sums
 from dsdbd.storage import ShardKey
 from dsdbd.storage.blocks.tombstone import encode_tombstones
-from dsdbd.storage.segment.file_digest import PIECE_BYTES
+from dsdbd.storage.segment.file_digest import FILE_CHUNK_BYTES
 
 if TYPE_CHECKING:
     import io
@@ -42,7 +42,7 @@ _READERS = 2
 """The number of threads that read file chunks for other nodes."""
 _LISTERS = 2
 """The number of threads that flush a shard's head before it is copied. Reads and writes continue during the flush."""
-_MOST_SUMS_BYTES = 32 << 20
+_MAX_LISTED_DIGEST_BYTES = 32 << 20
 """The size limit for row digests in a listing. For the remaining files, the receiver computes the digests."""
 
 
@@ -68,8 +68,8 @@ class FileServer:
         self._open: dict[str, _OpenListing] = {}
         self._opening = 0
         self._closing: set[asyncio.Task[None]] = set()
-        self._reading = gentle_threads(_READERS, "dsdb-copy")
-        self._listing = gentle_threads(_LISTERS, "dsdb-copy")
+        self._reading = low_priority_executor(_READERS, "dsdb-copy")
+        self._listing = low_priority_executor(_LISTERS, "dsdb-copy")
 
     async def list_files(self, shard_id: int) -> Listing:
         """Flush a shard's head and list its files, which are retained until ``close`` is called.
@@ -112,7 +112,7 @@ class FileServer:
             raise RequestError(f"offset {offset} is out of range for a file of {size} bytes")
         self._stop_lease(found)
         try:
-            async for piece in file_pieces(found.paths[index], size, offset, self._reading):
+            async for piece in file_chunks(found.paths[index], size, offset, self._reading):
                 yield piece
         finally:
             found.readers -= 1
@@ -168,7 +168,7 @@ def _hold_files(store: Store, key: ShardKey, start_ns: int, end_ns: int) -> _Ope
     with contextlib.ExitStack() as stack:
         listing = stack.enter_context(store.make_replica(key, start_ns, end_ns).files())
         paths = [one.path for one in listing.files]
-        entries, left_bytes = [], _MOST_SUMS_BYTES
+        entries, left_bytes = [], _MAX_LISTED_DIGEST_BYTES
         for one in listing.files:
             known = None if one.sums is None or left_bytes < 0 else wire_sums(one.sums)
             left_bytes -= 0 if known is None else len(known.places) + len(known.sums)
@@ -198,7 +198,7 @@ class _FileReader:
                 raise OSError(f"{self._path} is closed")
             if self._file is None:
                 self._file = self._path.open("rb", buffering=0)
-            data = self._file.read(min(PIECE_BYTES, end - self._at))
+            data = self._file.read(min(FILE_CHUNK_BYTES, end - self._at))
             if not data:
                 raise OSError(f"{self._path} was truncated while it was being read")
             self._at += len(data)
@@ -222,7 +222,7 @@ class _FileReader:
                 self._file.close()
 
 
-async def file_pieces(
+async def file_chunks(
     path: Path, size_bytes: int, offset: int, threads: Executor | None = None
 ) -> AsyncGenerator[bytes, None]:
     """Yield a file in chunks from ``offset``, then its digest. ``threads`` reads one chunk ahead."""

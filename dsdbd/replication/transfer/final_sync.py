@@ -13,7 +13,7 @@ import msgspec
 import structlog
 
 from dsdbd.cluster.metadata_catch_up import reach_index
-from dsdbd.cluster.rpc.message_codec import decode_answer, decode_request, encode
+from dsdbd.cluster.rpc.message_codec import decode_request, decode_response, encode
 from dsdbd.errors import DSDBError, ShardUnavailable
 from dsdbd.meta.state import lookups
 
@@ -29,9 +29,9 @@ log = structlog.get_logger("transfer")
 ABSORB_PATH = "/internal/absorb"
 ABSORB_OLDER_PATH = "/internal/absorb-older"
 """The final sync route for a shard of an outdated data directory (``older_copies``). Added in 0.3.0."""
-_ANSWER_S = 2.0
+_MAX_RESPONSE_DELAY_S = 2.0
 """The maximum time before responding to a final sync request. The sync continues, and the requester polls again."""
-_ASK_TIMEOUT_S = 10.0
+_REQUEST_TIMEOUT_S = 10.0
 _METADATA_TIMEOUT_S = 5.0
 
 
@@ -51,7 +51,7 @@ class FinalSyncRequest(msgspec.Struct, frozen=True, array_like=True):
     started_ns: int
 
 
-class FinalSyncAnswer(msgspec.Struct, frozen=True, array_like=True):
+class FinalSyncResponse(msgspec.Struct, frozen=True, array_like=True):
     """The response to a final sync request. ``holds_all`` is True if the owner has all of the requester's rows."""
 
     holds_all: bool
@@ -90,22 +90,22 @@ class FinalSync:
             pulling = self._sync.pull_since(place, peer, since) if since else self._sync.pull(place, peer)
             task = self._pulls[request] = asyncio.create_task(pulling)
             task.add_done_callback(lambda done: done.cancelled() or done.exception())
-        await asyncio.wait({task}, timeout=_ANSWER_S)
+        await asyncio.wait({task}, timeout=_MAX_RESPONSE_DELAY_S)
         if not task.done():
-            return encode(FinalSyncAnswer(holds_all=False))
+            return encode(FinalSyncResponse(holds_all=False))
         self._pulls.pop(request, None)
         task.result()
-        return encode(FinalSyncAnswer(holds_all=True))
+        return encode(FinalSyncResponse(holds_all=True))
 
 
-async def ask_for_final_sync(
+async def request_final_sync(
     node: LocalNode, owner: DataNode, shard_id: int, index: int, changes: int, path: str = ABSORB_PATH
 ) -> bool:
     """Ask an owner to pull a shard from this node, and return True once it has all rows. Raises DSDBError."""
     assert node.data_id is not None
     body = encode(FinalSyncRequest(shard_id, node.data_id, index, changes, node.started_ns))
-    raw = await node.peers.call(owner.tcp_addr, "POST", path, body, timeout_s=_ASK_TIMEOUT_S)
-    return decode_answer(raw, FinalSyncAnswer, owner.tcp_addr).holds_all
+    raw = await node.peers.call(owner.tcp_addr, "POST", path, body, timeout_s=_REQUEST_TIMEOUT_S)
+    return decode_response(raw, FinalSyncResponse, owner.tcp_addr).holds_all
 
 
 async def is_held_by_an_owner(
@@ -125,7 +125,7 @@ async def is_held_by_an_owner(
         if peer is None:
             continue
         try:
-            if await ask_for_final_sync(node, peer, shard_id, index, changes):
+            if await request_final_sync(node, peer, shard_id, index, changes):
                 return True
         except DSDBError as error:
             log.info("owner has not synced a moved shard yet", shard=shard_id, owner=owner, reason=error.message)

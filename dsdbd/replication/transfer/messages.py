@@ -69,7 +69,7 @@ class SizesRequest(msgspec.Struct, frozen=True, array_like=True):
     shard_ids: tuple[int, ...] = ()
 
 
-class SizesAnswer(msgspec.Struct, frozen=True, array_like=True):
+class SizesResponse(msgspec.Struct, frozen=True, array_like=True):
     """The size in bytes of each shard on a node, including rows that are still in memory."""
 
     sizes: dict[int, int]

@@ -24,8 +24,8 @@ from dsdbd.limits import LATE_BATCH_NS
 from dsdbd.meta.refusals import shard_list
 from dsdbd.meta.state import lookups
 from dsdbd.replication.repair.tombstone_grace import hint_lifetime_s
-from dsdbd.replication.transfer.final_sync import ABSORB_OLDER_PATH, ask_for_final_sync
-from dsdbd.system.clock import until_beat_s
+from dsdbd.replication.transfer.final_sync import ABSORB_OLDER_PATH, request_final_sync
+from dsdbd.system.clock import until_next_period_s
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -39,7 +39,7 @@ if TYPE_CHECKING:
 log = structlog.get_logger("transfer")
 _RETRY_S = 1.0
 _BARRIER_TIMEOUT_S = 5.0
-_SHARDS_AT_ONCE = 8
+_MAX_CONCURRENT_SHARDS = 8
 
 
 def trusted_since(node: LocalNode, storage: LocalStore, shard_id: int) -> int:
@@ -79,7 +79,7 @@ class OlderCopies:
                 except (DSDBError, OSError) as error:
                     self._failure = str(error)
                     log.info("older copy not handed over yet", reason=self._failure)
-            await asyncio.sleep(until_beat_s(_RETRY_S))
+            await asyncio.sleep(until_next_period_s(_RETRY_S))
 
     async def _resolve(self, store: Store) -> None:
         await self._node.metadata.barrier(_BARRIER_TIMEOUT_S)
@@ -100,7 +100,7 @@ class OlderCopies:
         await self._release([*gone, *last])
         self._failure = ""
         pulled: list[Shard] = []
-        for some in in_groups(waiting, _SHARDS_AT_ONCE):
+        for some in in_groups(waiting, _MAX_CONCURRENT_SHARDS):
             answers = await asyncio.gather(*(self._is_pulled(shard, place) for shard, place in some))
             pulled += [shard for (shard, _), answer in zip(some, answers, strict=True) if answer]
         # The owner that responded may have been removed in the meantime.
@@ -127,7 +127,7 @@ class OlderCopies:
                 continue
             try:
                 # Index and change count are constant: writes for a new replica must not restart the owner's pull.
-                return await ask_for_final_sync(node, peer, shard.shard_id, 0, 0, ABSORB_OLDER_PATH)
+                return await request_final_sync(node, peer, shard.shard_id, 0, 0, ABSORB_OLDER_PATH)
             except UnknownRoute:
                 # The owner is reachable, but runs an earlier release that cannot pull selectively.
                 return True

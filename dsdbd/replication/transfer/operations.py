@@ -18,7 +18,7 @@ from dsdbd.cluster.membership.admission import vote_loss
 from dsdbd.cluster.membership.closed_nodes import closed_nodes
 from dsdbd.cluster.membership.messages import LeaveRequest, encode
 from dsdbd.decoding import decode_json
-from dsdbd.errors import DSDBError, MembershipRefused, MetaRefused, NotFound, RequestError
+from dsdbd.errors import DSDBError, MembershipRejected, MetaRejected, NotFound, RequestError
 from dsdbd.meta.apply.handler import Context
 from dsdbd.meta.apply.moves import begin_moves, cancel_moves
 from dsdbd.meta.commands import CancelMoves, PauseNode, RemoveShardOwner, SetDraining
@@ -35,10 +35,10 @@ if TYPE_CHECKING:
     from dsdbd.cluster.membership.admission import Admission
     from dsdbd.cluster.membership.failure_detector import FailureDetector
     from dsdbd.meta.state.meta_state import DataNode, MetaNode, MetaState, Node, QueryNode, Tombstone
-    from dsdbd.replication.transfer.messages import SizesAnswer
+    from dsdbd.replication.transfer.messages import SizesResponse
 
 log = structlog.get_logger("transfer")
-_ASK_TIMEOUT_S = 3.0
+_REQUEST_TIMEOUT_S = 3.0
 _BARRIER_TIMEOUT_S = 5.0
 _ATTEMPTS = 4
 _DEAD_S = 10.0
@@ -64,14 +64,14 @@ class OperationRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 class StoredShards(msgspec.Struct, frozen=True):
     """The shard sizes reported by each reachable data node, and the IDs of the unreachable data nodes."""
 
-    by_node: dict[int, SizesAnswer]
+    by_node: dict[int, SizesResponse]
     down: frozenset[int]
 
     def shard_bytes(self) -> dict[int, int]:
         """Return the size in bytes of each shard's largest replica."""
         found: dict[int, int] = {}
-        for answer in self.by_node.values():
-            for shard_id, size in answer.sizes.items():
+        for response in self.by_node.values():
+            for shard_id, size in response.sizes.items():
                 found[shard_id] = max(size, found.get(shard_id, 0))
         return found
 
@@ -86,7 +86,7 @@ class Registrations(msgspec.Struct, frozen=True):
     left: bool
 
 
-class _Part(msgspec.Struct):
+class _NodeShards(msgspec.Struct):
     """The IDs of the shards that a data node owns or is receiving, and the number of shards moving off the node."""
 
     owned: set[int] = msgspec.field(default_factory=set)
@@ -107,43 +107,43 @@ class ShardOperations:
     async def nodes(self) -> list[dict[str, Any]]:
         """Return a JSON-serializable row for each node, with its state and shard counts."""
         state, stored = self._node.metadata.state, await self.stored_shards()
-        parts = _parts(state)
+        parts = _shards_by_node(state)
         dropped = {place.shard.id for entry in state.dropped for place in lookups.shards_of(entry.content)}
         silent = self._detector.down_reasons()
         rows: dict[str, dict[str, Any]] = {}
         for meta in state.meta_nodes:
             rows[meta.uuid] = {"meta_id": meta.id, "tcp_addr": meta.tcp_addr, "http_addr": "", "data_id": None}
-            rows[meta.uuid] |= self._place(meta)
+            rows[meta.uuid] |= self._zone_and_pause(meta)
         for data in state.data_nodes:
-            row = rows.setdefault(data.uuid, {"meta_id": None, "tcp_addr": data.tcp_addr, **self._place(data)})
+            row = rows.setdefault(data.uuid, {"meta_id": None, "tcp_addr": data.tcp_addr, **self._zone_and_pause(data)})
             row.update(data_id=data.id, http_addr=data.http_addr)
             row.update(self._shards_of(parts, data, stored, dropped))
         for query in state.query_nodes:
             rows[query.uuid] = {"meta_id": None, "tcp_addr": query.tcp_addr, "http_addr": query.http_addr}
-            rows[query.uuid] |= {"data_id": None, "query_id": query.id, **self._place(query)}
+            rows[query.uuid] |= {"data_id": None, "query_id": query.id, **self._zone_and_pause(query)}
         for row in rows.values():
             down = row["tcp_addr"] in silent or row["data_id"] in stored.down
             row["state"] = "down" if down else "draining" if row.get("draining") else "up"
         return list(rows.values())
 
-    def _place(self, one: Node) -> dict[str, Any]:
+    def _zone_and_pause(self, one: Node) -> dict[str, Any]:
         left_ns = max(0, one.paused_until_ns - self._node.clock.now_ns())
         return {"zone": one.zone, "paused_s": left_ns // 10**9}
 
     @staticmethod
     def _shards_of(
-        parts: Mapping[int, _Part], data: DataNode, stored: StoredShards, dropped: set[int]
+        parts: Mapping[int, _NodeShards], data: DataNode, stored: StoredShards, dropped: set[int]
     ) -> dict[str, Any]:
-        answer, part = stored.by_node.get(data.id), parts.get(data.id) or _Part()
-        sizes = {} if answer is None else answer.sizes
+        response, part = stored.by_node.get(data.id), parts.get(data.id) or _NodeShards()
+        sizes = {} if response is None else response.sizes
         return {
             "draining": data.draining,
             "shards": len(part.owned),
             "incoming": len(part.incoming),
             "leaving": part.leaving,
-            "former": None if answer is None else len(sizes.keys() - part.owned - part.incoming - dropped),
-            "bytes": None if answer is None else sum(sizes.values()),
-            "kept_bytes": None if answer is None else answer.kept_bytes,
+            "former": None if response is None else len(sizes.keys() - part.owned - part.incoming - dropped),
+            "bytes": None if response is None else sum(sizes.values()),
+            "kept_bytes": None if response is None else response.kept_bytes,
         }
 
     async def moves(self) -> list[dict[str, Any]]:
@@ -151,9 +151,9 @@ class ShardOperations:
         state = self._node.metadata.state
         assigned = [(place, one) for place in lookups.stored_shards(state) for one in place.shard.incoming]
         receivers = sorted({one.node for _, one in assigned})
-        answers = await asyncio.gather(*(self._progress_of(state, receiver) for receiver in receivers))
-        reported = {(row["to"], row["shard"]): row for rows in answers for row in rows if not row["ended_ns"]}
-        silent = {one: self._silence(one) for one in receivers}
+        responses = await asyncio.gather(*(self._progress_of(state, receiver) for receiver in receivers))
+        reported = {(row["to"], row["shard"]): row for rows in responses for row in rows if not row["ended_ns"]}
+        silent = {one: self._unreachable_message(one) for one in receivers}
         return [
             reported.get((one.node, place.shard.id))
             or {
@@ -173,7 +173,7 @@ class ShardOperations:
             for place, one in assigned
         ]
 
-    def _silence(self, data_id: int) -> str:
+    def _unreachable_message(self, data_id: int) -> str:
         """Return an error message if a transfer's target node is unreachable, and an empty string otherwise."""
         return f"data node {data_id} is unreachable" if self._detector.is_down(data_id) else ""
 
@@ -182,7 +182,7 @@ class ShardOperations:
         if peer is None:
             return []
         try:
-            raw = await self._node.peers.call(peer.tcp_addr, "GET", "/internal/transfers", timeout_s=_ASK_TIMEOUT_S)
+            raw = await self._node.peers.call(peer.tcp_addr, "GET", "/internal/transfers", timeout_s=_REQUEST_TIMEOUT_S)
             return decode_json(raw, list[dict[str, Any]])
         except (DSDBError, msgspec.MsgspecError):
             # The transfer continues, or waits for the node to recover. It is listed without progress details.
@@ -191,11 +191,13 @@ class ShardOperations:
     async def stored_shards(self) -> StoredShards:
         """Fetch the shard sizes from all reachable data nodes concurrently."""
         nodes = self._node.metadata.state.data_nodes
-        answers = await asyncio.gather(*(self._sizes_at(node) for node in nodes if not self._detector.is_down(node.id)))
-        by_node = {data_id: answer for data_id, answer in answers if answer is not None}
+        responses = await asyncio.gather(
+            *(self._sizes_at(node) for node in nodes if not self._detector.is_down(node.id))
+        )
+        by_node = {data_id: response for data_id, response in responses if response is not None}
         return StoredShards(by_node, frozenset(node.id for node in nodes) - by_node.keys())
 
-    async def _sizes_at(self, node: DataNode) -> tuple[int, SizesAnswer | None]:
+    async def _sizes_at(self, node: DataNode) -> tuple[int, SizesResponse | None]:
         try:
             return node.id, await file_client.sizes_at(self._node.peers, node.tcp_addr)
         except DSDBError:
@@ -220,12 +222,12 @@ class ShardOperations:
         if request.op == "rebalance":
             return move_plans.plan_rebalance(state, sizes, down, closed=closed)
         registrations = self._registrations(request.node)
-        refusals = tuple(self._vote_refusals(registrations, down)) if request.op in ("remove", "replace") else ()
+        refusals = tuple(self._quorum_blockers(registrations, down)) if request.op in ("remove", "replace") else ()
         if request.op in ("pause", "resume"):
-            return move_plans.MovePlan(refusals=_pause_refusals(state, request))
+            return move_plans.MovePlan(refusals=_pause_blockers(state, request))
         if registrations.data is None:
             if request.op != "remove" and not (request.op == "replace" and registrations.left):
-                raise _stores_nothing(request.node)
+                raise _not_a_data_node(request.node)
             # No shards remain to be moved. At most, the node still has to be removed as a voter.
             return move_plans.MovePlan(refusals=refusals)
         data_id = registrations.data.id
@@ -280,8 +282,8 @@ class ShardOperations:
             return []
         registrations = self._registrations(request.node)
         data = registrations.data
-        alone = "" if data is None else pauses.only_here(self._node.metadata.state, data.id, down)
-        votes = self._vote_refusals(registrations, down) if len(self._node.metadata.state.meta_nodes) > 1 else []
+        alone = "" if data is None else pauses.unreadable_shards_warning(self._node.metadata.state, data.id, down)
+        votes = self._quorum_blockers(registrations, down) if len(self._node.metadata.state.meta_nodes) > 1 else []
         return [*([alone] if alone else ()), *votes]
 
     def _leaving(self, request: OperationRequest) -> list[tuple[Node, str]]:
@@ -299,8 +301,8 @@ class ShardOperations:
 
     @staticmethod
     def _seconds(stored: StoredShards, node_id: int, size_bytes: int) -> float:
-        answer = stored.by_node.get(node_id)
-        return size_bytes / ((answer.rate_bytes_per_s if answer is not None else 0) or _ASSUMED_BYTES_PER_S)
+        response = stored.by_node.get(node_id)
+        return size_bytes / ((response.rate_bytes_per_s if response is not None else 0) or _ASSUMED_BYTES_PER_S)
 
     def _registrations(self, number: int) -> Registrations:
         """Return all registrations of the node that has, or previously had, the given ID. Raises NotFound."""
@@ -320,10 +322,10 @@ class ShardOperations:
     def _data_id(self, number: int) -> int:
         data = self._registrations(number).data
         if data is None:
-            raise _stores_nothing(number)
+            raise _not_a_data_node(number)
         return data.id
 
-    def _vote_refusals(self, registrations: Registrations, down: frozenset[int]) -> list[str]:
+    def _quorum_blockers(self, registrations: Registrations, down: frozenset[int]) -> list[str]:
         """Return the reasons why the node cannot be removed as a voter. ``down`` lists unreachable data nodes."""
         meta, voters = registrations.meta, tuple(one.tcp_addr for one in self._node.metadata.state.meta_nodes)
         if meta is None:
@@ -341,12 +343,12 @@ class ShardOperations:
         """Start or resume an operation. ``remove`` also removes the node once it has no shards left.
 
         Returns the result of ``plan`` plus ``done``, which is True if no work or transfers remain. Raises
-        MembershipRefused if the plan is rejected, or any error of a metadata change.
+        MembershipRejected if the plan is rejected, or any error of a metadata change.
         """
         for _ in range(_ATTEMPTS - 1):
             try:
                 return await self._apply(request)
-            except MetaRefused as error:
+            except MetaRejected as error:
                 # Another operation or a leader job changed the metadata concurrently, so plan again.
                 log.info("shard operation planned again", op=request.op, node=request.node, reason=error.message)
         return await self._apply(request)
@@ -356,7 +358,7 @@ class ShardOperations:
         stored = await self.stored_shards()
         state, plan = self._node.metadata.state, self._plan(request, stored)
         if plan.refusals:
-            raise MembershipRefused("; ".join(plan.refusals))
+            raise MembershipRejected("; ".join(plan.refusals))
         await self._mark(request)
         for command in plan.commands():
             await self._node.metadata.propose(command)
@@ -413,18 +415,18 @@ class ShardOperations:
         """Return True if a node has no shards or hints that are still needed. A dead node's files are ignored."""
         if lookups.shards_owned(self._node.metadata.state, data.id):
             return False
-        answer = stored.by_node.get(data.id)
-        if answer is None:
+        response = stored.by_node.get(data.id)
+        if response is None:
             return is_dead(self._detector.down_for_s(data.id))
         # The files of a moved shard are retained until an owner confirms that it has all their rows.
-        return not (answer.kept_bytes or answer.sizes.keys() & self._node.shards.all().keys())
+        return not (response.kept_bytes or response.sizes.keys() & self._node.shards.all().keys())
 
     async def _remove_registrations(self, request: OperationRequest) -> None:
         """Remove a node's registrations, data role first, because a node that is only a meta node is still valid."""
         for node, role in self._leaving(request):
             try:
                 await self._membership.leave(encode(LeaveRequest(node.id, role)), forwarded=False)
-            except (MembershipRefused, MetaRefused):
+            except (MembershipRejected, MetaRejected):
                 # The leader also removes drained nodes, and may already have removed this node.
                 await self._node.metadata.barrier(_BARRIER_TIMEOUT_S)
                 if (node.id, role) in ((one.id, left) for one, left in self._leaving(request)):
@@ -439,9 +441,9 @@ def is_dead(down_since_s: float | None) -> bool:
     return down_since_s is not None and down_since_s >= _DEAD_S
 
 
-def _parts(state: MetaState) -> dict[int, _Part]:
+def _shards_by_node(state: MetaState) -> dict[int, _NodeShards]:
     """Return the shard assignments of each data node. Transfers of dropped shards are included."""
-    parts: defaultdict[int, _Part] = defaultdict(_Part)
+    parts: defaultdict[int, _NodeShards] = defaultdict(_NodeShards)
     for place in lookups.all_shards(state):
         for owner in place.shard.owners:
             parts[owner].owned.add(place.shard.id)
@@ -479,12 +481,12 @@ def _plan_add(
     return share._replace(moves=(*moves, *share.moves), sizes=(*(size for _, size in wanted), *share.sizes))
 
 
-def _pause_refusals(state: MetaState, request: OperationRequest) -> tuple[str, ...]:
+def _pause_blockers(state: MetaState, request: OperationRequest) -> tuple[str, ...]:
     pauses.pause_s(request.duration)
     if state.feature_level >= 2:
         return ()
     return ("some nodes run an earlier version that does not support pausing; upgrade all nodes first",)
 
 
-def _stores_nothing(number: int) -> RequestError:
+def _not_a_data_node(number: int) -> RequestError:
     return RequestError(f"node {number} is not a data node, so shards cannot be moved to or from it")

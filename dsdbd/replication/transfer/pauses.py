@@ -43,7 +43,7 @@ def time_left(seconds: float) -> str:
     return text.removesuffix("0m") if text.endswith("h0m") else text
 
 
-def only_here(state: MetaState, data_id: int, down: Collection[int]) -> str:
+def unreadable_shards_warning(state: MetaState, data_id: int, down: Collection[int]) -> str:
     """Return a warning about shards that are unreadable while a data node is down, or an empty string."""
     found = [
         place.shard.id

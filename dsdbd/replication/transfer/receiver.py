@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any
 
 import structlog
 
-from dsdbd.cluster.load.background_threads import gentle_threads
+from dsdbd.cluster.load.background_threads import low_priority_executor
 from dsdbd.cluster.load.backoff import Backoff
 from dsdbd.cluster.load.rate_limiter import RateLimiter
 from dsdbd.cluster.shard_map import key_of
@@ -26,11 +26,11 @@ from dsdbd.replication.transfer import file_client
 from dsdbd.replication.transfer.completion import copy_sources, may_complete, owners_needed_for_copy, too_few_compared
 from dsdbd.replication.transfer.messages import sums_of
 from dsdbd.replication.transfer.progress import CANCELLED, COMPARING, COPYING, DONE, FAILED, WAITING, MoveProgress
-from dsdbd.replication.transfer.takeover import TakeoverRunner, from_each
+from dsdbd.replication.transfer.takeover import TakeoverRunner, gather_by_owner
 from dsdbd.replication.transfer.workspace import Workspace, remove_leftovers
 from dsdbd.storage import ShardKey
 from dsdbd.storage.blocks.tombstone import decode_tombstones
-from dsdbd.storage.compaction.merge import has_room
+from dsdbd.storage.compaction.merge import has_disk_space
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -48,12 +48,12 @@ if TYPE_CHECKING:
 
 log = structlog.get_logger("transfer")
 _BARRIER_TIMEOUT_S = 5.0
-_COMPARE_AGAIN_S = 0.3
+_COMPARISON_RETRY_DELAY_S = 0.3
 """The delay between comparisons while a new replica is still incomplete."""
-_COMPARISONS = 20
+_MAX_COMPARISONS = 20
 """The maximum number of unsuccessful comparisons before a transfer restarts from the file copy phase."""
 _FREE_SPACE_CHECK_S = 1.0
-_RECENT = 50
+_MAX_FINISHED_TRANSFERS = 50
 """The number of finished transfers that are still reported."""
 
 
@@ -87,10 +87,10 @@ class ShardReceiver:
         self._peer_back = asyncio.Event()
         """Set, and then replaced, when a peer becomes reachable again, so that failed transfers are retried."""
         self._slots = asyncio.Semaphore(self._config.max_shards)
-        self._receiving = gentle_threads(self._config.max_shards, "dsdb-copy")
+        self._receiving = low_priority_executor(self._config.max_shards, "dsdb-copy")
         self._tasks: dict[int, asyncio.Task[None]] = {}
         self._running: dict[int, MoveProgress] = {}
-        self._recent: deque[MoveProgress] = deque(maxlen=_RECENT)
+        self._recent: deque[MoveProgress] = deque(maxlen=_MAX_FINISHED_TRANSFERS)
         self.counters = dict.fromkeys(("shards", "files", "bytes", "failures"), 0)
         if node.config.data.enabled:
             node.statistics.register("transfer", self.counters)
@@ -241,7 +241,7 @@ class ShardReceiver:
             if full:
                 with contextlib.suppress(OSError):
                     data = self._node.config.data
-                    if has_room(data.dir, progress.total_bytes - progress.done_bytes, data.reserve_bytes):
+                    if has_disk_space(data.dir, progress.total_bytes - progress.done_bytes, data.reserve_bytes):
                         return True
         return False
 
@@ -334,7 +334,7 @@ class ShardReceiver:
     ) -> tuple[Path, bytes]:
         """Download one listed file, and return its path and digest."""
         entry, source = listing.files[index], progress.from_node
-        if not has_room(work.directory, entry.size_bytes, self._node.config.data.reserve_bytes):
+        if not has_disk_space(work.directory, entry.size_bytes, self._node.config.data.reserve_bytes):
             raise DiskFull(
                 f"not enough disk space for {entry.size_bytes} bytes of shard {progress.shard_id} in {work.directory}"
             )
@@ -361,13 +361,13 @@ class ShardReceiver:
         """
         bounds: dict[int, int] = {}
         failure: DSDBError | None = None
-        for _ in range(_COMPARISONS):
+        for _ in range(_MAX_COMPARISONS):
             place = self._place(place.shard.id)
             fresh = [owner for owner in self._reachable_owners(place) if owner not in bounds]
-            settled, failed = await from_each({owner: self._sync.pull_settled(place, owner) for owner in fresh})
+            settled, failed = await gather_by_owner({owner: self._sync.pull_settled(place, owner) for owner in fresh})
             bounds.update(settled)
             known = [owner for owner in self._reachable_owners(place) if owner in bounds]
-            compared, failed_late = await from_each(
+            compared, failed_late = await gather_by_owner(
                 {owner: self._sync.pull_since(place, owner, bounds[owner]) for owner in known}
             )
             now_failed = failed_late or failed
@@ -379,7 +379,7 @@ class ShardReceiver:
                 progress.error = ""
                 self._takeover.prepare(place.shard, progress.replaces, bounds)
                 return
-            await asyncio.sleep(_COMPARE_AGAIN_S)
+            await asyncio.sleep(_COMPARISON_RETRY_DELAY_S)
         raise failure or ShardUnavailable(too_few_compared(place.shard, compared, down, needed))
 
     def _reachable_owners(self, place: ShardPlace) -> list[int]:

@@ -59,17 +59,17 @@ class ShardCleanup:
         while True:
             await self._next_run()
             if self._storage.waiting:
-                await self._run_again_in(_RETRY_S)
+                await self._retry_after(_RETRY_S)
                 continue
             try:
                 await self._remove_dropped()
                 await self._remove_moved()
             except NoLeader:
-                await self._run_again_in(_RETRY_S)
+                await self._retry_after(_RETRY_S)
             except (DSDBError, OSError) as error:
                 # The files remain, and the next run retries.
                 log.error("cannot remove files of dropped or moved shards", reason=str(error))
-                await self._run_again_in(_RETRY_S)
+                await self._retry_after(_RETRY_S)
 
     async def _next_run(self) -> None:
         """Wait for the next metadata change, or for a timeout if shards were removed recently.
@@ -85,7 +85,7 @@ class ShardCleanup:
         await asyncio.sleep(_SETTLE_S)
         self._changed.clear()
 
-    async def _run_again_in(self, pause_s: float) -> None:
+    async def _retry_after(self, pause_s: float) -> None:
         await asyncio.sleep(pause_s)
         self._changed.set()
 
@@ -143,7 +143,7 @@ class ShardCleanup:
             log.info("files of moved shards removed", shards=removed)
         if removed < len(moved):
             self._waiting += 1
-            await self._run_again_in(_BACKOFF.pause_s(self._waiting))
+            await self._retry_after(_BACKOFF.pause_s(self._waiting))
 
     def _remove_confirmed(self, store: Store, shard: Shard, changes: int) -> int:
         """Remove a moved shard, or quarantine it if it has corrupt files that the owner could not pull. Blocks."""

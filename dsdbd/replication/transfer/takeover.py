@@ -21,7 +21,7 @@ import structlog
 from dsdbd.errors import DSDBError
 from dsdbd.meta.state import lookups
 from dsdbd.replication.takeovers import PendingTakeover
-from dsdbd.replication.transfer.completion import may_answer
+from dsdbd.replication.transfer.completion import may_serve
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Mapping
@@ -35,7 +35,7 @@ if TYPE_CHECKING:
 
 log = structlog.get_logger("transfer")
 _Result = TypeVar("_Result")
-_FORMER_OWNER_TIMEOUT_S = 10.0
+_PREVIOUS_OWNER_TIMEOUT_S = 10.0
 """How long a takeover waits for a failing previous owner.
 
 Rows that exist only on that owner are pulled when it recovers. The timeout does not apply to writes that a majority
@@ -86,14 +86,14 @@ class TakeoverRunner:
     async def _run(self, shard_id: int, takeover: PendingTakeover) -> None:
         try:
             try:
-                async with asyncio.timeout(_FORMER_OWNER_TIMEOUT_S):
+                async with asyncio.timeout(_PREVIOUS_OWNER_TIMEOUT_S):
                     await self._sync_until_complete(shard_id, takeover)
             except TimeoutError:
                 takeover.overdue = True
                 log.warning("former owner does not deliver its last writes", shard=shard_id)
                 while True:
                     with contextlib.suppress(TimeoutError):
-                        async with asyncio.timeout(_FORMER_OWNER_TIMEOUT_S):
+                        async with asyncio.timeout(_PREVIOUS_OWNER_TIMEOUT_S):
                             await self._sync_until_complete(shard_id, takeover)
                             return
         except Exception:
@@ -116,7 +116,7 @@ class TakeoverRunner:
             return True
         removed = {one for one in takeover.shard.owners if lookups.data_node(state, one) is None}
         unreachable = removed | self._detector.down()
-        return may_answer(
+        return may_serve(
             takeover.shard, takeover.replaces, takeover.synced, unreachable, removed, overdue=takeover.overdue
         )
 
@@ -131,7 +131,7 @@ class TakeoverRunner:
         ]
         if place is None:
             return
-        _, failure = await from_each({owner: self._sync_from(place, owner, takeover) for owner in asked})
+        _, failure = await gather_by_owner({owner: self._sync_from(place, owner, takeover) for owner in asked})
         if failure is not None:
             log.info("cannot pull from a former owner", shard=shard_id, reason=failure.message)
 
@@ -143,7 +143,7 @@ class TakeoverRunner:
         takeover.synced.add(owner)
 
 
-async def from_each(asked: Mapping[int, Awaitable[_Result]]) -> tuple[dict[int, _Result], DSDBError | None]:
+async def gather_by_owner(asked: Mapping[int, Awaitable[_Result]]) -> tuple[dict[int, _Result], DSDBError | None]:
     """Await one call per owner concurrently, and return the successful results and the last error, if any."""
     results = await asyncio.gather(*asked.values(), return_exceptions=True)
     found: dict[int, _Result] = {}

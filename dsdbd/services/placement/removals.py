@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 import structlog
 
-from dsdbd.errors import MembershipRefused
+from dsdbd.errors import MembershipRejected
 from dsdbd.meta.state import lookups
 from dsdbd.replication.transfer.operations import OperationRequest, ShardOperations
 from dsdbd.services.leader_job import LeaderJob
@@ -28,7 +28,7 @@ class Removals(LeaderJob):
 
     def __init__(self, node: LocalNode, detector: FailureDetector, membership: Admission) -> None:
         self._operations = ShardOperations(node, detector, membership)
-        self._told: dict[int, str] = {}
+        self._logged_reasons: dict[int, str] = {}
         super().__init__(node, detector, _INTERVAL_S)
 
     def has_work(self) -> bool:
@@ -43,14 +43,14 @@ class Removals(LeaderJob):
     async def run_once(self) -> None:
         """Remove drained nodes. A voter that is needed for quorum remains until it can be removed safely."""
         ready = self._ready()
-        self._told = {node_id: reason for node_id, reason in self._told.items() if node_id in ready}
+        self._logged_reasons = {node_id: reason for node_id, reason in self._logged_reasons.items() if node_id in ready}
         for node_id in ready:
             try:
                 done = (await self._operations.apply(OperationRequest("remove", node_id)))["done"]
-            except MembershipRefused as error:
-                if self._told.get(node_id) != error.message:
+            except MembershipRejected as error:
+                if self._logged_reasons.get(node_id) != error.message:
                     log.warning("node cannot leave yet", data_node=node_id, reason=error.message)
-                self._told[node_id] = error.message
+                self._logged_reasons[node_id] = error.message
                 continue
             if done:
                 self.counters["nodesRemoved"] += 1

@@ -42,7 +42,7 @@ def dead_receivers(state: MetaState, gone: Collection[int]) -> list[int]:
     return sorted(receivers & {*gone})
 
 
-def has_missing_copies(state: MetaState, gone: Collection[int], closed: Collection[int] = ()) -> bool:
+def has_missing_replicas(state: MetaState, gone: Collection[int], closed: Collection[int] = ()) -> bool:
     """Return True if a re-replication plan may have work to do, treating the nodes in ``gone`` as lost.
 
     ``closed`` lists other nodes that currently accept no new replicas. A shard that is under-replicated, or has a
@@ -70,7 +70,7 @@ def has_missing_copies(state: MetaState, gone: Collection[int], closed: Collecti
     return False
 
 
-def has_surplus_copies(state: MetaState, whole: Collection[int]) -> bool:
+def has_surplus_replicas(state: MetaState, whole: Collection[int]) -> bool:
     """Return True if a shard has more replicas on the up-to-date nodes in ``whole`` than its replication factor."""
     return any(
         len(place.shard.owners) > place.policy.replica_n
@@ -80,7 +80,7 @@ def has_surplus_copies(state: MetaState, whole: Collection[int]) -> bool:
     )
 
 
-def has_crowded_copies(state: MetaState, down: Collection[int], closed: Collection[int] = ()) -> bool:
+def has_zone_imbalance(state: MetaState, down: Collection[int], closed: Collection[int] = ()) -> bool:
     """Return True if a shard's replicas can be spread more evenly across zones.
 
     That requires a zone with fewer replicas of the shard and a node that accepts new replicas. Shards with an
@@ -106,14 +106,14 @@ def has_crowded_copies(state: MetaState, down: Collection[int], closed: Collecti
     return False
 
 
-def room_for_moves(state: MetaState, down: Collection[int], per_node: int = RESTORES_PER_NODE) -> int:
+def free_transfer_slots(state: MetaState, down: Collection[int], per_node: int = RESTORES_PER_NODE) -> int:
     """Return how many more transfers may be assigned. The limit lets later assignments adapt to cluster changes."""
     taking = sum(1 for node in state.data_nodes if not node.draining and node.id not in down)
     under_way = sum(len(place.shard.incoming) for place in lookups.stored_shards(state))
     return max(0, taking * per_node - under_way)
 
 
-def next_copies(sizes: Sequence[int], room: int) -> int:
+def transfers_to_assign(sizes: Sequence[int], room: int) -> int:
     """Return how many planned transfers to assign now: ``room``, or more if their ``sizes`` are small."""
     total, count = 0, 0
     for size_bytes in sizes[: room * _SMALL_FACTOR]:

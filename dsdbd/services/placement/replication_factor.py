@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
 log = structlog.get_logger("replication")
 _INTERVAL_S = 5.0
-_LEAST_INTERVAL_S = 0.2
+_MIN_INTERVAL_S = 0.2
 _MAX_REMOVALS = 100
 """The maximum number of surplus replicas removed per run, so that their nodes can continue to serve requests."""
 _DRAIN_GRACE_S = 30.0
@@ -50,11 +50,11 @@ class ReplicationFactor(LeaderJob):
         self._repair = repair
         self._grace_s = node.config.cluster.restore_grace_s
         # Check more often if the grace period is short, because the administrator then expects a prompt effect.
-        interval_s = _INTERVAL_S if not self._grace_s else max(_LEAST_INTERVAL_S, min(_INTERVAL_S, self._grace_s / 4))
+        interval_s = _INTERVAL_S if not self._grace_s else max(_MIN_INTERVAL_S, min(_INTERVAL_S, self._grace_s / 4))
         super().__init__(node, detector, interval_s)
         self._cap = node.config.meta.retention_autocreate_max_replicas
         self._drained_since_s: dict[int, float] = {}
-        self._told: tuple[str, ...] = ()
+        self._logged_reasons: tuple[str, ...] = ()
 
     def has_work(self) -> bool:
         """Return True if a replication factor must be raised, or replicas must be added, removed or moved."""
@@ -63,9 +63,9 @@ class ReplicationFactor(LeaderJob):
         gone, closed, down = self._lost_nodes(), self._closed_nodes(), self._detector.down()
         return (
             replica_counts.replication_to_raise(state, self._cap) is not None
-            or (self._may_assign() and replica_counts.has_missing_copies(state, gone, closed))
-            or (self._may_assign() and replica_counts.has_surplus_copies(state, self._complete_nodes()))
-            or (self._may_assign() and replica_counts.has_crowded_copies(state, down, closed))
+            or (self._may_assign() and replica_counts.has_missing_replicas(state, gone, closed))
+            or (self._may_assign() and replica_counts.has_surplus_replicas(state, self._complete_nodes()))
+            or (self._may_assign() and replica_counts.has_zone_imbalance(state, down, closed))
             or bool(replica_counts.dead_receivers(state, gone))
         )
 
@@ -82,12 +82,12 @@ class ReplicationFactor(LeaderJob):
         if not self._may_assign():
             return
         # Each step rereads the metadata, which the previous step may have changed.
-        if replica_counts.has_missing_copies(self._node.metadata.state, self._lost_nodes(), self._closed_nodes()):
-            await self._assign_copies()
-        if replica_counts.has_surplus_copies(self._node.metadata.state, self._complete_nodes()):
+        if replica_counts.has_missing_replicas(self._node.metadata.state, self._lost_nodes(), self._closed_nodes()):
+            await self._assign_replicas()
+        if replica_counts.has_surplus_replicas(self._node.metadata.state, self._complete_nodes()):
             await self._remove_surplus()
-        if replica_counts.has_crowded_copies(self._node.metadata.state, self._detector.down(), self._closed_nodes()):
-            await self._move_apart()
+        if replica_counts.has_zone_imbalance(self._node.metadata.state, self._detector.down(), self._closed_nodes()):
+            await self._spread_across_zones()
 
     async def _remove_surplus(self) -> None:
         """Remove replicas beyond the replication factor. A node deletes its files once an owner has all its points."""
@@ -100,16 +100,16 @@ class ReplicationFactor(LeaderJob):
                 self.counters["copiesGivenUp"] += 1
         log.info("surplus replicas removed", copies=len(freed), waiting=len(plan.removals) - len(freed))
 
-    async def _assign_copies(self) -> None:
+    async def _assign_replicas(self) -> None:
         """Assign missing replicas to nodes, up to the limit on concurrent transfers."""
         sizes = await self._sizes()
         state, down, gone = self._node.metadata.state, self._detector.down(), self._lost_nodes()
-        room = replica_counts.room_for_moves(state, down)
+        room = replica_counts.free_transfer_slots(state, down)
         plan = await asyncio.to_thread(move_plans.plan_restore, state, sizes, down, gone, closed=self._closed_nodes())
-        if plan.refusals and plan.refusals != self._told:
+        if plan.refusals and plan.refusals != self._logged_reasons:
             log.error("missing replicas cannot be restored", reason="; ".join(plan.refusals))
-        self._told = plan.refusals
-        ordered = plan.first(replica_counts.next_copies(plan.sizes, room))
+        self._logged_reasons = plan.refusals
+        ordered = plan.first(replica_counts.transfers_to_assign(plan.sizes, room))
         for command in ordered.commands():
             if await self.propose(command):
                 self.counters["copiesOrdered"] += len(command.moves)
@@ -123,10 +123,10 @@ class ReplicationFactor(LeaderJob):
             if await self.propose(RemoveShardOwner(shard_id, owner)):
                 self.counters["copiesGivenUp"] += 1
 
-    async def _move_apart(self) -> None:
+    async def _spread_across_zones(self) -> None:
         """Move replicas that unnecessarily share a zone, with at most one transfer per node at a time."""
         state, down = self._node.metadata.state, self._detector.down()
-        if not (room := replica_counts.room_for_moves(state, down, per_node=1)):
+        if not (room := replica_counts.free_transfer_slots(state, down, per_node=1)):
             return
         plan = await asyncio.to_thread(
             move_plans.plan_spread, state, await self._sizes(), down, closed=self._closed_nodes()

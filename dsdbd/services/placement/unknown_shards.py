@@ -22,7 +22,7 @@ from dsdbd.influxql.format.expressions import quote_identifier
 from dsdbd.meta.refusals import shard_list
 from dsdbd.meta.state import AUTOGEN
 from dsdbd.meta.state.lookups import stored_names
-from dsdbd.system.clock import until_beat_s
+from dsdbd.system.clock import until_next_period_s
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -35,7 +35,7 @@ if TYPE_CHECKING:
     from dsdbd.storage import Shard, ShardKey
 
 log = structlog.get_logger("services")
-_LOOK_S = 2.0
+_CHECK_INTERVAL_S = 2.0
 _BARRIER_TIMEOUT_S = 5.0
 _MAX_SUGGESTED_REPLICAS = 3
 
@@ -67,13 +67,13 @@ class UnknownShards:
     async def run(self) -> None:
         """Rewrite the points of each lost shard whose retention policy exists, until cancelled."""
         while True:
-            await asyncio.sleep(until_beat_s(_LOOK_S))
+            await asyncio.sleep(until_next_period_s(_CHECK_INTERVAL_S))
             for shard in self._found():
                 if not self._node.metadata.has_leader() or not self._is_due(shard):
                     continue
                 try:
                     await self._node.metadata.barrier(_BARRIER_TIMEOUT_S)
-                    await self._write_again(shard)
+                    await self._rewrite(shard)
                 except (DSDBError, OSError) as error:
                     self._failures[shard.shard_id] = str(error)
                     log.info("points of a former shard wait", shard=shard.shard_id, reason=str(error))
@@ -87,7 +87,7 @@ class UnknownShards:
         rejection = self._rejections.get(shard.shard_id)
         return target is not None and (rejection is None or not rejection.applies_to(target[1]))
 
-    async def _write_again(self, shard: Shard) -> None:
+    async def _rewrite(self, shard: Shard) -> None:
         target = _target_of(self._node.metadata.state, shard.key)
         if target is None:
             return

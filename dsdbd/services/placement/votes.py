@@ -34,7 +34,7 @@ class Votes(LeaderJob):
     def __init__(self, node: LocalNode, detector: FailureDetector, voters: Voters) -> None:
         super().__init__(node, detector, _INTERVAL_S)
         self._voters = voters
-        self._away_since_s: dict[str, float] = {}
+        self._down_since_s: dict[str, float] = {}
         self._unfit_until_s: dict[str, float] = {}
 
     def has_work(self) -> bool:
@@ -43,31 +43,31 @@ class Votes(LeaderJob):
 
     async def run_once(self) -> None:
         """Promote or demote the next node."""
-        change, raft = self._next_change(), self._voters.led()
+        change, raft = self._next_change(), self._voters.raft_if_leader()
         if change is None or raft is None:
             return
         if change.votes:
-            await self._give(raft, change.address)
+            await self._promote(raft, change.address)
         else:
-            await self._voters.take_vote(self._voters.vote_of(raft, change.address))
+            await self._voters.demote(self._voters.vote_of(raft, change.address))
         self.counters["given" if change.votes else "taken"] += 1
         log.info("vote given" if change.votes else "vote taken", address=change.address)
 
-    async def _give(self, raft: RaftNode, address: str) -> None:
+    async def _promote(self, raft: RaftNode, address: str) -> None:
         voters = await self._voters.prepare_learner(raft, address)
         offer = encode(VoteOffer(voters, self._node.metadata.state.recovered_ns))
         try:
             await self._node.peers.call(address, "POST", "/cluster/vote", offer, timeout_s=_OFFER_TIMEOUT_S)
-            await self._voters.give_vote(address)
+            await self._voters.promote(address)
         except DSDBError:
             # Exclude this node for a while, so that another node can be promoted instead.
             self._unfit_until_s[address] = asyncio.get_running_loop().time() + _UNFIT_S
             raise
 
     def _next_change(self) -> VoteChange | None:
-        node, raft, state = self._node, self._voters.led(), self._node.metadata.state
+        node, raft, state = self._node, self._voters.raft_if_leader(), self._node.metadata.state
         if raft is None or self._voters.are_changing or state.feature_level < 2:
-            self._away_since_s.clear()
+            self._down_since_s.clear()
             return None
         # The Raft configuration and the registrations may still use a node's previous address.
         status, current = raft.status(), node.peers.current
@@ -86,10 +86,10 @@ class Votes(LeaderJob):
             )
             is_there = address in connected if address in voters else may_take_one
             if is_there:
-                self._away_since_s.pop(address, None)
+                self._down_since_s.pop(address, None)
                 presence = Presence.THERE
             else:
-                away_s = now_s - self._away_since_s.setdefault(address, now_s)
+                away_s = now_s - self._down_since_s.setdefault(address, now_s)
                 is_expected = is_paused or away_s < node.config.meta.replace_voter_after_s
                 presence = Presence.AWAY if is_expected else Presence.LOST
             candidates.append(Candidate(address, one.zone, presence))

@@ -21,8 +21,8 @@ from dsdbd.sql.catalog.names import (
     OWNER_OID,
     PG_CATALOG,
     PUBLIC,
+    display_name,
     object_oids,
-    whole_name,
     written_names,
 )
 from dsdbd.sql.catalog.settings import SETTINGS, milliseconds
@@ -100,7 +100,7 @@ class _AllColumns:
         self.names = [name for table in contents.tables for name, _ in table.columns]
         kinds = [known[id(kind)] for table in contents.tables for _, kind in table.columns]
         self.is_filled = pa.array([name == "time" for name in self.names])
-        own_columns = _own_columns()
+        own_columns = _catalog_columns()
         self.names += [column.name for column in own_columns]
         self._kinds = pa.array(kinds + [numbers[column.type] for column in own_columns])
         self.is_filled = pa.concat_arrays([self.is_filled, pa.array([not one.is_nullable for one in own_columns])])
@@ -118,7 +118,7 @@ class _AllColumns:
 
 
 @functools.cache
-def _own_columns() -> list[Column]:
+def _catalog_columns() -> list[Column]:
     return [column for one in definitions().values() for column in one.columns]
 
 
@@ -279,7 +279,7 @@ def _pg_settings(contents: Contents) -> Columns:
     }
 
 
-def _table_places(contents: Contents) -> list[tuple[int, str, str, bool]]:
+def _relation_entries(contents: Contents) -> list[tuple[int, str, str, bool]]:
     """Return the OID, schema and name of every relation, and whether the search path makes it visible."""
     places = [(one.oid, one.schema, one.name) for one in definitions().values()]
     places += [(oid, one.schema, one.name) for oid, one in zip(contents.table_oids(), contents.tables, strict=True)]
@@ -290,7 +290,7 @@ def _table_places(contents: Contents) -> list[tuple[int, str, str, bool]]:
     return [(oid, schema, name, first.get(name) == oid) for oid, schema, name in places]
 
 
-OF_SESSION: dict[str, Callable[[Contents], Columns]] = {
+SESSION_RELATIONS: dict[str, Callable[[Contents], Columns]] = {
     "pg_attribute": _pg_attribute,
     "pg_authid": _pg_roles,
     "pg_class": _pg_class,
@@ -313,21 +313,21 @@ OF_SESSION: dict[str, Callable[[Contents], Columns]] = {
         (name.lower(), value) for name, value in contents.view.settings.items()
     ),
     "dsdb_table_names": lambda contents: lookup_columns(
-        (oid, whole_name(schema, name, is_visible=is_visible))
-        for oid, schema, name, is_visible in _table_places(contents)
+        (oid, display_name(schema, name, is_visible=is_visible))
+        for oid, schema, name, is_visible in _relation_entries(contents)
     ),
     "dsdb_table_oids": lambda contents: lookup_columns(
         (written, oid)
-        for oid, schema, name, is_visible in _table_places(contents)
+        for oid, schema, name, is_visible in _relation_entries(contents)
         for written in written_names(schema, name, is_visible=is_visible)
     ),
     "dsdb_visible_oids": lambda contents: lookup_columns(
-        (oid, is_visible) for oid, _, _, is_visible in _table_places(contents)
+        (oid, is_visible) for oid, _, _, is_visible in _relation_entries(contents)
     ),
 }
 """The builder function for each relation whose contents depend on the session."""
 
-OF_TABLES = frozenset(
+TABLE_RELATIONS = frozenset(
     (
         *("pg_attribute", "pg_class", "pg_namespace", "pg_tables", "columns", "schemata", "tables"),
         *("dsdb_schema_names", "dsdb_schema_oids", "dsdb_table_names", "dsdb_table_oids", "dsdb_visible_oids"),

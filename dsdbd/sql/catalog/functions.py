@@ -10,8 +10,8 @@ import re
 from dsdbd.sql.catalog.names import KEYWORDS
 from dsdbd.sql.catalog.settings import VERSION_TEXT
 
-NO_TEXT = "CAST(NULL AS VARCHAR)"
-NO_NUMBER = "CAST(NULL AS BIGINT)"
+NULL_VARCHAR = "CAST(NULL AS VARCHAR)"
+NULL_BIGINT = "CAST(NULL AS BIGINT)"
 
 
 def lookup(relation: str, key: str) -> str:
@@ -63,12 +63,12 @@ FUNCTIONS: dict[str, str] = {
         "pg_get_function_sqlbody pg_get_functiondef pg_get_indexdef pg_get_partition_constraintdef "
         "pg_get_partkeydef pg_get_ruledef pg_get_serial_sequence pg_get_statisticsobjdef "
         "pg_get_statisticsobjdef_columns pg_get_triggerdef pg_get_viewdef",
-        NO_TEXT,
+        NULL_VARCHAR,
     ),
     **_each(
         "pg_database_size pg_indexes_size pg_relation_size pg_stat_get_numscans pg_table_size pg_tablespace_size "
         "pg_total_relation_size",
-        NO_NUMBER,
+        NULL_BIGINT,
     ),
     "pg_tablespace_location": "''",
     "pg_encoding_to_char": "'UTF8'",
@@ -114,7 +114,7 @@ def formatted(arguments: list[str]) -> str:
     parts = [f"'{texts[0]}'"]
     for kind, text in zip(texts[1::2], texts[2::2], strict=True):
         quote = {"I": FUNCTIONS["quote_ident"], "L": FUNCTIONS["quote_literal"]}.get(kind, "{0}")
-        parts += ["'%'" if kind == "%" else quote.format(next(left, NO_TEXT)), f"'{text}'"]
+        parts += ["'%'" if kind == "%" else quote.format(next(left, NULL_VARCHAR)), f"'{text}'"]
     return f"concat({', '.join(parts)})"
 
 
@@ -158,7 +158,7 @@ TYPES: dict[str, str] = {
 }
 """The DuckDB equivalents of the PostgreSQL types that DuckDB lacks or interprets differently."""
 
-NAMES_OF = {
+OID_ALIAS_TYPES = {
     "regclass": ("dsdb_table_names", "dsdb_table_oids"),
     "regnamespace": ("dsdb_schema_names", "dsdb_schema_oids"),
     "regproc": ("dsdb_function_names", "dsdb_function_oids"),

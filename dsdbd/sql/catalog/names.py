@@ -12,7 +12,7 @@ OWNER = "dsdb"
 OWNER_OID = 10
 FIRST_OID = 16_384
 """Lower OIDs are reserved for PostgreSQL's built-in objects."""
-_NUMBERS = 2**31 - FIRST_OID
+_OID_COUNT = 2**31 - FIRST_OID
 
 _PLAIN = re.compile(r"[a-z_][a-z0-9_$]*")
 _KEYWORDS = (
@@ -46,7 +46,7 @@ def string_literal(text: str) -> str:
     return "'" + text.replace("'", "''") + "'"
 
 
-def whole_name(schema: str, name: str, *, is_visible: bool) -> str:
+def display_name(schema: str, name: str, *, is_visible: bool) -> str:
     """Return the name of a table as PostgreSQL writes it: without the schema if the search path finds the table."""
     return quoted(name) if is_visible else f"{quoted(schema)}.{quoted(name)}"
 
@@ -68,9 +68,9 @@ def object_oids(keys: Iterable[tuple[str, str, str]]) -> dict[tuple[str, str, st
     taken: set[int] = set()
     for key in sorted(set(keys)):
         digest = hashlib.blake2b("\0".join(key).encode(), digest_size=8).digest()
-        number = int.from_bytes(digest, "big") % _NUMBERS & ~1 | (key[1] != PUBLIC)
+        number = int.from_bytes(digest, "big") % _OID_COUNT & ~1 | (key[1] != PUBLIC)
         while number in taken:
-            number = (number + 2) % _NUMBERS
+            number = (number + 2) % _OID_COUNT
         taken.add(number)
         found[key] = FIRST_OID + number
     return found

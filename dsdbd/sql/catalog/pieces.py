@@ -6,7 +6,7 @@ import re
 
 import msgspec
 
-from dsdbd.limits import MAX_CATALOG_EXPRESSION
+from dsdbd.limits import MAX_CATALOG_EXPRESSION_CHARS
 from dsdbd.sql.answer import SqlError
 from dsdbd.sql.catalog.tokens import Token
 
@@ -14,10 +14,10 @@ _WORDS_BEFORE_BRACKETS = (
     "all and any as between by case distinct else except exists filter from group having ilike in intersect is join "
     "like limit not on or order over select some then union using values when where with within"
 )
-_NO_FUNCTIONS = frozenset(_WORDS_BEFORE_BRACKETS.split())
+_NON_FUNCTION_WORDS = frozenset(_WORDS_BEFORE_BRACKETS.split())
 
 
-class Piece(msgspec.Struct):
+class Fragment(msgspec.Struct):
     """A token or a rewritten expression in the output.
 
     ``start`` is the index of the first fragment of the expression that ends with this fragment. ``name`` is the column
@@ -40,21 +40,21 @@ class Bracket(msgspec.Struct):
     @property
     def function(self) -> str:
         """The name of the function that the bracket belongs to, or an empty string if it is not a call."""
-        return "" if self.word in _NO_FUNCTIONS else self.word
+        return "" if self.word in _NON_FUNCTION_WORDS else self.word
 
 
-class Pieces:
+class Fragments:
     """The translated statement so far, as a list of fragments and a stack of open brackets."""
 
     def __init__(self) -> None:
-        self._all: list[Piece] = []
+        self._all: list[Fragment] = []
         self.brackets: list[Bracket] = []
 
     def __len__(self) -> int:
         return len(self._all)
 
     def __str__(self) -> str:
-        return "".join(piece.space + piece.text for piece in self._all)
+        return "".join(fragment.space + fragment.text for fragment in self._all)
 
     @property
     def name(self) -> str:
@@ -63,7 +63,7 @@ class Pieces:
 
     def last(self, count: int) -> list[str]:
         """Return the text of the last ``count`` fragments, padded at the front with empty strings."""
-        return [*[""] * count, *(piece.text for piece in self._all[-count:])][-count:]
+        return [*[""] * count, *(fragment.text for fragment in self._all[-count:])][-count:]
 
     @property
     def operand(self) -> int:
@@ -73,7 +73,7 @@ class Pieces:
     def write(self, token: Token, text: str | None = None, start: int | None = None) -> None:
         """Append a token, or ``text`` instead of it. ``start`` is the index where its expression starts."""
         place = len(self._all) if start is None else start
-        self._all.append(Piece(token.space, token.text if text is None else text, place))
+        self._all.append(Fragment(token.space, token.text if text is None else text, place))
 
     def open(self, token: Token) -> None:
         """Append an opening bracket."""
@@ -111,15 +111,15 @@ class Pieces:
 
     def text_from(self, begin: int, end: int | None = None) -> str:
         """Return the text of the fragments from index ``begin`` up to ``end``."""
-        return "".join(piece.space + piece.text for piece in self._all[begin:end]).strip()
+        return "".join(fragment.space + fragment.text for fragment in self._all[begin:end]).strip()
 
     def replace(self, start: int, text: str, name: str = "") -> None:
         """Replace the fragments from index ``start`` with ``text``. Raises SqlError if ``text`` is too long.
 
         ``name`` is the column name of the new expression. It defaults to the name of the last fragment.
         """
-        if len(text) > MAX_CATALOG_EXPRESSION:
+        if len(text) > MAX_CATALOG_EXPRESSION_CHARS:
             raise SqlError("an expression with PostgreSQL functions or casts is too long", "Parser")
         space, name = self._all[start].space, name or self.name
         del self._all[start:]
-        self._all.append(Piece(space, text, start, name))
+        self._all.append(Fragment(space, text, start, name))

@@ -8,14 +8,14 @@ from typing import Any
 
 import pyarrow as pa
 
-from dsdbd.sql.catalog.contents import OF_SESSION, Contents, TableInfo
+from dsdbd.sql.catalog.contents import SESSION_RELATIONS, Contents, TableInfo
 from dsdbd.sql.catalog.definitions import Column, definitions
 from dsdbd.sql.catalog.fixed import FIXED, Columns
 from dsdbd.sql.catalog.types import arrow_type
 from dsdbd.sql.catalog.view import DEFAULT_VIEW, SessionView
 
 _LOOKUP = (Column("lookup_key", "text", True), Column("lookup_value", "text", True))
-_MANY = (list, tuple, pa.Array)
+_SEQUENCE_TYPES = (list, tuple, pa.Array)
 _EMPTY = {"bool": False, "float4": 0.0}
 _NUMBERS = frozenset(("int2", "int4", "int8", "oid", "regproc", "xid"))
 
@@ -39,7 +39,7 @@ def relations(
     for written in names:
         schema, _, name = written.rpartition(".")
         if schema or name not in measurements:
-            fill = OF_SESSION.get(name)
+            fill = SESSION_RELATIONS.get(name)
             found[name] = _fixed(name) if fill is None else _table(_columns(name), fill(contents))
     return found
 
@@ -54,7 +54,7 @@ def _columns(name: str) -> Sequence[Column]:
 
 
 def _table(columns: Sequence[Column], values: Columns) -> Any:
-    rows = next((len(one) for one in values.values() if isinstance(one, _MANY)), 0)
+    rows = next((len(one) for one in values.values() if isinstance(one, _SEQUENCE_TYPES)), 0)
     return pa.table({column.name: _array(column, values.get(column.name), rows) for column in columns})
 
 
@@ -62,7 +62,7 @@ def _array(column: Column, value: Any, rows: int) -> Any:
     kind = arrow_type(column.type)
     if isinstance(value, pa.Array):
         return value.cast(kind)
-    if isinstance(value, _MANY):
+    if isinstance(value, _SEQUENCE_TYPES):
         return pa.array(value, kind)
     if value is None and not column.is_nullable and not pa.types.is_nested(kind):
         value = 0 if column.type in _NUMBERS else _EMPTY.get(column.type, "")

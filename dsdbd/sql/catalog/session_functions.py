@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from dsdbd.sql.answer import SqlError
-from dsdbd.sql.catalog.functions import NO_TEXT, lookup
+from dsdbd.sql.catalog.functions import NULL_VARCHAR, lookup
 from dsdbd.sql.catalog.names import string_literal
 from dsdbd.sql.catalog.settings import canonical_name
 
@@ -30,7 +30,7 @@ def session_call(name: str, arguments: list[str], database: str, view: SessionVi
         case "current_database", []:
             return string_literal(database)
         case "current_schema", []:
-            return string_literal(view.schemas[0]) if view.schemas else NO_TEXT
+            return string_literal(view.schemas[0]) if view.schemas else NULL_VARCHAR
         case "current_schemas", [with_implicit]:
             searched, listed = _list(view.searched), _list(view.schemas)
             return f"CASE CAST({with_implicit} AS BOOLEAN) WHEN TRUE THEN {searched} WHEN FALSE THEN {listed} END"

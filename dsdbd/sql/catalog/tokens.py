@@ -36,12 +36,12 @@ def tokens_of(text: str) -> Iterator[Token]:
 
     An unterminated string or comment, with everything after it, becomes a single string token.
     """
-    place, symbol = 0, Token("", "", "other")
+    position, symbol = 0, Token("", "", "other")
     try:
         for found in tokens(text, 0, len(text)):
-            token = Token(text[place : found.start], text[found.start : found.end], _KINDS.get(found.kind, "other"))
-            place = found.end
-            if _are_one(symbol, token):
+            token = Token(text[position : found.start], text[found.start : found.end], _KINDS.get(found.kind, "other"))
+            position = found.end
+            if _form_operator(symbol, token):
                 symbol = Token(symbol.space, symbol.text + token.text, "other")
                 continue
             if symbol.text:
@@ -49,16 +49,16 @@ def tokens_of(text: str) -> Iterator[Token]:
             symbol = token
         rest = ""
     except Unterminated:
-        rest = text[place:]
+        rest = text[position:]
     if symbol.text:
         yield symbol
     if rest:
         yield Token("", rest, "string")
-        place = len(text)
-    yield Token(text[place:], "", "other")
+        position = len(text)
+    yield Token(text[position:], "", "other")
 
 
-def _are_one(first: Token, second: Token) -> bool:
+def _form_operator(first: Token, second: Token) -> bool:
     """Return True if two adjacent symbols form one operator, such as ``::`` or ``!~``."""
     if second.space or first.kind != "other" or second.kind != "other":
         return False

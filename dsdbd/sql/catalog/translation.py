@@ -9,12 +9,21 @@ import msgspec
 import re2
 
 from dsdbd.sql.catalog.arrays import rewrite_arrays
-from dsdbd.sql.catalog.contents import OF_SESSION, OF_TABLES
+from dsdbd.sql.catalog.contents import SESSION_RELATIONS, TABLE_RELATIONS
 from dsdbd.sql.catalog.definitions import column_types, definitions
 from dsdbd.sql.catalog.fixed import FIXED
-from dsdbd.sql.catalog.functions import FUNCTIONS, NAMES_OF, TYPES, call, formatted, lookup, lookup_each, lookup_oid
+from dsdbd.sql.catalog.functions import (
+    FUNCTIONS,
+    OID_ALIAS_TYPES,
+    TYPES,
+    call,
+    formatted,
+    lookup,
+    lookup_each,
+    lookup_oid,
+)
 from dsdbd.sql.catalog.names import INFORMATION_SCHEMA, KEYWORDS, PG_CATALOG, quoted, string_literal
-from dsdbd.sql.catalog.pieces import Pieces
+from dsdbd.sql.catalog.pieces import Fragments
 from dsdbd.sql.catalog.session_functions import SESSION_FUNCTIONS, session_call
 from dsdbd.sql.catalog.tokens import Token, tokens_of
 from dsdbd.sql.catalog.view import DEFAULT_VIEW, SessionView
@@ -22,8 +31,8 @@ from dsdbd.sql.catalog.view import DEFAULT_VIEW, SessionView
 _SCHEMAS = (PG_CATALOG, INFORMATION_SCHEMA)
 _USER_WORDS = frozenset(("current_user", "session_user", "current_role"))
 _CALLS = "|".join(name for name in (*FUNCTIONS, *SESSION_FUNCTIONS) if not name.startswith("pg_"))
-_WORDS = "|".join((*NAMES_OF, *_USER_WORDS, INFORMATION_SCHEMA, "current_catalog", "current_schema"))
-_LISTS = {
+_WORDS = "|".join((*OID_ALIAS_TYPES, *_USER_WORDS, INFORMATION_SCHEMA, "current_catalog", "current_schema"))
+_SHOW_QUERIES = {
     "databases": "SELECT datname AS name FROM pg_catalog.pg_database ORDER BY name",
     "schemas": "SELECT nspname AS name FROM pg_catalog.pg_namespace ORDER BY name",
     "tables": (
@@ -32,7 +41,7 @@ _LISTS = {
     ),
 }
 """Replacements for DuckDB's SHOW statements, which would list only the tables that are already registered."""
-_SHOW = re.compile(rf"\s*SHOW\s+({'|'.join(_LISTS)})\s*(?:;\s*)?", re.IGNORECASE)
+_SHOW = re.compile(rf"\s*SHOW\s+({'|'.join(_SHOW_QUERIES)})\s*(?:;\s*)?", re.IGNORECASE)
 _ARRAY_LITERAL = r"['$]\s*\{"
 _IS_CATALOG = re2.compile(
     rf'(?i)\b(?:pg_|(?:{_WORDS})\b|(?:{_CALLS})"?\s*(?:\(|/\*|--))|{_SHOW.pattern}|{_ARRAY_LITERAL}'
@@ -59,7 +68,8 @@ class Translation(msgspec.Struct, frozen=True):
         """Whether ``relations()`` needs the list of tables in the database."""
         # A measurement can hide a relation without rows, such as pg_stat_activity, unless the schema is written.
         return any(
-            name.rpartition(".")[2] in OF_TABLES or ("." not in name and name not in FIXED and name not in OF_SESSION)
+            name.rpartition(".")[2] in TABLE_RELATIONS
+            or ("." not in name and name not in FIXED and name not in SESSION_RELATIONS)
             for name in self.relations
         )
 
@@ -72,7 +82,7 @@ def is_catalog_statement(text: str) -> bool:
 def translate(text: str, database: str, user: str, view: SessionView = DEFAULT_VIEW) -> Translation:
     """Translate a statement for DuckDB, given the client's database and user. Raises SqlError."""
     if show := _SHOW.fullmatch(text):
-        text = _LISTS[show[1].lower()]
+        text = _SHOW_QUERIES[show[1].lower()]
     return _Translator(rewrite_arrays(text), database, user, view).run()
 
 
@@ -83,7 +93,7 @@ class _Translator:
         self._tokens = list(tokens_of(text))
         self._names_catalog = any(token.kind == "name" and token.name in _SCHEMAS for token in self._tokens)
         self._at = 0
-        self._pieces = Pieces()
+        self._output = Fragments()
         self._pattern: tuple[int, int] | None = None
         self._columns: list[int | None] = [None]
         """For each open bracket, the index where the current select-list item starts, or None outside a select list."""
@@ -107,7 +117,7 @@ class _Translator:
             else:
                 self._at += 1
                 self._other(token)
-        text = str(self._pieces) if self._has_postgres else self._text
+        text = str(self._output) if self._has_postgres else self._text
         return Translation(text, frozenset(self._relations | set(_LOOKUP_NAMES.findall(text))))
 
     def _peek(self, ahead: int = 0) -> Token:
@@ -125,7 +135,7 @@ class _Translator:
     # --- names
 
     def _name(self, first: Token) -> None:
-        begin = self._at
+        saved_position = self._at
         path = self._path()
         if len(path) == 1 and not first.text.startswith('"') and self._keyword(path[0], first):
             return
@@ -141,16 +151,16 @@ class _Translator:
             self._has_postgres = True
         if schema:
             self._has_postgres = True
-            self._pieces.write(first, ".".join(map(quoted, path)))
+            self._output.write(first, ".".join(map(quoted, path)))
         elif len(path) > 1 and path[-1] == "tableoid":  # pg_description, which this is joined with, is empty
-            self._pieces.write(first, "0")
+            self._output.write(first, "0")
         else:
-            start = len(self._pieces)
-            for token in self._tokens[begin : self._at]:
-                self._pieces.write(token, start=start)
+            start = len(self._output)
+            for token in self._tokens[saved_position : self._at]:
+                self._output.write(token, start=start)
         if path[-1] == "typtype" and (self._peek().name, self._peek(1).name) == ("as", "kind"):
             # asyncpg compares the value with bytes, because the column has the one-byte type "char" in PostgreSQL.
-            self._pieces.replace(self._pieces.operand, f"{self._pieces.text_from(self._pieces.operand)}::BLOB")
+            self._output.replace(self._output.operand, f"{self._output.text_from(self._output.operand)}::BLOB")
 
     def _keyword(self, word: str, token: Token) -> bool:
         """Translate ``word`` if it is a keyword that needs special handling, and return True if it was written."""
@@ -158,29 +168,29 @@ class _Translator:
         if word == "operator" and following.text == "(":  # OPERATOR(pg_catalog.~)
             while self._peek(1).text not in (")", ""):
                 self._at += 1
-            self._pieces.write(token, self._peek().text)
+            self._output.write(token, self._peek().text)
             self._at += 2
             self._has_postgres = True
-        elif word == "select" or (word == "distinct" and self._columns[-1] == len(self._pieces)):
-            self._pieces.write(token)
-            self._columns[-1] = len(self._pieces)
+        elif word == "select" or (word == "distinct" and self._columns[-1] == len(self._output)):
+            self._output.write(token)
+            self._columns[-1] = len(self._output)
         elif word in _AFTER_COLUMNS:
             self._end_column()
             self._columns[-1] = None
             return False
         elif word == "collate":  # drop COLLATE pg_catalog.default; keep other collations
-            begin = self._at
+            saved_position = self._at
             if following.kind != "name" or self._path()[-1] != "default":
-                self._at = begin
+                self._at = saved_position
                 return False
-        elif word == "as" and self._pieces.brackets and self._pieces.brackets[-1].word in ("cast", "try_cast"):
+        elif word == "as" and self._output.brackets and self._output.brackets[-1].word in ("cast", "try_cast"):
             return self._cast_function()
         elif word in ("like", "ilike") and following.name not in ("any", "all"):
-            self._pieces.write(token)
-            self._pattern = len(self._pieces), len(self._pieces.brackets)
-        elif word in self._words and following.text != "(" and self._pieces.last(1)[0].lower() != "as":
-            self._pieces.write(token)
-            self._pieces.replace(self._pieces.operand, self._words[word], word)
+            self._output.write(token)
+            self._pattern = len(self._output), len(self._output.brackets)
+        elif word in self._words and following.text != "(" and self._output.last(1)[0].lower() != "as":
+            self._output.write(token)
+            self._output.replace(self._output.operand, self._words[word], word)
             self._has_postgres = True
         else:
             return False
@@ -188,73 +198,73 @@ class _Translator:
 
     def _end_pattern(self) -> None:
         """Append ESCAPE after a LIKE pattern, because DuckDB does not treat backslash as an escape by default."""
-        if self._pattern is None or self._pattern >= (len(self._pieces), 0):
+        if self._pattern is None or self._pattern >= (len(self._output), 0):
             return
         following = self._peek()
-        goes_on = following.text in ("||", "::", "(", "[", ".") or self._pieces.last(1) == ["||"]
-        if len(self._pieces.brackets) == self._pattern[1] and not goes_on:
+        continues = following.text in ("||", "::", "(", "[", ".") or self._output.last(1) == ["||"]
+        if len(self._output.brackets) == self._pattern[1] and not continues:
             self._pattern = None
             if following.name != "escape":
-                self._pieces.write(Token(" ", "ESCAPE '\\'", "other"))
+                self._output.write(Token(" ", "ESCAPE '\\'", "other"))
 
     def _end_column(self) -> None:
         """Finish a select-list item by adding PostgreSQL's column name as an alias, because clients rely on it."""
-        if self._columns[-1] != self._pieces.operand or self._pieces.operand == len(self._pieces):
+        if self._columns[-1] != self._output.operand or self._output.operand == len(self._output):
             return
-        operand = self._pieces.text_from(self._pieces.operand)
+        operand = self._output.text_from(self._output.operand)
         if self._is_function(operand):
-            self._cast(self._pieces.operand, "regproc")
-        if self._pieces.name:
-            self._pieces.write(Token(" ", f"AS {quoted(self._pieces.name)}", "other"))
+            self._cast(self._output.operand, "regproc")
+        if self._output.name:
+            self._output.write(Token(" ", f"AS {quoted(self._output.name)}", "other"))
 
     # --- expressions
 
     def _other(self, token: Token) -> None:
         if token.text == "::":
-            self._cast(self._pieces.operand, self._type())
+            self._cast(self._output.operand, self._type())
         elif token.text in ("(", "["):
-            self._pieces.open(token)
+            self._output.open(token)
             self._columns.append(None)
-        elif token.text in (")", "]") and self._pieces.brackets:
+        elif token.text in (")", "]") and self._output.brackets:
             self._end_column()
             self._columns.pop()
             self._close(token)
         elif token.text == ",":
             self._end_column()
-            self._pieces.comma(token)
+            self._output.comma(token)
             if self._columns[-1] is not None:
-                self._columns[-1] = len(self._pieces)
+                self._columns[-1] = len(self._output)
         elif token.text in ("", ";"):
             self._end_column()
-            self._pieces.write(token)
+            self._output.write(token)
         else:
-            self._pieces.write(token)
+            self._output.write(token)
 
     def _close(self, token: Token) -> None:
-        pieces = self._pieces
-        bracket = pieces.close(token)
+        output = self._output
+        bracket = output.close(token)
         self._has_postgres |= bracket.function in FUNCTIONS or bracket.function in SESSION_FUNCTIONS
         if bracket.function in SESSION_FUNCTIONS:
-            text = session_call(bracket.function, pieces.arguments(bracket), self._database, self._view)
-            pieces.replace(pieces.operand, text)
+            text = session_call(bracket.function, output.arguments(bracket), self._database, self._view)
+            output.replace(output.operand, text)
         elif bracket.function == "format":
-            pieces.replace(pieces.operand, formatted(pieces.arguments(bracket)))
+            output.replace(output.operand, formatted(output.arguments(bracket)))
         elif bracket.function in FUNCTIONS:
             with contextlib.suppress(IndexError):  # DuckDB will report the missing argument
-                pieces.replace(pieces.operand, call(bracket.function, pieces.arguments(bracket)))
+                output.replace(output.operand, call(bracket.function, output.arguments(bracket)))
         elif bracket.function == "generate_series" and self._columns[-1] is not None:
             # In a select list, PostgreSQL returns one row per number, whereas DuckDB returns a single list.
-            pieces.replace(pieces.operand, f"unnest({pieces.text_from(pieces.operand)})")
+            output.replace(output.operand, f"unnest({output.text_from(output.operand)})")
         elif bracket.function == "string_to_array":
             self._make_table()
         elif bracket.word == "over" and self._names_catalog:
-            pieces.end_window(bracket)
+            output.end_window(bracket)
         elif bracket.word in ("any", "all", "some"):
-            column, *_, parameter, _ = pieces.last(6)
-            if len(pieces) - bracket.place == 3 and parameter.startswith("$"):
+            column, *_, parameter, _ = output.last(6)
+            if len(output) - bracket.place == 3 and parameter.startswith("$"):
                 # PostgreSQL infers the type of such a parameter from the column on the left.
                 kind = TYPES.get(column_types().get(column.strip('"'), ""), "VARCHAR")
-                pieces.replace(bracket.place, f"({parameter}::{kind}[])")
+                output.replace(bracket.place, f"({parameter}::{kind}[])")
 
     def _make_table(self) -> None:
         """Rewrite ``FROM string_to_array(…) AS parts`` as a subquery.
@@ -263,8 +273,8 @@ class _Translator:
         """
         alias = self._peek(1).name if self._peek().name == "as" else self._peek().name
         if alias and alias not in KEYWORDS:
-            text = self._pieces.text_from(self._pieces.operand)
-            self._pieces.replace(self._pieces.operand, f"(SELECT {text} AS {quoted(alias)})")
+            text = self._output.text_from(self._output.operand)
+            self._output.replace(self._output.operand, f"(SELECT {text} AS {quoted(alias)})")
 
     def _type(self) -> str:
         """Consume a type name and return it without its schema, but with any array brackets."""
@@ -276,58 +286,58 @@ class _Translator:
 
     def _next_type(self) -> str:
         """Return the target type of a following ``::`` cast without consuming it, or an empty string."""
-        begin, name = self._at, ""
+        saved_position, name = self._at, ""
         if self._peek().text == "::":
             self._at += 1
             name = self._type()
-        self._at = begin
+        self._at = saved_position
         return name
 
     def _cast_function(self) -> bool:
         """Translate the rest of ``CAST(expression AS type)`` after AS. Return False if DuckDB supports the type."""
-        begin, kind = self._at, self._type()
-        if self._peek().text != ")" or kind.rstrip("[]") not in (*NAMES_OF, *TYPES):
-            self._at = begin
+        saved_position, kind = self._at, self._type()
+        if self._peek().text != ")" or kind.rstrip("[]") not in (*OID_ALIAS_TYPES, *TYPES):
+            self._at = saved_position
             return False
         self._at += 1
-        bracket = self._pieces.brackets.pop()
+        bracket = self._output.brackets.pop()
         self._columns.pop()
-        operand = self._pieces.text_from(bracket.place + 1)
-        self._pieces.replace(bracket.place - 1, operand if operand.startswith(("'", "$")) else f"({operand})")
+        operand = self._output.text_from(bracket.place + 1)
+        self._output.replace(bracket.place - 1, operand if operand.startswith(("'", "$")) else f"({operand})")
         self._cast(bracket.place - 1, kind)
         return True
 
     def _cast(self, start: int, kind: str) -> None:
         """Rewrite the expression that starts at index ``start`` as a cast to the type ``kind``."""
-        operand = self._pieces.text_from(start)
+        operand = self._output.text_from(start)
         column = re.fullmatch(r"(?:[^\W\d][\w$]*\.)*([^\W\d][\w$]*)", operand.strip("()"))
-        name = column[1] if column else self._pieces.name or kind
+        name = column[1] if column else self._output.name or kind
         element = kind.rstrip("[]")
-        if kind in NAMES_OF:
+        if kind in OID_ALIAS_TYPES:
             self._has_postgres = True
-            text = self._looked_up(kind, operand)
-        elif element in NAMES_OF:
+            text = self._oid_alias_cast(kind, operand)
+        elif element in OID_ALIAS_TYPES:
             self._has_postgres = True
-            text = lookup_each(NAMES_OF[element][0], operand)
+            text = lookup_each(OID_ALIAS_TYPES[element][0], operand)
         elif kind == "oid":
             text = f"TRY_CAST({operand} AS UINTEGER)"
         elif kind in ("text", "varchar", "name") and self._is_function(operand):
-            text = self._looked_up("regproc", operand)
+            text = self._oid_alias_cast("regproc", operand)
         else:
             text = f"{operand}::{TYPES.get(element, element)}{kind[len(element) :]}"
-        self._pieces.replace(start, text, name)
+        self._output.replace(start, text, name)
 
     @staticmethod
     def _is_function(operand: str) -> bool:
         """Return True if an expression is a ``regproc`` column, whose OIDs are displayed as function names."""
         return column_types().get(operand.rpartition(".")[2]) == "regproc"
 
-    def _looked_up(self, kind: str, operand: str) -> str:
+    def _oid_alias_cast(self, kind: str, operand: str) -> str:
         """Return a cast to an OID alias type such as ``regclass``: a string becomes an OID, and an OID a name."""
-        names, oids = NAMES_OF[kind]
+        names, oids = OID_ALIAS_TYPES[kind]
         following = self._next_type()
         if operand.startswith(("'", "$")):
-            left, operator, _ = self._pieces.last(3)
+            left, operator, _ = self._output.last(3)
             if operator in ("=", "<>", "!=") and left.startswith(lookup(names, "").partition("WHERE")[0]):
                 # In "column::regtype = 'int4'::regtype" the left side is already a name.
                 return f"coalesce({lookup(names, lookup(oids, operand))}, {operand})"

@@ -71,9 +71,9 @@ class Execution:
         self._paused_since_s = self._loop.time()
         return frame
 
-    def begin_result(self) -> str:
-        """Return the warning that precedes the first rows; see ``Reads.begin_result``."""
-        return self._conversation.reads.begin_result()
+    def start_result(self) -> str:
+        """Return the warning that precedes the first rows; see ``Reads.start_result``."""
+        return self._conversation.reads.start_result()
 
     async def next_payload(self) -> Any:
         """Return the next rows as an Arrow IPC stream, or None after the last rows. Raises DSDBError."""
@@ -152,12 +152,12 @@ class Execution:
             self._failure = failure
             self._cancelled.cancel(self._failure.message)
             self.close()
-        elif self._paused_since_s is not None and self._work is None and self._lease.others_wait:
+        elif self._paused_since_s is not None and self._work is None and self._lease.has_waiters:
             paused_s = self._loop.time() - self._paused_since_s
-            room_bytes = min(MAX_SQL_SPOOL_BYTES, worker.setup.limits.temp_bytes)
-            room_bytes -= sum(spool.size_bytes for spool in self._spools)
-            if paused_s > _SPOOL_AFTER_S and room_bytes > 0:
-                _ = self._in_thread(self._fill_spool, room_bytes)
+            free_bytes = min(MAX_SQL_SPOOL_BYTES, worker.setup.limits.temp_bytes)
+            free_bytes -= sum(spool.size_bytes for spool in self._spools)
+            if paused_s > _SPOOL_AFTER_S and free_bytes > 0:
+                _ = self._in_thread(self._fill_spool, free_bytes)
             elif paused_s > _CANCEL_AFTER_S:
                 self._cancelled.cancel(_PAUSED)
                 self.close()
@@ -170,9 +170,9 @@ class Execution:
             return budget.rejection("the statement was cancelled")
         return None
 
-    def _fill_spool(self, room_bytes: int) -> None:
+    def _fill_spool(self, free_bytes: int) -> None:
         """Move rows from the worker to the spool until the client resumes. Runs in a thread."""
-        goal_bytes = self._spool.size_bytes + min(room_bytes, 8 * protocol.CHUNK_BYTES)
+        goal_bytes = self._spool.size_bytes + min(free_bytes, 8 * protocol.CHUNK_BYTES)
         while self._paused_since_s is not None and self._spool.size_bytes < goal_bytes:
             self._spool.append(self._conversation.next_result()[1])
             if self._conversation.is_complete:

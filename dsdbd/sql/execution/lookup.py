@@ -10,7 +10,7 @@ import re2
 from dsdbd.errors import Forbidden
 from dsdbd.query import encode_schema
 from dsdbd.sql import system_tables
-from dsdbd.sql.execution.names import Place, default_schema, places_of, qualifiers_of, stored_name
+from dsdbd.sql.execution.names import TableLocation, default_schema, locations_of, qualifiers_of, stored_name
 from dsdbd.sql.protocol import Catalog, FoundTable, encode_rows
 
 if TYPE_CHECKING:
@@ -36,21 +36,21 @@ class TableLookup:
         Raises SqlError, Forbidden, NotFound, Unavailable.
         """
         *qualifier, name = path
-        for place in places_of(self._state, self._session, qualifier):
-            found = self._measurement(place, name) if place.policy else self._system_table(place, name.lower())
+        for location in locations_of(self._state, self._session, qualifier):
+            found = self._measurement(location, name) if location.policy else self._system_table(location, name.lower())
             if found is not None:
                 return found
         return None
 
-    def _system_table(self, place: Place, name: str) -> FoundTable | None:
+    def _system_table(self, location: TableLocation, name: str) -> FoundTable | None:
         if name not in system_tables.SCHEMAS:
             return None
         rows = self._reads.wait(self._system.table(name, self._session))
         content = encode_rows(rows.schema, rows.to_batches()).to_pybytes()
-        return FoundTable(place.database, "", name, qualifiers_of(self._state, place), content)
+        return FoundTable(location.database, "", name, qualifiers_of(self._state, location), content)
 
-    def _measurement(self, place: Place, written: str) -> FoundTable | None:
-        database, policy = place.database, place.policy
+    def _measurement(self, location: TableLocation, written: str) -> FoundTable | None:
+        database, policy = location.database, location.policy
         if not self._session.may_read(database):
             raise Forbidden(f'user "{self._session.user}" may not read the database "{database}"')
         schemas = self._reads.schemas(database, policy, [written]) or self._reads.schemas(
@@ -61,7 +61,7 @@ class TableLookup:
             return None
         self._reads.allow(database, policy, name, schemas[name].extents)
         content = encode_schema({name: schemas[name]})
-        return FoundTable(database, policy, name, qualifiers_of(self._state, place), content)
+        return FoundTable(database, policy, name, qualifiers_of(self._state, location), content)
 
     def catalog(self, *, with_tables: bool) -> Catalog:
         """Return the databases and users that the user may see, and optionally the tables of the session's database."""

@@ -20,7 +20,7 @@ SYSTEM_SCHEMA = "system"
 """The schema of DSDB's system tables."""
 
 
-class Place(msgspec.Struct, frozen=True):
+class TableLocation(msgspec.Struct, frozen=True):
     """A retention policy in which a table is looked up, or the system schema if ``policy`` is empty."""
 
     database: str
@@ -34,7 +34,7 @@ def default_schema(state: MetaState, database: str) -> str:
     return owner.default_rp if owner is not None and is_taken else DEFAULT_SCHEMA
 
 
-def places_of(state: MetaState, session: SqlSession, qualifier: Sequence[str]) -> list[Place]:
+def locations_of(state: MetaState, session: SqlSession, qualifier: Sequence[str]) -> list[TableLocation]:
     """Return the locations to search, in order, for a table name with this qualifier.
 
     Raises SqlError if the qualifier is ambiguous.
@@ -42,10 +42,12 @@ def places_of(state: MetaState, session: SqlSession, qualifier: Sequence[str]) -
     match qualifier:
         case []:
             schemas = session.search_path or [default_schema(state, session.database)]
-            return [place for schema in schemas for place in _in_schema(state, session.database, schema)]
+            return [location for schema in schemas for location in _in_schema(state, session.database, schema)]
         case [first]:
             in_session = _in_schema(state, session.database, first)
-            if any(place.policy == first or (place.policy and first == DEFAULT_SCHEMA) for place in in_session):
+            if any(
+                location.policy == first or (location.policy and first == DEFAULT_SCHEMA) for location in in_session
+            ):
                 return in_session
             database = _database(state, session, first)
             in_database = _in_schema(state, database, default_schema(state, database))
@@ -56,12 +58,12 @@ def places_of(state: MetaState, session: SqlSession, qualifier: Sequence[str]) -
     return []
 
 
-def qualifiers_of(state: MetaState, place: Place) -> tuple[tuple[str, ...], ...]:
+def qualifiers_of(state: MetaState, location: TableLocation) -> tuple[tuple[str, ...], ...]:
     """Return every qualifier that refers to the given retention policy or system schema."""
-    schemas = [place.policy or SYSTEM_SCHEMA]
-    if place.policy and place.policy == state.databases[place.database].default_rp:
-        schemas.append(default_schema(state, place.database))
-    return (*((one,) for one in schemas), *((place.database, one) for one in schemas), (place.database,))
+    schemas = [location.policy or SYSTEM_SCHEMA]
+    if location.policy and location.policy == state.databases[location.database].default_rp:
+        schemas.append(default_schema(state, location.database))
+    return (*((one,) for one in schemas), *((location.database, one) for one in schemas), (location.database,))
 
 
 def stored_name(written: str, names: Collection[str]) -> str | None:
@@ -84,13 +86,13 @@ def _database(state: MetaState, session: SqlSession, written: str) -> str:
     return stored_name(written, [name for name in state.databases if session.may_read(name)]) or ""
 
 
-def _in_schema(state: MetaState, database: str, schema: str) -> list[Place]:
+def _in_schema(state: MetaState, database: str, schema: str) -> list[TableLocation]:
     """Return the locations that a schema name refers to: two if a retention policy is called ``system``."""
-    places = [Place(database, "")] if schema.lower() == SYSTEM_SCHEMA else []
+    locations = [TableLocation(database, "")] if schema.lower() == SYSTEM_SCHEMA else []
     owner = state.databases.get(database)
     if owner is not None:
         policies = {DEFAULT_SCHEMA: owner.default_rp} | {name: name for name in owner.policies}
         policy = policies.get(stored_name(schema, policies) or "")
         if policy in owner.policies:
-            places.insert(0, Place(database, policy))
-    return places
+            locations.insert(0, TableLocation(database, policy))
+    return locations

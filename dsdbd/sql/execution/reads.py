@@ -36,7 +36,7 @@ class Reads:
         self._loop = asyncio.get_running_loop()
         self._extents: dict[tuple[str, str, str], Sequence[Extent]] = {}
 
-    def begin_result(self) -> str:
+    def start_result(self) -> str:
         """Mark the response as started, and return the stale-replica warning, which is usually empty.
 
         The client cannot receive further warnings after this call.

@@ -40,7 +40,7 @@ class Lease(msgspec.Struct, frozen=True):
     owner: object
 
     @property
-    def others_wait(self) -> bool:
+    def has_waiters(self) -> bool:
         """Whether other statements are waiting for a slot."""
         return self.pool.slots.has_waiting
 

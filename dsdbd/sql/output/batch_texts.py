@@ -22,9 +22,9 @@ from dsdbd.errors import RequestError
 from dsdbd.limits import ENCODE_ROWS
 from dsdbd.model.columns import Column, Int64s
 from dsdbd.model.field_type import FieldType
-from dsdbd.query.output.cells import JSON, Cells, CellStyle, CellTexts, time_parts
+from dsdbd.query.output.cells import JSON, CellFormatter, Cells, CellStyle, time_parts
 from dsdbd.query.output.column_buffers import buffers_of
-from dsdbd.query.output.json_encoder import piece_rows
+from dsdbd.query.output.json_encoder import rows_per_chunk
 from dsdbd.query.output.text_matrix import Part, blank_cells, fixed_width, join_rows, longest_text
 
 try:
@@ -33,14 +33,14 @@ try:
     compiled_writer: type[RowWriter] | None = RowWriter
 except ImportError:
     compiled_writer = None
-_PIECE_BYTES = 1 << 22
+_CHUNK_BYTES = 1 << 22
 _UNITS_NS = {"s": 10**9, "ms": 10**6, "us": 10**3, "ns": 1}
-_MOST_NS = (1 << 63) - 1
+_MAX_NS = (1 << 63) - 1
 _INFINITE_DAYS = (1 << 31) - 1
 _TIME_WIDTH = 40
 
 
-class RowForm(msgspec.Struct, frozen=True):
+class RowLayout(msgspec.Struct, frozen=True):
     """The text layout of a row.
 
     ``before`` holds the bytes that precede each cell, and ``after`` follows the last cell. Timestamps are written as
@@ -53,12 +53,12 @@ class RowForm(msgspec.Struct, frozen=True):
     unit_ns: int = 0
 
 
-def batch_texts(batch: Any, form: RowForm) -> Iterator[bytes]:
+def batch_texts(batch: Any, form: RowLayout) -> Iterator[bytes]:
     """Yield the rows of a record batch as text, in chunks that each take a few milliseconds to format."""
     columns = [_cells_of(array, form) for array in batch.columns]
     start = 0
     while start < len(batch):
-        stop = start + piece_rows(columns, start, min(start + ENCODE_ROWS, len(batch)))
+        stop = start + rows_per_chunk(columns, start, min(start + ENCODE_ROWS, len(batch)))
         parts: list[Part] = []
         for before, column in zip(form.before, columns, strict=True):
             parts += [before, *column.parts(start, stop)]
@@ -80,14 +80,14 @@ def json_arrays(batch: Any, unit_ns: int) -> Iterator[bytes] | None:
         if column is None:
             return None
         buffers += buffers_of([column], None if times is None else 0, unit_ns or None) or ()
-    return _pieces(compiled_writer(buffers), len(batch))
+    return _chunks(compiled_writer(buffers), len(batch))
 
 
-def _pieces(writer: Any, rows: int) -> Iterator[bytes]:
+def _chunks(writer: Any, rows: int) -> Iterator[bytes]:
     start, no_series = 0, np.empty(0, np.int64)
     while start < rows:
         stop = min(start + ENCODE_ROWS, rows)
-        text, start = writer.write(no_series, [], b"\n", start, stop, rows, _PIECE_BYTES, b"\n")
+        text, start = writer.write(no_series, [], b"\n", start, stop, rows, _CHUNK_BYTES, b"\n")
         yield text
 
 
@@ -112,7 +112,7 @@ def _zone(name: str) -> str:
 
 
 def _fit(times: Int64s, unit_ns: int) -> bool:
-    return int(np.abs(times).max()) <= _MOST_NS // unit_ns
+    return int(np.abs(times).max()) <= _MAX_NS // unit_ns
 
 
 def _plain_column(array: Any) -> Column | None:
@@ -135,27 +135,27 @@ def _plain_column(array: Any) -> Column | None:
     return Column.from_arrow(array) if kind in (pa.float64(), pa.bool_(), pa.string()) else None
 
 
-def _cells_of(array: Any, form: RowForm) -> Cells:
+def _cells_of(array: Any, form: RowLayout) -> Cells:
     kind, types = array.type, pa.types
     if types.is_timestamp(kind):
         return _Times(array, form)
     if (column := _plain_column(array)) is not None:
-        return CellTexts(column, form.cells)
+        return CellFormatter(column, form.cells)
     if types.is_decimal(kind) or kind == pa.uint64():
         return _Texts(array.cast(pa.string()), form.cells)
     if types.is_date(kind):
         texts, days = array.cast(pa.string()), array.cast(pa.int32())
         for word, number in (("infinity", _INFINITE_DAYS), ("-infinity", -_INFINITE_DAYS)):
             texts = pc.if_else(pc.equal(days, number), word, texts)
-        return CellTexts(Column.from_arrow(texts), form.cells)
+        return CellFormatter(Column.from_arrow(texts), form.cells)
     if types.is_time(kind):
         # Arrow writes all digits of the fraction.
         texts = pc.utf8_rtrim(pc.utf8_rtrim(array.cast(pa.string()), characters="0"), characters=".")
-        return CellTexts(Column.from_arrow(texts), form.cells)
+        return CellFormatter(Column.from_arrow(texts), form.cells)
     texts = pa.array(_json_texts(array), pa.string())
     if form.cells is JSON:
         return _Texts(texts, form.cells)
-    return CellTexts(Column.from_arrow(pc.utf8_trim(texts, characters='"')), form.cells)
+    return CellFormatter(Column.from_arrow(pc.utf8_trim(texts, characters='"')), form.cells)
 
 
 class _Texts:
@@ -174,7 +174,7 @@ class _Texts:
 class _Times:
     """Formats a timestamp column as RFC 3339 or as integers. A column without a time zone has no UTC offset."""
 
-    def __init__(self, array: Any, form: RowForm) -> None:
+    def __init__(self, array: Any, form: RowLayout) -> None:
         self._form = form
         self._unit_ns = _UNITS_NS[array.type.unit]
         self._is_local = array.type.tz is None
@@ -204,7 +204,7 @@ class _Times:
         """Format a timestamp that may be outside the range of 64-bit nanoseconds since 1970."""
         if self._form.unit_ns:
             return str(time * self._unit_ns // self._form.unit_ns)
-        if abs(time) == _MOST_NS:
+        if abs(time) == _MAX_NS:
             return "infinity" if time > 0 else "-infinity"
         return f"{np.datetime64(time * self._unit_ns // 1000, 'us')}{'' if self._is_local else 'Z'}"
 

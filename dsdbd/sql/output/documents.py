@@ -12,7 +12,7 @@ import pyarrow as pa
 from dsdbd.errors import RequestError
 from dsdbd.query.output.cells import CSV, JSON, SPREADSHEET_CSV, CellStyle, json_string
 from dsdbd.sql.catalog.types import postgres_type
-from dsdbd.sql.output.batch_texts import RowForm, batch_texts, json_arrays
+from dsdbd.sql.output.batch_texts import RowLayout, batch_texts, json_arrays
 
 _ROW_GROUP_BYTES = 32 << 20
 """Parquet readers work best with row groups of tens of thousands of rows, so the writer buffers this much."""
@@ -50,10 +50,10 @@ class _TextTable(TableDocument):
 
     def __init__(self, unit_ns: int = 0) -> None:
         super().__init__(unit_ns)
-        self._form = RowForm(JSON, (), b"")
+        self._form = RowLayout(JSON, (), b"")
 
     def _set_form(self, style: CellStyle, before: Sequence[bytes], after: bytes) -> None:
-        self._form = RowForm(style, before, after, self._unit_ns)
+        self._form = RowLayout(style, before, after, self._unit_ns)
 
     def rows(self, batch: Any) -> Iterator[bytes]:
         """Yield the lines for a record batch in chunks."""
@@ -81,8 +81,8 @@ class JsonTable(_TextTable):
         else:
             # Newlines inside strings are escaped, so every newline here ends a row.
             lines = (b",\n" + text[:-1].replace(b"\n", b",\n") for text in arrays)
-        for piece in lines:
-            yield piece if self._has_rows else piece[1:]
+        for chunk in lines:
+            yield chunk if self._has_rows else chunk[1:]
             self._has_rows = True
 
     def end(self) -> bytes:
@@ -197,7 +197,7 @@ class ParquetTable(TableDocument):
         self._sink = _Sink()
         self._schema = pa.schema([])
         self._writer: Any = None
-        self._held: list[Any] = []
+        self._buffered: list[Any] = []
 
     def begin(self, schema: Any) -> bytes:
         """Return the Parquet file header. Raises RequestError if Parquet does not support a column type."""
@@ -214,18 +214,18 @@ class ParquetTable(TableDocument):
 
     def rows(self, batch: Any) -> Iterator[bytes]:
         """Buffer a record batch, and yield a row group once enough rows are buffered."""
-        self._held.append(batch.rename_columns(self._schema.names))
-        if sum(held.nbytes for held in self._held) >= _ROW_GROUP_BYTES:
+        self._buffered.append(batch.rename_columns(self._schema.names))
+        if sum(held.nbytes for held in self._buffered) >= _ROW_GROUP_BYTES:
             yield self._row_group()
 
     def _row_group(self) -> bytes:
-        table, self._held = pa.Table.from_batches(self._held), []
+        table, self._buffered = pa.Table.from_batches(self._buffered), []
         self._writer.write_table(table, row_group_size=len(table))
         return self._sink.take()
 
     def end(self) -> bytes:
         """Return the last row group and the file footer."""
-        last = self._row_group() if self._held else b""
+        last = self._row_group() if self._buffered else b""
         self._writer.close()
         return last + self._sink.take()
 

@@ -15,9 +15,9 @@ from dsdbd.sql.postgresql.parser import Node, names
 from dsdbd.sql.postgresql.scopes import Scope
 from dsdbd.sql.postgresql.signatures import Signatures
 from dsdbd.sql.postgresql.types import (
+    DATETIMES,
     INT8,
     INTERVAL,
-    MOMENTS,
     NAMES,
     NUMERIC,
     TEXT,
@@ -83,7 +83,7 @@ def _sets() -> Signatures:
     step = f"CASE WHEN {{2}} = 0 THEN {fail(zero_step, 'BIGINT')} ELSE {{2}} END"
     table.define("generate_series(T, T) T[]", "generate_series({0}, {1})", ("int4", "int8"))
     table.define("generate_series(T, T, T) T[]", f"generate_series({{0}}, {{1}}, {step})", ("int4", "int8"))
-    table.define("generate_series(T, T, interval)", series, MOMENTS[1:])
+    table.define("generate_series(T, T, interval)", series, DATETIMES[1:])
     table.define("generate_series(numeric, numeric)", lambda *bounds: _numeric_series(*bounds, casts.string("1")))
     table.define("generate_series(numeric, numeric, numeric)", _numeric_series)
     for name in ("regexp_split_to_", "string_to_"):
@@ -284,7 +284,7 @@ def _frame_offset(offset: Expr, ordered: Sequence[Expr] | None) -> str:
         return casts.cast(offset, INT8).sql
     if len(ordered) != 1 or casts.needs_key(ordered[0]) or ordered[0].type.name in ("time", "interval"):
         raise unsupported("RANGE with an offset for this ORDER BY clause")
-    offset = casts.cast(offset, INTERVAL if ordered[0].type.name in MOMENTS else Type(ordered[0].type.name))
+    offset = casts.cast(offset, INTERVAL if ordered[0].type.name in DATETIMES else Type(ordered[0].type.name))
     if casts.needs_key(offset) or (offset.type.scale or 0) > (ordered[0].type.scale or 0):
         raise unsupported("a RANGE offset with more decimal places than the ORDER BY expression")
     return offset.sql

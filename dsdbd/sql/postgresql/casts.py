@@ -10,11 +10,11 @@ from dsdbd.sql.literals.arrays import array_items
 from dsdbd.sql.postgresql import values
 from dsdbd.sql.postgresql.errors import fail, out_of_range, unsupported
 from dsdbd.sql.postgresql.types import (
+    DATETIMES,
     FLOAT8,
     FLOATS,
     INTEGERS,
     MAX_FIXED_SCALE,
-    MOMENTS,
     NULL,
     NUMBERS,
     NUMERIC,
@@ -32,7 +32,7 @@ _RELATIVE = {"now": 0, "today": 0, "tomorrow": 1, "yesterday": -1}
 _PLAIN_CASTS = {
     *((source, target) for source in (*INTEGERS, *FLOATS) for target in (*INTEGERS, "float8")),
     *((source, "float4") for source in INTEGERS),
-    *((source, target) for source in MOMENTS for target in MOMENTS),
+    *((source, target) for source in DATETIMES for target in DATETIMES),
     ("timestamp", "time"),
     ("int4", "bool"),
     ("bool", "int4"),
@@ -69,7 +69,7 @@ def constant(text: str, target: Type) -> Expr:
         return array([NULL if item is None else constant(item, target.element) for item in items], target.element)
     if target.name in (*STRINGS, "unknown"):
         return Expr(quote(text), target, text)
-    if target.name in MOMENTS and (word := text.strip().lower()) in _RELATIVE:
+    if target.name in DATETIMES and (word := text.strip().lower()) in _RELATIVE:
         return cast(now() if word == "now" else today(_RELATIVE[word]), target)
     value = values.canonical(target.name, text)
     if target.name == "numeric":
@@ -95,7 +95,7 @@ def is_implicit(source: str, target: str) -> bool:
         return True
     if source.endswith("[]") and target.endswith("[]"):
         return is_implicit(source[:-2], target[:-2])
-    chain = next((chain for chain in (NUMBERS, MOMENTS, ("time", "interval")) if source in chain), ())
+    chain = next((chain for chain in (NUMBERS, DATETIMES, ("time", "interval")) if source in chain), ())
     return target in chain and chain.index(source) < chain.index(target)
 
 
@@ -265,7 +265,7 @@ def to_text(expr: Expr) -> str:
         return expr.sql
     if name in ("float8", "interval"):
         return f"postgres_{name}_text({exportable(expr)})"
-    if name in ("bool", "numeric", "time", *INTEGERS, *MOMENTS):
+    if name in ("bool", "numeric", "time", *INTEGERS, *DATETIMES):
         return f"CAST({expr} AS VARCHAR)"
     raise unsupported(f"the cast from {name} to text")
 

@@ -8,11 +8,11 @@ from dsdbd.sql.postgresql import casts
 from dsdbd.sql.postgresql.errors import invalid, unsupported
 from dsdbd.sql.postgresql.types import (
     BOOL,
+    DATETIMES,
     FLOAT8,
     FLOATS,
     INTEGERS,
     INTERVAL,
-    MOMENTS,
     NUMERIC,
     TEXT,
     UNKNOWN,
@@ -47,7 +47,7 @@ def keys(exprs: Sequence[Expr], kind: Type) -> list[str]:
 
 def compare(operator: str, left: Expr, right: Expr) -> Expr:
     """Translate a comparison."""
-    if left.type.name in MOMENTS and right.type == UNKNOWN and right.literal in ("infinity", "-infinity"):
+    if left.type.name in DATETIMES and right.type == UNKNOWN and right.literal in ("infinity", "-infinity"):
         right = Expr(f"CAST('{right.literal}' AS {left.type.duckdb})", left.type)
     first, second = keys([left, right], operand_type(left, right))
     return Expr(f"({first} {operator} {second})", BOOL)
@@ -118,7 +118,7 @@ def overlap(operator: str, left: Expr, right: Expr) -> Expr:
 def null_if(left: Expr, right: Expr) -> Expr:
     """Translate NULLIF, whose result has the type of the left operand of the chosen ``=`` operator."""
     kind = operand_type(left, right)
-    if not any(left.type.name in family and kind.name in family for family in (INTEGERS, FLOATS, MOMENTS)):
+    if not any(left.type.name in family and kind.name in family for family in (INTEGERS, FLOATS, DATETIMES)):
         left = casts.cast(left, TEXT if kind.name == "varchar" else kind)
     right = casts.cast(right, kind) if right.type == UNKNOWN else right
     condition = compare("=", Expr("{0}", left.type), Expr("{1}", right.type))

@@ -12,7 +12,7 @@ from dsdbd.sql.postgresql.casts import cast, constant, exportable, now, represen
 from dsdbd.sql.postgresql.errors import bad_argument, fail, unsupported
 from dsdbd.sql.postgresql.numbers import compute
 from dsdbd.sql.postgresql.signatures import Signatures, literal
-from dsdbd.sql.postgresql.types import FLOAT8, INTERVAL, MOMENTS, NUMERIC, TEXT, Expr, Type, quote, render, repeatable
+from dsdbd.sql.postgresql.types import DATETIMES, FLOAT8, INTERVAL, NUMERIC, TEXT, Expr, Type, quote, render, repeatable
 
 _UNITS = UNITS | {"quarter": "quarter", "qtr": "quarter"}
 _TIMESTAMPS = ("timestamp", "timestamptz")
@@ -50,9 +50,9 @@ def define_datetimes(table: Signatures) -> None:
     define("timezone(text, T)", _at_time_zone, _TIMESTAMPS)
     define("timezone(interval, T)", _at_offset, _TIMESTAMPS)
     define("date_bin(interval, T, T)", _date_bin, _TIMESTAMPS)
-    define("time_bucket(interval, T)", _time_bucket, MOMENTS)
-    define("time_bucket(interval, T, T)", _time_bucket, MOMENTS)
-    define("time_bucket(interval, T, interval)", _time_bucket, MOMENTS)
+    define("time_bucket(interval, T)", _time_bucket, DATETIMES)
+    define("time_bucket(interval, T, T)", _time_bucket, DATETIMES)
+    define("time_bucket(interval, T, interval)", _time_bucket, DATETIMES)
     define("time_bucket(interval, timestamptz, text)", _time_bucket)
     define("age(T, T) interval", "age(CAST({0} AS TIMESTAMP), CAST({1} AS TIMESTAMP))", ("timestamp",))
     define("age(timestamptz, timestamptz) interval", _AGE)
@@ -65,7 +65,7 @@ def define_datetimes(table: Signatures) -> None:
         ),
         _TIMESTAMPS,
     )
-    define("isfinite(T) bool", "isfinite({0})", MOMENTS)
+    define("isfinite(T) bool", "isfinite({0})", DATETIMES)
     for name in ("justify_hours", "justify_days", "justify_interval"):
         define(f"{name}(interval)", partial(_computed, name))
     # PostgreSQL rounds to microseconds relative to the year 2000.
@@ -119,9 +119,9 @@ def _define_operators(table: Signatures) -> None:
     define = table.define
     for operator in "+-":
         define(f"{operator}(T, interval) T", f"({{0}} {operator} {{1}})", ("time", "interval"))
-        define(f"{operator}(T, interval)", partial(_shift, operator), MOMENTS)
+        define(f"{operator}(T, interval)", partial(_shift, operator), DATETIMES)
         define(f"{operator}(date, int4) date", f"({{0}} {operator} {{1}})")
-    define("+(interval, T)", lambda interval, moment: _shift("+", moment, interval), MOMENTS)
+    define("+(interval, T)", lambda interval, moment: _shift("+", moment, interval), DATETIMES)
     define("+(interval, time) time", "({1} + {0})")
     define("+(int4, date) date", "({1} + {0})")
     define("+(date, time) timestamp", "({0} + {1})")

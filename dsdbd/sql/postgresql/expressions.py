@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Sequence
 
-from dsdbd.sql.catalog.functions import NAMES_OF, TYPES
+from dsdbd.sql.catalog.functions import OID_ALIAS_TYPES, TYPES
 from dsdbd.sql.postgresql import calls, casts, comparisons, strings
 from dsdbd.sql.postgresql.environment import CatalogStatement, Environment
 from dsdbd.sql.postgresql.errors import invalid, unsupported
@@ -325,7 +325,7 @@ def type_named(node: Node) -> Type:
     *schema, name = names(node["names"])
     if name in NAMES and schema in ([], ["pg_catalog"]):
         return Type(name).array if "arrayBounds" in node else Type(name)
-    if name in NAMES_OF or (name in TYPES and name not in ("bpchar", "char")):
+    if name in OID_ALIAS_TYPES or (name in TYPES and name not in ("bpchar", "char")):
         raise CatalogStatement(f"the type {name}")
     raise unsupported(f"the type {quote(name)}")
 

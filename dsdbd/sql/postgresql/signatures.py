@@ -9,11 +9,11 @@ import msgspec
 
 from dsdbd.sql.postgresql.casts import cast, is_implicit
 from dsdbd.sql.postgresql.errors import unsupported
-from dsdbd.sql.postgresql.types import MOMENTS, NUMBERS, STRINGS, UNKNOWN, Expr, Type, render
+from dsdbd.sql.postgresql.types import DATETIMES, NUMBERS, STRINGS, UNKNOWN, Expr, Type, render
 
 Builder: TypeAlias = Callable[..., Expr]
 _PREFERRED = frozenset(("bool", "float8", "interval", "text", "timestamptz"))
-_CATEGORIES = dict.fromkeys(NUMBERS, "number") | dict.fromkeys((*MOMENTS, "time"), "moment")
+_CATEGORIES = dict.fromkeys(NUMBERS, "number") | dict.fromkeys((*DATETIMES, "time"), "moment")
 _CATEGORIES |= dict.fromkeys(STRINGS, "string")
 
 

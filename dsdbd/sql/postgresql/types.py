@@ -14,8 +14,8 @@ from dsdbd.sql.postgresql.errors import unsupported
 INTEGERS = ("int2", "int4", "int8")
 FLOATS = ("float4", "float8")
 NUMBERS = (*INTEGERS, "numeric", *FLOATS)
-"""Each numeric type can be cast implicitly to the types after it. ``MOMENTS`` is ordered in the same way."""
-MOMENTS = ("date", "timestamp", "timestamptz")
+"""Each numeric type can be cast implicitly to the types after it. ``DATETIMES`` is ordered in the same way."""
+DATETIMES = ("date", "timestamp", "timestamptz")
 STRINGS = ("text", "varchar", "name")
 MAX_FIXED_SCALE = 20
 _MAX_REPEATED_CHARS = 400

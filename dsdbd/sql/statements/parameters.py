@@ -87,40 +87,40 @@ class Probe:
         self._roles: dict[object, int] = {}
         self._peers: dict[int, tuple[Node, dict[str, None]]] = {}
         self._witnesses: dict[int, tuple[Node, str]] = {}
-        places = list(_walk(self.tree))
-        self._shapes = _shapes(places)
+        locations = list(_walk(self.tree))
+        self._shapes = _shapes(locations)
         self._moved: dict[int, tuple[Node, bool]] = {}
-        for place in places:
-            for counterpart, item, is_list in _counterparts(place.node) if isinstance(place.node, dict) else ():
+        for location in locations:
+            for counterpart, item, is_list in _counterparts(location.node) if isinstance(location.node, dict) else ():
                 self._moved[id(item)] = counterpart, is_list
         results = {id(item) for item in self.tree["statements"][0]["node"].get("select_list", ())}
-        for place in places:
-            if _is_parameter(place.node):
-                self._add(place, is_result=id(place.node) in results)
-        self._check_comparisons(places)
-        self._wrap([place.node for place in places if _function(place.node) in FRACTIONAL_IN_POSTGRESQL])
-        _reference_unused_tables(self.tree["statements"][0], places)
+        for location in locations:
+            if _is_parameter(location.node):
+                self._add(location, is_result=id(location.node) in results)
+        self._check_comparisons(locations)
+        self._wrap([location.node for location in locations if _function(location.node) in FRACTIONAL_IN_POSTGRESQL])
+        _reference_unused_tables(self.tree["statements"][0], locations)
 
-    def _add(self, place: _Place, *, is_result: bool) -> None:
+    def _add(self, location: _NodeLocation, *, is_result: bool) -> None:
         """Replace one occurrence of a parameter."""
-        node, parent = place.node, place.parent
+        node, parent = location.node, location.parent
         if is_result or parent.get("type") in ("OPERATOR_IS_NULL", "OPERATOR_IS_NOT_NULL"):
             _replace(node, _NULL)  # any type is accepted here
             return
         counterpart, is_list = self._moved.get(id(node), (None, False))
-        surrounding = counterpart or parent or place.container
-        key = place.query, self._shapes[id(surrounding)], place.position, is_list, counterpart is None
+        surrounding = counterpart or parent or location.container
+        key = location.query, self._shapes[id(surrounding)], location.position, is_list, counterpart is None
         role = self._roles.setdefault(key, len(self._roles))
         marker = self._markers.setdefault((node["identifier"], role), f"dsdb_probe_{len(self._markers)}")
         first = Use(parameter=node["identifier"], offset=node["query_location"], role=role, is_list=is_list)
         use = self.uses.setdefault(marker, first)
-        use.offset, use.depth = min(use.offset, first.offset), place.depth
+        use.offset, use.depth = min(use.offset, first.offset), location.depth
         if counterpart is not None:
             self._add_peer(counterpart, marker)
             _replace(node, _NULL)
             return
         node["identifier"] = marker
-        if place.is_table_argument:
+        if location.is_table_argument:
             use.table_function = id(parent)
         elif parent:
             _, use.reached = self._witnesses.setdefault(id(parent), (parent, f"dsdb_probe_reached_{role}"))
@@ -135,14 +135,16 @@ class Probe:
     def _add_peer(self, item: Node, marker: str) -> None:
         self._peers.setdefault(id(item), (item, {}))[1][marker] = None
 
-    def _check_comparisons(self, places: list[_Place]) -> None:
+    def _check_comparisons(self, locations: list[_NodeLocation]) -> None:
         """Replace the inequalities whose operands depend on a parameter type that has not been chosen yet."""
         dependent = set(self._witnesses)
         joins = (
-            place.node for place in places if isinstance(place.node, dict) and place.node.get("ref_type") == "ASOF"
+            location.node
+            for location in locations
+            if isinstance(location.node, dict) and location.node.get("ref_type") == "ASOF"
         )
         required = {id(node) for join in joins for node in nodes(join["condition"])}
-        for node, container, *_ in reversed(places):
+        for node, container, *_ in reversed(locations):
             if isinstance(node, dict) and node.get("type") in _INEQUALITIES and id(node) not in required:
                 first, *others = (node[key] for key in ("left", "right", "input", "lower", "upper") if key in node)
                 if any(id(operand) in dependent for operand in (first, *others)):
@@ -165,7 +167,7 @@ class Probe:
             _coalesce(item, list(markers))
 
 
-class _Place(NamedTuple):
+class _NodeLocation(NamedTuple):
     """An object or list in the syntax tree, with its location in the tree."""
 
     node: Any
@@ -180,13 +182,13 @@ class _Place(NamedTuple):
     is_table_argument: bool = False
 
 
-def _walk(tree: object) -> Iterator[_Place]:
+def _walk(tree: object) -> Iterator[_NodeLocation]:
     """Yield all objects and lists, each before its contents."""
-    left = [_Place(tree, None, {}, (), 0, 0)]
+    left = [_NodeLocation(tree, None, {}, (), 0, 0)]
     while left:
-        place = left.pop()
-        yield place
-        node, container, parent, position, query, depth, is_table_argument = place
+        location = left.pop()
+        yield location
+        node, container, parent, position, query, depth, is_table_argument = location
         if isinstance(node, dict) and "class" in node:
             parent, position = node, ()
             is_table_argument = isinstance(container, dict) and container.get("type") == "TABLE_FUNCTION"
@@ -195,23 +197,27 @@ def _walk(tree: object) -> Iterator[_Place]:
         for key, child in node.items() if isinstance(node, dict) else enumerate(node):
             if child and isinstance(child, dict | list):
                 path = (*position, key) if parent else (key,)
-                left.append(_Place(child, node, parent, path, query, depth + 1, is_table_argument))
+                left.append(_NodeLocation(child, node, parent, path, query, depth + 1, is_table_argument))
 
 
-def _shapes(places: list[_Place]) -> dict[int, int]:
+def _shapes(locations: list[_NodeLocation]) -> dict[int, int]:
     """Return a hash for each node, by its ID, that ignores positions, aliases and the names of parameters."""
     shapes: dict[int, int] = {}
-    for place in reversed(places):
-        items = place.node.items() if isinstance(place.node, dict) else enumerate(place.node)
+    for location in reversed(locations):
+        items = location.node.items() if isinstance(location.node, dict) else enumerate(location.node)
         parts = ((key, shapes.get(id(value), value)) for key, value in items if value and key not in _NOT_IN_SHAPE)
-        shapes[id(place.node)] = hash(tuple(parts))
+        shapes[id(location.node)] = hash(tuple(parts))
     return shapes
 
 
-def _reference_unused_tables(statement: Node, places: list[_Place]) -> None:
+def _reference_unused_tables(statement: Node, locations: list[_NodeLocation]) -> None:
     """Turn ``WITH unused AS (…) query`` into ``WITH unused AS (…) SELECT NULL FROM (query), unused``."""
     query = statement["node"]
-    tables = (place.node for place in places if isinstance(place.node, dict) and place.node.get("type") == "BASE_TABLE")
+    tables = (
+        location.node
+        for location in locations
+        if isinstance(location.node, dict) and location.node.get("type") == "BASE_TABLE"
+    )
     used = {table["qualified_name"]["path"][-1].lower() for table in tables}
     if unused := [cte["key"] for cte in query["cte_map"]["map"] if cte["key"].lower() not in used]:
         source: Node = {"type": "SUBQUERY", "subquery": {"node": query | {"cte_map": {"map": []}}}}

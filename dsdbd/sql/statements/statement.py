@@ -131,12 +131,12 @@ def edited(text: str, edits: Sequence[Edit]) -> str:
     return b"".join([*parts, data[position:]]).decode()
 
 
-def written_place(text: str, edits: Sequence[Edit], position: int) -> int:
+def original_position(text: str, edits: Sequence[Edit], position: int) -> int:
     """Map a 1-based character position in the edited statement back to the original statement."""
-    place = len(edited(text, edits)[: position - 1].encode())
+    offset = len(edited(text, edits)[: position - 1].encode())
     for edit in sorted(edits, key=lambda one: one.start):
-        if place <= edit.start:
+        if offset <= edit.start:
             break
         # A position inside replacement text maps to the start of the edit.
-        place = max(place - len(edit.text.encode()) + edit.length, edit.start)
-    return len(text.encode()[:place].decode(errors="ignore")) + 1
+        offset = max(offset - len(edit.text.encode()) + edit.length, edit.start)
+    return len(text.encode()[:offset].decode(errors="ignore")) + 1

@@ -66,10 +66,10 @@ def tokens(text: str, start: int, end: int, pattern: re.Pattern[str] = TOKEN) ->
         elif kind == "comment":
             place = _comment_end(text, start, end)
         elif kind == "dollars":
-            begin, place = place, text.find(found, place, end) + len(found)
-            if place < begin:
+            body_start, place = place, text.find(found, place, end) + len(found)
+            if place < body_start:
                 raise Unterminated("dollar-quoted string", start)
-            yield Token(Kind.STRING, text[begin : place - len(found)], start, place)
+            yield Token(Kind.STRING, text[body_start : place - len(found)], start, place)
         elif kind == "string":
             yield Token(Kind.STRING, found[1:-1].replace("''", "'"), start, place)
         elif kind == "escaped":

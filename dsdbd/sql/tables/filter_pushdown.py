@@ -69,7 +69,7 @@ class _Literal(msgspec.Struct, frozen=True):
     value: Any
 
 
-_NOT_UNDERSTOOD = ScanFilter(is_exact=False)
+_UNTRANSLATED = ScanFilter(is_exact=False)
 
 
 def scan_filter(expression: Any, columns: Mapping[str, TableColumn]) -> ScanFilter:
@@ -82,7 +82,7 @@ def scan_filter(expression: Any, columns: Mapping[str, TableColumn]) -> ScanFilt
     try:
         tree = _decode(expression)
     except (ValueError, IndexError, KeyError, pa.ArrowException):
-        return _NOT_UNDERSTOOD
+        return _UNTRANSLATED
     parts = tree.args if isinstance(tree, _Call) and tree.name == "and_kleene" else [tree]
     found = [_condition(part, columns) for part in parts]
     rows = [one.rows for one in found if one.rows is not None]
@@ -143,7 +143,7 @@ def _joined(operator: str, operands: Sequence[Expr]) -> Expr:
 
 def _condition(tree: Any, columns: Mapping[str, TableColumn]) -> ScanFilter:
     if not isinstance(tree, _Call) or tree.depth > _MAX_DEPTH:
-        return _NOT_UNDERSTOOD
+        return _UNTRANSLATED
     predicate = _on_tags(tree, columns)
     if predicate is not None:
         return ScanFilter(predicate=predicate)
@@ -153,7 +153,7 @@ def _condition(tree: Any, columns: Mapping[str, TableColumn]) -> ScanFilter:
     rows = _on_fields(tree, columns)
     if rows is not None:
         return ScanFilter(rows=rows[0], fields=rows[1])
-    return _NOT_UNDERSTOOD
+    return _UNTRANSLATED
 
 
 def _compared(tree: Any, columns: Mapping[str, TableColumn]) -> tuple[TableColumn, str, Any] | None:

@@ -145,20 +145,20 @@ class MeasurementTable(ScannedDataset):
         every = [*names, *(name for name in tested if name not in names)]
         refs = {name: ref for name in every if (ref := self._columns[name].ref) is not None}
         plan = msgspec.structs.replace(scan_plan(self._measurement, found), refs=list(refs.values()))
-        places = {name: number for number, name in enumerate(refs, 1)}
+        indexes = {name: number for number, name in enumerate(refs, 1)}
         for batch in self._read(plan):
-            arrays = [self._array(name, batch, places) for name in every]
+            arrays = [self._array(name, batch, indexes) for name in every]
             rows = pa.RecordBatch.from_arrays(arrays, names=every)
             if not found.is_exact:
                 rows = rows.filter(expression)
             if rows.num_rows:
                 yield rows.select(names) if len(every) > len(names) else rows
 
-    def _array(self, name: str, batch: Any, places: Mapping[str, int]) -> Any:
+    def _array(self, name: str, batch: Any, indexes: Mapping[str, int]) -> Any:
         role = self._columns[name].role.role
         if role == "time":
             return pa.array(batch.column(0).to_numpy() // MICROSECOND_NS).view(TIMESTAMP)
-        return batch.column(0 if role == "time_ns" else places[name])
+        return batch.column(0 if role == "time_ns" else indexes[name])
 
 
 def _fields_of(expression: Any, columns: Mapping[str, Column]) -> list[str]:

@@ -8,7 +8,7 @@ from collections.abc import Iterable
 
 _COMPARED = re.compile(r"(?:[=<>~]|\blike|\bin\s*\([^()]*+)\s*+$", re.IGNORECASE)
 _COLUMN = re.compile(r'Referenced column "([^"]*)" not found')
-_WORDS = (
+_INFLUXQL_HINTS = (
     (re.compile(r"\btime\s*\(\s*\d\w++\s*\)", re.IGNORECASE), "To group by time, use time_bucket('5 minutes', time)."),
     (re.compile(r"[=!]~\s*/"), "To match a regular expression, write host ~ 'web.*'; use !~ to negate it."),
     (re.compile(r"[-+]\s*\d+(?:ns|ms|u|µ|s|m|h|d|w)\b"), "Write durations as INTERVAL '1 hour'."),
@@ -20,7 +20,7 @@ _WORDS = (
 def advice(kind: str, message: str, text: str, position: int) -> str:
     """Return a hint for a DuckDB error, or an empty string. ``position`` is the error's position in ``text``."""
     if kind == "Parser":
-        return next((advised for word, advised in _WORDS if word.search(text)), "")
+        return next((advised for word, advised in _INFLUXQL_HINTS if word.search(text)), "")
     column = _COLUMN.match(message)
     if column is not None and position and _COMPARED.search(text[: position - 1]):
         return f"If you meant a string, write it in single quotes: '{column[1]}'."

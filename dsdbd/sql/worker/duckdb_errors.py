@@ -10,11 +10,11 @@ import duckdb
 from dsdbd.sql.answer import SqlError
 from dsdbd.sql.worker.advice import advice
 
-_END = "\n"
+_HINT_SEPARATOR = "\n"
 """Separates a DuckDB error message from the hint that follows it."""
 _MARKER = "\n\nLINE "
 _FORMAT_ERROR = "Python exception occurred while executing the UDF: FormatError: "
-_LIMITS = (
+_OUT_OF_MEMORY_MESSAGE = (
     "the statement needs more than its share of [sql] max-memory and max-temp-size ({}); read a shorter time "
     "range or fewer columns, or raise the limits"
 )
@@ -34,29 +34,29 @@ def to_sql_error(message: str, text: str) -> SqlError:
 
     If the message quotes a line of the statement ``text``, the error includes the position.
     """
-    sentence, _, quoted = message.partition(_MARKER)
-    kind, separator, rest = sentence.partition(" Error: ")
+    summary, _, quoted = message.partition(_MARKER)
+    kind, separator, rest = summary.partition(" Error: ")
     if rest.startswith(_FORMAT_ERROR):
         rest = rest.removeprefix(_FORMAT_ERROR).partition("\n\nAt:")[0]
     if kind == "Catalog" and rest.startswith("Table with name "):
         # Drop DuckDB's suggestion, which would name one of the internal views.
         rest = rest.partition("\n")[0]
-    if sentence.startswith("Recursion level in ArrowSchema"):
+    if summary.startswith("Recursion level in ArrowSchema"):
         return SqlError("a result column is nested deeper than the limit of 64 levels; use fewer levels", "Too Deep")
     if rest.startswith("Python exception occurred while executing the UDF: MemoryError"):
         kind, rest = "Out of Memory", "a user-defined function could not allocate memory"
     if kind == "Out of Memory":
         # Drop DuckDB's advice, which does not apply here.
-        rest = _LIMITS.format(rest.partition("\n")[0].rstrip("."))
+        rest = _OUT_OF_MEMORY_MESSAGE.format(rest.partition("\n")[0].rstrip("."))
     if rest.startswith("Max expression depth limit"):
         # DuckDB's message recommends a setting that users cannot change.
         return SqlError("the statement is nested deeper than the limit of 1000 levels; use fewer levels", "Too Deep")
     if not separator:
-        return SqlError(sentence, "", _position(quoted, text))
+        return SqlError(summary, "", _position(quoted, text))
     position = _position(quoted, text)
     if advised := advice(kind, rest, text, position):
-        said, _, more = rest.partition(_END)
-        rest = f"{said}{_END}{advised} {more.strip()}".rstrip()
+        first_line, _, more = rest.partition(_HINT_SEPARATOR)
+        rest = f"{first_line}{_HINT_SEPARATOR}{advised} {more.strip()}".rstrip()
     return SqlError(rest, kind, position)
 
 
@@ -74,8 +74,8 @@ def _position(quoted: str, text: str) -> int:
         return 0
     whole = lines[int(number) - 1]
     shown = line.removeprefix("...").removesuffix("...")
-    begin = whole.find(shown)
-    if begin < 0:
+    start = whole.find(shown)
+    if start < 0:
         return 0
     before = sum(len(one) + 1 for one in lines[: int(number) - 1])
-    return before + begin + caret - (3 if line.startswith("...") else 0) + 1
+    return before + start + caret - (3 if line.startswith("...") else 0) + 1

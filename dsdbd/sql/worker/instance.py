@@ -132,7 +132,7 @@ class Instance:
 
     def run(self, text: str, parameters: Parameters, batch_rows: int) -> Any:
         """Return an Arrow reader that computes the rows of a statement while they are read. Raises DuckDB's errors."""
-        statement = self._reading(text)
+        statement = self._read_only_statement(text)
         try:
             relation = self._connection.sql(statement, params=parameters or None)
         except (duckdb.BinderException, duckdb.CatalogException):
@@ -143,23 +143,28 @@ class Instance:
 
     def run_small(self, text: str, parameters: Parameters, batch_rows: int) -> Any:
         """Run a statement as ``run`` does, with a faster start but one extra copy of the rows."""
-        return self._connection.execute(self._reading(text), parameters or None).to_arrow_reader(batch_rows)
+        return self._connection.execute(self._read_only_statement(text), parameters or None).to_arrow_reader(batch_rows)
 
     def column_names(self, text: str, parameters: Parameters) -> list[str]:
         """Return the names of a statement's columns. Raises DuckDB's errors."""
-        names: list[str] = self._connection.sql(self._reading(text), params=parameters or None).columns
+        names: list[str] = self._connection.sql(self._read_only_statement(text), params=parameters or None).columns
         return names
 
     def describe(self, text: str, samples: Mapping[str, object]) -> Any:
         """Return the Arrow schema of a statement's rows, given a value for each parameter. Raises DuckDB's errors."""
         parameters: Any = list(samples.values()) if all(map(str.isdecimal, samples)) else dict(samples)
-        return self._connection.sql(self._reading(text), params=parameters or None).limit(0).to_arrow_table().schema
+        return (
+            self._connection.sql(self._read_only_statement(text), params=parameters or None)
+            .limit(0)
+            .to_arrow_table()
+            .schema
+        )
 
     def parameter_types(self, text: str) -> dict[str, str]:
         """Return the types of the parameters that the binder resolves. Raises DuckDB's errors."""
         # The public API does not expose these types: duckdb_prepared_statements() reports UNKNOWN for every parameter,
         # and json_serialize_plan() rejects Arrow scans.
-        parameters = self._connection._bind(self._reading(text))[2]
+        parameters = self._connection._bind(self._read_only_statement(text))[2]
         return {name: str(kind) for name, kind in parameters if str(kind) not in ("UNKNOWN", "INVALID", '"NULL"')}
 
     def unparse(self, tree: object) -> str:
@@ -181,7 +186,7 @@ class Instance:
         self._parser.close()
         self._connection.close()
 
-    def _reading(self, text: str) -> Any:
+    def _read_only_statement(self, text: str) -> Any:
         """Parse a statement for execution, and verify again that it is read-only, because it has been rewritten."""
         match self._connection.extract_statements(text):
             case [statement] if statement.type in (duckdb.StatementType.SELECT, duckdb.StatementType.EXPLAIN):

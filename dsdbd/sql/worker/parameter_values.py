@@ -58,21 +58,21 @@ def wider_casts(bound: BoundStatement, parameters: Parameters) -> dict[Edit, str
     if "$" not in bound.written and "?" not in bound.written:
         return {}
     values, text = {name.lower(): value for name, value in _by_name(parameters).items()}, bound.written.encode()
-    places: dict[str, set[tuple[int, int]]] = {"DECIMAL": set(), "FLOAT": set()}
+    spans: dict[str, set[tuple[int, int]]] = {"DECIMAL": set(), "FLOAT": set()}
     cast_values: dict[str, list[object]] = {"DECIMAL": [], "FLOAT": []}
     for node in (node for node in bound.statement.typed_nodes if node.get("class") == "CAST"):
         target = node["type_expr"]
         target = target["children"][0] if target.get("type_name") == "list" else target
         start, length = target["query_location"], target["query_location_length"]
         if name := _IMPRECISE_TYPES.get(text[start : start + length].lower()):
-            places[name].add((start, length))
+            spans[name].add((start, length))
             if node["child"]["class"] == "PARAMETER":
                 cast_values[name].append(_fitted(values.get(node["child"]["identifier"].lower())))
     wider = {
         "DECIMAL": _decimal_type(_decimals(cast_values["DECIMAL"])),
         "FLOAT": _DOUBLE if cast_values["FLOAT"] else "",
     }
-    return {Edit(*place, kind): name for name, kind in wider.items() if kind for place in places[name]}
+    return {Edit(*place, kind): name for name, kind in wider.items() if kind for place in spans[name]}
 
 
 def _decimal_type(numbers: list[Decimal]) -> str:

@@ -49,7 +49,7 @@ def _reject(parser: duckdb.DuckDBPyConnection, text: str, tree: dict[str, Any]) 
         if statement.type is duckdb.StatementType.MULTI:
             raise SqlError("PIVOT must list the values of its column, as in ON host IN ('a', 'b')", "Permission")
         if statement.type not in (duckdb.StatementType.SELECT, duckdb.StatementType.EXPLAIN):
-            raise _not_reading(statement.type.name)
+            raise _read_only_error(statement.type.name)
     if len(statements) > 1:
         raise SqlError("only one statement can be run at a time", "Parser")
     raise SqlError(tree["error_message"], tree["error_type"].capitalize())
@@ -58,7 +58,7 @@ def _reject(parser: duckdb.DuckDBPyConnection, text: str, tree: dict[str, Any]) 
 def _check(node: dict[str, Any]) -> None:
     match node:
         case {"type": str(kind), "cte_map": _} if kind not in _QUERY_NODES:
-            raise _not_reading(kind.partition("_")[0])
+            raise _read_only_error(kind.partition("_")[0])
         case {"type": "TABLE_FUNCTION", "function": function}:
             name = str(function.get("function_name", "")).lower()
             if name not in _TABLE_FUNCTIONS:
@@ -75,5 +75,5 @@ def _check(node: dict[str, Any]) -> None:
             )
 
 
-def _not_reading(name: str) -> SqlError:
+def _read_only_error(name: str) -> SqlError:
     return SqlError(f"{name} is not allowed: SQL only reads; write points through the API", "Permission")

@@ -13,7 +13,7 @@ from dsdbd.sql import protocol
 from dsdbd.sql.answer import Description, SqlError
 from dsdbd.sql.postgresql.errors import runtime_error
 from dsdbd.sql.postgresql.translation import converted
-from dsdbd.sql.statements.statement import Statement, nodes, written_place
+from dsdbd.sql.statements.statement import Statement, nodes, original_position
 from dsdbd.sql.worker.binding import Binder
 from dsdbd.sql.worker.description import describe
 from dsdbd.sql.worker.duckdb_errors import to_sql_error
@@ -156,7 +156,9 @@ class StatementRun:
                 "\nfirst(value) and last(value) are ordered by time. Select that column, or write last(value, t)."
             )
         is_known = position > 0 and not bound.is_translated
-        return SqlError(message, found.kind, written_place(bound.written, bound.all_edits, position) if is_known else 0)
+        return SqlError(
+            message, found.kind, original_position(bound.written, bound.all_edits, position) if is_known else 0
+        )
 
 
 def _items_with_qualified_columns(statement: Statement) -> Iterator[tuple[int, Any]]:

@@ -11,7 +11,7 @@ from dsdbd.storage.compaction.merge import CompactionStopped, Throttle, throttle
 from dsdbd.storage.settings import StoreSettings
 from dsdbd.storage.shard.shard import Shard
 
-_COPIES = 4
+_ROW_GROUP_COPIES_PER_INPUT = 4
 """A compaction keeps about this many copies of one row group per input segment in memory."""
 _RETRY_S = 3.0
 """Delay before a failed compaction is retried."""
@@ -105,7 +105,7 @@ class Compactor:
     def _run(self, shard: Shard, work: Callable[[Throttle], int]) -> None:
         self._last_s = time.monotonic()
         try:
-            self.counts["merges"] += work(Throttle(self._rest, self._closing.is_set))
+            self.counts["merges"] += work(Throttle(self._throttle, self._closing.is_set))
         except CompactionStopped:
             return
         except Exception as error:  # one failing shard must not stop compaction of the other shards
@@ -117,10 +117,12 @@ class Compactor:
             self.working_bytes = 0
         self.failures.pop(shard.shard_id, None)
 
-    def _rest(self, size_bytes: int) -> None:
+    def _throttle(self, size_bytes: int) -> None:
         """Record ``size_bytes`` of compacted data and sleep as long as the rate limit requires."""
         self.counts["merged_bytes"] += size_bytes
-        self.working_bytes = _COPIES * min(size_bytes * self._settings.merge_files, self._settings.merge_memory_bytes)
+        self.working_bytes = _ROW_GROUP_COPIES_PER_INPUT * min(
+            size_bytes * self._settings.merge_files, self._settings.merge_memory_bytes
+        )
         spent_s = time.monotonic() - self._last_s
         self._closing.wait(throttle_wait_s(size_bytes, self._settings.merge_bytes_per_s, spent_s))
         self._last_s = time.monotonic()

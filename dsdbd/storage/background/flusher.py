@@ -18,35 +18,35 @@ from dsdbd.storage.wal.log import is_disk_full
 from dsdbd.system import durable_files
 from dsdbd.system.free_space import space_of
 
-_ROUND_S = 1.0
+_FLUSH_INTERVAL_S = 1.0
 """Interval between flush rounds. A round starts earlier if the heads exceed their size limit."""
-_MEASURE_S = 0.01
+_HEAD_SIZE_MAX_AGE_S = 0.01
 """Maximum age of the cached total head size. Recomputing it takes under a millisecond for thousands of shards."""
-_SAMPLE = 50
+_MIN_MEASUREMENTS_FOR_ESTIMATE = 50
 """Number of measurements that must be flushed before the remaining flush time is estimated."""
-_MORE_BYTES = 1 << 20
+_MIN_FREED_BYTES_TO_RETRY = 1 << 20
 """A flush that failed on a full disk is retried once free space has grown by this many bytes."""
 _RETRY_S = 2.0
 """Delay before the next round after a flush has failed."""
-_SHORT_AGE_S = 10.0
+_LOW_DISK_FLUSH_AGE_S = 10.0
 """Age at which rows are flushed when disk space is low. Segments are smaller than the WAL files that they replace."""
-_MAX_PAUSES, _MAX_AGE_S = 10, 3600.0
+_MAX_FLUSH_AGE_FACTOR, _MAX_UNFLUSHED_AGE_S = 10, 3600.0
 """A shard that is written continuously is flushed after this multiple of ``flush_age_s``, capped at this many seconds.
 
 This bounds WAL replay after a crash and keeps the files current for external readers.
 """
-_SMALL_BYTES = 4 << 20
+_MAX_CONCURRENT_FLUSH_HEAD_BYTES = 4 << 20
 """Shards whose head is at most this size are flushed concurrently."""
-STOP_THREADS, _BACKGROUND_THREADS = 8, 2
+SHUTDOWN_FLUSH_THREADS, _BACKGROUND_THREADS = 8, 2
 """Number of concurrent flushes at shutdown and in the background.
 
 More background threads would compete with requests for the GIL.
 """
-_EARLY_DIVISOR = 8
+_MEMORY_PRESSURE_HEAD_DIVISOR = 8
 """Under memory pressure, the head size limit is divided by this number. Flushing less would only create tiny files."""
-_QUIET_S = 5.0
-_QUIET_BYTES = 16 << 20
-"""Shards without a write for ``_QUIET_S`` are flushed once their heads exceed this total size.
+_IDLE_AFTER_S = 5.0
+_IDLE_FLUSH_THRESHOLD_BYTES = 16 << 20
+"""Shards without a write for ``_IDLE_AFTER_S`` are flushed once their heads exceed this total size.
 
 An import has probably finished, and a shutdown may follow.
 """
@@ -62,12 +62,18 @@ def shards_to_flush(
     """
     heads = [(shard.head_bytes, shard.memory_times_s() or (now_s, now_s), shard) for shard in shards]
     total = sum(size for size, _, _ in heads)
-    quiet_bytes = sum(size for size, (_, written_s), _ in heads if now_s - written_s > _QUIET_S)
-    pause_s = min(settings.flush_age_s, _QUIET_S) if quiet_bytes > _QUIET_BYTES else settings.flush_age_s
-    age_s = _SHORT_AGE_S if is_short else max(settings.flush_age_s, min(_MAX_PAUSES * settings.flush_age_s, _MAX_AGE_S))
+    quiet_bytes = sum(size for size, (_, written_s), _ in heads if now_s - written_s > _IDLE_AFTER_S)
+    delay_s = (
+        min(settings.flush_age_s, _IDLE_AFTER_S) if quiet_bytes > _IDLE_FLUSH_THRESHOLD_BYTES else settings.flush_age_s
+    )
+    age_s = (
+        _LOW_DISK_FLUSH_AGE_S
+        if is_short
+        else max(settings.flush_age_s, min(_MAX_FLUSH_AGE_FACTOR * settings.flush_age_s, _MAX_UNFLUSHED_AGE_S))
+    )
     found = []
     for size, (since_s, written_s), shard in sorted(heads, key=lambda head: -head[0]):
-        is_old = now_s - since_s > age_s or now_s - written_s > pause_s
+        is_old = now_s - since_s > age_s or now_s - written_s > delay_s
         if size > settings.head_max_bytes or is_old or (size and total > settings.head_total_bytes):
             found.append(shard)
             total -= size
@@ -83,15 +89,15 @@ class FlushDeadline:
 
     def __init__(self, deadline_s: float, now_s: Callable[[], float] = time.monotonic) -> None:
         self._deadline_s, self._now_s = deadline_s, now_s
-        self._begun: tuple[int, float] | None = None
+        self._first_call: tuple[int, float] | None = None
 
     def __call__(self, left: int) -> bool:
         """Return True if flushing the ``left`` remaining measurements would miss the deadline."""
         now_s = self._now_s()
-        if self._begun is None:
-            self._begun = left, now_s
-        done = self._begun[0] - left
-        needed_s = left * (now_s - self._begun[1]) / done if done >= _SAMPLE else 0.0
+        if self._first_call is None:
+            self._first_call = left, now_s
+        done = self._first_call[0] - left
+        needed_s = left * (now_s - self._first_call[1]) / done if done >= _MIN_MEASUREMENTS_FOR_ESTIMATE else 0.0
         return now_s + needed_s > self._deadline_s
 
 
@@ -146,7 +152,7 @@ class Flusher:
 
     def flush_early(self) -> None:
         """Schedule an immediate flush of the largest heads to relieve memory pressure."""
-        if self.head_bytes > self._settings.head_total_bytes // _EARLY_DIVISOR:
+        if self.head_bytes > self._settings.head_total_bytes // _MEMORY_PRESSURE_HEAD_DIVISOR:
             self._is_memory_short = True
             self._due.set()
 
@@ -171,27 +177,29 @@ class Flusher:
 
     def measure_if_old(self) -> None:
         """Recompute the total size of all heads if the cached total is stale."""
-        if time.monotonic() - self._measured_s > _MEASURE_S:
+        if time.monotonic() - self._measured_s > _HEAD_SIZE_MAX_AGE_S:
             self.measure()
 
     def run(self) -> None:
         """Run the flush loop until ``stop`` is called."""
-        pause_s = _ROUND_S
+        delay_s = _FLUSH_INTERVAL_S
         while not self._closing:
-            self._due.wait(pause_s)
+            self._due.wait(delay_s)
             self._due.clear()
             if self._closing:
                 return
             shards, settings = self._shards(), self._settings
             if self._is_memory_short:
                 self._is_memory_short = False
-                settings = replace(settings, head_total_bytes=settings.head_total_bytes // _EARLY_DIVISOR)
+                settings = replace(
+                    settings, head_total_bytes=settings.head_total_bytes // _MEMORY_PRESSURE_HEAD_DIVISOR
+                )
             due = shards_to_flush(shards, settings, time.monotonic(), is_short=self._is_short())
             # Retry failed flushes even if the shard is no longer due because disk space has recovered.
             due += [shard for shard in shards if shard.shard_id in self.failures and shard not in due]
             succeeded = self.flush_all(due, lambda: lambda _: self._closing, _BACKGROUND_THREADS)
             self.measure()
-            pause_s = _ROUND_S if all(succeeded) else _RETRY_S
+            delay_s = _FLUSH_INTERVAL_S if all(succeeded) else _RETRY_S
             self._after_round(len(succeeded))
 
     def flush(self, shard: Shard, is_stopped: Callable[[int], bool] = lambda _: False) -> None:
@@ -212,8 +220,12 @@ class Flusher:
         ``make_stop`` creates the cancellation callback for each shard. Small shards are flushed concurrently, because
         they mostly wait for fsync. Large shards are flushed one at a time to limit memory use.
         """
-        small = [shard for shard in shards if shard.head_bytes <= _SMALL_BYTES]
-        succeeded = [self.try_flush(shard, make_stop()) for shard in shards if shard.head_bytes > _SMALL_BYTES]
+        small = [shard for shard in shards if shard.head_bytes <= _MAX_CONCURRENT_FLUSH_HEAD_BYTES]
+        succeeded = [
+            self.try_flush(shard, make_stop())
+            for shard in shards
+            if shard.head_bytes > _MAX_CONCURRENT_FLUSH_HEAD_BYTES
+        ]
         for directory in {shard.directory.parent for shard in small if shard.head_bytes}:
             # Create the parent first, or one flush could finish before another has synced their common directory.
             with contextlib.suppress(OSError):  # each flush retries this and records the failure
@@ -225,7 +237,11 @@ class Flusher:
         """Flush a shard and return True on success. An error is recorded in ``failures`` instead of being raised."""
         try:
             full_at = self._free_when_full.get(shard.shard_id)
-            if full_at is not None and self._is_short() and space_of(self._data_dir).free <= full_at + _MORE_BYTES:
+            if (
+                full_at is not None
+                and self._is_short()
+                and space_of(self._data_dir).free <= full_at + _MIN_FREED_BYTES_TO_RETRY
+            ):
                 return False
             self.flush(shard, is_stopped)
             self._compactor.wake(shard)

@@ -10,7 +10,7 @@ from dsdbd.limits import LATE_BATCH_NS
 from dsdbd.storage.shard.shard import Shard
 from dsdbd.storage.wal.log import log_files
 
-_ROUND_S = 60.0
+_GC_INTERVAL_S = 60.0
 
 
 class ArrivalHorizon:
@@ -61,7 +61,7 @@ class TombstoneCollector:
 
         If any shard fails, the last OSError is raised after all shards have been processed.
         """
-        if time.monotonic() - self._last_round_s < _ROUND_S:
+        if time.monotonic() - self._last_round_s < _GC_INTERVAL_S:
             return
         self._last_round_s = time.monotonic()
         numbers = [number for number, _ in log_files(self._wal_dir)]

@@ -22,7 +22,7 @@ from dsdbd.storage.shard.state import ShardState
 _MAX_SHARDS = 256
 _MAX_SERIES = 4_000_000
 """Limits on the shards and series to warm up. Indexes of older shards would use memory but are rarely queried."""
-_MAX_REST_S = 1.0
+_MAX_SLEEP_S = 1.0
 _MAX_DECODING_S = 10.0
 """Time budget for decoding columns speculatively during warmup."""
 
@@ -81,7 +81,7 @@ class Warmup:
         for shard in newest_first:
             if not self._has_room():
                 break
-            began_s = time.monotonic()
+            started_s = time.monotonic()
             try:
                 series += number_all_series(shard.state, lambda: self._closing.is_set() or not self._has_room())
                 numbered_s = time.monotonic()
@@ -92,7 +92,7 @@ class Warmup:
                 continue
             if self._closing.is_set():
                 return
-            if series > _MAX_SERIES or self._closing.wait(min(numbered_s - began_s, _MAX_REST_S)):
+            if series > _MAX_SERIES or self._closing.wait(min(numbered_s - started_s, _MAX_SLEEP_S)):
                 break
         self.is_done = not self._closing.is_set()
 

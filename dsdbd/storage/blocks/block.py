@@ -87,7 +87,7 @@ class Block(Protocol):
         """Return the cached array of ``field`` (timestamps if None) that contains ``row``, or None if not cached."""
 
     def decode(self, start: int, stop: int, fields: Sequence[str]) -> None:
-        """Add the timestamps and fields of a row range to the cache. Raises DamagedBlock, OSError."""
+        """Add the timestamps and fields of a row range to the cache. Raises CorruptBlock, OSError."""
 
     def versions(self, starts: Int64s, stops: Int64s) -> Int64s:
         """Return the versions of the rows in the given ranges."""
@@ -96,7 +96,7 @@ class Block(Protocol):
         """Return the values of ``field``, which must be in ``fields``, for the row ranges."""
 
 
-class DamagedBlock(CorruptData):
+class CorruptBlock(CorruptData):
     """A CorruptData error that identifies the corrupt block."""
 
     def __init__(self, message: str, block: Block) -> None:

@@ -11,12 +11,12 @@ import pyarrow as pa
 from dsdbd.model.columns import Column, Int64s
 from dsdbd.model.field_type import FieldType
 
-_SLICE_ROWS = 256
+_MIN_MEAN_ROWS_TO_SLICE = 256
 """Ranges with at least this mean length are copied as slices; shorter ranges use fancy indexing.
 
 A slice costs about a microsecond, and an indexed row one to two nanoseconds.
 """
-_FEW_SEARCHES = 12
+_MAX_SCALAR_SEARCHES = 12
 """Up to this many ranges are searched individually. More ranges use one vectorised binary search."""
 
 
@@ -29,7 +29,7 @@ class _LastExpanded(threading.local):
 
 
 _last = _LastExpanded()
-_KEEP_ROWS = 65_536
+_MAX_CACHED_ROWS = 65_536
 """Longer expansions are not cached, which limits the cache to 512 KiB per thread."""
 
 
@@ -37,7 +37,7 @@ def _expand_cached(starts: Int64s, stops: Int64s) -> Int64s:
     if _last.starts is starts and _last.stops is stops:
         return _last.rows
     rows = expand(starts, stops)
-    if len(rows) <= _KEEP_ROWS:
+    if len(rows) <= _MAX_CACHED_ROWS:
         _last.starts, _last.stops, _last.rows = starts, stops, rows
     return rows
 
@@ -69,7 +69,7 @@ def gather(values: Any, starts: Int64s, stops: Int64s) -> Any:
     """Return the concatenated values of the row ranges. A single range is returned as a view."""
     if len(starts) == 1:
         return values[int(starts[0]) : int(stops[0])]
-    if len(starts) and int((stops - starts).sum()) >= _SLICE_ROWS * len(starts):
+    if len(starts) and int((stops - starts).sum()) >= _MIN_MEAN_ROWS_TO_SLICE * len(starts):
         return np.concatenate([values[a:b] for a, b in zip(starts.tolist(), stops.tolist(), strict=True)])
     return values[_expand_cached(starts, stops)]
 
@@ -97,7 +97,7 @@ def first_at_least(times: Int64s, starts: Int64s, stops: Int64s, bounds: Int64s)
 
     If a range has no such row, its stop is returned. Timestamps must be ascending within each range.
     """
-    if len(starts) <= _FEW_SEARCHES:
+    if len(starts) <= _MAX_SCALAR_SEARCHES:
         found = [
             start + int(times[start:stop].searchsorted(bound))
             for start, stop, bound in zip(starts.tolist(), stops.tolist(), bounds.tolist(), strict=True)

@@ -18,7 +18,7 @@ from dsdbd.model.versions import NODES
 from dsdbd.storage.blocks.row_ranges import slice_column
 from dsdbd.system import query_memory
 
-_FEW = 8
+_SCALAR_CONCAT_THRESHOLD_ROWS = 8
 
 
 class Rows(msgspec.Struct, frozen=True):
@@ -110,7 +110,11 @@ def _concat_field(cells: list[tuple[int, Column]], field_type: FieldType, rows: 
     columns = [column for _, column in cells]
     if columns and sum(map(len, columns)) == rows:
         plain = field_type is not FieldType.STRING and all(column.valid is None for column in columns)
-        if plain and len(columns) == rows > _FEW and all(len(column.values) == 1 for column in columns):
+        if (
+            plain
+            and len(columns) == rows > _SCALAR_CONCAT_THRESHOLD_ROWS
+            and all(len(column.values) == 1 for column in columns)
+        ):
             # np.concatenate is three times slower for many single-value arrays.
             return Column(field_type, np.array([column.values.item() for column in columns], columns[0].values.dtype))
         return concat_columns(columns)

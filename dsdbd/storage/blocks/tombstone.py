@@ -19,7 +19,7 @@ from dsdbd.decoding import decode_json
 from dsdbd.errors import CorruptData
 from dsdbd.model.columns import Bools, Int64s
 from dsdbd.model.predicate import AllOf, AnyOf, TagEquals, TagMatches, TagPredicate
-from dsdbd.storage.blocks.hidden_times import HiddenTimes
+from dsdbd.storage.blocks.hidden_times import DeletedRanges
 from dsdbd.storage.blocks.row_ranges import expand
 from dsdbd.storage.blocks.rows import Rows
 
@@ -55,20 +55,20 @@ class MeasurementTombstones(tuple[Tombstone, ...]):
     """The tombstones of one measurement, with their deleted time ranges combined per tag predicate."""
 
     @functools.cached_property
-    def hidden(self) -> Mapping[TagPredicate | None, HiddenTimes]:
+    def hidden(self) -> Mapping[TagPredicate | None, DeletedRanges]:
         """The deleted time ranges for each tag predicate."""
         found: dict[TagPredicate | None, list[Tombstone]] = {}
         for one in self:
             found.setdefault(one.predicate, []).append(one)
         return {
-            predicate: HiddenTimes(*zip(*((one.min_ns, one.max_ns, one.version) for one in some), strict=True))
+            predicate: DeletedRanges(*zip(*((one.min_ns, one.max_ns, one.version) for one in some), strict=True))
             for predicate, some in found.items()
         }
 
     def hides(self, other: Tombstone) -> bool:
         """Return True if these tombstones together delete every row that ``other`` deletes."""
         return any(
-            self.hidden[predicate].least_version(other.min_ns, other.max_ns) >= other.version
+            self.hidden[predicate].min_version(other.min_ns, other.max_ns) >= other.version
             for predicate in {None, other.predicate} & self.hidden.keys()
         )
 
@@ -99,7 +99,7 @@ class DeletionMask(msgspec.Struct, frozen=True):
     """Deleted time ranges, and a boolean mask (``series``) of the series that they apply to."""
 
     series: Bools
-    times: HiddenTimes
+    times: DeletedRanges
 
 
 def deletion_masks(
@@ -116,7 +116,7 @@ def deletion_masks(
     """
     found = []
     for predicate, times in tombstones.hidden.items():
-        if not times.meets(np.array([min_ns]), np.array([max_ns]))[0]:
+        if not times.overlaps(np.array([min_ns]), np.array([max_ns]))[0]:
             continue
         if predicate is None:
             series: Bools = np.ones(len(numbers), dtype=np.bool_)

@@ -20,7 +20,7 @@ from dsdbd.model.words import NO_TEXTS, column_of, words_of
 from dsdbd.storage.blocks.rows import Rows
 
 _SERIES_BITS = 32
-_TEXT = TYPES.index(FieldType.STRING)
+_STRING_TYPE_CODE = TYPES.index(FieldType.STRING)
 
 
 def column_numbers(fields: Int64s | np.int64, series: Int64s) -> Int64s:
@@ -100,10 +100,10 @@ class ValueTable(msgspec.Struct, frozen=True, weakref=True):
         """The series ID of each value, within the index of its measurement."""
         return series_of(self.column)
 
-    def text_lengths(self) -> Int64s:
+    def string_lengths(self) -> Int64s:
         """Return the length in bytes of each value that is a string, and 0 for other values."""
         lengths = np.zeros(len(self), np.int64)
-        is_text = type_codes(self.fields) == _TEXT
+        is_text = type_codes(self.fields) == _STRING_TYPE_CODE
         lengths[is_text] = pc.binary_length(self.texts).fill_null(0).to_numpy()[self.words[is_text]]
         return lengths
 
@@ -160,9 +160,9 @@ class ValueTable(msgspec.Struct, frozen=True, weakref=True):
         """Convert a single-field table to ``Rows`` with the field key ``key``."""
         return Rows(self.series, self.time_ns, self.version, {key: self.values()})
 
-    def without_unused_texts(self) -> ValueTable:
+    def without_unused_strings(self) -> ValueTable:
         """Return the table with unreferenced and duplicate strings removed from ``texts``."""
-        at = np.flatnonzero(type_codes(self.fields) == _TEXT)
+        at = np.flatnonzero(type_codes(self.fields) == _STRING_TYPE_CODE)
         if not len(at):
             return msgspec.structs.replace(self, texts=NO_TEXTS)
         encoded = self.texts.take(pa.array(self.words[at])).dictionary_encode()
@@ -185,5 +185,5 @@ def concat_values(tables: Sequence[ValueTable]) -> ValueTable:
         return ValueTable(column, times, versions, words)
     firsts = np.cumsum([0, *(len(table.texts) for table in tables[:-1])])
     offsets = np.repeat(firsts, [len(table) for table in tables])
-    words += np.where(type_codes(fields_of(column)) == _TEXT, offsets, 0)
+    words += np.where(type_codes(fields_of(column)) == _STRING_TYPE_CODE, offsets, 0)
     return ValueTable(column, times, versions, words, pa.concat_arrays(with_texts))

@@ -8,7 +8,7 @@ import numpy as np
 
 from dsdbd.model.columns import Bools, Int64s
 
-_SPARE = 64
+_MIN_SPARE_SLOTS = 64
 
 
 class IntegerMap:
@@ -29,7 +29,7 @@ class IntegerMap:
                 self._numbers[places] = number
             except IndexError:
                 needed = int(np.max(places)) + 1
-                larger = np.zeros(needed + needed // 2 + _SPARE, np.int64)
+                larger = np.zeros(needed + needed // 2 + _MIN_SPARE_SLOTS, np.int64)
                 larger[: len(self._numbers)] = self._numbers
                 larger[places] = number
                 # Concurrent readers continue to use the old array.
@@ -55,6 +55,6 @@ class IntegerMap:
         """Return the keys that have a nonzero value."""
         return np.flatnonzero(self._numbers)
 
-    def places_above(self, number: int) -> Int64s:
+    def keys_above(self, number: int) -> Int64s:
         """Return the keys whose value is greater than ``number``."""
         return (self._numbers > number).nonzero()[0]

@@ -11,7 +11,7 @@ from dsdbd.model.samples import Samples
 from dsdbd.storage.blocks.value_table import ValueTable, column_numbers
 from dsdbd.storage.catalog.series_catalog import SeriesCatalog
 
-_MANY = 1_024
+_PREASSIGN_THRESHOLD_KEYS = 1_024
 """IDs are assigned ahead of time for batches with more series or fields than this, which takes milliseconds."""
 
 
@@ -36,17 +36,17 @@ def _series_numbers(samples: Samples, catalog: SeriesCatalog) -> Int64s:
     return catalog.series_numbers(samples.keys, measurements_of)
 
 
-def number_ahead(points: Sequence[Points], catalog: SeriesCatalog) -> None:
+def preassign_ids(points: Sequence[Points], catalog: SeriesCatalog) -> None:
     """Assign field and series IDs for a large batch before the batch is applied.
 
     All writes on a node wait for the single thread that applies them, so that thread must not be held up by indexing a
     million new series.
     """
     if type(points) is Samples:
-        if len(points.keys) > _MANY or len(points.fields) > _MANY:
+        if len(points.keys) > _PREASSIGN_THRESHOLD_KEYS or len(points.fields) > _PREASSIGN_THRESHOLD_KEYS:
             field_numbers(points, catalog)
             _series_numbers(points, catalog)
         return
     for part in points:
-        if len(part.series) > _MANY:
+        if len(part.series) > _PREASSIGN_THRESHOLD_KEYS:
             catalog.entry(part.measurement).numbers(part.series)

@@ -17,27 +17,27 @@ from dsdbd.storage.catalog.field_numbers import FieldNumbers
 from dsdbd.storage.catalog.integer_map import IntegerMap
 from dsdbd.storage.catalog.series_memory import SeriesMemory
 from dsdbd.storage.index.accounting import KeyCaches, Meter
-from dsdbd.storage.index.hash_table import STEP
+from dsdbd.storage.index.hash_table import INDEX_BATCH_SIZE
 from dsdbd.storage.index.known_keys import EncodedKeys
 from dsdbd.storage.index.series_index import SeriesIndex
 
-MOST_SERIES = 1 << 18
+MAX_CATALOG_SERIES = 1 << 18
 """A catalog with more series than this accepts no new shards, because query time grows with catalog size."""
-_MOST_NEW = 4_096
+_MAX_UNINDEXED_SERIES = 4_096
 """Maximum number of unindexed series per measurement. Indexing this many takes tens of milliseconds."""
 _KEY_BYTES = 120
 """Memory used by an unindexed series, excluding the bytes of its key."""
-_FEW = 8
+_MAX_SERIES_TO_PARSE_DIRECTLY = 8
 """For up to this many series, tags are parsed from the series keys instead of building an index."""
-_MAX_KNOWN = 16
+_MAX_CACHED_COLUMN_LISTS = 16
 """Number of column lists to cache. Files of consecutive shards usually have the same columns."""
-_MAX_KNOWN_COLUMNS = 1 << 16
+_MAX_CACHED_LIST_COLUMNS = 1 << 16
 """Longer column lists are not cached, because they would still use memory after their files are replaced."""
 _PLAIN_KEY = re.compile(rb"[^,\\]*+(?:,[^,=\\]++=[^,\\]++)*+")
 """Matches valid series keys without escapes. ASCII keys that match do not need to be validated by ``parse_key``."""
 _changes = itertools.count(1)
 _catalog_ids = itertools.count(1)
-_making = threading.Lock()
+_index_build_lock = threading.Lock()
 
 
 class CatalogEntry:
@@ -89,7 +89,7 @@ class CatalogEntry:
     def index(self) -> SeriesIndex:
         """The index of all series of the measurement, built on first access."""
         if self._index is None:
-            with _making:
+            with _index_build_lock:
                 if self._index is None:
                     keys = list(self._new)
                     self._index = self._index_of(keys)
@@ -121,8 +121,8 @@ class CatalogEntry:
         """Return the ID of a series from the dictionary, adding it if new, or None if the index must be used."""
         if not (key.isascii() and _PLAIN_KEY.fullmatch(key)):
             parse_key(key)
-        with _making:
-            if self._index is None and (key in self._new or len(self._new) < _MOST_NEW):
+        with _index_build_lock:
+            if self._index is None and (key in self._new or len(self._new) < _MAX_UNINDEXED_SERIES):
                 if key not in self._new:
                     self._meter.add(len(key) + _KEY_BYTES)
                 return self._new.setdefault(key, len(self._new))
@@ -130,7 +130,11 @@ class CatalogEntry:
 
     def numbers(self, keys: Sequence[bytes]) -> Int64s:
         """Return the ID of each series key, adding the series that are new."""
-        if self._index is None and len(self._new) + len(keys) <= _MOST_NEW and type(keys) is not EncodedKeys:
+        if (
+            self._index is None
+            and len(self._new) + len(keys) <= _MAX_UNINDEXED_SERIES
+            and type(keys) is not EncodedKeys
+        ):
             try:
                 return np.fromiter(map(self._new.__getitem__, keys), np.int64, len(keys))
             except KeyError:
@@ -142,24 +146,26 @@ class CatalogEntry:
         new = self._new  # read before ``_index``: building the index resets ``_new``
         if self._index is None:
             return np.fromiter(map(new.__contains__, keys), np.bool_, len(keys))
-        found = [self._index.find(keys[start : start + STEP]) for start in range(0, len(keys), STEP)]
+        found = [
+            self._index.find(keys[start : start + INDEX_BATCH_SIZE]) for start in range(0, len(keys), INDEX_BATCH_SIZE)
+        ]
         return np.concatenate([np.empty(0, np.int64), *found]) >= 0
 
     def newest_key(self) -> bytes:
         """Return the key of the most recently added series. The entry must not be empty."""
-        with _making:
+        with _index_build_lock:
             return next(reversed(self._new)) if self._index is None else self._index.keys.key(len(self._index) - 1)
 
     def keys(self, numbers: Int64s) -> list[bytes]:
         """Return the series keys for the given series IDs."""
-        new: Sequence[bytes] = list(self._new) if len(self._new) <= _FEW else ()
+        new: Sequence[bytes] = list(self._new) if len(self._new) <= _MAX_SERIES_TO_PARSE_DIRECTLY else ()
         if self._index is None and new:
             return [new[number] for number in numbers.tolist()]
         return self.index.subset("", numbers).series_keys()
 
     def tag_keys(self, numbers: Int64s) -> Iterable[str]:
         """Return the union of the tag keys of the given series."""
-        new = list(self._new) if len(self._new) <= _FEW else ()
+        new = list(self._new) if len(self._new) <= _MAX_SERIES_TO_PARSE_DIRECTLY else ()
         if self._index is None and new:
             return {name for number in numbers.tolist() for name, _ in parse_key(new[number]).tags}
         return self.index.tag_keys(numbers)
@@ -234,13 +240,13 @@ class SeriesCatalog:
 
     def schema_changes_since(self, version: int) -> list[str]:
         """Return the names of the measurements whose schema changed after the given ``schema_version``."""
-        return list(map(self.fields.measurement_name, self._schema_versions.places_above(version).tolist()))
+        return list(map(self.fields.measurement_name, self._schema_versions.keys_above(version).tolist()))
 
-    def know_columns(self, digest: bytes, columns: FileColumns) -> None:
+    def cache_columns(self, digest: bytes, columns: FileColumns) -> None:
         """Cache the column list of a file, evicting the oldest entries if the cache is full."""
-        if len(columns.numbers) <= _MAX_KNOWN_COLUMNS:
+        if len(columns.numbers) <= _MAX_CACHED_LIST_COLUMNS:
             self.known_columns[digest] = columns
-        while len(self.known_columns) > _MAX_KNOWN:
+        while len(self.known_columns) > _MAX_CACHED_COLUMN_LISTS:
             self.known_columns.popitem(last=False)
 
     @property
@@ -251,4 +257,4 @@ class SeriesCatalog:
     @property
     def is_full(self) -> bool:
         """Whether the catalog is so large that new shards should use a new catalog."""
-        return self.series_count > MOST_SERIES
+        return self.series_count > MAX_CATALOG_SERIES

@@ -13,12 +13,12 @@ _RELEASE_FRACTION = 0.6
 """Above this fraction of the limit, shards that are not being written are unloaded."""
 FULL_FRACTION = 0.8
 """The index is full when the shards that are being written need this fraction of the limit."""
-_READ_FACTOR = 2
+_QUERY_LIMIT_FACTOR = 2
 """Queries may grow the index to this multiple of its limit.
 
 One full shard can then be read while another is written.
 """
-_MEASUREMENT_AGE_S = 0.02
+_USAGE_MAX_AGE_S = 0.02
 
 
 class SeriesMemory:
@@ -57,14 +57,14 @@ class SeriesMemory:
 
     def used_bytes(self) -> int:
         """Return the memory used by the series index, recomputing it if the cached value is stale."""
-        return self.measure() if time.monotonic() - self._measured_s > _MEASUREMENT_AGE_S else self._used_bytes
+        return self.measure() if time.monotonic() - self._measured_s > _USAGE_MAX_AGE_S else self._used_bytes
 
     @property
     def is_short(self) -> bool:
         """Whether the series index is close enough to its limit that idle shards should be unloaded."""
         return self.used_bytes() > self.limit_bytes * _RELEASE_FRACTION
 
-    def has_spare_room(self) -> bool:
+    def has_spare_capacity(self) -> bool:
         """Return whether memory can be spent on series that no request needs yet."""
         return self.used_bytes() < self.limit_bytes * _RELEASE_FRACTION / 2
 
@@ -73,9 +73,9 @@ class SeriesMemory:
         """Whether writes may add series now."""
         return not self.is_full and self.used_bytes() < self.limit_bytes
 
-    def check_room_to_read(self, shard_id: int) -> None:
+    def check_read_limit(self, shard_id: int) -> None:
         """Raise Overloaded if the series index is too large for a query to load more series."""
-        max_bytes = _READ_FACTOR * self.limit_bytes
+        max_bytes = _QUERY_LIMIT_FACTOR * self.limit_bytes
         if self.used_bytes() > max_bytes and self.measure() > max_bytes:
             raise Overloaded(
                 f"cannot load the series of shard {shard_id}: the series index has reached its limit for reads of "

@@ -14,7 +14,7 @@ from dsdbd.limits import MIN_RAFT_FREE_BYTES
 from dsdbd.model.columns import Int64s
 from dsdbd.model.field_type import FieldType
 from dsdbd.model.scan import SeriesSet
-from dsdbd.storage.blocks.block import DamagedBlock
+from dsdbd.storage.blocks.block import CorruptBlock
 from dsdbd.storage.blocks.rows import Rows, concat_rows
 from dsdbd.storage.compaction.policy import choose_full_merge, choose_merge, within_memory
 from dsdbd.storage.measurement.memory_block import MemoryBlock, merge_blocks
@@ -63,7 +63,7 @@ def choose_segments(segments: Sequence[Segment], settings: StoreSettings, *, ful
     return list(segments[choice[0] : within_memory(held, *choice, max_bytes=settings.merge_memory_bytes)])
 
 
-def has_room(directory: Path, size_bytes: int, reserve_bytes: int = 0) -> bool:
+def has_disk_space(directory: Path, size_bytes: int, reserve_bytes: int = 0) -> bool:
     """Return True if a new file of ``size_bytes`` leaves the reserve free, plus as much again for the WAL.
 
     Raises OSError.
@@ -72,7 +72,7 @@ def has_room(directory: Path, size_bytes: int, reserve_bytes: int = 0) -> bool:
     return space.free > 2 * size_bytes + max(_RESERVE_BYTES, reserve_of(space.total, reserve_bytes))
 
 
-def has_room_to_purge(directory: Path, size_bytes: int) -> bool:
+def has_disk_space_to_purge(directory: Path, size_bytes: int) -> bool:
     """Return True if there is enough disk space to rewrite a file without its deleted rows.
 
     Purging frees space, so it may use the disk reserve. Raises OSError.
@@ -101,7 +101,7 @@ def merge_segments(
     place of series IDs. About two row groups per input are held in memory.
 
     Returns the series rank of each run in the new file, which is durable on return. If no rows remain, returns None and
-    creates no file. Raises DamagedBlock, CompactionStopped or OSError, in which case no file is left behind.
+    creates no file. Raises CorruptBlock, CompactionStopped or OSError, in which case no file is left behind.
     """
     types = dict(schema_of(segments))
     sources = [_Source(segment, ranks) for segment in segments]
@@ -165,11 +165,11 @@ class _Source:
         return self._next_group < self._segment.row_groups
 
     def read_group(self) -> None:
-        """Read the next row group. Raises DamagedBlock, OSError."""
+        """Read the next row group. Raises CorruptBlock, OSError."""
         try:
             rows = self._segment.read_group(self._next_group, self._run_ranks)
         except CorruptData as error:
-            raise DamagedBlock(error.message, self._segment) from error
+            raise CorruptBlock(error.message, self._segment) from error
         self._next_group += 1
         self.rows = rows if self.rows is None else concat_rows([self.rows, rows], self._segment.fields)
 

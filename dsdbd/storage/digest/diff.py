@@ -70,19 +70,19 @@ class _Field:
     def __init__(self, column: Column, hashes: UInt64s, places: int) -> None:
         self.column = column
         self._hashes = hashes
-        self._there: Bools = np.zeros(places, dtype=np.bool_)
+        self._present: Bools = np.zeros(places, dtype=np.bool_)
         self._version: Int64s = np.zeros(places, dtype=np.int64)
         self._hash: UInt64s = np.zeros(places, dtype=np.uint64)
 
     def add_local(self, column: Column, hashes: UInt64s, versions: Int64s, at: Int64s) -> None:
         if column.valid is not None:
             hashes, versions, at = hashes[column.valid], versions[column.valid], at[column.valid]
-        self._there[at], self._version[at], self._hash[at] = True, versions, hashes
+        self._present[at], self._version[at], self._hash[at] = True, versions, hashes
 
-    def missing(self, versions: Int64s, place_of: Int64s) -> Bools:
-        there, known = self._there[place_of], self._version[place_of]
+    def missing(self, versions: Int64s, key_index: Int64s) -> Bools:
+        there, known = self._present[key_index], self._version[key_index]
         # Two different values should never share a version. If they do, every replica picks the higher hash.
-        other = (versions == known) & (self._hashes > self._hash[place_of])
+        other = (versions == known) & (self._hashes > self._hash[key_index])
         found: Bools = ~there | (versions > known) | other
         return found if self.column.valid is None else found & self.column.valid
 

@@ -25,10 +25,10 @@ class Digester:
         self._ranges = ranges
         self._below = below
 
-    def sums(self, pieces: Iterable[Rows]) -> UInt64s:
+    def sums(self, batches: Iterable[Rows]) -> UInt64s:
         """Return the uint64[CELLS] hash sums of the row batches, which must not contain duplicate values."""
         cells: UInt64s = np.zeros(CELLS, dtype=np.uint64)
-        for rows in pieces:
+        for rows in batches:
             series = self._hashes[rows.series]
             sums = row_sums(series, rows.time_ns, rows.version, rows.fields)
             if self._below is not None:
@@ -82,7 +82,7 @@ def digest_since(snapshot: MeasurementSnapshot, ranges: TimeRanges, since: int, 
     Blocks that contain only older versions are not read. Raises DamagedBlock or OSError.
     """
     rows = snapshot.scan.read_all(None, snapshot.sources_since(since))
-    cells = Digester(snapshot.hashes(), ranges, None).sums(piece.since(since, coordinator) for piece in rows)
+    cells = Digester(snapshot.hashes(), ranges, None).sums(batch.since(since, coordinator) for batch in rows)
     return Grid.of(snapshot.scan.series.measurement, cells) if cells.any() else None
 
 
@@ -126,7 +126,7 @@ def sums_of_new_file(
     a replica.
     """
     ranges = measurement.ranges
-    if ranges is None or not measurement.counts_entirely(segment, ()):
+    if ranges is None or not measurement.is_fully_visible(segment, ()):
         return None
     sums = sums_of_parts(measurement, blocks, segment)
     if sums is not None:
@@ -144,7 +144,7 @@ def sums_of_parts(measurement: Measurement, parts: Sequence[Block], result: Segm
     """
     if measurement.ranges is None or not result.unique or sum(part.rows for part in parts) != result.rows:
         return None
-    if not measurement.counts_entirely(result, ()):
+    if not measurement.is_fully_visible(result, ()):
         return None
     made_of = measurement.ranges, ()
     cells: UInt64s = np.zeros(CELLS, dtype=np.uint64)
@@ -164,6 +164,6 @@ def sums_of_parts(measurement: Measurement, parts: Sequence[Block], result: Segm
 def reusable_sums(measurement: Measurement, segment: Segment) -> FileSums | None:
     """Return the digests that a replica can reuse after copying the segment file, or None if unavailable."""
     sums = measurement.sums.get(segment)
-    if sums is None or not sums.file_digest or sums.made_of[1] or not measurement.counts_entirely(segment, ()):
+    if sums is None or not sums.file_digest or sums.made_of[1] or not measurement.is_fully_visible(segment, ()):
         return None
     return FileSums(sums.file_digest, sums.made_of[0], sums.grid)

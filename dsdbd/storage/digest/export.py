@@ -8,14 +8,14 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from dsdbd.model.columns import Bools, Points, with_values
+from dsdbd.model.columns import Bools, Points, non_empty_columns
 from dsdbd.model.digest import CELLS, SERIES_BUCKETS, TimeRanges, UInt64s, series_buckets
 from dsdbd.model.field_type import FieldType
 from dsdbd.model.scan import KeyColumn
 from dsdbd.storage.blocks.rows import Rows, column_bytes, concat_rows
 from dsdbd.storage.measurement.head_table import types_of
 
-PIECE_BYTES = 1 << 20
+EXPORT_BATCH_BYTES = 1 << 20
 _ROW_BYTES = 20
 """Bytes per exported row for the series, timestamp and version."""
 
@@ -79,22 +79,22 @@ class ExportFilter:
         return rows
 
 
-def export_pieces(measurement: str, keys: KeyColumn, found: Iterable[Rows]) -> Iterator[Points]:
-    """Yield the rows in order as batches of about ``PIECE_BYTES``. ``keys`` maps series IDs to keys."""
+def export_batches(measurement: str, keys: KeyColumn, found: Iterable[Rows]) -> Iterator[Points]:
+    """Yield the rows in order as batches of about ``EXPORT_BATCH_BYTES``. ``keys`` maps series IDs to keys."""
     waiting: list[Rows] = []
     size_bytes = 0
     for rows in found:
         if len(rows):
             waiting.append(rows)
             size_bytes += len(rows) * _ROW_BYTES + sum(column_bytes(column) for column in rows.fields.values())
-        if size_bytes >= PIECE_BYTES:
-            yield from _cut(measurement, keys, concat_rows(waiting, types_of(waiting)))
+        if size_bytes >= EXPORT_BATCH_BYTES:
+            yield from _split_batches(measurement, keys, concat_rows(waiting, types_of(waiting)))
             waiting, size_bytes = [], 0
     if waiting:
-        yield from _cut(measurement, keys, concat_rows(waiting, types_of(waiting)))
+        yield from _split_batches(measurement, keys, concat_rows(waiting, types_of(waiting)))
 
 
-def _cut(measurement: str, keys: KeyColumn, rows: Rows) -> Iterator[Points]:
+def _split_batches(measurement: str, keys: KeyColumn, rows: Rows) -> Iterator[Points]:
     """Split rows into size-limited batches, each listing only the series and fields that it uses."""
     fixed = _ROW_BYTES + 8 * len(rows.fields)
     sizes = np.full(len(rows), fixed, dtype=np.int64)
@@ -105,13 +105,13 @@ def _cut(measurement: str, keys: KeyColumn, rows: Rows) -> Iterator[Points]:
     start = 0
     while start < len(rows):
         done = int(ends[start - 1]) if start else 0
-        stop = max(start + 1, int(ends.searchsorted(done + PIECE_BYTES, side="right")))
+        stop = max(start + 1, int(ends.searchsorted(done + EXPORT_BATCH_BYTES, side="right")))
         yield _points(measurement, keys, rows.take(np.arange(start, min(stop, len(rows)), dtype=np.int64)))
         start = stop
 
 
 def _points(measurement: str, keys: KeyColumn, rows: Rows) -> Points:
     numbers, index = np.unique(rows.series, return_inverse=True)
-    fields = with_values(rows.fields)
+    fields = non_empty_columns(rows.fields)
     known = keys.array(numbers).cast(pa.large_binary()).to_pylist()
     return Points(measurement, known, index.astype(np.int32), rows.time_ns, fields, rows.version)

@@ -15,7 +15,7 @@ from dsdbd.model.digest import (
     UInt64s,
     field_seed,
     series_hashes,
-    text_hashes,
+    string_hashes,
     totals_of,
     word_sums,
 )
@@ -24,7 +24,7 @@ from dsdbd.storage.blocks.value_table import ValueTable, column_numbers, fields_
 from dsdbd.storage.catalog.series_catalog import SeriesCatalog
 from dsdbd.storage.measurement.column_names import series_keys
 
-_TEXT = TYPES.index(FieldType.STRING)
+_STRING_TYPE_CODE = TYPES.index(FieldType.STRING)
 _GRID_BYTES = 900
 """Approximate memory used by the digest grid of a single-series measurement."""
 
@@ -70,7 +70,7 @@ def grids_of(values: ValueTable, ranges: TimeRanges, catalog: SeriesCatalog) -> 
     keys = series_keys(series, catalog.fields.measurement_name, catalog)
     hashes = np.repeat(series_hashes(keys)[series_of_column], lengths)
     sums = word_sums(
-        _words(values), np.repeat(_seeds(columns, catalog), lengths), hashes, values.time_ns, values.version
+        _value_bits(values), np.repeat(_seeds(columns, catalog), lengths), hashes, values.time_ns, values.version
     )
     places = np.repeat(measurements, lengths) * CELLS + ranges.cells(hashes, values.time_ns)
     order = np.argsort(places, kind="stable")
@@ -91,12 +91,12 @@ def grids_of(values: ValueTable, ranges: TimeRanges, catalog: SeriesCatalog) -> 
     }
 
 
-def _words(values: ValueTable) -> UInt64s:
+def _value_bits(values: ValueTable) -> UInt64s:
     """Return the 64-bit representation of each value, using a hash for strings."""
     words: UInt64s = values.words.view(np.uint64).copy()
     if len(values.texts):
-        texts = np.flatnonzero(type_codes(values.fields) == _TEXT)
-        words[texts] = text_hashes(values.texts)[values.words[texts]]
+        texts = np.flatnonzero(type_codes(values.fields) == _STRING_TYPE_CODE)
+        words[texts] = string_hashes(values.texts)[values.words[texts]]
     return words
 
 

@@ -16,7 +16,7 @@ from dsdbd.errors import CorruptData
 from dsdbd.model.columns import Bools
 from dsdbd.model.digest import UInt64s
 from dsdbd.model.scan import SeriesSet
-from dsdbd.storage.blocks.block import Block, DamagedBlock
+from dsdbd.storage.blocks.block import Block, CorruptBlock
 from dsdbd.storage.blocks.rows import Rows, concat_rows, fold_for_storage, sort_rows
 from dsdbd.storage.blocks.tombstone import DeletionMask, MeasurementTombstones, deletion_masks, without_deleted
 from dsdbd.storage.measurement.measurement import Measurement
@@ -24,31 +24,31 @@ from dsdbd.storage.scan.block_reader import BlockReader, Limits
 from dsdbd.storage.scan.run_selection import (
     RunSelection,
     WantedSeries,
-    divide,
     overlapping_series,
     overlapping_times,
     select_runs,
     series_groups,
+    split_selection,
 )
 from dsdbd.storage.segment.reader import Segment
 
-_PIECE_CELLS = 2 << 20
+_TARGET_BATCH_CELLS = 2 << 20
 """Approximate number of cells (values, timestamps and versions) read per batch. Wider rows make shorter batches."""
-_PIECE_ROWS = 65_536
-_TEXT_ROWS = 16_384
-_LEAST_ROWS = 1_024
+_MAX_BATCH_ROWS = 65_536
+_MAX_STRING_BATCH_ROWS = 16_384
+_MIN_BATCH_ROWS = 1_024
 
 
 def limits_for(fields: int) -> Limits:
     """Return the batch size limits for reading rows that have the given number of fields."""
-    rows = max(_LEAST_ROWS, min(_PIECE_ROWS, _PIECE_CELLS // (fields + 3)))
-    return Limits(rows, min(rows, _TEXT_ROWS), rows // 4)
+    rows = max(_MIN_BATCH_ROWS, min(_MAX_BATCH_ROWS, _TARGET_BATCH_CELLS // (fields + 3)))
+    return Limits(rows, min(rows, _MAX_STRING_BATCH_ROWS), rows // 4)
 
 
 class VersionedScan(msgspec.Struct, frozen=True):
     """A scan of all series of a measurement that preserves row versions. Series positions equal series IDs.
 
-    Every method may raise DamagedBlock or OSError.
+    Every method may raise CorruptBlock or OSError.
     """
 
     series: SeriesSet
@@ -102,7 +102,7 @@ class VersionedScan(msgspec.Struct, frozen=True):
 
     def portions(self, part: RunSelection) -> list[RunSelection]:
         """Split a run selection into batches that are small enough for a single read."""
-        return divide(part, self.reader.piece_rows, self.reader.sources[part.source].block.portions)
+        return split_selection(part, self.reader.piece_rows, self.reader.sources[part.source].block.portions)
 
     def fold(self, rows: Sequence[Rows]) -> Rows:
         """Merge and deduplicate rows from several blocks, given oldest first, into their stored form."""
@@ -124,7 +124,7 @@ class VersionedScan(msgspec.Struct, frozen=True):
             try:
                 rows = block.read_group(group, series)
             except CorruptData as error:
-                raise DamagedBlock(error.message, block) from error
+                raise CorruptBlock(error.message, block) from error
             fields = {key: column for key, column in rows.fields.items() if self.reader.types.get(key) is column.type}
             yield without_deleted(source.deletions, Rows(rows.series, rows.time_ns, rows.version, fields))
 
@@ -161,7 +161,7 @@ class MeasurementSnapshot(msgspec.Struct, frozen=True):
     def sources_since(self, version: int) -> list[int]:
         """Return the indexes of the blocks that may contain rows with at least ``version``.
 
-        Raises DamagedBlock or OSError.
+        Raises CorruptBlock or OSError.
         """
         sources = self.scan.reader.sources
         return [number for number, source in enumerate(sources) if newest_version(source.block) >= version]
@@ -172,11 +172,11 @@ class MeasurementSnapshot(msgspec.Struct, frozen=True):
 
 
 def newest_version(block: Block) -> int:
-    """Return an upper bound on the row versions in a block. Raises DamagedBlock or OSError."""
+    """Return an upper bound on the row versions in a block. Raises CorruptBlock or OSError."""
     if not isinstance(block, Segment):
         versions = block.versions(np.zeros(1, dtype=np.int64), np.array([block.rows], dtype=np.int64))
         return int(versions.max())
     try:
         return block.newest_version()
     except CorruptData as error:
-        raise DamagedBlock(error.message, block) from error
+        raise CorruptBlock(error.message, block) from error

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 _DEFAULT_CACHE_BYTES = 40 << 20
 _CACHE_ENTRY_BYTES = 130
 """Overhead per cache entry: the dictionary slot, the key's object header and the series ID."""
-_MISSES_PER_CLEAR = 4
+_CLEAR_AFTER_OVERFLOW_FACTOR = 4
 """Full caches are cleared once rejected keys total this multiple of the size limit, so that stale keys are replaced."""
 
 
@@ -47,7 +47,7 @@ class KeyCaches:
         with self._lock:
             if self.size_bytes + size_bytes > self._max_bytes:
                 self._missed_bytes += size_bytes
-                if self._missed_bytes > _MISSES_PER_CLEAR * self._max_bytes:
+                if self._missed_bytes > _CLEAR_AFTER_OVERFLOW_FACTOR * self._max_bytes:
                     self.clear()
                 return
             self.size_bytes += size_bytes

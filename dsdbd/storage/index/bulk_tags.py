@@ -12,7 +12,7 @@ import pyarrow.compute as pc
 from dsdbd.model.columns import Bools, Int32s
 from dsdbd.model.scan import TagColumn
 from dsdbd.model.string_dictionary import StringDictionary
-from dsdbd.storage.index.hash_table import STEP
+from dsdbd.storage.index.hash_table import INDEX_BATCH_SIZE
 from dsdbd.storage.index.series_table import join_keys, literals
 from dsdbd.storage.index.tag_values import ValueDictionary
 
@@ -40,7 +40,7 @@ class BulkTags:
 
     def codes(self, start: int) -> dict[str, Int32s]:
         """Return the value codes of each tag for the batch of series that starts at index ``start``."""
-        return {name: column.codes[start : start + STEP] for name, column in self._tags.items()}
+        return {name: column.codes[start : start + INDEX_BATCH_SIZE] for name, column in self._tags.items()}
 
     def keys(self, columns: Mapping[str, Int32s], count: int) -> list[bytes]:
         """Build the keys of ``count`` series from the value codes of their tags."""

@@ -13,14 +13,14 @@ from dsdbd.model.columns import Int32s, Int64s
 from dsdbd.model.scan import KeyColumn, TagColumn, TagColumns
 from dsdbd.model.series import Series, parse_key
 from dsdbd.storage.index.accounting import Meter
-from dsdbd.storage.index.hash_table import STEP, GrowingArray
+from dsdbd.storage.index.hash_table import INDEX_BATCH_SIZE, GrowingArray
 from dsdbd.storage.index.key_order import TableRows, can_order, key_order
 from dsdbd.storage.index.series_table import SeriesTable
 from dsdbd.storage.index.tag_values import ValueDictionary
 
-_FEW = 16
+_MAX_KEYS_FOR_PYTHON_SORT = 16
 """Up to this many series keys are sorted directly as Python bytes."""
-_SMALL_GROUP = 32
+_MIN_VECTORIZED_GROUP_SERIES = 32
 """If tables average fewer series than this, keys are built one at a time to avoid Arrow's per-call overhead."""
 _SERIES_BYTES, _CODE_BYTES = 40, 4
 """Memory used per series (location, hashes and hash slots) and per tag of a series."""
@@ -126,7 +126,7 @@ class SeriesColumns:
 
 def _are_small(groups: Sequence[TableRows], count: int) -> bool:
     """Return True if the series are spread over so many tables that per-table overhead would dominate."""
-    return len(groups) > 1 and count < _SMALL_GROUP * len(groups)
+    return len(groups) > 1 and count < _MIN_VECTORIZED_GROUP_SERIES * len(groups)
 
 
 class Keys(KeyColumn):
@@ -147,18 +147,21 @@ class Keys(KeyColumn):
         return table.key(int(self._columns.row_of.view()[number]))
 
     def __iter__(self) -> Iterator[bytes]:
-        for start in range(0, len(self), STEP):
-            numbers = np.arange(start, min(start + STEP, len(self)), dtype=np.int64)
+        for start in range(0, len(self), INDEX_BATCH_SIZE):
+            numbers = np.arange(start, min(start + INDEX_BATCH_SIZE, len(self)), dtype=np.int64)
             yield from self.array(numbers).cast(pa.large_binary()).to_pylist()
 
     def array(self, numbers: Int64s) -> Any:
         """Return the keys of the given series as an Arrow ``large_string`` array."""
-        pieces = [self._piece(numbers[at : at + 4 * STEP]) for at in range(0, len(numbers), 4 * STEP)]
-        return pa.concat_arrays(pieces or [pa.array([], pa.large_string())])
+        chunks = [
+            self._build_keys(numbers[at : at + 4 * INDEX_BATCH_SIZE])
+            for at in range(0, len(numbers), 4 * INDEX_BATCH_SIZE)
+        ]
+        return pa.concat_arrays(chunks or [pa.array([], pa.large_string())])
 
     def in_order(self, numbers: Int64s) -> Int64s:
         """Return the series IDs sorted by series key."""
-        if len(numbers) <= _FEW:
+        if len(numbers) <= _MAX_KEYS_FOR_PYTHON_SORT:
             return np.array(sorted(numbers.tolist(), key=self.key), dtype=np.int64)
         groups = self._columns.groups(numbers)
         if can_order(groups) and not self._columns.verbatim and not _are_small(groups, len(numbers)):
@@ -166,7 +169,7 @@ class Keys(KeyColumn):
         ordered: Int64s = numbers[np.asarray(pc.sort_indices(self.array(numbers)))]
         return ordered
 
-    def _piece(self, numbers: Int64s) -> Any:
+    def _build_keys(self, numbers: Int64s) -> Any:
         groups = self._columns.groups(numbers)
         if _are_small(groups, len(numbers)):
             return pa.array(map(self.key, numbers.tolist()), pa.large_binary()).cast(pa.large_string())

@@ -9,10 +9,10 @@ import numpy.typing as npt
 
 from dsdbd.model.columns import Bools, Int32s, Int64s
 
-STEP = 1 << 14
+INDEX_BATCH_SIZE = 1 << 14
 """Entries processed per batch, so that the GIL is never held for more than a few milliseconds."""
-_FIRST_SLOTS = 16
-_FULL = 0.6
+_INITIAL_SLOTS = 16
+_MAX_LOAD_FACTOR = 0.6
 """Load factor at which the table doubles. With linear probing, a lookup then takes about two probes."""
 
 
@@ -65,7 +65,7 @@ class HashTable:
 
     def __init__(self) -> None:
         self._hashes = GrowingArray(np.int64)
-        self._slots: Int32s = np.full(_FIRST_SLOTS, -1, dtype=np.int32)
+        self._slots: Int32s = np.full(_INITIAL_SLOTS, -1, dtype=np.int32)
         self._unplaced: set[int] = set()
 
     def __len__(self) -> int:
@@ -122,15 +122,15 @@ class HashTable:
         self._hashes.extend(hashes)
         positions = np.flatnonzero(taken)
         self._unplaced.update((positions + first).tolist())
-        if len(self) > len(self._slots) * _FULL:
+        if len(self) > len(self._slots) * _MAX_LOAD_FACTOR:
             self._grow()
         else:
-            _place(self._slots, self._hashes.view(), _all_but(first, len(self), self._unplaced))
+            _insert_ids(self._slots, self._hashes.view(), _all_but(first, len(self), self._unplaced))
         return positions
 
     def add_one(self, value: int) -> bool:
         """Assign the next ID to a hash. Return False if the hash collided and was not inserted."""
-        if len(self) + 1 > len(self._slots) * _FULL:
+        if len(self) + 1 > len(self._slots) * _MAX_LOAD_FACTOR:
             return not len(self.add(np.array([value], dtype=np.int64)))
         slots = self._slots
         placed = self.find_one(value) < 0
@@ -148,21 +148,21 @@ class HashTable:
 
     def _grow(self) -> None:
         size = len(self._slots)
-        while len(self) > size * _FULL:
+        while len(self) > size * _MAX_LOAD_FACTOR:
             size *= 2
         slots: Int32s = np.full(size, -1, dtype=np.int32)
         hashes = self._hashes.view()
-        for start in range(0, len(hashes), STEP):
-            _place(slots, hashes, _all_but(start, min(start + STEP, len(hashes)), self._unplaced))
+        for start in range(0, len(hashes), INDEX_BATCH_SIZE):
+            _insert_ids(slots, hashes, _all_but(start, min(start + INDEX_BATCH_SIZE, len(hashes)), self._unplaced))
         self._slots = slots  # atomic swap: readers see either the old table or the new table
 
 
-def _all_but(start: int, stop: int, left_out: set[int]) -> Int32s:
+def _all_but(start: int, stop: int, excluded: set[int]) -> Int32s:
     ids = np.arange(start, stop, dtype=np.int32)
-    return ids[~np.isin(ids, np.fromiter(left_out, np.int32, len(left_out)))] if left_out else ids
+    return ids[~np.isin(ids, np.fromiter(excluded, np.int32, len(excluded)))] if excluded else ids
 
 
-def _place(slots: Int32s, hashes: Int64s, ids: Int32s) -> None:
+def _insert_ids(slots: Int32s, hashes: Int64s, ids: Int32s) -> None:
     mask = len(slots) - 1
     at = hashes[ids] & mask
     while len(ids):

@@ -11,9 +11,9 @@ import pyarrow.compute as pc
 
 from dsdbd.model.columns import Int32s, Int64s
 from dsdbd.storage.index.series_table import SeriesTable
-from dsdbd.storage.index.tag_values import key_parts, large_text
+from dsdbd.storage.index.tag_values import key_parts, large_string_scalar
 
-_WORD = 1 << 62
+_PACKED_RANK_LIMIT = 1 << 62
 """The ranks of several tags are packed into one integer, which must remain below this limit."""
 
 
@@ -34,25 +34,25 @@ def can_order(groups: Sequence[TableRows]) -> bool:
 
 def key_order(groups: Sequence[TableRows], count: int) -> Int64s:
     """Return the permutation that sorts ``count`` series by key. Requires ``can_order(groups)``."""
-    words: list[Int64s] = []
-    size = _WORD
+    sort_keys: list[Int64s] = []
+    size = _PACKED_RANK_LIMIT
     for place in range(max((len(group.table.names) for group in groups), default=0)):
         there = [group for group in groups if place < len(group.table.names)]
         if len(groups) == 1:
-            ranks, most = _ranks_of_one(groups[0], place, count)
+            ranks, rank_count = _ranks_of_one(groups[0], place, count)
         else:
-            ranks, most = _ranks_of_many(there, place, count)
-        if most <= 1:
+            ranks, rank_count = _ranks_of_many(there, place, count)
+        if rank_count <= 1:
             continue
-        if size * most >= _WORD:
-            words.append(ranks.astype(np.int64))
-            size = most
+        if size * rank_count >= _PACKED_RANK_LIMIT:
+            sort_keys.append(ranks.astype(np.int64))
+            size = rank_count
         else:
-            words[-1] = words[-1] * most + ranks
-            size *= most
-    if not words:
+            sort_keys[-1] = sort_keys[-1] * rank_count + ranks
+            size *= rank_count
+    if not sort_keys:
         return np.arange(count, dtype=np.int64)
-    return np.argsort(words[0], kind="stable") if len(words) == 1 else np.lexsort(words[::-1])
+    return np.argsort(sort_keys[0], kind="stable") if len(sort_keys) == 1 else np.lexsort(sort_keys[::-1])
 
 
 def _ranks_of_one(group: TableRows, place: int, count: int) -> tuple[Int64s, int]:
@@ -82,7 +82,7 @@ def _ranks_of_many(groups: Sequence[TableRows], place: int, count: int) -> tuple
         last = place == len(group.table.names) - 1
         values = key_parts(dictionary, dictionary.texts().take(used), last=last)
         literal = group.table.literals[place] if place else group.table.literals[0][len(group.table.prefix) :]
-        texts.append(pc.binary_join_element_wise(large_text(literal), values, large_text("")))
+        texts.append(pc.binary_join_element_wise(large_string_scalar(literal), values, large_string_scalar("")))
         denses.append(dense)
     tokens = pa.concat_arrays(texts)
     order = np.asarray(pc.sort_indices(tokens))

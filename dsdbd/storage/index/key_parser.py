@@ -18,10 +18,10 @@ from dsdbd.model.columns import Int32s, Int64s
 from dsdbd.model.series import Series, parse_key
 from dsdbd.storage.index.series_table import join_keys, literals
 
-_WORTHWHILE = 32
+_MIN_KEYS_FOR_BULK_PARSE = 32
 """Minimum number of keys with the same tag keys for bulk parsing. Smaller groups are parsed individually."""
 _VALUES = re.compile(rb"=[^,]*")
-_STAND_INS = ((",", "\x01"), ("=", "\x02"), (" ", "\x03"))
+_ESCAPE_PLACEHOLDERS = ((",", "\x01"), ("=", "\x02"), (" ", "\x03"))
 """Placeholders for escaped characters while keys are split. A key that already contains one fails verification."""
 _PARSING = pcsv.ParseOptions(quote_char=False, escape_char=False, double_quote=False, ignore_empty_lines=False)
 
@@ -47,7 +47,7 @@ def parse_uniform(keys: Sequence[bytes]) -> Iterator[ParsedKeys]:
     # Without backslashes a key can be split at any comma.
     plain = list(map(_without_escapes, keys)) if b"\\" in b"".join(keys) else keys
     rest = list(range(len(keys)))
-    if len(rest) >= _WORTHWHILE:
+    if len(rest) >= _MIN_KEYS_FOR_BULK_PARSE:
         parsed = _parse(keys, plain, rest)
         if parsed is not None:
             yield parsed
@@ -56,7 +56,7 @@ def parse_uniform(keys: Sequence[bytes]) -> Iterator[ParsedKeys]:
     for position in rest:
         groups.setdefault(_VALUES.sub(b"", plain[position]), []).append(position)
     for positions in groups.values():
-        if len(positions) >= _WORTHWHILE:
+        if len(positions) >= _MIN_KEYS_FOR_BULK_PARSE:
             parsed = _parse(keys, plain, positions)
             if parsed is not None:
                 yield parsed
@@ -64,8 +64,8 @@ def parse_uniform(keys: Sequence[bytes]) -> Iterator[ParsedKeys]:
 
 def _without_escapes(key: bytes) -> bytes:
     if b"\\" in key:
-        for character, stand_in in _STAND_INS:
-            key = key.replace(b"\\" + character.encode(), stand_in.encode())
+        for character, placeholder in _ESCAPE_PLACEHOLDERS:
+            key = key.replace(b"\\" + character.encode(), placeholder.encode())
     return key
 
 
@@ -105,8 +105,8 @@ def _parse(all_keys: Sequence[bytes], plain: Sequence[bytes], positions: list[in
 
 def _with_escaped(values: Any) -> Any:
     """Replace the placeholders in tag values with the original characters."""
-    for character, stand_in in _STAND_INS:
-        values = pc.replace_substring(values, stand_in, character)
+    for character, placeholder in _ESCAPE_PLACEHOLDERS:
+        values = pc.replace_substring(values, placeholder, character)
     return values
 
 

@@ -33,21 +33,21 @@ class KnownKeys:
         self._bytes = 0
         self._numbers: OrderedDict[tuple[int, str, bytes], Int32s] = OrderedDict()
 
-    def has(self, place: tuple[int, str, bytes]) -> bool:
+    def has(self, cache_key: tuple[int, str, bytes]) -> bool:
         """Return True if the series IDs of the key list are cached."""
-        return place in self._numbers
+        return cache_key in self._numbers
 
-    def find(self, place: tuple[int, str, bytes]) -> Int64s | None:
+    def find(self, cache_key: tuple[int, str, bytes]) -> Int64s | None:
         """Return the series IDs of a key list as int64[n], or None if they are not cached."""
-        found = self._numbers.get(place)
+        found = self._numbers.get(cache_key)
         if found is None:
             return None
-        self._numbers.move_to_end(place)
+        self._numbers.move_to_end(cache_key)
         return found.astype(np.int64)
 
-    def add(self, place: tuple[int, str, bytes], numbers: Int64s) -> None:
+    def add(self, cache_key: tuple[int, str, bytes], numbers: Int64s) -> None:
         """Cache the series IDs of a key list, evicting the least recently used lists if necessary."""
-        self._numbers[place] = cached = numbers.astype(np.int32)
+        self._numbers[cache_key] = cached = numbers.astype(np.int32)
         self._bytes += cached.nbytes
         while self._bytes > self._max_bytes:
             self._bytes -= self._numbers.popitem(last=False)[1].nbytes
@@ -59,7 +59,7 @@ class EncodedKeys(Sequence[bytes]):
     ``shard_id`` and ``measurement`` identify where the series belong. All lists in one WAL replay share ``cache``.
     """
 
-    __slots__ = ("_cache", "_count", "_encoded", "_parsed", "_place")
+    __slots__ = ("_cache", "_cache_key", "_count", "_encoded", "_parsed")
 
     def __init__(
         self, encoded: bytes | memoryview, count: int, shard_id: int, measurement: str, cache: KnownKeys
@@ -67,7 +67,7 @@ class EncodedKeys(Sequence[bytes]):
         self._encoded = encoded
         self._count = count
         digest = hashlib.blake2b(encoded, digest_size=_DIGEST_BYTES).digest()
-        self._place = shard_id, measurement, digest
+        self._cache_key = shard_id, measurement, digest
         self._cache = cache
         self._parsed: tuple[list[bytes], list[ParsedKeys]] | None = None
 
@@ -90,7 +90,7 @@ class EncodedKeys(Sequence[bytes]):
 
     def parse_new(self) -> None:
         """Parse the keys ahead of time if they are probably new. Raises CorruptData."""
-        if self._cache.expects_new and not self._cache.has(self._place):
+        if self._cache.expects_new and not self._cache.has(self._cache_key):
             keys = self.keys()
             self._parsed = keys, list(parse_uniform(keys))
 
@@ -100,9 +100,9 @@ class EncodedKeys(Sequence[bytes]):
 
     def numbers(self) -> Int64s | None:
         """Return the cached series IDs for these keys, or None if they are not cached."""
-        return self._cache.find(self._place)
+        return self._cache.find(self._cache_key)
 
     def cache_numbers(self, numbers: Int64s, *, new: bool) -> None:
         """Cache the series IDs for these keys. ``new`` indicates that all of the series were new."""
-        self._cache.add(self._place, numbers)
+        self._cache.add(self._cache_key, numbers)
         self._cache.expects_new = new

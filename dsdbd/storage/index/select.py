@@ -11,14 +11,14 @@ from dsdbd.model.columns import Bools, Int64s
 from dsdbd.model.predicate import AllOf, AnyOf, TagEquals, TagMatches, TagPredicate, literal_alternatives
 from dsdbd.storage.index.series_table import SeriesTable
 
-_STEP = 1 << 20
-_MANY = 8
+_ROWS_PER_CHUNK = 1 << 20
+_MAX_VALUES_MATCHED_SEPARATELY = 8
 """If an OR lists more values than this for one tag, all of them are matched in a single pass."""
-_FEW_ROWS = 4_096
+_MAX_ROWS_FOR_SINGLE_PASS = 4_096
 """For tables with up to this many series, one pass for all values is faster than one pass per value."""
 _MAX_LITERAL_CHARS = 1_000
 """Patterns up to this length are cached, and matched without RE2 if they are only a list of literals."""
-_NONE: Int64s = np.empty(0, dtype=np.int64)
+_NO_ROWS: Int64s = np.empty(0, dtype=np.int64)
 
 
 def select_rows(table: SeriesTable, predicate: TagPredicate, count: int, within: Int64s | None = None) -> Int64s | None:
@@ -42,7 +42,7 @@ def select_rows(table: SeriesTable, predicate: TagPredicate, count: int, within:
 def _equal(table: SeriesTable, key: str, value: str, negated: bool, count: int, within: Int64s | None) -> Int64s | None:
     place = table.places.get(key)
     if place is None or not value:
-        return within if ((value == "") == (place is None)) != negated else _NONE
+        return within if ((value == "") == (place is None)) != negated else _NO_ROWS
     return _with_code(table, place, table.dictionaries[place].code(value), negated, count, within)
 
 
@@ -56,7 +56,7 @@ def _matching(table: SeriesTable, predicate: TagMatches, count: int, within: Int
         return select_rows(table, AllOf(parts) if negated else AnyOf(parts), count, within)
     place = table.places.get(key)
     if place is None:
-        return within if (re2.search(pattern, "") is not None) != negated else _NONE
+        return within if (re2.search(pattern, "") is not None) != negated else _NO_ROWS
     return _with_codes(table, place, table.dictionaries[place].matching(pattern) != negated, count, within)
 
 
@@ -86,12 +86,12 @@ def _any_of(table: SeriesTable, parts: Iterable[TagPredicate], count: int, withi
         found.append(rows)
     for place, codes in wanted.items():
         codes.discard(-1)
-        if len(codes) > 1 and count <= _FEW_ROWS and within is None:
+        if len(codes) > 1 and count <= _MAX_ROWS_FOR_SINGLE_PASS and within is None:
             column = table.codes[place].view()[:count]
             marked = np.zeros(len(table.dictionaries[place]), dtype=np.bool_)
             marked[list(codes)] = True
             found.append(marked[column].nonzero()[0])
-        elif len(codes) > _MANY:
+        elif len(codes) > _MAX_VALUES_MATCHED_SEPARATELY:
             marked_codes: Bools = np.zeros(max(codes) + 1, dtype=np.bool_)
             marked_codes[list(codes)] = True
             rows = _with_codes(table, place, marked_codes, count, within)
@@ -108,7 +108,7 @@ def _any_of(table: SeriesTable, parts: Iterable[TagPredicate], count: int, withi
 
 def _union(found: list[Int64s], count: int) -> Int64s:
     if len(found) < 2:
-        return found[0] if found else _NONE
+        return found[0] if found else _NO_ROWS
     if sum(map(len, found)) < count // 64:
         return np.unique(np.concatenate(found))
     mask: Bools = np.zeros(count, dtype=np.bool_)
@@ -122,7 +122,7 @@ def _with_code(
 ) -> Int64s | None:
     """Return the rows that have ``code`` (or do not, if ``negated``). Code -1 denotes an unknown value."""
     if code < 0:
-        return within if negated else _NONE
+        return within if negated else _NO_ROWS
     if within is None and not negated:
         return table.with_code(place, code, count)
     codes = table.codes[place].view()[:count]
@@ -138,7 +138,7 @@ def _with_codes(
     """Return the rows whose code is set in ``marked_codes``. Codes beyond the mask are treated as unset."""
     marked = np.flatnonzero(marked_codes)
     if len(marked) == 0:
-        return _NONE
+        return _NO_ROWS
     if len(marked) == 1:
         return _with_code(table, place, int(marked[0]), False, count, within)
     dictionary = table.dictionaries[place]
@@ -149,5 +149,8 @@ def _with_codes(
         return kept
     if len(marked) == len(marked_codes):
         return None
-    pieces = [np.flatnonzero(marked_codes[codes[at : at + _STEP]]) + at for at in range(0, max(count, 1), _STEP)]
-    return pieces[0] if len(pieces) == 1 else np.concatenate(pieces)
+    chunks = [
+        np.flatnonzero(marked_codes[codes[at : at + _ROWS_PER_CHUNK]]) + at
+        for at in range(0, max(count, 1), _ROWS_PER_CHUNK)
+    ]
+    return chunks[0] if len(chunks) == 1 else np.concatenate(chunks)

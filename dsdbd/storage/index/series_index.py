@@ -23,7 +23,7 @@ from dsdbd.model.series import Series, parse_key
 from dsdbd.storage.index.accounting import KeyCaches, Meter
 from dsdbd.storage.index.bulk_tags import BulkTags
 from dsdbd.storage.index.columns import Keys, ParsedSeries, SeriesColumns, Tags
-from dsdbd.storage.index.hash_table import STEP, HashTable
+from dsdbd.storage.index.hash_table import INDEX_BATCH_SIZE, HashTable
 from dsdbd.storage.index.key_parser import ParsedKeys, parse_uniform
 from dsdbd.storage.index.known_keys import EncodedKeys
 from dsdbd.storage.index.select import select_rows
@@ -32,7 +32,7 @@ Numbers = Int64s
 
 _EMPTY_BYTES = 2_500
 """Memory used by an empty index."""
-_FEW = 16
+_MAX_SERIES_FOR_SCALAR_PATH = 16
 """Up to this many series are processed individually instead of with vectorised operations."""
 
 
@@ -56,7 +56,7 @@ class SeriesIndex:
         self._hash_of = hash_of
         self._columns = SeriesColumns(hash_of, meter)
         self._table = HashTable()
-        self._clashing: dict[bytes, int] = {}
+        self._collisions: dict[bytes, int] = {}
         self._cache: dict[bytes, int] = {}
         self._key_caches = key_caches or KeyCaches()
         self._hashes: UInt64s = np.empty(0, dtype=np.uint64)
@@ -87,8 +87,8 @@ class SeriesIndex:
         if not isinstance(keys, list | tuple):
             keys = list(keys)
         found = np.empty(len(keys), dtype=np.int64)
-        for start in range(0, len(keys), STEP):
-            part = keys[start : start + STEP]
+        for start in range(0, len(keys), INDEX_BATCH_SIZE):
+            part = keys[start : start + INDEX_BATCH_SIZE]
             numbers = np.fromiter(map(self._cache.get, part, repeat(-1)), dtype=np.int64, count=len(part))
             missing = np.flatnonzero(numbers < 0).tolist()
             if missing:
@@ -100,7 +100,7 @@ class SeriesIndex:
         return found
 
     def find(self, keys: Sequence[bytes]) -> Numbers:
-        """Return the IDs of up to ``STEP`` series keys, with -1 for unknown series."""
+        """Return the IDs of up to ``INDEX_BATCH_SIZE`` series keys, with -1 for unknown series."""
         numbers = np.fromiter(map(self._cache.get, keys, repeat(-1)), dtype=np.int64, count=len(keys))
         missing = np.flatnonzero(numbers < 0)
         if len(missing):
@@ -120,7 +120,7 @@ class SeriesIndex:
             wanted = pa.array(candidates, pa.large_binary())
             same = pc.equal(self.keys.array(numbers[hit]).cast(pa.large_binary()), wanted)
             for position in hit[~same.to_numpy(zero_copy_only=False)].tolist():
-                numbers[position] = self._clashing.get(keys[position], -1)
+                numbers[position] = self._collisions.get(keys[position], -1)
         return numbers, hashes, taken
 
     def _numbers_of_encoded(self, encoded: EncodedKeys) -> Numbers:
@@ -136,7 +136,7 @@ class SeriesIndex:
 
     def _resolve(self, keys: list[bytes]) -> Numbers:
         """Return the IDs of uncached series keys, adding the series that are new."""
-        if len(keys) <= _FEW:
+        if len(keys) <= _MAX_SERIES_FOR_SCALAR_PATH:
             return np.fromiter(map(self._resolve_one, keys), dtype=np.int64, count=len(keys))
         numbers, hashes, taken = self._find(keys)
         new = np.flatnonzero(numbers < 0)
@@ -156,7 +156,7 @@ class SeriesIndex:
     def _resolve_one(self, key: bytes) -> int:
         found = self._table.find_one(self._hash_of(key))
         if found >= 0 and self.keys[found] != key:
-            found = self._clashing.get(key, -1)
+            found = self._collisions.get(key, -1)
         return self._add_one(key) if found < 0 else found
 
     def _add(
@@ -191,14 +191,14 @@ class SeriesIndex:
         codes = [self._columns.dictionaries[name].add(value) for name, value in by_name.items()]
         number = self._columns.append_one(table_id, codes, key)
         if not self._table.add_one(self._hash_of(key)):
-            self._clashing[key] = number
+            self._collisions[key] = number
         return number
 
     def _register(self, keys: list[bytes], positions: Int64s, hashes: Int64s, taken: Bools | None) -> None:
         """Insert the keys at ``positions``, which belong to the most recently added series, into the hash table."""
         first = len(self._table)
         for place in self._table.add(hashes[positions], None if taken is None else taken[positions]).tolist():
-            self._clashing[keys[int(positions[place])]] = first + place
+            self._collisions[keys[int(positions[place])]] = first + place
 
     def _intern(self, name: str, values: Any, codes: Int32s) -> Int32s:
         """Translate codes into ``values`` to this index's codes for a tag, adding only the referenced values."""
@@ -212,7 +212,7 @@ class SeriesIndex:
 
     def numbers_of_columns(self, measurement: str, tags: Mapping[str, TagColumn]) -> Numbers:
         """Return the IDs of the series described by equal-length tag columns, adding the series that are new."""
-        return np.concatenate([piece() for piece in self.steps_of_columns(measurement, tags)])
+        return np.concatenate([step() for step in self.steps_of_columns(measurement, tags)])
 
     def steps_of_columns(self, measurement: str, tags: Mapping[str, TagColumn]) -> Iterator[Callable[[], Numbers]]:
         """Yield callables that each index the next batch of series and return their IDs.
@@ -227,7 +227,7 @@ class SeriesIndex:
             yield lambda: self.numbers((prefix.encode(),))
             return
         bulk = BulkTags(measurement, prefix, {name: tags[name] for name in names})
-        for start in range(0, len(tags[names[0]].codes), STEP):
+        for start in range(0, len(tags[names[0]].codes), INDEX_BATCH_SIZE):
             yield partial(self._number_step, bulk, start)
 
     def _number_step(self, bulk: BulkTags, start: int) -> Numbers:
@@ -237,7 +237,7 @@ class SeriesIndex:
             columns = {name: codes[name][rows] for name in present}
             keys = bulk.keys(columns, len(rows))
             with self._adding:
-                if bulk.has_backslashes or not present or len(keys) <= _FEW:
+                if bulk.has_backslashes or not present or len(keys) <= _MAX_SERIES_FOR_SCALAR_PATH:
                     numbers[rows] = self._resolve(keys)
                 else:
                     numbers[rows] = self._numbers_of_table(bulk, columns, keys)
@@ -287,7 +287,10 @@ class SeriesIndex:
         hashes = self._hashes
         if len(hashes) < count:
             fresh = np.arange(len(hashes), count, dtype=np.int64)
-            parts = [series_hashes(self.keys.array(fresh[at : at + STEP])) for at in range(0, len(fresh), STEP)]
+            parts = [
+                series_hashes(self.keys.array(fresh[at : at + INDEX_BATCH_SIZE]))
+                for at in range(0, len(fresh), INDEX_BATCH_SIZE)
+            ]
             # Two threads may do this at the same time, with the same result.
             self._hashes = hashes = np.concatenate([hashes, *parts])
         return hashes[:count]
@@ -333,7 +336,7 @@ def hashes_of_columns(measurement: str, tags: Mapping[str, TagColumn], count: in
     found: UInt64s = np.empty(count, dtype=np.uint64)
     if not names:
         found[:] = series_hashes([prefix.encode()])
-    for start in range(0, count if names else 0, STEP):
+    for start in range(0, count if names else 0, INDEX_BATCH_SIZE):
         codes = bulk.codes(start)
         for present, rows in _by_presence(codes):
             keys = bulk.keys({name: codes[name][rows] for name in present}, len(rows))
@@ -353,5 +356,5 @@ def _by_presence(codes: Mapping[str, Int32s]) -> list[tuple[list[str], Int64s]]:
     for name in sparse:
         _, pattern = np.unique(pattern * 2 + (codes[name] >= 0), return_inverse=True)
     order = np.argsort(pattern, kind="stable")
-    pieces = np.split(order, np.flatnonzero(np.diff(pattern[order])) + 1)
-    return [([name for name in names if codes[name][rows[0]] >= 0], rows) for rows in pieces]
+    row_groups = np.split(order, np.flatnonzero(np.diff(pattern[order])) + 1)
+    return [([name for name in names if codes[name][rows[0]] >= 0], rows) for rows in row_groups]

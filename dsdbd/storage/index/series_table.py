@@ -12,9 +12,9 @@ import pyarrow.compute as pc
 from dsdbd.model.columns import Int32s, Int64s
 from dsdbd.model.series import Series
 from dsdbd.storage.index.hash_table import GrowingArray
-from dsdbd.storage.index.tag_values import ValueDictionary, escaped, large_text
+from dsdbd.storage.index.tag_values import ValueDictionary, escaped, large_string_scalar
 
-_ZONE = 1 << 16
+_ZONE_ROWS = 1 << 16
 """Rows per zone. The minimum and maximum code of each zone are stored so that searches can skip zones."""
 
 
@@ -66,24 +66,24 @@ class SeriesTable:
     def with_code(self, place: int, code: int, count: int) -> Int64s:
         """Return the ascending indexes of the first ``count`` rows that have ``code`` in column ``place``."""
         codes = self.codes[place].view()[:count]
-        if count < _ZONE:
+        if count < _ZONE_ROWS:
             found_rows: Int64s = (codes == code).nonzero()[0]
             return found_rows
         low, high = self._zone_bounds(place, codes)
         found = [
-            np.flatnonzero(codes[zone * _ZONE : (zone + 1) * _ZONE] == code) + zone * _ZONE
+            np.flatnonzero(codes[zone * _ZONE_ROWS : (zone + 1) * _ZONE_ROWS] == code) + zone * _ZONE_ROWS
             for zone in np.flatnonzero((low <= code) & (high >= code)).tolist()
         ]
-        tail = len(low) * _ZONE
+        tail = len(low) * _ZONE_ROWS
         found.append(np.flatnonzero(codes[tail:] == code) + tail)
         return found[0] if len(found) == 1 else np.concatenate(found)
 
     def _zone_bounds(self, place: int, codes: Int32s) -> tuple[Int32s, Int32s]:
         """Return the minimum and maximum code of each complete zone."""
-        whole = len(codes) // _ZONE
+        whole = len(codes) // _ZONE_ROWS
         low, high = self._zones.get(place, (codes[:0], codes[:0]))
         if len(low) < whole:
-            fresh = codes[len(low) * _ZONE : whole * _ZONE].reshape(-1, _ZONE)
+            fresh = codes[len(low) * _ZONE_ROWS : whole * _ZONE_ROWS].reshape(-1, _ZONE_ROWS)
             low, high = np.append(low, fresh.min(axis=1)), np.append(high, fresh.max(axis=1))
             self._zones[place] = (low, high)
         return low[:whole], high[:whole]
@@ -105,14 +105,14 @@ def join_keys(prefix: str, before: Sequence[str], columns: Sequence[tuple[Any, I
     for literal, (values, codes, has_escapes) in zip(before, columns, strict=True):
         if len(values) <= count:
             texts = escaped(values) if has_escapes else values
-            tokens = pc.binary_join_element_wise(large_text(literal), texts, large_text(""))
+            tokens = pc.binary_join_element_wise(large_string_scalar(literal), texts, large_string_scalar(""))
             parts.append(tokens.take(_positions(codes)))
         else:
             texts = values.take(_positions(codes))
-            parts += [large_text(literal), escaped(texts) if has_escapes else texts]
+            parts += [large_string_scalar(literal), escaped(texts) if has_escapes else texts]
     if not parts:
-        return pc.if_else(np.ones(count, dtype=np.bool_), large_text(prefix), large_text(""))
-    return pc.binary_join_element_wise(*parts, large_text(""))
+        return pc.if_else(np.ones(count, dtype=np.bool_), large_string_scalar(prefix), large_string_scalar(""))
+    return pc.binary_join_element_wise(*parts, large_string_scalar(""))
 
 
 def _positions(codes: Int32s) -> Any:

@@ -13,20 +13,20 @@ import pyarrow.compute as pc
 from dsdbd.model.columns import Bools, Int32s, Int64s
 from dsdbd.model.string_dictionary import StringDictionary
 from dsdbd.storage.index.accounting import Meter
-from dsdbd.storage.index.hash_table import STEP, GrowingArray, HashTable
+from dsdbd.storage.index.hash_table import INDEX_BATCH_SIZE, GrowingArray, HashTable
 
-_FEW = 1 << 12
+_MAX_DICT_VALUES = 1 << 12
 """Up to this many values are stored in a Python dict, which is faster than the packed buffer but uses more memory."""
-_FEW_BYTES = 180
+_DICT_VALUE_OVERHEAD_BYTES = 180
 """Memory overhead per value in the Python dict, excluding the string's characters."""
-_MANY_BYTES = 32
+_PACKED_VALUE_OVERHEAD_BYTES = 32
 """Memory overhead per value in the packed buffer: offset, hash, hash slots and rank."""
-_PATTERNS_KEPT = 8
+_MAX_CACHED_PATTERNS = 8
 """Number of regular expressions whose matches are cached (one byte per value), because dashboards repeat them."""
 _NO_TEXTS = StringDictionary(pa.array([], pa.large_string()))
 
 
-class _ManyValues:
+class _PackedValues:
     """Strings packed into one buffer and indexed by a hash table. Supports one writer and many readers."""
 
     def __init__(self, hash_of: Callable[[Any], int]) -> None:
@@ -35,7 +35,7 @@ class _ManyValues:
         self._ends = GrowingArray(np.int64)
         self._ends.append(0)
         self._table = HashTable()
-        self._clashing: dict[str, int] = {}
+        self._collisions: dict[str, int] = {}
 
     def __len__(self) -> int:
         return self._ends.count - 1
@@ -59,7 +59,7 @@ class _ManyValues:
     def code(self, text: str) -> int:
         """Return the code of a value, or -1 if the value is unknown."""
         code = self._table.find_one(self._hash_of(text))
-        return code if code < 0 or self.text(code) == text else self._clashing.get(text, -1)
+        return code if code < 0 or self.text(code) == text else self._collisions.get(text, -1)
 
     def add(self, text: str) -> None:
         """Append a new value."""
@@ -67,7 +67,7 @@ class _ManyValues:
         self._bytes.extend(np.frombuffer(text.encode(), dtype=np.uint8))
         self._ends.append(self._bytes.count)
         if not self._table.add_one(self._hash_of(text)):
-            self._clashing[text] = code
+            self._collisions[text] = code
 
     def add_all(self, values: Any) -> Int32s:
         """Return the codes of an Arrow ``large_string`` array of distinct values, adding the new values."""
@@ -79,7 +79,7 @@ class _ManyValues:
         if len(hit):
             same = pc.equal(self.array().take(pa.array(codes[hit])), values.take(pa.array(hit)))
             for position in hit[~same.to_numpy(zero_copy_only=False)].tolist():
-                codes[position] = self._clashing.get(items[position], -1)
+                codes[position] = self._collisions.get(items[position], -1)
         new = np.flatnonzero(codes < 0)
         if len(new):
             first = len(self)
@@ -89,7 +89,7 @@ class _ManyValues:
             self._ends.extend(ends[1:] - ends[0] + base)
             codes[new] = np.arange(first, first + len(new), dtype=np.int32)
             for position in self._table.add(hashes[new], taken[new]).tolist():
-                self._clashing[items[int(new[position])]] = first + position
+                self._collisions[items[int(new[position])]] = first + position
         return codes
 
 
@@ -100,14 +100,16 @@ class ValueDictionary:
     Beyond that, the values move to a packed buffer.
     """
 
-    def __init__(self, hash_of: Callable[[Any], int] = hash, few: int = _FEW, meter: Meter | None = None) -> None:
+    def __init__(
+        self, hash_of: Callable[[Any], int] = hash, few: int = _MAX_DICT_VALUES, meter: Meter | None = None
+    ) -> None:
         self._meter = meter or Meter()
         self._metered_bytes = self._text_bytes = 0
         self._hash_of = hash_of
-        self._most_few = few
+        self._max_dict_values = few
         self._codes: dict[str, int] = {}
         self._items: list[str] = []
-        self._many: _ManyValues | None = None
+        self._packed: _PackedValues | None = None
         """The packed buffer that holds all values once there are too many for the Python dict."""
         self._texts = _NO_TEXTS
         self._matches: dict[str, Bools] = {}
@@ -116,8 +118,8 @@ class ValueDictionary:
         self.has_backslash = False
 
     def __len__(self) -> int:
-        items = self._items  # read before ``_many``: either this list or the buffer then has all values
-        return len(items) if self._many is None else len(self._many)
+        items = self._items  # read before ``_packed``: either this list or the buffer then has all values
+        return len(items) if self._packed is None else len(self._packed)
 
     @property
     def size_bytes(self) -> int:
@@ -125,26 +127,30 @@ class ValueDictionary:
         kept = sum(matched.nbytes for matched in self._matches.values())
         kept += sum(ranks.nbytes for ranks in self._ranks.values())
         items = self._items
-        return kept + (sum(map(len, items)) + len(items) * _FEW_BYTES if self._many is None else self._many.size_bytes)
+        return kept + (
+            sum(map(len, items)) + len(items) * _DICT_VALUE_OVERHEAD_BYTES
+            if self._packed is None
+            else self._packed.size_bytes
+        )
 
     def texts(self) -> StringDictionary:
         """Return all values, indexed by code."""
         texts = self._texts
         if len(texts) != len(self):
             items = self._items
-            array = pa.array(items, pa.large_string()) if self._many is None else self._many.array()
+            array = pa.array(items, pa.large_string()) if self._packed is None else self._packed.array()
             self._texts = texts = StringDictionary(array)
         return texts
 
     def text(self, code: int) -> str:
         """Return the value with the given code."""
         items = self._items
-        return items[code] if self._many is None else self._many.text(code)
+        return items[code] if self._packed is None else self._packed.text(code)
 
     def code(self, text: str) -> int:
         """Return the code of a value, or -1 if the value is unknown."""
         codes = self._codes
-        return codes.get(text, -1) if self._many is None else self._many.code(text)
+        return codes.get(text, -1) if self._packed is None else self._packed.code(text)
 
     def add(self, text: str) -> int:
         """Return the code of a value, adding the value if it is new."""
@@ -153,21 +159,21 @@ class ValueDictionary:
             return code
         code = len(self)
         self._note_specials(text.encode())
-        if self._many is None:
+        if self._packed is None:
             self._items.append(text)
             self._codes[text] = code
-            if len(self._items) > self._most_few:
-                self._leave_few()
+            if len(self._items) > self._max_dict_values:
+                self._switch_to_packed()
         else:
-            self._many.add(text)
+            self._packed.add(text)
         self._update_meter(len(text))
         return code
 
     def add_all(self, values: Any) -> Int32s:
         """Return the codes of an Arrow ``large_string`` array of distinct non-null values, adding new values."""
         codes = np.empty(len(values), dtype=np.int32)
-        for start in range(0, len(values), STEP):
-            part = values[start : start + STEP]
+        for start in range(0, len(values), INDEX_BATCH_SIZE):
+            part = values[start : start + INDEX_BATCH_SIZE]
             before = len(self)
             codes[start : start + len(part)] = found = self._add_part(part)
             if len(self) > before:
@@ -176,19 +182,21 @@ class ValueDictionary:
 
     def _update_meter(self, new_text_bytes: int) -> None:
         self._text_bytes += new_text_bytes
-        size_bytes = self._text_bytes + len(self) * (_FEW_BYTES if self._many is None else _MANY_BYTES)
+        size_bytes = self._text_bytes + len(self) * (
+            _DICT_VALUE_OVERHEAD_BYTES if self._packed is None else _PACKED_VALUE_OVERHEAD_BYTES
+        )
         self._meter.add(size_bytes - self._metered_bytes)
         self._metered_bytes = size_bytes
 
     def _add_part(self, values: Any) -> Int32s:
-        many = self._many
-        if many is None:
+        packed = self._packed
+        if packed is None:
             items: list[str] = values.to_pylist()
             codes = np.fromiter(map(self._codes.get, items, itertools.repeat(-1)), np.int32, len(items))
             new = np.flatnonzero(codes < 0)
             if not len(new):
                 return codes
-            if len(self) + len(new) <= self._most_few:
+            if len(self) + len(new) <= self._max_dict_values:
                 first = len(self)
                 chosen = [items[position] for position in new.tolist()]
                 self._note_specials("\0".join(chosen).encode())
@@ -196,18 +204,18 @@ class ValueDictionary:
                 self._codes.update(zip(chosen, range(first, first + len(chosen)), strict=True))
                 codes[new] = np.arange(first, first + len(chosen), dtype=np.int32)
                 return codes
-            many = self._leave_few()
+            packed = self._switch_to_packed()
         self._note_specials(string_buffers(values)[1].tobytes())
-        return many.add_all(values)
+        return packed.add_all(values)
 
-    def _leave_few(self) -> _ManyValues:
+    def _switch_to_packed(self) -> _PackedValues:
         """Move all values to a packed buffer. Concurrent readers continue to use the old dict and list."""
-        many = _ManyValues(self._hash_of)
+        packed = _PackedValues(self._hash_of)
         if self._items:
-            many.add_all(pa.array(self._items, pa.large_string()))
-        self._many = many
+            packed.add_all(pa.array(self._items, pa.large_string()))
+        self._packed = packed
         self._codes, self._items = {}, []
-        return many
+        return packed
 
     def _note_specials(self, data: bytes) -> None:
         self.has_backslash = self.has_backslash or b"\\" in data
@@ -221,7 +229,7 @@ class ValueDictionary:
         if matched is None or start < len(texts):
             fresh = pc.match_substring_regex(texts.array[start:], pattern).to_numpy(zero_copy_only=False)
             matched = fresh if matched is None else np.concatenate([matched, fresh])
-            kept = list(self._matches.items())[1 - _PATTERNS_KEPT :]
+            kept = list(self._matches.items())[1 - _MAX_CACHED_PATTERNS :]
             self._matches = {**dict(kept), pattern: matched}
         return matched[: len(texts)]
 
@@ -263,9 +271,9 @@ def key_parts(dictionary: ValueDictionary, values: Any, *, last: bool) -> Any:
         values = escaped(values)
     if last:
         return values
-    return pc.binary_join_element_wise(values, large_text(","), large_text(""))
+    return pc.binary_join_element_wise(values, large_string_scalar(","), large_string_scalar(""))
 
 
-def large_text(text: str) -> Any:
+def large_string_scalar(text: str) -> Any:
     """Return ``text`` as an Arrow ``large_string`` scalar."""
     return pa.scalar(text, pa.large_string())

@@ -9,7 +9,7 @@ import numpy as np
 
 from dsdbd.model.columns import Bools, Int64s
 from dsdbd.model.predicate import EVERY_SERIES, TagPredicate
-from dsdbd.model.scan import MeasurementSummary, Piece, ScanRequest, SeriesSet
+from dsdbd.model.scan import MeasurementSummary, ScanChunk, ScanRequest, SeriesSet
 from dsdbd.model.series import parse_key
 from dsdbd.storage.live_catalog.cache import LiveCatalog, LiveCatalogs
 from dsdbd.storage.live_catalog.contents import MeasurementContents, find_contents
@@ -57,7 +57,7 @@ class CatalogReader:
             return None
         return self if within is self._shards else CatalogReader(within, self._catalogs)
 
-    def scan(self, request: ScanRequest) -> Iterator[Piece]:
+    def scan(self, request: ScanRequest) -> Iterator[ScanChunk]:
         """Scan the underlying shards; see ``ShardSet.scan``."""
         return self._shards.scan(request)
 
@@ -203,7 +203,7 @@ class CatalogReader:
             known[key] = self._listed(measurement, values)
 
     def _tag_value_parts(self, measurement: str, accepts: Callable[[str], bool]) -> Iterator[dict[str, Any]]:
-        if (numbers := self._few_numbers(measurement)) is not None:
+        if (numbers := self._series_ids_if_small(measurement)) is not None:
             check_may_read()
             series = [parse_key(key) for key in self._series_catalog.entry(measurement).keys(numbers)]
             keys = {key for one in series for key, _ in one.tags if accepts(key)}
@@ -228,7 +228,7 @@ class CatalogReader:
             contents.series_keys = self._listed(measurement, [key.decode() for key in entry.keys(numbers)])
         return contents.series_keys
 
-    def _few_numbers(self, measurement: str) -> Int64s | None:
+    def _series_ids_if_small(self, measurement: str) -> Int64s | None:
         """Return the series IDs of a measurement that has very few series and no unindexed segment, or None."""
         contents = self._contents(measurement)
         if len(self._series_catalog.entry(measurement)) > _MAX_PARSED_SERIES or any(

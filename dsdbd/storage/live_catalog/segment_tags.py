@@ -13,8 +13,8 @@ from dsdbd.model.columns import Bools
 from dsdbd.model.predicate import EVERY_SERIES, AllOf, TagEquals, TagMatches, TagPredicate
 from dsdbd.model.scan import SeriesSet, TagColumn
 from dsdbd.model.string_dictionary import StringDictionary
-from dsdbd.storage.blocks.block import DamagedBlock
-from dsdbd.storage.index.tag_values import large_text
+from dsdbd.storage.blocks.block import CorruptBlock
+from dsdbd.storage.index.tag_values import large_string_scalar
 from dsdbd.storage.segment.reader import Segment
 from dsdbd.storage.shard.state import ShardState
 
@@ -31,7 +31,7 @@ def read_matching(
     except CorruptData as error:
         with state.lock:
             measurement = state.measurement(segment.measurement)
-        state.quarantine(measurement, DamagedBlock(error.message, segment))
+        state.quarantine(measurement, CorruptBlock(error.message, segment))
         return None
     except FileNotFoundError:
         if not state.dropped:
@@ -66,7 +66,7 @@ def _matches(predicate: TagPredicate, tags: Mapping[str, TagColumn], count: int)
         column = TagColumn(np.full(count, -1, np.int32), ())
     values = StringDictionary.of(column.values).array
     if isinstance(predicate, TagEquals):
-        matching, matches_absent = pc.equal(values, large_text(predicate.value)), not predicate.value
+        matching, matches_absent = pc.equal(values, large_string_scalar(predicate.value)), not predicate.value
     else:
         matching = pc.match_substring_regex(values, predicate.pattern)
         matches_absent = re2.search(predicate.pattern, "") is not None

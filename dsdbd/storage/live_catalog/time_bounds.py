@@ -8,7 +8,7 @@ import numpy as np
 
 from dsdbd.model.columns import Bools, Int64s
 from dsdbd.storage.blocks.value_table import field_bounds, series_of
-from dsdbd.storage.measurement.head_table import READER_ROWS
+from dsdbd.storage.measurement.head_table import MAX_READER_MERGE_ROWS
 from dsdbd.storage.nonblocking import check_may_read, check_may_scan, locked
 from dsdbd.storage.shard.state import ShardState
 
@@ -48,7 +48,7 @@ def _runs(state: ShardState, name: str) -> list[_Runs] | None:
     with locked(state.lock):
         tables = [head.dense[name] for head in state.heads() if name in head.dense]
     for table in tables:
-        table.sort_new_rows(state.lock, state.add_head_bytes, READER_ROWS)
+        table.sort_new_rows(state.lock, state.add_head_bytes, MAX_READER_MERGE_ROWS)
     if state.has_unnumbered_series(name):
         check_may_read()
         state.number_series(name)

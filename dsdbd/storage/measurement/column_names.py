@@ -23,8 +23,8 @@ _last_named: WeakKeyDictionary[SeriesCatalog, tuple[Int64s, ColumnNames]] = Weak
 
 Consecutive shards usually have the same columns and are flushed in sequence.
 """
-_MOST_KEPT = 16_384
-_MAX_KEPT_KEY_BYTES = 2 << 20
+_MAX_CACHED_COLUMNS = 16_384
+_MAX_CACHED_KEY_BYTES = 2 << 20
 """Only one list of names is cached, and only if it has at most this many columns and bytes of series keys."""
 
 
@@ -52,7 +52,7 @@ def number_columns(table: ColumnTable, catalog: SeriesCatalog) -> FileColumns:
             series[mine] = catalog.entry(name).numbers([names.series[at] for at in mine])
     numbers = column_numbers(np.array(fields, np.int64)[names.column_field], series[names.column_series])
     columns = FileColumns(numbers)
-    catalog.know_columns(table.digest, columns)
+    catalog.cache_columns(table.digest, columns)
     return columns
 
 
@@ -75,7 +75,7 @@ def name_columns(columns: Int64s, catalog: SeriesCatalog) -> ColumnNames:
     if known is not None and np.array_equal(known[0], columns):
         return known[1]
     names = _names_of(columns, catalog)
-    if len(columns) <= _MOST_KEPT and sum(map(len, names.series)) <= _MAX_KEPT_KEY_BYTES:
+    if len(columns) <= _MAX_CACHED_COLUMNS and sum(map(len, names.series)) <= _MAX_CACHED_KEY_BYTES:
         _last_named.clear()
         _last_named[catalog] = columns, names
     return names

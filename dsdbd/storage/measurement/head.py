@@ -17,7 +17,7 @@ from dsdbd.storage.measurement.shard_series import ShardSeries
 from dsdbd.storage.nonblocking import check_may_scan
 from dsdbd.storage.scan.kernel import IS_COMPILED, compiled_scan
 
-_MAX_BACKLOG = 8_192
+_MAX_BACKLOG_VALUES = 8_192
 """Maximum number of uncopied values that a small scan searches directly. This takes a few microseconds."""
 
 
@@ -90,7 +90,7 @@ class Head:
         if checked == total:
             return extent
         found = None
-        if IS_COMPILED and total - copied <= _MAX_BACKLOG:
+        if IS_COMPILED and total - copied <= _MAX_BACKLOG_VALUES:
             found = compiled_scan.extent(self.values.newest(checked), self._numbers.of(measurement), series.mask())
         if found is None:
             self._copy(measurement, series)

@@ -25,35 +25,35 @@ _PART_BYTES = 200
 """Python object overhead per appended batch, excluding its arrays."""
 _COLUMN_BYTES = 300
 """Python object overhead per column of a batch. This dominates the size of single-row batches."""
-_FEW_ROWS = 32
-_FIRST = np.zeros(1, np.int32)
-_SMALL_ROWS = 256
-"""Batches with fewer rows are buffered until ``_SMALL_PARTS`` have accumulated or a reader needs them.
+_MAX_ROWS_FOR_PYTHON_MINMAX = 32
+_SINGLE_ROW_INDEX = np.zeros(1, np.int32)
+_MIN_UNBUFFERED_BATCH_ROWS = 256
+"""Batches with fewer rows are buffered until ``_MAX_BUFFERED_BATCHES`` have accumulated or a reader needs them.
 
 Their cost is dominated by per-batch overhead.
 """
-_SMALL_PARTS = 64
-_SORT_ROWS = 65_536
+_MAX_BUFFERED_BATCHES = 64
+_MAX_ROWS_PER_SORT = 65_536
 """Rows per sort. A sort of this size fits in the CPU cache."""
-_MANY_BLOCKS = 256
+_MAX_BLOCKS_TO_MERGE = 256
 """No merge is attempted beyond this many blocks. Only rows with very different fields produce so many."""
-_FAN = 4
+_MERGE_FAN_IN = 4
 """Number of similarly sized blocks that triggers a merge."""
 _FIRST_TIER_ROWS = 1_024
-READER_ROWS = 65_536
+MAX_READER_MERGE_ROWS = 65_536
 """Readers and digests merge blocks only up to this many rows, or an eighth of the table if larger.
 
 A reader has to wait for the merge, and a flush merges all blocks anyway.
 """
-_QUICK_VALUES, _QUICK_BLOCKS = 20_000, 16
+_MAX_NONBLOCKING_SORT_VALUES, _MAX_NONBLOCKING_BLOCKS = 20_000, 16
 """Limits for sorting on the event loop.
 
 This many new values sort faster than a query can be handed to a worker thread. At this many blocks, a worker thread
 takes over and merges them.
 """
-_MAX_SPARSE = 2
-_DENSE_CELLS = 1 << 18
-"""A combined table with more cells than this may have at most ``_MAX_SPARSE`` cells per input value.
+_MAX_CELLS_PER_VALUE = 2
+_SPARSITY_CHECK_MIN_CELLS = 1 << 18
+"""A combined table with more cells than this may have at most ``_MAX_CELLS_PER_VALUE`` cells per input value.
 
 Rows with very different fields are therefore not combined.
 """
@@ -124,12 +124,12 @@ class HeadTable:
         self.max_ns = max(self.max_ns, high)
         size_bytes = part_bytes(points)
         self.size_bytes += size_bytes
-        if count >= _SMALL_ROWS:
+        if count >= _MIN_UNBUFFERED_BATCH_ROWS:
             self._join_small()
             self._new_rows.append((_rows_of([part], types_of([points])), size_bytes))
             return
         self._small.append(part)
-        if len(self._small) >= _SMALL_PARTS:
+        if len(self._small) >= _MAX_BUFFERED_BATCHES:
             known = len(self._new_rows)
             self._join_small()
             for place, (rows, estimated) in enumerate(self._new_rows[known:], known):
@@ -143,7 +143,7 @@ class HeadTable:
         The previous batch's IDs are reused if possible, because agents write the same series repeatedly.
         """
         if len(points) == 1:
-            return np.array((series.number(points.series[int(points.series_index[0])]),), np.int64), _FIRST
+            return np.array((series.number(points.series[int(points.series_index[0])]),), np.int64), _SINGLE_ROW_INDEX
         known, keys, numbers = self._numbered
         if known is not series or keys != points.series:
             numbers = series.numbers(points.series)
@@ -221,11 +221,11 @@ class HeadTable:
             merged = list(blocks)
             merges = not must_not_block()
             values = sum([len(rows) * (1 + len(rows.fields)) for rows, _ in taken])
-            if not merges and (len(blocks) >= _QUICK_BLOCKS or values > _QUICK_VALUES):
+            if not merges and (len(blocks) >= _MAX_NONBLOCKING_BLOCKS or values > _MAX_NONBLOCKING_SORT_VALUES):
                 raise TemporarilyBlocked
             for rows in in_portions([part for part, _ in taken]):
                 merged.append(MemoryBlock.from_unsorted(rows))
-                if merges and len(merged) < _MANY_BLOCKS:
+                if merges and len(merged) < _MAX_BLOCKS_TO_MERGE:
                     merge_newest(merged, max_merge_rows)
             before = sum(size for _, size in taken) + sum(block.size_bytes for block in blocks)
             change = sum(block.size_bytes for block in merged) - before
@@ -267,7 +267,7 @@ def _rows_of(parts: Sequence[_SmallPart], types: Mapping[str, FieldType]) -> Row
 
 def _range(numbers: Int64s) -> tuple[int, int]:
     """Return the minimum and maximum. Short arrays use Python, which is ten times faster than NumPy for them."""
-    if len(numbers) <= _FEW_ROWS:
+    if len(numbers) <= _MAX_ROWS_FOR_PYTHON_MINMAX:
         few = numbers.tolist()
         return min(few), max(few)
     return int(numbers.min()), int(numbers.max())
@@ -289,7 +289,7 @@ def types_of(parts: Sequence[Rows | Points]) -> dict[str, FieldType]:
 
 
 def in_portions(parts: Sequence[Rows]) -> list[Rows]:
-    """Combine consecutive batches into about ``_SORT_ROWS`` rows each, unless the result would be too sparse."""
+    """Combine consecutive batches into about ``_MAX_ROWS_PER_SORT`` rows each, unless the result would be too sparse."""
     portions: list[Rows] = []
     waiting: list[Rows] = []
     types: dict[str, FieldType] = {}
@@ -301,7 +301,7 @@ def in_portions(parts: Sequence[Rows]) -> list[Rows]:
 
     for part in parts:
         more = types if part.fields.keys() == types.keys() else types | types_of([part])
-        if rows >= _SORT_ROWS or is_sparse(rows + len(part), len(more), values + len(part) * len(part.fields)):
+        if rows >= _MAX_ROWS_PER_SORT or is_sparse(rows + len(part), len(more), values + len(part) * len(part.fields)):
             join()
             waiting, more, rows, values = [], types_of([part]), 0, 0
         waiting.append(part)
@@ -314,7 +314,7 @@ def in_portions(parts: Sequence[Rows]) -> list[Rows]:
 
 def is_sparse(rows: int, fields: int, values: int) -> bool:
     """Return True if a dense table of ``rows`` by ``fields`` would waste memory on only ``values`` values."""
-    return rows * fields > max(_DENSE_CELLS, _MAX_SPARSE * values)
+    return rows * fields > max(_SPARSITY_CHECK_MIN_CELLS, _MAX_CELLS_PER_VALUE * values)
 
 
 def merge_newest(blocks: list[MemoryBlock], max_rows: int) -> None:
@@ -343,9 +343,9 @@ def mergeable(rows: Sequence[int], max_rows: int) -> int | None:
         while start and rows[start - 1] <= tier and total + rows[start - 1] <= largest:
             start -= 1
             total += rows[start]
-        if len(rows) - start >= _FAN:
+        if len(rows) - start >= _MERGE_FAN_IN:
             return start
-        tier *= _FAN
+        tier *= _MERGE_FAN_IN
     return None
 
 

@@ -14,13 +14,13 @@ from dsdbd.storage.catalog.field_numbers import FieldNumbers
 from dsdbd.storage.nonblocking import check_may_scan
 from dsdbd.storage.scan.run_selection import MAX_NS, MIN_NS
 
-_FAN = 64
+_PARTS_PER_TIER = 64
 """Number of similarly sized parts that are concatenated. This keeps both copying and the number of parts low."""
-_SEARCHED_ROWS = 16_384
+_MAX_LINEAR_SEARCH_VALUES = 16_384
 """Up to this many unsorted values are searched linearly for a reader's fields. More are sorted first."""
-_JOINED_ROWS, _MAX_SMALL_PARTS = 2_048, 8
+_MAX_CONCATENATED_VALUES, _MAX_SMALL_PARTS = 2_048, 8
 """A reader concatenates the newest parts, up to this many values, once there are more than this many parts."""
-_SORTED_ROWS = 262_144
+_MAX_RESORTED_PART_VALUES = 262_144
 """Sorted parts larger than this are not sorted again with new values, because writes wait during the sort."""
 
 
@@ -54,7 +54,7 @@ class HeadValues:
         self._newer: list[list[ValueTable]] = [[]]
         """Tiers of unsorted parts, newest first.
 
-        A tier with ``_FAN`` parts is concatenated into one part of the next tier.
+        A tier with ``_PARTS_PER_TIER`` parts is concatenated into one part of the next tier.
         """
         self._dropped: dict[str, int] = {}
         """For each dropped measurement, the position before which its values are deleted."""
@@ -73,7 +73,7 @@ class HeadValues:
         self._rows += len(values)
         self.size_bytes += values.size_bytes
         for tier, parts in enumerate(self._newer):
-            if len(parts) < _FAN:
+            if len(parts) < _PARTS_PER_TIER:
                 return
             if tier + 1 == len(self._newer):
                 self._newer.append([])
@@ -96,28 +96,28 @@ class HeadValues:
             for first, part in self._from(0)
         ]
 
-    def since(self, place: int, measurement: str) -> ValueTable:
-        """Return a measurement's values from position ``place`` on, sorted by column."""
+    def since(self, position: int, measurement: str) -> ValueTable:
+        """Return a measurement's values from position ``position`` on, sorted by column."""
         fields = self._numbers.of(measurement)
-        place = max(place, self._dropped.get(measurement, 0))
-        if self._rows - self._sorted_rows > _SEARCHED_ROWS:
+        position = max(position, self._dropped.get(measurement, 0))
+        if self._rows - self._sorted_rows > _MAX_LINEAR_SEARCH_VALUES:
             self._sort()
         found = []
         for one in self._sorted:
-            if one.first + len(one.values) > place:
-                places = [one.order[start:stop] for start, stop in field_bounds(one.columns, fields) if start < stop]
-                if places:
-                    at = np.concatenate(places)
-                    found.append(one.values.take(at[at >= place - one.first]))
-        for _, part in self._from(max(place, self._sorted_rows)):
+            if one.first + len(one.values) > position:
+                positions = [one.order[start:stop] for start, stop in field_bounds(one.columns, fields) if start < stop]
+                if positions:
+                    at = np.concatenate(positions)
+                    found.append(one.values.take(at[at >= position - one.first]))
+        for _, part in self._from(max(position, self._sorted_rows)):
             found.append(part.take(np.isin(part.fields, fields)))
         values = concat_values(found)
         return values.take(np.argsort(values.column, kind="stable"))
 
-    def newest(self, place: int) -> list[ValueTable]:
-        """Return the values of all measurements from position ``place`` on, as a short list of tables."""
+    def newest(self, position: int) -> list[ValueTable]:
+        """Return the values of all measurements from position ``position`` on, as a short list of tables."""
         parts, start, count = self._newer[0], len(self._newer[0]), 0
-        while start and count + len(parts[start - 1].column) <= _JOINED_ROWS:
+        while start and count + len(parts[start - 1].column) <= _MAX_CONCATENATED_VALUES:
             start -= 1
             count += len(parts[start].column)
         if len(parts) - start > _MAX_SMALL_PARTS:
@@ -126,10 +126,10 @@ class HeadValues:
         for part in reversed(parts):
             size = len(part.column)
             first -= size
-            found.append(part if first >= place else part.slice(place - first, size))
-            if first <= place:
+            found.append(part if first >= position else part.slice(position - first, size))
+            if first <= position:
                 return found
-        return [part for _, part in self._from(place)]
+        return [part for _, part in self._from(position)]
 
     def columns(self) -> Int64s:
         """Return the sorted IDs of the columns that have values. Raises WouldBlock.
@@ -148,18 +148,18 @@ class HeadValues:
             parts = [part for _, part in self._from(self._listed_rows)]
             columns = np.concatenate([part.column for part in parts])
             known, first_ns, last_ns = self._listed
-            places = known.searchsorted(columns)
-            is_new = known[np.minimum(places, len(known) - 1)] != columns if len(known) else places == 0
+            positions = known.searchsorted(columns)
+            is_new = known[np.minimum(positions, len(known) - 1)] != columns if len(known) else positions == 0
             if is_new.any():
                 check_may_scan(len(known))
                 new = np.unique(columns[is_new])
                 at = known.searchsorted(new)
                 known = np.insert(known, at, new)
                 first_ns, last_ns = np.insert(first_ns, at, MAX_NS), np.insert(last_ns, at, MIN_NS)
-                places = known.searchsorted(columns)
+                positions = known.searchsorted(columns)
             time_ns = np.concatenate([part.time_ns for part in parts])
-            np.minimum.at(first_ns, places, time_ns)
-            np.maximum.at(last_ns, places, time_ns)
+            np.minimum.at(first_ns, positions, time_ns)
+            np.maximum.at(last_ns, positions, time_ns)
             self._listed, self._listed_rows = (known, first_ns, last_ns), self._rows
         return self._listed
 
@@ -167,16 +167,16 @@ class HeadValues:
     def _sorted_rows(self) -> int:
         return self._sorted[-1].first + len(self._sorted[-1].values) if self._sorted else 0
 
-    def _from(self, place: int) -> Iterator[tuple[int, ValueTable]]:
-        """Return the values from position ``place`` on as (start position, table) pairs."""
+    def _from(self, position: int) -> Iterator[tuple[int, ValueTable]]:
+        """Return the values from position ``position`` on as (start position, table) pairs."""
         # Newest first, because most callers need only the last few parts.
         newer = (part for tier in self._newer for part in reversed(tier))
         found, first = [], self._rows
         for part in itertools.chain(newer, (one.values for one in reversed(self._sorted))):
-            if first <= place:
+            if first <= position:
                 break
             first -= len(part)
-            found.append((place, part.slice(place - first, len(part))) if first < place else (first, part))
+            found.append((position, part.slice(position - first, len(part))) if first < position else (first, part))
         return reversed(found)
 
     def _sort(self) -> None:
@@ -184,7 +184,7 @@ class HeadValues:
         first = self._sorted_rows
         values = concat_values([part for _, part in self._from(first)])
         self._newer = [[]]
-        while self._sorted and len(self._sorted[-1].values) <= min(2 * len(values), _SORTED_ROWS):
+        while self._sorted and len(self._sorted[-1].values) <= min(2 * len(values), _MAX_RESORTED_PART_VALUES):
             last = self._sorted.pop()
             first, values = last.first, concat_values([last.values, values])
         self._sorted.append(_Sorted.of(first, values))

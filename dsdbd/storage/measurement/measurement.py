@@ -124,17 +124,17 @@ class Measurement(msgspec.Struct):
                 if fixed is not column.type:
                     raise FieldTypeConflict(type_conflict(self.name, key, column.type, fixed))
 
-    def know_types(self, points: Points) -> None:
+    def register_types(self, points: Points) -> None:
         """Register the types of new fields for points that have already passed ``fix_types``."""
         self.fields.fix_types(self.name, {key: column.type for key, column in points.fields.items()})
 
-    def counts_entirely(self, segment: Segment, tombstones: Iterable[Tombstone]) -> bool:
+    def is_fully_visible(self, segment: Segment, tombstones: Iterable[Tombstone]) -> bool:
         """Return True if all values of a segment are visible: its field types match and no tombstone overlaps it."""
         return all(self.types.get(key) is field_type for key, field_type in segment.fields.items()) and not any(
             one.min_ns <= segment.max_ns and one.max_ns >= segment.min_ns for one in tombstones
         )
 
-    def take_number(self) -> int:
+    def allocate_segment_number(self) -> int:
         """Allocate the number for a new segment file. A number is never reused, even if the file is not written."""
         self.next_number += 1
         return self.next_number - 1

@@ -12,7 +12,7 @@ from dsdbd.model.field_type import TYPES, FieldType, type_conflict
 from dsdbd.storage.catalog.field_numbers import FieldNumbers
 from dsdbd.storage.catalog.integer_map import IntegerMap
 
-_STEP = len(TYPES)
+_FIELD_ID_STRIDE = len(TYPES)
 """The spacing of consecutive field IDs. Dividing a field ID by it gives the field's index in the catalog."""
 
 
@@ -38,7 +38,7 @@ class ShardFields:
     def numbers_of(self, measurement: str) -> list[int]:
         """Return the IDs of a measurement's fields that exist in this shard."""
         known = self._known
-        return [number for number in self._numbers.of(measurement) if known[number // _STEP]]
+        return [number for number in self._numbers.of(measurement) if known[number // _FIELD_ID_STRIDE]]
 
     def places(self) -> Int64s:
         """Return the catalog indexes of all fields that exist in this shard."""
@@ -49,7 +49,7 @@ class ShardFields:
         types = self.of(measurement)
         fixed = types.get(key)
         if fixed is None:
-            self._known[self._numbers.number(measurement, key, field_type) // _STEP] = 1
+            self._known[self._numbers.number(measurement, key, field_type) // _FIELD_ID_STRIDE] = 1
             self._types[measurement][key] = fixed = field_type
         return fixed
 
@@ -60,14 +60,14 @@ class ShardFields:
 
     def fix_numbers(self, fields: Int64s) -> list[int]:
         """Register fields by ID, and return the IDs whose key already has a different type in this shard."""
-        places = fields // _STEP
+        places = fields // _FIELD_ID_STRIDE
         if self._known.are_all_set(places):
             return []
         new = fields[~self._known.are_set(places)]
         retyped, types, numbers = self._numbers.retyped, self._types, self._numbers
         if not types and retyped.isdisjoint(new.tolist()):
             # Fast path for opening a shard, whose files may contain thousands of fields.
-            self._known[new // _STEP] = 1
+            self._known[new // _FIELD_ID_STRIDE] = 1
             return []
         plain: list[int] = []
         contested: list[int] = []
@@ -75,7 +75,7 @@ class ShardFields:
             is_plain = number not in retyped and numbers.field(number).measurement not in types
             (plain if is_plain else contested).append(number)
         # Mark these first, because ``fix_type`` builds a measurement's type map from the marked fields.
-        self._known[np.array(plain, np.int64) // _STEP] = 1
+        self._known[np.array(plain, np.int64) // _FIELD_ID_STRIDE] = 1
         others = []
         for number in contested:
             measurement, key, field_type = numbers.field(number)
@@ -85,7 +85,7 @@ class ShardFields:
 
     def refused(self) -> list[int]:
         """Return the IDs of the fields whose values are ignored because their key may have another type here."""
-        return [number for number in self._numbers.retyped if not self._known[number // _STEP]]
+        return [number for number in self._numbers.retyped if not self._known[number // _FIELD_ID_STRIDE]]
 
     def check(self, fields: Int64s) -> None:
         """Register new fields by ID, and raise FieldTypeConflict if a key already has a different type."""
@@ -95,5 +95,5 @@ class ShardFields:
 
     def forget(self, measurement: str) -> None:
         """Remove all fields of a measurement from this shard's field set."""
-        self._known[np.array(self._numbers.of(measurement), np.int64) // _STEP] = 0
+        self._known[np.array(self._numbers.of(measurement), np.int64) // _FIELD_ID_STRIDE] = 0
         self._types.pop(measurement, None)

@@ -9,7 +9,7 @@ import numpy as np
 from dsdbd.model.columns import Bools, Int64s
 from dsdbd.storage.catalog.series_catalog import CatalogEntry
 
-_FEW = 16
+_MAX_SERIES_IN_SET = 16
 
 
 class ShardSeries:
@@ -18,7 +18,7 @@ class ShardSeries:
     Methods that add series require the shard's lock. ``count`` is the number of series.
     """
 
-    __slots__ = ("_few", "_marks", "_tags", "_untagged", "count", "entry")
+    __slots__ = ("_id_set", "_marks", "_tags", "_untagged", "count", "entry")
 
     def __init__(self, entry: CatalogEntry) -> None:
         self.entry = entry
@@ -26,7 +26,7 @@ class ShardSeries:
         self._tags: set[str] = set()
         self._untagged: list[int] = []
         # Start with a set: most measurements have one series, and a set is ten times cheaper to create than an array.
-        self._few: set[int] = set()
+        self._id_set: set[int] = set()
         self._marks: Bools | None = None
 
     @property
@@ -44,7 +44,7 @@ class ShardSeries:
     def number(self, key: bytes) -> int:
         """Add a series to the shard and return its ID. Raises CorruptData if ``key`` is invalid."""
         number = self.entry.number(key)
-        if number not in self._few and not (
+        if number not in self._id_set and not (
             self._marks is not None and number < len(self._marks) and self._marks[number]
         ):
             self._add_new([number])
@@ -52,7 +52,7 @@ class ShardSeries:
 
     def numbers(self, keys: Sequence[bytes]) -> Int64s:
         """Add several series to the shard and return their IDs in the same order."""
-        if len(keys) <= _FEW:  # for so few keys, individual lookups are cheaper than array operations
+        if len(keys) <= _MAX_SERIES_IN_SET:  # for so few keys, individual lookups are cheaper than array operations
             return np.array([self.number(key) for key in keys], dtype=np.int64)
         numbers = self.entry.numbers(keys)
         self.add(numbers)
@@ -62,7 +62,7 @@ class ShardSeries:
         """Record that the series with the given IDs exist in the shard."""
         marks = self._marks
         if marks is None:
-            self._add_new(set(numbers.tolist()) - self._few)
+            self._add_new(set(numbers.tolist()) - self._id_set)
         elif len(numbers) and (int(numbers.max()) >= len(marks) or not marks[numbers].all()):
             inside = numbers[numbers < len(marks)]
             new = np.concatenate([inside[~marks[inside]], numbers[numbers >= len(marks)]])
@@ -71,10 +71,10 @@ class ShardSeries:
     def _add_new(self, numbers: Collection[int]) -> None:
         self.count += len(numbers)
         self._untagged += numbers
-        if self._marks is None and self.count <= _FEW:
-            self._few.update(numbers)
+        if self._marks is None and self.count <= _MAX_SERIES_IN_SET:
+            self._id_set.update(numbers)
             return
-        everything = [*self._few, *numbers]
+        everything = [*self._id_set, *numbers]
         needed = max(everything, default=-1) + 1
         marks = np.zeros(0, dtype=np.bool_) if self._marks is None else self._marks
         if needed > len(marks):
@@ -84,13 +84,13 @@ class ShardSeries:
             marks = larger
         marks[everything] = True
         self._marks = marks
-        self._few = set()
+        self._id_set = set()
 
     def mask(self) -> Bools:
         """Return a mask of the series IDs that exist in the shard. IDs beyond the mask's length are absent."""
         if self._marks is not None:
             return self._marks
-        few = list(self._few)
+        few = list(self._id_set)
         marks = np.zeros(max(few, default=-1) + 1, dtype=np.bool_)
         marks[few] = True
         return marks

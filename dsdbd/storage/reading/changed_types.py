@@ -10,9 +10,9 @@ import numpy as np
 
 from dsdbd.model.columns import Bools
 from dsdbd.model.field_type import FieldType, field_of, wider_type
-from dsdbd.model.scan import Extent, ManyRequest, MeasurementSummary, Piece, ScanRequest
+from dsdbd.model.scan import Extent, MeasurementSummary, MultiScanRequest, ScanChunk, ScanRequest
 
-_NUMBERS = {FieldType.FLOAT, FieldType.INTEGER}
+_NUMERIC_TYPES = {FieldType.FLOAT, FieldType.INTEGER}
 
 
 def summarize(
@@ -38,42 +38,44 @@ def with_all_keys(request: ScanRequest, changed: Mapping[str, Mapping[str, Field
     kinds = {kind for field in request.fields for kind in changed.get(field, {}).values()}
     # Disable the first/last-row shortcut for mixed types: the newest value may be a string, which a numeric query
     # ignores.
-    return msgspec.structs.replace(request, fields=keys, edge=request.edge if kinds <= _NUMBERS else None)
+    return msgspec.structs.replace(request, fields=keys, edge=request.edge if kinds <= _NUMERIC_TYPES else None)
 
 
-def of_other_types(request: ManyRequest) -> Iterator[ManyRequest]:
+def of_other_types(request: MultiScanRequest) -> Iterator[MultiScanRequest]:
     """Yield requests for the values of the ``any_type`` fields that do not convert to the requested type."""
     for field in sorted(request.any_type):
         requested = request.types[field]
         for kind in (FieldType.FLOAT, FieldType.STRING, FieldType.BOOLEAN):
-            if kind is not requested and not {kind, requested} <= _NUMBERS:
+            if kind is not requested and not {kind, requested} <= _NUMERIC_TYPES:
                 yield msgspec.structs.replace(request, types={field: kind})
 
 
-def of_one_type(piece: Piece, changed: Mapping[str, Mapping[str, FieldType]]) -> Iterator[Piece]:
+def of_one_type(batch: ScanChunk, changed: Mapping[str, Mapping[str, FieldType]]) -> Iterator[ScanChunk]:
     """Split a batch so that each field has a single type per batch and appears under its field name."""
-    pieces = [piece]
+    batches = [batch]
     for field, kinds in changed.items():
-        if not kinds.keys().isdisjoint(piece.fields):
-            pieces = [one for held in pieces for one in _split(held, field, kinds)]
-    yield from pieces
+        if not kinds.keys().isdisjoint(batch.fields):
+            batches = [one for held in batches for one in _split(held, field, kinds)]
+    yield from batches
 
 
-def _split(piece: Piece, field: str, kinds: Mapping[str, FieldType]) -> Iterator[Piece]:
+def _split(batch: ScanChunk, field: str, kinds: Mapping[str, FieldType]) -> Iterator[ScanChunk]:
     """Yield one batch per type of a field, plus one for the rows in which the field is null.
 
     Two coordinators may have concurrently stored different types in the same row. In that case, the type that SHOW
     lists first wins.
     """
-    others = {key: column for key, column in piece.fields.items() if key not in kinds}
-    held = sorted((key for key in kinds if key in piece.fields), key=lambda key: list(FieldType).index(kinds[key]))
-    left: Bools = np.ones(len(piece), dtype=np.bool_)
+    others = {key: column for key, column in batch.fields.items() if key not in kinds}
+    held = sorted((key for key in kinds if key in batch.fields), key=lambda key: list(FieldType).index(kinds[key]))
+    left: Bools = np.ones(len(batch), dtype=np.bool_)
     for key in held:
-        column = piece.fields[key]
+        column = batch.fields[key]
         rows = left if column.valid is None else left & column.valid
         left = left & ~rows
         if rows.any():
-            of_type = Piece(piece.series, piece.run_series, piece.run_starts, piece.time_ns, {**others, field: column})
+            of_type = ScanChunk(
+                batch.series, batch.run_series, batch.run_starts, batch.time_ns, {**others, field: column}
+            )
             yield of_type.where(rows)
     if left.any():
-        yield Piece(piece.series, piece.run_series, piece.run_starts, piece.time_ns, others).where(left)
+        yield ScanChunk(batch.series, batch.run_series, batch.run_starts, batch.time_ns, others).where(left)

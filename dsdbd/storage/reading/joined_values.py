@@ -16,14 +16,14 @@ import pyarrow as pa
 from dsdbd.model.columns import Bools, Column, Int64s
 from dsdbd.model.field_type import TYPES, FieldType, add_type, has_changed_types
 from dsdbd.model.predicate import EVERY_SERIES
-from dsdbd.model.scan import Extent, ManyRequest, MeasurementSummary, Piece
+from dsdbd.model.scan import Extent, MeasurementSummary, MultiScanRequest, ScanChunk
 from dsdbd.storage.blocks.row_ranges import gather
 from dsdbd.storage.blocks.rows import Rows
 from dsdbd.storage.blocks.value_table import ValueTable
 from dsdbd.storage.catalog.joined_series import JoinedSeries
 from dsdbd.storage.catalog.series_catalog import SeriesCatalog
 
-_NUMBERS = (FieldType.FLOAT, FieldType.INTEGER)
+_NUMERIC_TYPES = (FieldType.FLOAT, FieldType.INTEGER)
 VALUE_BYTES = 16
 """Bytes per cached value: the timestamp and the 64-bit value."""
 
@@ -85,14 +85,14 @@ class JoinedValues:
         inside: Bools = np.zeros(len(self), np.bool_)
         for first, end in joined_spans(spans):
             inside |= (self._time_ns >= first) & (self._time_ns < end)
-        return JoinedValues(self.catalog, self.table().take(inside).without_unused_texts())
+        return JoinedValues(self.catalog, self.table().take(inside).without_unused_strings())
 
     # --- one measurement
 
     def __contains__(self, measurement: object) -> bool:
         return measurement in self._codes
 
-    def _places(self, measurement: str) -> list[int]:
+    def _field_indexes(self, measurement: str) -> list[int]:
         """Return the indexes in ``_fields`` of a measurement's fields."""
         numbers = np.array(self.catalog.fields.of(measurement), np.int64)
         at = self._fields.searchsorted(numbers)
@@ -102,7 +102,7 @@ class JoinedValues:
     def rows(self, measurement: str) -> list[Rows]:
         """Return one batch of rows per field of a measurement, sorted by series and time."""
         found = []
-        for place in self._places(measurement):
+        for place in self._field_indexes(measurement):
             low, high = self._field_runs[place : place + 2].tolist()
             bounds = self._bounds[low : high + 1]
             start, stop = int(bounds[0]), int(bounds[-1])
@@ -121,7 +121,9 @@ class JoinedValues:
 
     def series_numbers(self, measurement: str) -> Int64s:
         """Return the ascending IDs of a measurement's series that have values."""
-        parts = [self._series[slice(*self._field_runs[at : at + 2].tolist())] for at in self._places(measurement)]
+        parts = [
+            self._series[slice(*self._field_runs[at : at + 2].tolist())] for at in self._field_indexes(measurement)
+        ]
         return np.unique(np.concatenate(parts)) if parts else np.empty(0, np.int64)
 
     @cached_property
@@ -159,13 +161,14 @@ class JoinedValues:
         chosen[[code for name in measurements if (code := self._codes.get(name)) is not None]] = True
         return chosen
 
-    def scan(self, request: ManyRequest) -> Piece | None:
+    def scan(self, request: MultiScanRequest) -> ScanChunk | None:
         """Return the requested rows of many measurements with one run per series, or None if there are none."""
         chosen = self._chosen(request.measurements)
         parts = []
         for key, kind in request.types.items():
             of_key = [
-                TYPES[code] is kind or (kind in _NUMBERS and TYPES[code] in _NUMBERS) for code in range(len(TYPES))
+                TYPES[code] is kind or (kind in _NUMERIC_TYPES and TYPES[code] in _NUMERIC_TYPES)
+                for code in range(len(TYPES))
             ]
             has_key = self._key_of == self._key_codes.get(key, -1)
             fields = has_key & np.array(of_key)[self._types] & chosen[self._name_of]
@@ -176,9 +179,9 @@ class JoinedValues:
         parts = [part for part in parts if len(part.runs)]
         if not parts:
             return None
-        return self._piece(parts[0]) if len(request.types) == 1 else self._joined(parts)
+        return self._single_field_batch(parts[0]) if len(request.types) == 1 else self._multi_field_batch(parts)
 
-    def _cut(self, runs: Int64s, request: ManyRequest, kind: FieldType, key: str) -> _Part:
+    def _cut(self, runs: Int64s, request: MultiScanRequest, kind: FieldType, key: str) -> _Part:
         starts, stops = self._bounds[runs], self._bounds[runs + 1]
         if len(runs):
             if (self._time_ns[starts] < request.min_ns).any():
@@ -193,18 +196,23 @@ class JoinedValues:
         some = np.flatnonzero(starts < stops)
         return _Part(key, kind, runs[some], starts[some], stops[some])
 
-    def _piece(self, part: _Part) -> Piece:
+    def _single_field_batch(self, part: _Part) -> ScanChunk:
         """Build a result batch from the selected rows of a single field."""
         lengths = part.stops - part.starts
         series, run_series = self.series.subset(self.series.of_run[part.runs])
         times = gather(self._time_ns, part.starts, part.stops)
-        return Piece(series, run_series, np.cumsum(lengths) - lengths, times, {part.key: self._values(part, lengths)})
+        return ScanChunk(
+            series, run_series, np.cumsum(lengths) - lengths, times, {part.key: self._values(part, lengths)}
+        )
 
-    def _joined(self, parts: Sequence[_Part]) -> Piece:
+    def _multi_field_batch(self, parts: Sequence[_Part]) -> ScanChunk:
         """Build a result batch from several fields, with one row per series and timestamp."""
         lengths = [part.stops - part.starts for part in parts]
         times = np.concatenate([gather(self._time_ns, part.starts, part.stops) for part in parts])
-        of_run = [np.repeat(self.series.of_run[part.runs], many) for part, many in zip(parts, lengths, strict=True)]
+        of_run = [
+            np.repeat(self.series.of_run[part.runs], run_lengths)
+            for part, run_lengths in zip(parts, lengths, strict=True)
+        ]
         series = np.concatenate(of_run)
         order = np.lexsort((times, series))
         times, series = times[order], series[order]
@@ -215,16 +223,16 @@ class JoinedValues:
         count = int(is_row.sum())
         fields = {}
         start = 0
-        for part, many in zip(parts, lengths, strict=True):
-            size = int(many.sum())
+        for part, run_lengths in zip(parts, lengths, strict=True):
+            size = int(run_lengths.sum())
             source: Int64s = np.full(count, -1, np.int64)
             source[row[start : start + size]] = np.arange(size)
             start += size
-            column, there = self._values(part, many), source >= 0
+            column, present = self._values(part, run_lengths), source >= 0
             taken = column.take(np.maximum(source, 0))
-            fields[part.key] = Column(taken.type, taken.values, None if there.all() else there)
+            fields[part.key] = Column(taken.type, taken.values, None if present.all() else present)
         found, run_series = self.series.subset(series[is_run])
-        return Piece(found, run_series, np.flatnonzero(is_run[is_row]), times[is_row], fields)
+        return ScanChunk(found, run_series, np.flatnonzero(is_run[is_row]), times[is_row], fields)
 
     def _values(self, part: _Part, lengths: Int64s) -> Column:
         """Return the selected values, converted to the requested type."""

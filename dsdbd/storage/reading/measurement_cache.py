@@ -73,9 +73,9 @@ class MeasurementCache:
             known = self._names = shards, changes, find()
         return known[2]
 
-    def keep_current(self, catalogs: Mapping[int, SeriesCatalog]) -> None:
+    def evict_stale(self, catalogs: Mapping[int, SeriesCatalog]) -> None:
         """Evict data of shards that were removed or changed catalog. ``catalogs`` maps shard IDs to catalogs."""
-        self.values.keep_current(catalogs)
+        self.values.evict_stale(catalogs)
         with self._lock:
             ids = {shard_id: catalog.id for shard_id, catalog in catalogs.items()}
             sets = {key[1] for key in self._entries}
@@ -83,7 +83,7 @@ class MeasurementCache:
             for key in [key for key in self._entries if key[1] in stale]:
                 self._forget(self._entries.pop(key))
 
-    def keep_rows(self, entry: CachedMeasurement, rows: ScanSource, size_bytes: int) -> None:
+    def store_rows(self, entry: CachedMeasurement, rows: ScanSource, size_bytes: int) -> None:
         """Store rows in a cache entry, evicting the least recently used entries if necessary."""
         entry.rows = rows
         with self._lock:

@@ -15,9 +15,9 @@ from dsdbd.storage.catalog.series_catalog import SeriesCatalog
 from dsdbd.storage.shard.schema import ShardSchema
 from dsdbd.storage.shard.shard import Shard
 
-_QUICK_S = 0.02
-_PAUSES_PER_COUNT = 1_000
-"""A count that takes longer than ``_QUICK_S`` is not repeated until this multiple of its duration has passed."""
+_SLOW_COUNT_THRESHOLD_S = 0.02
+_RECOUNT_DELAY_FACTOR = 1_000
+"""A count that takes longer than ``_SLOW_COUNT_THRESHOLD_S`` is not repeated until this multiple of its duration has passed."""
 
 
 class SeriesCounts(NamedTuple):
@@ -53,11 +53,11 @@ class SeriesCounter:
         now = [_contents(shard) for shard in shards]
         if known is not None and (known.shards == now or time.monotonic() < known.valid_until_s):
             return known
-        begun_s = time.thread_time()
+        started_s = time.thread_time()
         counts = count_series(shards)
-        took_s = time.thread_time() - begun_s
-        pause_s = _PAUSES_PER_COUNT * took_s if took_s > _QUICK_S else 0.0
-        return _Counted(now, counts, time.monotonic() + pause_s)
+        took_s = time.thread_time() - started_s
+        delay_s = _RECOUNT_DELAY_FACTOR * took_s if took_s > _SLOW_COUNT_THRESHOLD_S else 0.0
+        return _Counted(now, counts, time.monotonic() + delay_s)
 
 
 def _contents(shard: Shard) -> tuple[int, int, int, int]:

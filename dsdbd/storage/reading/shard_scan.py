@@ -9,13 +9,13 @@ from msgspec.structs import replace
 
 from dsdbd.errors import ShardUnavailable
 from dsdbd.model.field_type import FieldType
-from dsdbd.model.scan import Piece, ScanRequest
-from dsdbd.storage.blocks.block import DamagedBlock
+from dsdbd.model.scan import ScanChunk, ScanRequest
+from dsdbd.storage.blocks.block import CorruptBlock
 from dsdbd.storage.blocks.rows import Rows, concat_rows
 from dsdbd.storage.blocks.tombstone import DeletionMask, MeasurementTombstones, deletion_masks
 from dsdbd.storage.blocks.value_table import ValueTable
 from dsdbd.storage.index.series_index import SeriesIndex
-from dsdbd.storage.measurement.head_table import READER_ROWS, HeadTable, is_sparse
+from dsdbd.storage.measurement.head_table import MAX_READER_MERGE_ROWS, HeadTable, is_sparse
 from dsdbd.storage.measurement.measurement import Measurement
 from dsdbd.storage.measurement.memory_block import MemoryBlock
 from dsdbd.storage.measurement.shared_rows import SharedRows
@@ -23,16 +23,16 @@ from dsdbd.storage.nonblocking import check_may_read, check_may_scan, check_may_
 from dsdbd.storage.scan.block_reader import BlockReader, ScanSource
 from dsdbd.storage.scan.kernel import IS_COMPILED, compiled_scan
 from dsdbd.storage.scan.run_selection import RunLookup, WantedSeries
-from dsdbd.storage.scan.scan import Scan, with_first_pieces_together
+from dsdbd.storage.scan.scan import Scan, buffer_batches
 from dsdbd.storage.segment.reader import Segment
 from dsdbd.storage.settings import StoreSettings
 from dsdbd.storage.shard.state import ShardState
 from dsdbd.system import query_memory
 
-_MANY_SHARDS = 4
-_SMALL_ROWS = 1_024
-_LOOSE_ROW_BYTES = 32
-_MAX_SMALL_VALUES = 600_000
+_MIN_SHARDS_FOR_COMBINED_SORT = 4
+_MAX_TABLE_ROWS_FOR_COMBINED_SORT = 1_024
+_UNSORTED_ROW_BYTES = 32
+_MAX_COMPILED_SCAN_VALUES = 600_000
 """Maximum number of values for the compiled scan. It copies what it reads, whereas the general scan returns views."""
 SHARD_COST = 400
 """Finding the rows of a measurement in one shard costs as much as reading this many values."""
@@ -59,7 +59,7 @@ class _PinnedRows(NamedTuple):
     values: list[ValueTable]
 
 
-def scan_shards(states: Sequence[ShardState], request: ScanRequest) -> Iterator[Piece]:
+def scan_shards(states: Sequence[ShardState], request: ScanRequest) -> Iterator[ScanChunk]:
     """Yield the requested rows in batches, with one row per series and timestamp.
 
     The result includes every write that was acknowledged before the call. The shards must share a series catalog.
@@ -70,25 +70,25 @@ def scan_shards(states: Sequence[ShardState], request: ScanRequest) -> Iterator[
     """
     may_be_small = IS_COMPILED and request.only_with_values
     while True:
-        given = False
+        has_yielded = False
         pinned = _pin(states, request, with_backlog=may_be_small)
         try:
             if may_be_small:
-                small = _small_pieces(pinned, request)
+                small = _compiled_scan_batches(pinned, request)
                 if small is None:
                     may_be_small = False
                     continue
                 yield from small
                 return
             piece_bytes = pinned[0].state.settings.piece_bytes if pinned else 0
-            for pieces in with_first_pieces_together(_pieces(pinned, request), piece_bytes):
-                given = True
-                yield from pieces
+            for batches in buffer_batches(_general_scan_batches(pinned, request), piece_bytes):
+                has_yielded = True
+                yield from batches
             return
-        except DamagedBlock as error:
+        except CorruptBlock as error:
             of = next(one for one in pinned if error.block in one.segments)
             of.state.quarantine(of.measurement, error)
-            if given:
+            if has_yielded:
                 raise ShardUnavailable(
                     f"{error.message}; the corruption was detected while reading shard {of.state.shard_id}; retry "
                     "the query"
@@ -97,11 +97,11 @@ def scan_shards(states: Sequence[ShardState], request: ScanRequest) -> Iterator[
             removed = [one.state.shard_id for one in pinned if one.state.dropped]
             if not removed:
                 raise
-            if given and len(pinned) > 1:
+            if has_yielded and len(pinned) > 1:
                 raise ShardUnavailable(
                     f"shard {removed[0]} was removed while it was being read; retry the query"
                 ) from error
-            if given:
+            if has_yielded:
                 return
         finally:
             _unpin(pinned)
@@ -113,12 +113,14 @@ def _pin(states: Sequence[ShardState], request: ScanRequest, *, with_backlog: bo
     check_may_scan(len(states) * SHARD_COST)
     try:
         for state in states:
-            found = _pin_shard(state, request, among_many=len(states) >= _MANY_SHARDS, with_backlog=with_backlog)
+            found = _pin_shard(
+                state, request, among_many=len(states) >= _MIN_SHARDS_FOR_COMBINED_SORT, with_backlog=with_backlog
+            )
             if found is not None:
                 pinned.append(found)
                 if found.loose:
                     loose_rows += sum(map(len, found.loose))
-                    query_memory.reserve(loose_rows * _LOOSE_ROW_BYTES)
+                    query_memory.reserve(loose_rows * _UNSORTED_ROW_BYTES)
     except BaseException:
         _unpin(pinned)
         raise
@@ -166,7 +168,7 @@ def _pin_shard(state: ShardState, request: ScanRequest, *, among_many: bool, wit
             check_may_read()
             state.number_series(name)
         if not is_sorted:
-            state.sort_new_rows(name, READER_ROWS)
+            state.sort_new_rows(name, MAX_READER_MERGE_ROWS)
             is_sorted = True
     return None
 
@@ -196,7 +198,7 @@ def _in_memory(
             if table.min_ns > max_ns or table.max_ns < min_ns:
                 continue
             # Rows with thousands of different fields are never sorted, because a query reads only a few of them.
-            if (join_small and table.rows <= _SMALL_ROWS) or is_sparse(
+            if (join_small and table.rows <= _MAX_TABLE_ROWS_FOR_COMBINED_SORT) or is_sparse(
                 table.rows, len(measurement.types), table.values
             ):
                 loose += table.all_rows()
@@ -205,7 +207,7 @@ def _in_memory(
     return tables, values
 
 
-def _small_pieces(pinned: Sequence[_PinnedRows], request: ScanRequest) -> list[Piece] | None:
+def _compiled_scan_batches(pinned: Sequence[_PinnedRows], request: ScanRequest) -> list[ScanChunk] | None:
     """Read the rows with the compiled kernel; return None if they need the general scan."""
     if not pinned:
         return []
@@ -222,13 +224,13 @@ def _small_pieces(pinned: Sequence[_PinnedRows], request: ScanRequest) -> list[P
     find = first.state.catalog.fields.find
     fields = [find(request.measurement, key, kind) for key, kind in types.items()] if values else []
     settings = first.state.settings
-    return ChosenSeries(first.measurement.index, request).scan_small(sources, types, settings, loose, values, fields)
+    return SelectedSeries(first.measurement.index, request).scan_small(sources, types, settings, loose, values, fields)
 
 
-def _pieces(pinned: Sequence[_PinnedRows], request: ScanRequest) -> Iterator[Piece]:
+def _general_scan_batches(pinned: Sequence[_PinnedRows], request: ScanRequest) -> Iterator[ScanChunk]:
     if not pinned:
         return
-    chosen = ChosenSeries(pinned[0].measurement.index, request)
+    chosen = SelectedSeries(pinned[0].measurement.index, request)
     for types, shards in _by_types(pinned):
         sources: list[ScanSource] = []
         loose: list[Rows] = []
@@ -253,7 +255,7 @@ def _joined(loose: Sequence[Rows], types: Mapping[str, FieldType]) -> list[ScanS
     return [ScanSource(block, RunLookup(block.runs()))]
 
 
-class ChosenSeries:
+class SelectedSeries:
     """The series selected by a scan request, with methods to read their rows from a list of blocks."""
 
     def __init__(self, index: SeriesIndex, request: ScanRequest) -> None:
@@ -276,20 +278,20 @@ class ChosenSeries:
         loose: list[Rows],
         values: list[ValueTable],
         fields: list[int],
-    ) -> list[Piece] | None:
+    ) -> list[ScanChunk] | None:
         """Read the rows with the compiled scan, or return None if it cannot be used. Tombstones are not applied."""
         request, numbers = self._request, self._numbers
         if not len(numbers):
             return []
         if not IS_COMPILED or not request.only_with_values or FieldType.STRING in types.values():
             return None
-        max_values = min(_MAX_SMALL_VALUES, settings.piece_bytes // 8)
+        max_values = min(_MAX_COMPILED_SCAN_VALUES, settings.piece_bytes // 8)
         if len(numbers) * len(sources) > max_values:
             return None
         found = compiled_scan.read(request, types, numbers, sources, loose, values, fields, max_values)
-        return None if found is None else [Piece(self._series, *found)] if found else []
+        return None if found is None else [ScanChunk(self._series, *found)] if found else []
 
-    def scan(self, sources: Sequence[ScanSource], types: Mapping[str, FieldType]) -> Iterator[Piece]:
+    def scan(self, sources: Sequence[ScanSource], types: Mapping[str, FieldType]) -> Iterator[ScanChunk]:
         """Yield batches of the selected series' rows from ``sources``, reading the fields in ``types``."""
         request = self._request
         if len(self._numbers):

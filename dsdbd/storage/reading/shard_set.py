@@ -11,7 +11,7 @@ import numpy as np
 from dsdbd.model.columns import Bools
 from dsdbd.model.field_type import FieldType, add_type, has_changed_types
 from dsdbd.model.predicate import EVERY_SERIES, TagPredicate
-from dsdbd.model.scan import Extent, ManyRequest, MeasurementSummary, Piece, ScanRequest, SeriesSet
+from dsdbd.model.scan import Extent, MeasurementSummary, MultiScanRequest, ScanChunk, ScanRequest, SeriesSet
 from dsdbd.storage.blocks.rows import Rows, column_bytes, concat_rows
 from dsdbd.storage.catalog.series_catalog import SeriesCatalog
 from dsdbd.storage.measurement.memory_block import MemoryBlock
@@ -20,19 +20,19 @@ from dsdbd.storage.nonblocking import check_may_read, check_may_scan, check_may_
 from dsdbd.storage.reading import changed_types
 from dsdbd.storage.reading.joined_values import JoinedValues
 from dsdbd.storage.reading.measurement_cache import CachedMeasurement, MeasurementCache
-from dsdbd.storage.reading.shard_scan import SHARD_COST, ChosenSeries, scan_shards
+from dsdbd.storage.reading.shard_scan import SHARD_COST, SelectedSeries, scan_shards
 from dsdbd.storage.reading.value_cache import JoinedShards, ShardSpan
 from dsdbd.storage.scan.block_reader import ScanSource
 from dsdbd.storage.scan.run_selection import MAX_NS, MIN_NS, RunLookup
 
 _SHARD_ID = attrgetter("shard_id")
-_MANY_SHARDS = 12
+_MIN_SHARDS_TO_CACHE = 12
 """Minimum number of shards for using the caches.
 
 Fewer shards are read directly, which avoids rebuilding entries for frequently written measurements.
 """
-_SMALL_CELLS = 1 << 18
-_MANY_MEASUREMENTS = 16
+_MAX_CACHED_MEASUREMENT_CELLS = 1 << 18
+_MIN_MEASUREMENTS_TO_JOIN = 16
 """Minimum number of requested measurements that justifies loading the values of all small measurements."""
 
 
@@ -89,10 +89,10 @@ class ShardSet:
 
     def _joined(self) -> tuple[list[JoinedShards], list[ShardSpan]]:
         """Return the combined tables and uncovered shards like ``_join_all``, without waiting for a large build."""
-        if self._cache is None or (self._found is None and len(self.spans) < _MANY_SHARDS):
+        if self._cache is None or (self._found is None and len(self.spans) < _MIN_SHARDS_TO_CACHE):
             return [], list(self.spans)
         if self._found is None:
-            tables, others, self._is_joining = self._cache.values.find_soon(self.spans, _MANY_SHARDS)
+            tables, others, self._is_joining = self._cache.values.find_soon(self.spans, _MIN_SHARDS_TO_CACHE)
             self._found = tables, others
         return self._found
 
@@ -100,9 +100,9 @@ class ShardSet:
         """Return the combined tables that contain a measurement, and the shards that must be read directly."""
         tables, others = self._joined()
         values = [table.values for table in tables if measurement in table.values]
-        return values, [*others, *self._apart(tables, measurement)]
+        return values, [*others, *self._shards_storing_separately(tables, measurement)]
 
-    def _apart(self, tables: Sequence[JoinedShards], measurement: str) -> list[ShardSpan]:
+    def _shards_storing_separately(self, tables: Sequence[JoinedShards], measurement: str) -> list[ShardSpan]:
         """Return the shards covered by ``tables`` that store the measurement outside of those tables."""
         ids = {shard_id for table in tables for shard_id in table.apart.get(measurement, ())}
         return [span for span in self.spans if span.shard_id in ids] if ids else []
@@ -126,10 +126,10 @@ class ShardSet:
 
     def summary(self, measurement: str) -> MeasurementSummary:
         """Return a measurement's fields, tag keys and extents, which are empty if unknown. Raises WouldBlock."""
-        if len(self.spans) < _MANY_SHARDS and self._found is None:
+        if len(self.spans) < _MIN_SHARDS_TO_CACHE and self._found is None:
             return self._summary(measurement, (), self.spans)
         tables, spans = self._parts(measurement)
-        entry = self._entry(measurement) if len(spans) >= _MANY_SHARDS else None
+        entry = self._entry(measurement) if len(spans) >= _MIN_SHARDS_TO_CACHE else None
         if entry is None:
             return self._summary(measurement, tables, spans)
         if entry.summary is None:
@@ -168,7 +168,7 @@ class ShardSet:
     def summaries(self, measurements: Sequence[str]) -> Iterator[tuple[str, MeasurementSummary]]:
         """Yield (name, summary) for each measurement, using the combined tables if there are many measurements."""
         only = None
-        if len(measurements) >= _MANY_MEASUREMENTS:
+        if len(measurements) >= _MIN_MEASUREMENTS_TO_JOIN:
             tables, others = self._join_all()
             if len(tables) == 1 and not others:
                 only = tables[0]
@@ -207,13 +207,13 @@ class ShardSet:
         check_may_wait()
         return True
 
-    def _left(
+    def _remaining_shards(
         self, measurements: Sequence[str], tables: Sequence[JoinedShards], missing: Sequence[ShardSpan]
     ) -> dict[str, ShardSet]:
         """Map each measurement that has rows outside the combined tables to the shards that hold those rows."""
         apart = {name for table in tables for name in table.apart}
         return {
-            name: ShardSet([*missing, *self._apart(tables, name)], self._cache)
+            name: ShardSet([*missing, *self._shards_storing_separately(tables, name)], self._cache)
             for name in (measurements if missing else apart.intersection(measurements))
         }
 
@@ -235,15 +235,15 @@ class ShardSet:
 
     # --- rows
 
-    def scan(self, request: ScanRequest) -> Iterator[Piece]:
+    def scan(self, request: ScanRequest) -> Iterator[ScanChunk]:
         """Yield the requested rows in batches, one row per series and timestamp (see ``shard_scan.scan_shards``)."""
         within = self.between(request.min_ns, request.max_ns)
         if within is None:
             return
         if within._has_changed_types(request.measurement):
             changed = within.summary(request.measurement).changed
-            for piece in within._scan(changed_types.with_all_keys(request, changed)):
-                yield from changed_types.of_one_type(piece, changed)
+            for batch in within._scan(changed_types.with_all_keys(request, changed)):
+                yield from changed_types.of_one_type(batch, changed)
         else:
             yield from within._scan(request)
 
@@ -261,7 +261,7 @@ class ShardSet:
             fields.field(number).key for number in fields.of(measurement)
         )
 
-    def _scan(self, request: ScanRequest) -> Iterator[Piece]:
+    def _scan(self, request: ScanRequest) -> Iterator[ScanChunk]:
         entry = self._entry(request.measurement)
         if entry is not None:
             self._joined()
@@ -273,16 +273,16 @@ class ShardSet:
             if entry.rows is not None and known is not None:
                 types = {key: kind for key, kind in entry.rows.block.fields.items() if key in request.fields}
                 if types or not request.only_with_values:
-                    chosen = ChosenSeries(known.index, request)
+                    chosen = SelectedSeries(known.index, request)
                     small = chosen.scan_small([entry.rows], types, self.spans[0].state.settings, [], [], [])
                     yield from chosen.scan([entry.rows], types) if small is None else small
                 return
-        if request.edge is not None and request.edge.newest and len(self.spans) >= _MANY_SHARDS:
+        if request.edge is not None and request.edge.newest and len(self.spans) >= _MIN_SHARDS_TO_CACHE:
             yield from self._scan_newest(request, request.edge.count)
         else:
             yield from scan_shards([span.state for span in self.spans], request)
 
-    def _scan_newest(self, request: ScanRequest, count: int) -> Iterator[Piece]:
+    def _scan_newest(self, request: ScanRequest, count: int) -> Iterator[ScanChunk]:
         """Scan shards from newest to oldest until every requested series has at least ``count`` rows."""
         known = self.spans[0].state.catalog.find(request.measurement)
         if known is None:
@@ -301,38 +301,40 @@ class ShardSet:
             since = sorted({span.start_ns for span in left}, reverse=True)[:step][-1]
             newest = [span for span in left if span.start_ns >= since]
             left = [span for span in left if span.start_ns < since]
-            for piece in scan_shards([span.state for span in newest], request):
-                numbers = piece.series.numbers[piece.run_series]
+            for batch in scan_shards([span.state for span in newest], request):
+                numbers = batch.series.numbers[batch.run_series]
                 found = np.append(found, np.zeros(max(0, int(numbers.max()) + 1 - len(found)), np.int64))
-                np.add.at(found, numbers, piece.run_lengths())
-                yield piece
+                np.add.at(found, numbers, batch.run_lengths())
+                yield batch
             if (found[wanted] >= count).all():
                 return
             step *= 4
 
-    def scan_many(self, request: ManyRequest) -> tuple[list[Piece], dict[str, ShardSet]]:
+    def scan_many(self, request: MultiScanRequest) -> tuple[list[ScanChunk], dict[str, ShardSet]]:
         """Return the rows of the small measurements, and the shards that remain to be scanned per measurement."""
         within = self.between(request.min_ns, request.max_ns)
         if within is None:
             return [], {}
         tables, missing = within._join_all()
         changed = {name for table in tables for name in table.values.changed}
-        left = within._left(request.measurements, tables, missing)
+        left = within._remaining_shards(request.measurements, tables, missing)
         if changed:
             left |= dict.fromkeys(changed.intersection(request.measurements), within)
             names = [name for name in request.measurements if name not in changed]
             request = msgspec.structs.replace(request, measurements=names)
         requests = [request, *changed_types.of_other_types(request)]
-        pieces = [piece for table in tables for one in requests if (piece := table.values.scan(one)) is not None]
-        return pieces, left
+        batches = [batch for table in tables for one in requests if (batch := table.values.scan(one)) is not None]
+        return batches, left
 
     def _is_small(self, measurement: str, max_bytes: int) -> bool:
         fields, _, extents, changed = self.summary(measurement)
-        return not changed and sum(one.rows for one in extents) * (2 + len(fields)) <= min(_SMALL_CELLS, max_bytes // 8)
+        return not changed and sum(one.rows for one in extents) * (2 + len(fields)) <= min(
+            _MAX_CACHED_MEASUREMENT_CELLS, max_bytes // 8
+        )
 
     def _entry(self, measurement: str) -> CachedMeasurement | None:
         """Return the cache entry for a measurement, or None if reading the shards directly is just as fast."""
-        if self._cache is None or len(self.spans) < _MANY_SHARDS:
+        if self._cache is None or len(self.spans) < _MIN_SHARDS_TO_CACHE:
             return None
         known = self.spans[0].state.catalog.find(measurement)
         return None if known is None else self._cache.entry(measurement, self._ids, known.rows_changed)
@@ -351,28 +353,28 @@ class ShardSet:
                 measurement=measurement, predicate=EVERY_SERIES, min_ns=MIN_NS, max_ns=MAX_NS, fields=list(fields)
             )
             size_bytes = 0
-            for piece in scan_shards([span.state for span in spans], request):
-                found.append(_rows_of(piece))
-                size_bytes += sum(map(column_bytes, piece.fields.values()))
+            for batch in scan_shards([span.state for span in spans], request):
+                found.append(_rows_of(batch))
+                size_bytes += sum(map(column_bytes, batch.fields.values()))
                 if size_bytes > self._cache.max_entry_bytes:
                     entry.is_too_large = True
                     return
         if not found or any(column.type is not fields[key] for rows in found for key, column in rows.fields.items()):
             return
         if len(found) == 1:
-            self._keep(entry, MemoryBlock.from_sorted(found[0]))
+            self._store_block(entry, MemoryBlock.from_sorted(found[0]))
         else:
-            self._keep(entry, MemoryBlock.from_unsorted(concat_rows(found, fields)))
+            self._store_block(entry, MemoryBlock.from_unsorted(concat_rows(found, fields)))
 
-    def _keep(self, entry: CachedMeasurement, block: MemoryBlock) -> None:
+    def _store_block(self, entry: CachedMeasurement, block: MemoryBlock) -> None:
         assert self._cache is not None, "a cache entry requires a cache"
-        self._cache.keep_rows(entry, ScanSource(block, RunLookup(block.runs())), block.size_bytes)
+        self._cache.store_rows(entry, ScanSource(block, RunLookup(block.runs())), block.size_bytes)
 
 
-def _rows_of(piece: Piece) -> Rows:
+def _rows_of(batch: ScanChunk) -> Rows:
     """Convert a scan result to ``Rows``. Versions are set to 0, because the rows are already deduplicated."""
-    series = np.repeat(piece.series.numbers[piece.run_series], piece.run_lengths())
-    return Rows(series, piece.time_ns, np.zeros(len(piece), dtype=np.int64), piece.fields)
+    series = np.repeat(batch.series.numbers[batch.run_series], batch.run_lengths())
+    return Rows(series, batch.time_ns, np.zeros(len(batch), dtype=np.int64), batch.fields)
 
 
 def _union(known: Mapping[str, FieldType], more: Mapping[str, FieldType]) -> Mapping[str, FieldType]:

@@ -18,11 +18,11 @@ from dsdbd.storage.reading.joined_values import VALUE_BYTES, JoinedValues, joine
 from dsdbd.storage.shard.shard import Shard
 from dsdbd.storage.shard.state import ShardState
 
-_FEW_BYTES = 4 << 20
+_MAX_SYNCHRONOUS_JOIN_BYTES = 4 << 20
 """Up to this many bytes are combined synchronously, which is faster than searching thousands of shards individually."""
-_FIRST_REST_S = 0.05
+_BACKGROUND_JOIN_DELAY_S = 0.05
 """Delay before the background thread starts combining, so that the query that triggered it can finish first."""
-_MANY_TABLES = 4
+_MERGE_THRESHOLD_TABLES = 4
 """The cached tables are merged into one once a query needs this many."""
 
 
@@ -89,29 +89,31 @@ class ValueCache:
         self._is_closed = threading.Event()
         self._is_awaited = False
 
-    def find(self, spans: Sequence[ShardSpan], least: int) -> tuple[list[JoinedShards], list[ShardSpan]]:
+    def find(self, spans: Sequence[ShardSpan], min_shards: int) -> tuple[list[JoinedShards], list[ShardSpan]]:
         """Return the cached tables for shards that share a catalog, and the shards that no table covers.
 
-        If at least ``least`` shards are uncovered, they are read and combined first. Raises OSError or WouldBlock.
+        If at least ``min_shards`` shards are uncovered, they are read and combined first. Raises OSError or WouldBlock.
         """
         found, missing = self._known(spans)
-        if len(missing) < least or not missing:
+        if len(missing) < min_shards or not missing:
             return found, missing
         check_may_read()
         self._is_awaited = True
         with self._joining:
             self._is_awaited = False
             found, missing = self._known(spans)
-            return (found, missing) if len(missing) < least or not missing else self._join(found, missing)
+            return (found, missing) if len(missing) < min_shards or not missing else self._join(found, missing)
 
-    def find_soon(self, spans: Sequence[ShardSpan], least: int) -> tuple[list[JoinedShards], list[ShardSpan], bool]:
+    def find_soon(
+        self, spans: Sequence[ShardSpan], min_shards: int
+    ) -> tuple[list[JoinedShards], list[ShardSpan], bool]:
         """Return the cached tables, the uncovered shards, and whether a background build is in progress.
 
         Unlike ``find``, this combines large shards in a background thread, so a query for one measurement does not wait
         for all other measurements to be read.
         """
         found, missing = self._known(spans)
-        if len(missing) < least:
+        if len(missing) < min_shards:
             return found, missing, False
         check_may_read()
         for span in missing:
@@ -119,16 +121,16 @@ class ValueCache:
             span.state.load()
         if _joined_bytes(found) + _small_bytes(missing[-1].state) > self._max_bytes:
             return found, missing, False
-        if sum(_small_bytes(span.state) for span in missing) <= _FEW_BYTES:
-            return *self.find(spans, least), False
+        if sum(_small_bytes(span.state) for span in missing) <= _MAX_SYNCHRONOUS_JOIN_BYTES:
+            return *self.find(spans, min_shards), False
         with self._lock:
             if self._thread is None and not self._is_closed.is_set():
-                self._thread = threading.Thread(target=self._join_gently, args=(spans,), name="dsdb-join")
+                self._thread = threading.Thread(target=self._join_in_background, args=(spans,), name="dsdb-join")
                 self._thread.start()
         return found, missing, True
 
-    def _join_gently(self, spans: Sequence[ShardSpan]) -> None:
-        self._is_closed.wait(_FIRST_REST_S)
+    def _join_in_background(self, spans: Sequence[ShardSpan]) -> None:
+        self._is_closed.wait(_BACKGROUND_JOIN_DELAY_S)
         # An unreadable file is reported by the query that needs it.
         with contextlib.suppress(OSError, DSDBError), self._joining:
             found, missing = self._known(spans)
@@ -154,7 +156,7 @@ class ValueCache:
         with self._lock:
             self._tables = self._tables[(len(self._tables) + 1) // 2 :]
 
-    def keep_current(self, catalogs: Mapping[int, SeriesCatalog]) -> None:
+    def evict_stale(self, catalogs: Mapping[int, SeriesCatalog]) -> None:
         """Evict tables with shards that were removed or changed catalog. ``catalogs`` maps shard IDs to catalogs."""
         with self._lock:
             self._tables = [
@@ -200,13 +202,13 @@ class ValueCache:
     ) -> tuple[list[JoinedShards], list[ShardSpan]]:
         """Combine as many missing shards as fit in the cache. If ``gently``, throttle unless a query is waiting."""
         size_bytes = _joined_bytes(found)
-        together = found if len(found) >= _MANY_TABLES else []
+        together = found if len(found) >= _MERGE_THRESHOLD_TABLES else []
         parts = [table.values.table() for table in together]
         shards = {shard_id: one for table in together for shard_id, one in table.shards.items()}
         left = list(missing)
         while left and not self._is_closed.is_set():
             span = left[-1]
-            began_s = time.monotonic()
+            started_s = time.monotonic()
             span.state.load()
             size_bytes += _small_bytes(span.state)
             if size_bytes > self._max_bytes:
@@ -218,11 +220,11 @@ class ValueCache:
             shards[span.shard_id] = _Contents(changes, (span.start_ns, span.end_ns), apart)
             left.pop()
             if gently and not self._is_awaited:
-                self._is_closed.wait(time.monotonic() - began_s)
+                self._is_closed.wait(time.monotonic() - started_s)
         if len(left) == len(missing):
             return found, left
         catalog = missing[0].state.catalog
-        values = JoinedValues(catalog, concat_values(parts[::-1]).in_order().without_unused_texts())
+        values = JoinedValues(catalog, concat_values(parts[::-1]).in_order().without_unused_strings())
         joined = JoinedShards(values, shards)
         self._replace(together, joined)
         return [joined, *(table for table in found if all(table is not one for one in together))], left

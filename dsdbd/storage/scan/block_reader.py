@@ -12,13 +12,13 @@ from msgspec.structs import replace
 from dsdbd.errors import CorruptData
 from dsdbd.model.columns import Column, Int64s
 from dsdbd.model.field_type import FieldType
-from dsdbd.storage.blocks.block import Block, DamagedBlock
+from dsdbd.storage.blocks.block import Block, CorruptBlock
 from dsdbd.storage.blocks.row_ranges import coalesce, first_at_least, gather
 from dsdbd.storage.blocks.rows import Rows
 from dsdbd.storage.blocks.tombstone import DeletionMask, without_deleted
 from dsdbd.storage.scan.run_selection import MAX_NS, RunLookup, RunSelection
 
-PIECE_ROWS = 327_680
+DEFAULT_BATCH_ROWS = 327_680
 """Default rows per batch: twenty row groups, because the sixteen decoded together extend to series boundaries."""
 
 
@@ -31,7 +31,7 @@ class Limits(msgspec.Struct, frozen=True):
         join_rows: Selections with fewer rows are combined with those from other blocks to reduce per-batch overhead.
     """
 
-    piece_rows: int = PIECE_ROWS
+    piece_rows: int = DEFAULT_BATCH_ROWS
     text_rows: int = 32_768
     join_rows: int = 16_384
 
@@ -45,7 +45,7 @@ class ScanSource(msgspec.Struct, frozen=True):
 
 
 class BlockReader(msgspec.Struct, frozen=True, dict=True):
-    """Reads rows from several blocks. Every method may raise DamagedBlock or OSError.
+    """Reads rows from several blocks. Every method may raise CorruptBlock or OSError.
 
     Attributes:
         sources: The blocks. Blocks of the same shard are ordered oldest first.
@@ -121,14 +121,14 @@ class BlockReader(msgspec.Struct, frozen=True, dict=True):
             return part
         starts, stops = part.starts[cut], part.stops[cut]
         ends = np.cumsum(stops - starts)
-        begins = ends - (stops - starts)
+        offsets = ends - (stops - starts)
         times = self.times(part.source, starts, stops)
-        first = np.where(late[cut], first_at_least(times, begins, ends, low[cut]), begins)
-        behind = first_at_least(times, first, ends, np.minimum(high[cut], MAX_NS - 1) + 1)
-        last = np.where(early[cut], behind, ends)
+        first = np.where(late[cut], first_at_least(times, offsets, ends, low[cut]), offsets)
+        first_after = first_at_least(times, first, ends, np.minimum(high[cut], MAX_NS - 1) + 1)
+        last = np.where(early[cut], first_after, ends)
         all_starts, all_stops = part.starts.copy(), part.stops.copy()
-        all_starts[cut] = starts + (first - begins)
-        all_stops[cut] = starts + (last - begins)
+        all_starts[cut] = starts + (first - offsets)
+        all_stops[cut] = starts + (last - offsets)
         bounds = np.maximum(part.first_ns, low), np.minimum(part.last_ns, high)
         narrowed = RunSelection(part.source, part.position, all_starts, all_stops, *bounds)
         kept = all_starts < all_stops
@@ -176,7 +176,7 @@ class BlockReader(msgspec.Struct, frozen=True, dict=True):
             block.prepare(starts, stops, names)
             return block.times(starts, stops), {name: block.column(name, starts, stops) for name in names}
         except CorruptData as error:
-            raise DamagedBlock(error.message, block) from error
+            raise CorruptBlock(error.message, block) from error
 
     def times(self, source: int, starts: Int64s, stops: Int64s) -> Int64s:
         """Read the timestamps of the given row ranges from one source."""
@@ -184,7 +184,7 @@ class BlockReader(msgspec.Struct, frozen=True, dict=True):
         try:
             return block.times(*coalesce(starts, stops))
         except CorruptData as error:
-            raise DamagedBlock(error.message, block) from error
+            raise CorruptBlock(error.message, block) from error
 
     def versions(self, part: RunSelection) -> Int64s:
         """Read the versions of the selected rows."""
@@ -192,4 +192,4 @@ class BlockReader(msgspec.Struct, frozen=True, dict=True):
         try:
             return block.versions(*coalesce(part.starts, part.stops))
         except CorruptData as error:
-            raise DamagedBlock(error.message, block) from error
+            raise CorruptBlock(error.message, block) from error

@@ -14,9 +14,9 @@ from dsdbd.storage.blocks.row_ranges import coalesce
 from dsdbd.storage.blocks.rows import Rows
 from dsdbd.storage.blocks.tombstone import DeletionMask, deleted_rows
 
-_STEP_ROWS = 262_144
+_DELETION_CHECK_BATCH_ROWS = 262_144
 """Rows checked against tombstones per batch, which takes a few milliseconds."""
-_FIELD_STEP_ROWS = 32_768
+_FIELD_CHECK_BATCH_ROWS = 32_768
 """Field values read per batch. The limit is lower because values may be long strings."""
 
 
@@ -42,10 +42,10 @@ def live_content(block: Block, masks: Sequence[DeletionMask]) -> LiveContent:
 def _empty_fields(block: Block, masks: Sequence[DeletionMask]) -> set[str]:
     """Return the nullable fields without a visible value; a field is read only up to its first live value."""
     empty = set(block.nullable_fields)
-    for start in range(0, block.rows, _FIELD_STEP_ROWS):
+    for start in range(0, block.rows, _FIELD_CHECK_BATCH_ROWS):
         if not empty:
             break
-        rows = np.arange(start, min(start + _FIELD_STEP_ROWS, block.rows))
+        rows = np.arange(start, min(start + _FIELD_CHECK_BATCH_ROWS, block.rows))
         span = rows[:1], rows[-1:] + 1
         runs = block.runs().starts.searchsorted(rows, side="right") - 1
         hidden = deleted_rows(masks, Rows(runs, block.times(*span), block.versions(*span), {})) if masks else None
@@ -62,18 +62,18 @@ def _live_series(block: Block, masks: Sequence[DeletionMask]) -> Int64s:
     first: Bools = np.zeros(len(runs.series), dtype=np.bool_)
     last: Bools = np.zeros(len(runs.series), dtype=np.bool_)
     for one in masks:
-        first |= one.series & one.times.meets(runs.first_ns, runs.first_ns)
-        last |= one.series & one.times.meets(runs.last_ns, runs.last_ns)
+        first |= one.series & one.times.overlaps(runs.first_ns, runs.first_ns)
+        last |= one.series & one.times.overlaps(runs.last_ns, runs.last_ns)
     doubtful = np.flatnonzero(first & last)
     live: Bools = np.ones(len(runs.series), dtype=np.bool_)
     ends = np.cumsum(runs.lengths[doubtful])
-    begin = 0
-    while begin < len(doubtful):
-        done = int(ends[begin - 1]) if begin else 0
-        end = max(begin + 1, int(np.searchsorted(ends, done + _STEP_ROWS, side="right")))
-        chosen = doubtful[begin:end]
+    batch_start = 0
+    while batch_start < len(doubtful):
+        done = int(ends[batch_start - 1]) if batch_start else 0
+        end = max(batch_start + 1, int(np.searchsorted(ends, done + _DELETION_CHECK_BATCH_ROWS, side="right")))
+        chosen = doubtful[batch_start:end]
         live[chosen] = _have_rows(block, masks, chosen)
-        begin = end
+        batch_start = end
     return runs.series[live]
 
 

@@ -14,11 +14,11 @@ from dsdbd.storage.blocks.row_ranges import expand
 
 MIN_NS = -(1 << 63)
 MAX_NS = (1 << 63) - 1
-_LOOKUP_SHARE = 8
+_BINARY_SEARCH_RUNS_PER_SERIES = 8
 """Binary search is used if a block has over this many runs per requested series. Otherwise, all runs are checked."""
-_PORTION_ROWS = 16_384
+_MIN_ROWS_PER_SPLIT = 16_384
 """A selection is split at a block's array boundaries only if the resulting batches average at least this many rows."""
-_FIRST: Int64s = np.zeros(1, dtype=np.int64)
+_SINGLE_SERIES_POSITION: Int64s = np.zeros(1, dtype=np.int64)
 
 
 class RunLookup:
@@ -129,7 +129,7 @@ def select_runs(source: int, lookup: RunLookup, wanted: WantedSeries, min_ns: in
     runs = lookup.runs
     if len(wanted.numbers) == 1:
         return _choose_one(source, lookup, int(wanted.numbers[0]), min_ns, max_ns)
-    if len(wanted.numbers) * _LOOKUP_SHARE < len(runs.series):
+    if len(wanted.numbers) * _BINARY_SEARCH_RUNS_PER_SERIES < len(runs.series):
         at = lookup.find(wanted.numbers)
         position = np.flatnonzero(at >= 0)
         at = at[position]
@@ -158,7 +158,7 @@ def _choose_one(source: int, lookup: RunLookup, number: int, min_ns: int, max_ns
     first, last, starts = runs.first_ns[here], runs.last_ns[here], runs.starts[here]
     if int(first[0]) > max_ns or int(last[0]) < min_ns:
         return None
-    return RunSelection(source, _FIRST, starts, starts + runs.lengths[here], first, last)
+    return RunSelection(source, _SINGLE_SERIES_POSITION, starts, starts + runs.lengths[here], first, last)
 
 
 def overlapping_series(parts: Sequence[RunSelection], series: int) -> Bools | None:
@@ -210,41 +210,41 @@ def in_time_order(parts: Sequence[RunSelection]) -> list[RunSelection]:
     return sorted(parts, key=lambda part: int(part.first_ns[0]))
 
 
-def divide(part: RunSelection, rows: int, portions: Int64s) -> list[RunSelection]:
+def split_selection(part: RunSelection, rows: int, portions: Int64s) -> list[RunSelection]:
     """Split a selection into batches of at most ``rows`` rows, splitting only long runs.
 
     The selection is also split at the block rows listed in ``portions``, unless the batches would be too small.
     """
     lengths = part.stops - part.starts
     ends = np.cumsum(lengths)
-    begins = ends - lengths
+    offsets = ends - lengths
     total = int(ends[-1])
     fixed = [total]
     inside = portions[(portions > part.starts[0]) & (portions < part.stops[-1])]
-    if total >= _PORTION_ROWS * len(inside):
+    if total >= _MIN_ROWS_PER_SPLIT * len(inside):
         runs = part.stops.searchsorted(inside, side="right")
-        fixed = [*(begins[runs] + np.maximum(inside - part.starts[runs], 0)).tolist(), total]
+        fixed = [*(offsets[runs] + np.maximum(inside - part.starts[runs], 0)).tolist(), total]
     if total <= rows and len(fixed) == 1:
         return [part]
-    pieces = []
+    batches = []
     low = 0
     for end in fixed:
         while low < end:
             high = min(low + rows, end)
-            last = int(begins.searchsorted(high, side="left"))
-            if high < end and int(begins[last - 1]) > low + rows // 2:
-                high = int(begins[last - 1])
-            pieces.append(_portion(part, begins, ends, low, high))
+            last = int(offsets.searchsorted(high, side="left"))
+            if high < end and int(offsets[last - 1]) > low + rows // 2:
+                high = int(offsets[last - 1])
+            batches.append(_portion(part, offsets, ends, low, high))
             low = high
-    return pieces
+    return batches
 
 
-def _portion(part: RunSelection, begins: Int64s, ends: Int64s, low: int, high: int) -> RunSelection:
+def _portion(part: RunSelection, offsets: Int64s, ends: Int64s, low: int, high: int) -> RunSelection:
     """Return rows ``low`` to ``high`` of a selection, counted from the start of the selection."""
     first = int(ends.searchsorted(low, side="right"))
-    last = int(begins.searchsorted(high, side="left"))
+    last = int(offsets.searchsorted(high, side="left"))
     starts, stops = part.starts[first:last].copy(), part.stops[first:last].copy()
-    starts[0] += low - int(begins[first])
+    starts[0] += low - int(offsets[first])
     stops[-1] -= int(ends[last - 1]) - high
     runs = slice(first, last)
     return RunSelection(part.source, part.position[runs], starts, stops, part.first_ns[runs], part.last_ns[runs])
@@ -296,7 +296,7 @@ def in_series_order(parts: Sequence[RunSelection]) -> tuple[Int64s | None, Int64
     places = np.cumsum(lengths) - lengths
     order = np.lexsort((first, position))
     new = np.concatenate([np.ones(1, dtype=np.bool_), np.diff(position[order]) != 0])
-    begins = (np.cumsum(lengths[order]) - lengths[order])[new]
+    offsets = (np.cumsum(lengths[order]) - lengths[order])[new]
     if (order[1:] > order[:-1]).all():
-        return None, position[order][new], begins
-    return expand(places[order], places[order] + lengths[order]), position[order][new], begins
+        return None, position[order][new], offsets
+    return expand(places[order], places[order] + lengths[order]), position[order][new], offsets

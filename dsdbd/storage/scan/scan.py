@@ -14,33 +14,33 @@ from msgspec.structs import replace
 
 from dsdbd.model.columns import Bools, Column, Int64s
 from dsdbd.model.field_type import FieldType
-from dsdbd.model.scan import Edge, Piece, SeriesSet
+from dsdbd.model.scan import Edge, ScanChunk, SeriesSet
 from dsdbd.storage.blocks.rows import concat_fields, concat_rows, merge_versions, series_starts, sort_rows
 from dsdbd.storage.nonblocking import check_may_scan
-from dsdbd.storage.scan.block_reader import PIECE_ROWS, BlockReader
+from dsdbd.storage.scan.block_reader import DEFAULT_BATCH_ROWS, BlockReader
 from dsdbd.storage.scan.run_selection import (
     MAX_NS,
     MIN_NS,
     RunSelection,
     WantedSeries,
-    divide,
     in_series_order,
     in_time_order,
     overlapping_series,
     select_runs,
     series_groups,
+    split_selection,
     time_groups,
 )
 
-_ONE: Int64s = np.zeros(1, dtype=np.int64)
-_TIMES_SHARE = 8
+_SINGLE_RUN: Int64s = np.zeros(1, dtype=np.int64)
+_TIMESTAMPS_PER_VALUE_COST = 8
 """Comparing this many timestamps costs about as much as reading one value."""
 _STRING_COST = 16
 """A string counts as this many values until it has been read and its size is known."""
-_FEW_ROWS = 2_048
+_MAX_ROWS_FOR_FULL_EDGE_READ = 2_048
 """Up to this many rows are read in full, which is no slower than locating the first or last rows of each series."""
-_EDGE_GROWTH = 16
-_EDGE_ROUNDS = 3
+_EDGE_WINDOW_GROWTH_FACTOR = 16
+_MAX_EDGE_WINDOW_ATTEMPTS = 3
 """A first/last-rows window with too few results (due to nulls or overwrites) is tried this often before a full read."""
 
 
@@ -60,7 +60,7 @@ class Scan(msgspec.Struct, frozen=True):
     only_with_values: bool
     edge: Edge | None = None
 
-    def pieces(self) -> Iterator[Piece]:
+    def pieces(self) -> Iterator[ScanChunk]:
         """Yield the scan's rows in batches. Raises DamagedBlock or OSError."""
         reader = self.reader
         parts = []
@@ -71,7 +71,7 @@ class Scan(msgspec.Struct, frozen=True):
             if part is not None:
                 parts.append(part)
         # Trimming the runs searches their timestamps. Reading the columns is charged separately below.
-        check_may_scan(sum(part.rows() for part in parts) // _TIMES_SHARE)
+        check_may_scan(sum(part.rows() for part in parts) // _TIMESTAMPS_PER_VALUE_COST)
         if reader.exceeds_times(parts):
             parts = reader.narrow(parts, reader.min_ns, reader.max_ns)
         strings = list(reader.types.values()).count(FieldType.STRING)
@@ -90,7 +90,7 @@ class Scan(msgspec.Struct, frozen=True):
             source = self.reader.sources[part.source]
             mixed = None if source.block.unique else self._repeated(part)
             for mask in source.deletions:
-                hit = mask.series[part.position] & mask.times.meets(part.first_ns, part.last_ns)
+                hit = mask.series[part.position] & mask.times.overlaps(part.first_ns, part.last_ns)
                 mixed = hit if mixed is None else mixed | hit
             if mixed is not None and mixed.any():
                 if found is None:
@@ -112,7 +112,7 @@ class Scan(msgspec.Struct, frozen=True):
             at = part.position
             low, high = np.full(size, MAX_NS, dtype=np.int64), np.full(size, MIN_NS, dtype=np.int64)
             low[at], high[at] = np.maximum(part.first_ns, earliest[at]), np.minimum(part.last_ns, latest[at])
-            pieces = self._divided(part)
+            pieces = self._split(part)
             shared = self.reader.narrow([*before, *pieces], low, high)
             if sum(one.rows() for one in shared) > self.reader.piece_rows:
                 found |= low <= high
@@ -126,9 +126,9 @@ class Scan(msgspec.Struct, frozen=True):
             earliest[at], latest[at] = np.minimum(part.first_ns, earliest[at]), np.maximum(part.last_ns, latest[at])
         return found
 
-    def _divided(self, part: RunSelection) -> list[RunSelection]:
+    def _split(self, part: RunSelection) -> list[RunSelection]:
         """Split a selection into batches that are small enough for a single read."""
-        return divide(part, self.reader.piece_rows, self.reader.sources[part.source].block.portions)
+        return split_selection(part, self.reader.piece_rows, self.reader.sources[part.source].block.portions)
 
     def _repeated(self, part: RunSelection) -> Bools:
         """Return a mask of the runs that contain a duplicate timestamp."""
@@ -140,7 +140,7 @@ class Scan(msgspec.Struct, frozen=True):
         runs[places.searchsorted(np.flatnonzero(same), side="right")] = True
         return runs
 
-    def _read_all(self, parts: Sequence[RunSelection]) -> Iterator[Piece]:
+    def _read_all(self, parts: Sequence[RunSelection]) -> Iterator[ScanChunk]:
         limit = self.reader.piece_rows
         overlapping = overlapping_series(parts, len(self.series))
         may_merge = overlapping is not None or any(self.reader.sources[part.source].deletions for part in parts)
@@ -167,7 +167,7 @@ class Scan(msgspec.Struct, frozen=True):
         for group, low, high in zip(groups, [MIN_NS, *starts], [*(at - 1 for at in starts), MAX_NS], strict=True):
             yield sorted([*group, *self.reader.narrow(in_memory, low, high)], key=lambda part: part.source)
 
-    def _read_group(self, parts: Sequence[RunSelection], overlapping: Bools | None) -> Iterator[Piece]:
+    def _read_group(self, parts: Sequence[RunSelection], overlapping: Bools | None) -> Iterator[ScanChunk]:
         limit = self.reader.piece_rows
         rows = sum(part.rows() for part in parts)
         # Large selections are read separately, so they may overlap in time as long as no timestamp is duplicated.
@@ -177,14 +177,14 @@ class Scan(msgspec.Struct, frozen=True):
             chosen = [part.where(to_merge[part.position]) for part in parts]
             parts = [part for part in (one.where(~to_merge[one.position]) for one in parts) if len(part)]
             # A merge window holds up to twice this many rows, and a string column must remain below 2 GiB.
-            most = max(1, limit // 2) if FieldType.STRING in self.reader.types.values() else limit
-            for group in series_groups([part for part in chosen if len(part)], len(self.series), most):
-                yield from self._merged(group, most)
+            max_rows = max(1, limit // 2) if FieldType.STRING in self.reader.types.values() else limit
+            for group in series_groups([part for part in chosen if len(part)], len(self.series), max_rows):
+                yield from self._merged(group, max_rows)
         joined: list[RunSelection] = []
         rows = 0
         for part in parts:
             if apart or len(parts) == 1 or part.rows() >= min(self.reader.limits.join_rows, limit):
-                for portion in self._divided(part):
+                for portion in self._split(part):
                     yield from self._read_part(portion)
                 continue
             joined.append(part)
@@ -195,12 +195,12 @@ class Scan(msgspec.Struct, frozen=True):
         if joined:
             yield from self._joined(joined)
 
-    def _read_part(self, part: RunSelection) -> Iterator[Piece]:
+    def _read_part(self, part: RunSelection) -> Iterator[ScanChunk]:
         times, columns = self.reader.columns(part)
         lengths = part.stops - part.starts
-        yield from self._piece(part.position, np.cumsum(lengths) - lengths, times, columns)
+        yield from self._make_batch(part.position, np.cumsum(lengths) - lengths, times, columns)
 
-    def _joined(self, parts: list[RunSelection]) -> Iterator[Piece]:
+    def _joined(self, parts: list[RunSelection]) -> Iterator[ScanChunk]:
         """Yield one batch that combines selections in which no series overlaps in time."""
         if len(parts) == 1:
             yield from self._read_part(parts[0])
@@ -209,7 +209,7 @@ class Scan(msgspec.Struct, frozen=True):
         if one_series:
             parts = in_time_order(parts)
         read = [self.reader.columns(part) for part in parts]
-        order, position, starts = (None, _ONE, _ONE) if one_series else in_series_order(parts)
+        order, position, starts = (None, _SINGLE_RUN, _SINGLE_RUN) if one_series else in_series_order(parts)
         times = np.concatenate([times for times, _ in read])
         by_part = [(len(times), columns) for times, columns in read]
         present = {key for _, columns in read for key in columns}
@@ -217,28 +217,30 @@ class Scan(msgspec.Struct, frozen=True):
         if order is not None:
             times = times[order]
             columns = {key: column.take(order) for key, column in columns.items()}
-        yield from self._piece(position, starts, times, columns)
+        yield from self._make_batch(position, starts, times, columns)
 
-    def _merged(self, parts: Sequence[RunSelection], limit: int) -> Iterator[Piece]:
+    def _merged(self, parts: Sequence[RunSelection], limit: int) -> Iterator[ScanChunk]:
         """Yield batches for the series that require a row-by-row merge."""
         for window in self.reader.windows(parts, limit):
             yield from self._merge_window(window)
 
-    def _merge_window(self, parts: Sequence[RunSelection]) -> Iterator[Piece]:
+    def _merge_window(self, parts: Sequence[RunSelection]) -> Iterator[ScanChunk]:
         found = [self.reader.rows(part) for part in parts]
         present = {key for rows in found for key in rows.fields}
         rows = concat_rows(found, {key: self.reader.types[key] for key in self.reader.types if key in present})
         if len(rows):
             rows = merge_versions(sort_rows(rows))
             starts = series_starts(rows.series)
-            yield from self._piece(rows.series[starts], starts, rows.time_ns, rows.fields)
+            yield from self._make_batch(rows.series[starts], starts, rows.time_ns, rows.fields)
 
-    def _piece(self, position: Int64s, starts: Int64s, times: Int64s, columns: Mapping[str, Column]) -> Iterator[Piece]:
+    def _make_batch(
+        self, position: Int64s, starts: Int64s, times: Int64s, columns: Mapping[str, Column]
+    ) -> Iterator[ScanChunk]:
         """Yield the given rows as one batch, or nothing if no row qualifies."""
         if not len(times):
             return
         check_may_scan(sum([one.values.nbytes for one in columns.values() if one.type is FieldType.STRING]) // 8)
-        piece = Piece(self.series, position.astype(np.int32), starts, times, columns)
+        batch = ScanChunk(self.series, position.astype(np.int32), starts, times, columns)
         masks = [column.valid for column in columns.values() if column.valid is not None]
         if self.only_with_values and len(masks) == len(columns):
             has_value: Bools = np.zeros(len(times), dtype=np.bool_)
@@ -246,29 +248,29 @@ class Scan(msgspec.Struct, frozen=True):
                 has_value |= mask
             if not has_value.any():
                 return
-            piece = piece.where(has_value)
-        yield piece
+            batch = batch.where(has_value)
+        yield batch
 
-    def _read_edge(self, parts: list[RunSelection], edge: Edge) -> Iterator[Piece]:
+    def _read_edge(self, parts: list[RunSelection], edge: Edge) -> Iterator[ScanChunk]:
         """Yield at least the first or last ``edge.count`` rows of each series, reading growing time windows."""
         pieces = self._edge_of_one_run(parts, edge)
         if pieces is not None:
             yield from pieces
             return
-        if sum(part.rows() for part in parts) <= _FEW_ROWS:
+        if sum(part.rows() for part in parts) <= _MAX_ROWS_FOR_FULL_EDGE_READ:
             yield from self._read_all(parts)
             return
         missing = np.full(len(self.series), edge.count, dtype=np.int64)
         count = edge.count
-        for _ in range(_EDGE_ROUNDS):
+        for _ in range(_MAX_EDGE_WINDOW_ATTEMPTS):
             if not parts:
                 return
             cut = self._edge_times(parts, count, newest=edge.newest)
             low: int | Int64s = cut if edge.newest else self.reader.min_ns
             high: int | Int64s = self.reader.max_ns if edge.newest else cut
-            for piece in self._read_all(self.reader.narrow(parts, low, high)):
-                missing -= np.bincount(piece.run_series, piece.run_lengths(), len(missing)).astype(np.int64)
-                yield piece
+            for batch in self._read_all(self.reader.narrow(parts, low, high)):
+                missing -= np.bincount(batch.run_series, batch.run_lengths(), len(missing)).astype(np.int64)
+                yield batch
             parts = [part for part in (one.where(missing[one.position] > 0) for one in parts) if len(part)]
             # Continue with the rows beyond the cutoff. There are none if the cutoff is the end of the scan's range.
             if edge.newest:
@@ -277,10 +279,10 @@ class Scan(msgspec.Struct, frozen=True):
             else:
                 beyond = [part.where(cut[part.position] < self.reader.max_ns) for part in parts]
                 parts = self.reader.narrow(beyond, np.where(cut < self.reader.max_ns, cut + 1, cut), self.reader.max_ns)
-            count *= _EDGE_GROWTH
+            count *= _EDGE_WINDOW_GROWTH_FACTOR
         yield from self._read_all(parts)
 
-    def _edge_of_one_run(self, parts: Sequence[RunSelection], edge: Edge) -> list[Piece] | None:
+    def _edge_of_one_run(self, parts: Sequence[RunSelection], edge: Edge) -> list[ScanChunk] | None:
         """Return the first or last rows if the scan covers a single run, or None if this fast path does not apply."""
         if len(parts) != 1 or len(parts[0]) != 1 or self._series_to_merge(parts, None) is not None:
             return None
@@ -336,18 +338,18 @@ class Scan(msgspec.Struct, frozen=True):
         return cut
 
 
-def with_first_pieces_together(pieces: Iterator[Piece], max_bytes: int) -> Iterator[list[Piece]]:
-    """Buffer batches and yield them in lists of up to about ``PIECE_ROWS`` rows or ``max_bytes``.
+def buffer_batches(pieces: Iterator[ScanChunk], max_bytes: int) -> Iterator[list[ScanChunk]]:
+    """Buffer batches and yield them in lists of up to about ``DEFAULT_BATCH_ROWS`` rows or ``max_bytes``.
 
     If corruption is detected before the first list is yielded, the scan can restart without the corrupt file.
     """
-    first: list[Piece] = []
+    first: list[ScanChunk] = []
     rows = size_bytes = 0
-    for piece in pieces:
-        first.append(piece)
-        rows += len(piece)
-        size_bytes += piece.time_ns.nbytes + sum(column.values.nbytes for column in piece.fields.values())
-        if rows >= PIECE_ROWS or size_bytes >= max_bytes:
+    for batch in pieces:
+        first.append(batch)
+        rows += len(batch)
+        size_bytes += batch.time_ns.nbytes + sum(column.values.nbytes for column in batch.fields.values())
+        if rows >= DEFAULT_BATCH_ROWS or size_bytes >= max_bytes:
             yield first
             first = []
     if first:

@@ -23,7 +23,7 @@ from dsdbd.system import durable_files
 LIST_FILE = ".read-cache.json"
 """This name cannot collide with a database directory, because a leading dot in a database name is escaped."""
 _FORMAT = 1
-_TRIAL_ROWS = 16
+_WARMUP_TABLE_ROWS = 16
 _MAX_COLUMNS = 10_000
 """Only this many recently cached columns are saved, which amounts to a few hundred kilobytes."""
 
@@ -41,12 +41,12 @@ class _CacheFile(msgspec.Struct):
 def load_libraries() -> None:
     """Warm up Arrow and Parquet, whose one-time initialization takes longer than a small query."""
     pa.array(np.zeros(1), mask=np.zeros(1, dtype=np.bool_))
-    values = np.arange(_TRIAL_ROWS)
+    values = np.arange(_WARMUP_TABLE_ROWS)
     table = pa.table(
         {
             "time": pa.array(values, pa.timestamp("ns", tz="UTC")),
             "float": pa.array(np.sqrt(values)),
-            "text": pa.array(["text", *[None] * (_TRIAL_ROWS - 1)], pa.dictionary(pa.int32(), pa.string())),
+            "text": pa.array(["text", *[None] * (_WARMUP_TABLE_ROWS - 1)], pa.dictionary(pa.int32(), pa.string())),
         }
     )
     encodings = {"time": "DELTA_BINARY_PACKED", "float": "BYTE_STREAM_SPLIT"}

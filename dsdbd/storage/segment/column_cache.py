@@ -12,7 +12,7 @@ import msgspec
 from dsdbd.model.columns import Column
 from dsdbd.storage.blocks.rows import column_bytes
 
-_NEW_PARTS = 4
+_PROBATION_SIZE_DIVISOR = 4
 """The queue of newly added columns is limited to the cache size divided by this number."""
 _file_ids = itertools.count(1)
 
@@ -55,12 +55,12 @@ class ColumnCache:
 
     def __init__(self, max_bytes: int, max_files: int = 128, piece_bytes: int = 64 << 20) -> None:
         self.piece_bytes = piece_bytes
-        self.files = OpenFiles(max_files)
+        self.files = ReaderPool(max_files)
         self._max_bytes = max_bytes
         self._lock = threading.Lock()
         self._columns: dict[tuple[int, str], dict[int, CachedColumn]] = {}
         self._new: deque[CachedColumn] = deque()
-        self._others: deque[CachedColumn] = deque()
+        self._main_queue: deque[CachedColumn] = deque()
         self._new_bytes = 0
         self._bytes = 0
         self._hits = 0
@@ -106,7 +106,7 @@ class ColumnCache:
             if any(len(part) >= len(groups) or part.first < column.first or part.stop > column.stop for part in parts):
                 return
             for part in parts:
-                self._remove(part, self._new if part in self._new else self._others)
+                self._remove(part, self._new if part in self._new else self._main_queue)
             # Evict before inserting: the new column is about to be read and must not be evicted itself.
             while self._bytes + column.size_bytes > self._max_bytes:
                 self._evict_one()
@@ -116,9 +116,9 @@ class ColumnCache:
             self._new.append(column)
             self._new_bytes += column.size_bytes
             self._bytes += column.size_bytes
-            while self._new_bytes * _NEW_PARTS > self._max_bytes:
-                self._others.append(self._new.popleft())
-                self._new_bytes -= self._others[-1].size_bytes
+            while self._new_bytes * _PROBATION_SIZE_DIVISOR > self._max_bytes:
+                self._main_queue.append(self._new.popleft())
+                self._new_bytes -= self._main_queue[-1].size_bytes
 
     def size_bytes(self) -> int:
         """Return the memory used by the cached columns, in bytes."""
@@ -134,10 +134,10 @@ class ColumnCache:
 
     def _evict_one(self) -> None:
         """Evict one column, or give the head of the main queue a second chance."""
-        queue = self._others or self._new
-        if self._others and self._others[0].used:
-            self._others[0].used = False
-            self._others.rotate(-1)
+        queue = self._main_queue or self._new
+        if self._main_queue and self._main_queue[0].used:
+            self._main_queue[0].used = False
+            self._main_queue.rotate(-1)
             if not self._new or not self._new[0].used:
                 return
             queue = self._new
@@ -161,14 +161,14 @@ class ColumnCache:
                 return
             self._columns = {key: cached for key, cached in self._columns.items() if key[0] != file_id}
             self._new = deque(column for column in self._new if column.file_id != file_id)
-            self._others = deque(column for column in self._others if column.file_id != file_id)
+            self._main_queue = deque(column for column in self._main_queue if column.file_id != file_id)
             self._new_bytes = sum(column.size_bytes for column in self._new)
-            self._bytes = self._new_bytes + sum(column.size_bytes for column in self._others)
+            self._bytes = self._new_bytes + sum(column.size_bytes for column in self._main_queue)
 
     def newest(self, limit: int) -> list[CachedColumn]:
         """Return up to ``limit`` cached columns, most recently added first."""
         with self._lock:
-            return list(itertools.islice(itertools.chain(reversed(self._new), reversed(self._others)), limit))
+            return list(itertools.islice(itertools.chain(reversed(self._new), reversed(self._main_queue)), limit))
 
     def has_room(self) -> bool:
         """Return True if more than a quarter of the cache is free."""
@@ -179,13 +179,13 @@ class ColumnCache:
         with self._lock:
             return {
                 "cache_bytes": self._bytes,
-                "cache_extents": len(self._new) + len(self._others),
+                "cache_extents": len(self._new) + len(self._main_queue),
                 "cache_hits": self._hits,
                 "cache_misses": self._misses,
             }
 
 
-class OpenFiles:
+class ReaderPool:
     """A thread-safe pool of idle Parquet readers, each with an open file and a parsed footer.
 
     A thread takes a reader for exclusive use and then returns it. If there are more than ``max_files`` idle readers,
@@ -210,7 +210,7 @@ class OpenFiles:
                 del self._of_file[file_id]
             return self._idle.pop(ticket)[1]
 
-    def give(self, file_id: int, reader: Any) -> None:
+    def put_back(self, file_id: int, reader: Any) -> None:
         """Put a reader back into the pool, closing the oldest idle reader if the pool is full."""
         with self._lock:
             ticket = next(self._tickets)

@@ -20,7 +20,7 @@ from dsdbd.storage.segment.format import NANOS, TIME
 
 SPAN_GROUPS = 16
 """Number of consecutive row groups that are decoded and cached as one array, for zero-copy scans."""
-_FEW_RANGES = 32
+_MAX_RANGES_FOR_PYTHON_LOOP = 32
 """Up to this many row ranges are processed in a Python loop. More ranges use vectorised operations."""
 
 
@@ -59,7 +59,7 @@ class ColumnReader:
 
     def groups_of(self, starts: Int64s, stops: Int64s) -> list[int]:
         """Return the ascending indexes of the row groups that overlap the given row ranges."""
-        if len(starts) <= _FEW_RANGES:
+        if len(starts) <= _MAX_RANGES_FOR_PYTHON_LOOP:
             groups: list[int] = []
             for start, stop in zip(starts.tolist(), stops.tolist(), strict=True):
                 first = bisect.bisect_right(self.bounds, start) - 1
@@ -78,11 +78,11 @@ class ColumnReader:
         if last - first < 2:
             return start, stop
         # Only the inner row groups are known to contain no other series, so only their time bounds are usable.
-        ends, begins = self._last_ns[first + 1 : last], self._first_ns[first + 1 : last]
-        low, high = int(ends.searchsorted(min_ns)), int(begins.searchsorted(max_ns, side="right"))
-        if begins[0] <= min_ns:
+        ends, group_first_ns = self._last_ns[first + 1 : last], self._first_ns[first + 1 : last]
+        low, high = int(ends.searchsorted(min_ns)), int(group_first_ns.searchsorted(max_ns, side="right"))
+        if group_first_ns[0] <= min_ns:
             start = self.bounds[first + 1 + low]
-        if high < len(begins):
+        if high < len(group_first_ns):
             stop = self.bounds[first + 1 + high]
         return start, max(stop, start + 1)
 
@@ -102,8 +102,8 @@ class ColumnReader:
 
         A single range within row groups that were decoded together is returned as a view.
         """
-        if 1 < len(starts) <= _FEW_RANGES:
-            return self._gather_few(parts, starts, stops)
+        if 1 < len(starts) <= _MAX_RANGES_FOR_PYTHON_LOOP:
+            return self._gather_in_loop(parts, starts, stops)
         if 1 < len(parts) <= SPAN_GROUPS and len(starts) == 1:
             parts = self._join(parts, int(stops[0]) - int(starts[0]))
         if len(parts) == 1:
@@ -132,7 +132,7 @@ class ColumnReader:
         self._cache.put(joined)
         return [joined]
 
-    def _gather_few(self, parts: list[CachedColumn], starts: Int64s, stops: Int64s) -> Column:
+    def _gather_in_loop(self, parts: list[CachedColumn], starts: Int64s, stops: Int64s) -> Column:
         """Extract row ranges one at a time, which is faster than the vectorised path for a few ranges."""
         bounds = self.bounds
         found: list[Column] = []
@@ -171,7 +171,7 @@ class ColumnReader:
         reader = open_reader(self._path, self._cache, self._id)
         stored = [*names, NANOS] if self._nanos and TIME in names else names
         table = reader.read_row_groups(groups, columns=stored, use_threads=len(names) > 1)
-        self._cache.files.give(self._id, reader)
+        self._cache.files.put_back(self._id, reader)
         if table.num_rows != self.bounds[groups[-1] + 1] - self.bounds[groups[0]]:
             raise CorruptData("a row group does not have the number of rows listed in the footer")
         return {name: _times(table) if name == TIME else Column.from_arrow(table.column(name)) for name in names}

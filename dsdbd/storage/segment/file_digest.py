@@ -15,12 +15,12 @@ from typing import NamedTuple
 from dsdbd.model.digest import Grid, TimeRanges
 
 DIGEST_BYTES = 32
-PIECE_BYTES = 1 << 20
+FILE_CHUNK_BYTES = 1 << 20
 """The chunk size for reading, sending, receiving and writing segment files."""
 
 
 class FileDigest:
-    """Computes a file digest incrementally, as the BLAKE2b hash of the CRC-32 of each ``PIECE_BYTES`` chunk.
+    """Computes a file digest incrementally, as the BLAKE2b hash of the CRC-32 of each ``FILE_CHUNK_BYTES`` chunk.
 
     This detects disk and network corruption in half the time of a full BLAKE2b and a fifth of the time of SHA-256. The
     file's content is validated separately when it is read.
@@ -29,7 +29,7 @@ class FileDigest:
     def __init__(self) -> None:
         self._whole = hashlib.blake2b(digest_size=DIGEST_BYTES)
         self._crc = 0
-        self._left_bytes = PIECE_BYTES
+        self._left_bytes = FILE_CHUNK_BYTES
 
     def update(self, data: bytes | memoryview) -> None:
         """Add the next bytes of the file to the digest. ``data`` may have any length."""
@@ -38,7 +38,7 @@ class FileDigest:
             crc = zlib.crc32(view[: self._left_bytes], self._crc)
             self._whole.update(crc.to_bytes(4, "little"))
             view = view[self._left_bytes :]
-            self._crc, self._left_bytes = 0, PIECE_BYTES
+            self._crc, self._left_bytes = 0, FILE_CHUNK_BYTES
         self._crc = zlib.crc32(view, self._crc)
         self._left_bytes -= len(view)
 
@@ -74,11 +74,11 @@ class FileSums(NamedTuple):
 def digest_of_file(path: Path) -> bytes:
     """Read a file and return its digest, or empty bytes if it is unreadable. This call blocks."""
     digest = FileDigest()
-    piece = memoryview(bytearray(PIECE_BYTES))
+    chunk = memoryview(bytearray(FILE_CHUNK_BYTES))
     try:
         with path.open("rb", buffering=0) as file:
-            while size := file.readinto(piece):
-                digest.update(piece[:size])
+            while size := file.readinto(chunk):
+                digest.update(chunk[:size])
     except OSError:
         return b""
     return digest.digest()

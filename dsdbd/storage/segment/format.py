@@ -94,9 +94,9 @@ def group_end(starts: Int64s, at: int, rows: int, *, final: bool) -> int | None:
     ``starts`` holds the first row of each run. ``rows`` is the number of rows so far, and ``final`` is True if no more
     will follow.
     """
-    behind = int(np.searchsorted(starts, at + ROW_GROUP_ROWS))
-    if behind < len(starts) and int(starts[behind]) <= at + 2 * ROW_GROUP_ROWS:
-        return int(starts[behind])
+    next_run = int(np.searchsorted(starts, at + ROW_GROUP_ROWS))
+    if next_run < len(starts) and int(starts[next_run]) <= at + 2 * ROW_GROUP_ROWS:
+        return int(starts[next_run])
     if rows > at + 2 * ROW_GROUP_ROWS:
         return at + ROW_GROUP_ROWS
     return rows if final else None
@@ -200,8 +200,11 @@ def decode_some_tags(encoded: bytes, keys: Collection[str]) -> tuple[int, dict[s
     with pa.ipc.new_stream(empty, schema) as writer:
         writer.write_batch(pa.RecordBatch.from_pylist([], schema))
     head, *dictionaries, rows = pa.ipc.MessageReader.open_stream(encoded)
-    _, *blanks, _ = pa.ipc.MessageReader.open_stream(empty.getvalue())
-    chosen = [full if at in wanted else blank for at, full, blank in zip(tags, dictionaries, blanks, strict=True)]
+    _, *empty_dictionaries, _ = pa.ipc.MessageReader.open_stream(empty.getvalue())
+    chosen = [
+        full if at in wanted else empty_dictionary
+        for at, full, empty_dictionary in zip(tags, dictionaries, empty_dictionaries, strict=True)
+    ]
     stream = pa.BufferOutputStream()
     for message in (head, *chosen, rows):
         message.serialize_to(stream)

@@ -22,7 +22,7 @@ from dsdbd.model.columns import Column, Int64s
 from dsdbd.model.field_type import FieldType
 from dsdbd.model.scan import TagColumn
 from dsdbd.storage.bad_sectors import is_unreadable
-from dsdbd.storage.blocks.block import DamagedBlock, Decoded, Runs
+from dsdbd.storage.blocks.block import CorruptBlock, Decoded, Runs
 from dsdbd.storage.blocks.row_ranges import coalesce
 from dsdbd.storage.blocks.rows import Rows
 from dsdbd.storage.nonblocking import check_may_read
@@ -38,9 +38,9 @@ from dsdbd.storage.segment.format import (
     decode_some_tags,
 )
 
-_ASKED_BYTES = re.compile(r"\bsize (\d+)")
+_ALLOCATION_SIZE_PATTERN = re.compile(r"\bsize (\d+)")
 """Extracts the requested allocation size from Arrow's out-of-memory message."""
-_SANE_BYTES = 1 << 30
+_MAX_PLAUSIBLE_ALLOCATION_BYTES = 1 << 30
 """An allocation larger than this plus four times the segment's decoded size indicates a corrupt length."""
 _T = TypeVar("_T")
 
@@ -98,8 +98,10 @@ class Segment:
         try:
             return work()
         except MemoryError as error:
-            wanted = _ASKED_BYTES.search(str(error))
-            if not self._opened or (wanted and int(wanted[1]) > _SANE_BYTES + 4 * self.memory_bytes):
+            wanted = _ALLOCATION_SIZE_PATTERN.search(str(error))
+            if not self._opened or (
+                wanted and int(wanted[1]) > _MAX_PLAUSIBLE_ALLOCATION_BYTES + 4 * self.memory_bytes
+            ):
                 raise CorruptData(f"segment {self.path} cannot be read: {error}") from error
             raise OSError(errno.ENOMEM, "not enough memory to read the segment", str(self.path)) from error
         except CorruptData as error:
@@ -118,7 +120,7 @@ class Segment:
         metadata, schema = reader.metadata, reader.schema_arrow
         about = decode_footer(metadata.metadata[METADATA_KEY])
         sizes = [metadata.row_group(at).num_rows for at in range(metadata.num_row_groups)]
-        self._cache.files.give(self._id, reader)
+        self._cache.files.put_back(self._id, reader)
         stat = self.path.stat()
         self.size_bytes, self.modified_s = stat.st_size, stat.st_mtime
         self.measurement = about.measurement
@@ -183,7 +185,7 @@ class Segment:
 
     def _newest_version(self) -> int:
         reader = open_reader(self.path, self._cache, self._id)
-        self._cache.files.give(self._id, reader)
+        self._cache.files.put_back(self._id, reader)
         metadata = reader.metadata
         at = reader.schema_arrow.get_field_index(VERSION)
         known = [metadata.row_group(group).column(at).statistics for group in range(metadata.num_row_groups)]
@@ -291,12 +293,12 @@ class Segment:
         return None if part is None else (bounds[part.first], part.column.values, part.column.valid)
 
     def decode(self, start: int, stop: int, fields: Sequence[str]) -> None:
-        """Add the timestamps and fields of a row range to the cache. Raises DamagedBlock, OSError."""
+        """Add the timestamps and fields of a row range to the cache. Raises CorruptBlock, OSError."""
         check_may_read()
         try:
             self.prepare(np.array([start]), np.array([stop]), fields)
         except CorruptData as error:
-            raise DamagedBlock(error.message, self) from error
+            raise CorruptBlock(error.message, self) from error
 
     def versions(self, starts: Int64s, stops: Int64s) -> Int64s:
         """Return the versions of the rows in the given ranges. Raises CorruptData or OSError."""

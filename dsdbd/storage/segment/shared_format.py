@@ -30,7 +30,7 @@ SHARED_KEY = b"dsdb.shared"
 """The key of DSDB's entry in the Parquet footer of a shared segment."""
 _ENTRY = SHARED_KEY + b"\x18"
 """The key and the Thrift field header of its value. The value's length follows as a varint."""
-_SIZE_BYTES = 4
+_MAX_VARINT_BYTES = 4
 _DIGEST_BYTES = 16
 
 
@@ -123,11 +123,11 @@ class ColumnTable:
     """
 
     def __init__(self, encoded: bytes, file_format: int) -> None:
-        self._first: list[_FirstMeasurement] | None = None
+        self._first: list[_Format1Measurement] | None = None
         if file_format == FIRST_SHARED_FORMAT:
-            self._first = decode_msgpack(zlib.decompress(encoded), list[_FirstMeasurement])
+            self._first = decode_msgpack(zlib.decompress(encoded), list[_Format1Measurement])
             self.digest = hashlib.blake2b(encoded, digest_size=_DIGEST_BYTES).digest()
-            self.bounds = _first_bounds(self._first)
+            self.bounds = _format1_bounds(self._first)
         else:
             table = decode_msgpack(encoded, _Table)
             self._names = table.names
@@ -137,7 +137,7 @@ class ColumnTable:
     def names(self) -> ColumnNames:
         """Decode and validate the column names."""
         if self._first is not None:
-            names = _first_names(self._first)
+            names = _format1_names(self._first)
         else:
             found = decode_msgpack(zlib.decompress(self._names), _Names)
             places = (np.frombuffer(array, "<i4").astype(np.int64) for array in found.places)
@@ -155,7 +155,7 @@ def find_shared_footer(end: bytes) -> bytes | None:
     """
     at = end.rfind(_ENTRY) + len(_ENTRY)
     size = shift = 0
-    for place in range(at, min(at + _SIZE_BYTES, len(end)) if at >= len(_ENTRY) else 0):
+    for place in range(at, min(at + _MAX_VARINT_BYTES, len(end)) if at >= len(_ENTRY) else 0):
         size |= (end[place] & 0x7F) << shift
         shift += 7
         if end[place] < 0x80:
@@ -177,7 +177,7 @@ def decode_shared_footer(encoded: bytes) -> SharedFooter:
 # --- format 1
 
 
-class _FirstField(msgspec.Struct, frozen=True, array_like=True):
+class _Format1Field(msgspec.Struct, frozen=True, array_like=True):
     """A field in format 1: the indexes of its series within the measurement, and the value count of each."""
 
     key: str
@@ -186,25 +186,25 @@ class _FirstField(msgspec.Struct, frozen=True, array_like=True):
     lengths: list[int]
 
 
-class _FirstMeasurement(msgspec.Struct, frozen=True, array_like=True):
+class _Format1Measurement(msgspec.Struct, frozen=True, array_like=True):
     """A measurement in format 1: its series keys, its fields in row order, and its time and version bounds."""
 
     name: str
     series: list[bytes]
-    fields: list[_FirstField]
+    fields: list[_Format1Field]
     min_ns: int
     max_ns: int
     newest_version: int
 
 
-def _first_bounds(measurements: Sequence[_FirstMeasurement]) -> ColumnBounds:
+def _format1_bounds(measurements: Sequence[_Format1Measurement]) -> ColumnBounds:
     counts = [sum(len(field.lengths) for field in one.fields) for one in measurements]
     bounds = np.array([(one.min_ns, one.max_ns, one.newest_version) for one in measurements], np.int64).reshape(-1, 3)
     lengths = _array(chain.from_iterable(field.lengths for one in measurements for field in one.fields))
     return ColumnBounds(lengths, *np.repeat(bounds, counts, axis=0).T)
 
 
-def _first_names(measurements: Sequence[_FirstMeasurement]) -> ColumnNames:
+def _format1_names(measurements: Sequence[_Format1Measurement]) -> ColumnNames:
     fields = [(at, field) for at, one in enumerate(measurements) for field in one.fields]
     first_series = np.cumsum([0, *(len(one.series) for one in measurements)]).tolist()
     return ColumnNames(

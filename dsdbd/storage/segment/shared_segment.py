@@ -40,14 +40,14 @@ from dsdbd.system import durable_files
 
 GROUP_ROWS = 131_072
 """Rows per row group. Reading a single measurement decodes at least one whole row group."""
-_END_BYTES = 65_536
+_TAIL_READ_BYTES = 65_536
 """Bytes read from the end of a file when it is opened. This usually includes the column table."""
-_TEXT = pa.dictionary(pa.int32(), pa.string())
+_DICTIONARY_STRING = pa.dictionary(pa.int32(), pa.string())
 _SCHEMA = pa.schema(
     [
-        pa.field("measurement", _TEXT, nullable=False),
-        pa.field("series", _TEXT, nullable=False),
-        pa.field("field", _TEXT, nullable=False),
+        pa.field("measurement", _DICTIONARY_STRING, nullable=False),
+        pa.field("series", _DICTIONARY_STRING, nullable=False),
+        pa.field("field", _DICTIONARY_STRING, nullable=False),
         pa.field(TIME, pa.timestamp("us", tz="UTC"), nullable=False),
         pa.field(NANOS, pa.int32(), nullable=False),
         *(pa.field(kind.value, ARROW_TYPES[kind]) for kind in TYPES),
@@ -61,8 +61,8 @@ _ENCODINGS = {
     FieldType.INTEGER.value: "DELTA_BINARY_PACKED",
     FieldType.FLOAT.value: "BYTE_STREAM_SPLIT",
 }
-_TEXT_COLUMNS = ["measurement", "series", "field", FieldType.STRING.value]
-_CACHED = (TIME, VERSION, "words", "texts")
+_STRING_COLUMNS = ["measurement", "series", "field", FieldType.STRING.value]
+_CACHED_ARRAY_NAMES = (TIME, VERSION, "words", "texts")
 """The column cache names of a ``ValueTable``'s arrays."""
 _T = TypeVar("_T")
 
@@ -75,7 +75,7 @@ def write_shared_segment(path: Path, portions: Iterable[ValueTable], name: Calla
     """
     columns, bounds, count = [np.empty(0, np.int64)], [ColumnBounds(*np.empty((4, 0), np.int64))], 0
     with durable_files.replacing(path) as temporary, pa.OSFile(str(temporary), "wb") as sink:
-        options = {"use_dictionary": _TEXT_COLUMNS, "column_encoding": _ENCODINGS}
+        options = {"use_dictionary": _STRING_COLUMNS, "column_encoding": _ENCODINGS}
         with pq.ParquetWriter(sink, _SCHEMA, **options, **COMPRESSION) as writer:
             for values in portions:
                 if len(values):
@@ -113,9 +113,9 @@ def _row_group(names: ColumnNames, places: Int64s, counts: Int64s, values: Value
     fields, series = names.column_field[places], names.column_series[places]
     kinds = np.repeat(names.field_type[fields], counts)
     columns = [
-        _texts(names.measurements, names.field_measurement[fields], counts),
-        _texts(names.series, series, counts),
-        _texts(names.fields, fields, counts),
+        _dictionary_array(names.measurements, names.field_measurement[fields], counts),
+        _dictionary_array(names.series, series, counts),
+        _dictionary_array(names.fields, fields, counts),
         pa.array(values.time_ns // 1000).cast(_SCHEMA.field(TIME).type),
         pa.array(values.time_ns % 1000, pa.int32()),
         *(_of_type(values, kind, kinds == code) for code, kind in enumerate(TYPES)),
@@ -124,7 +124,7 @@ def _row_group(names: ColumnNames, places: Int64s, counts: Int64s, values: Value
     return pa.Table.from_arrays(columns, schema=_SCHEMA)
 
 
-def _texts(names: Sequence[str | bytes], places: Int64s, counts: Int64s) -> Any:
+def _dictionary_array(names: Sequence[str | bytes], places: Int64s, counts: Int64s) -> Any:
     used, codes = np.unique(places, return_inverse=True)
     texts = pa.array([names[place] for place in used.tolist()], pa.binary() if isinstance(names[0], bytes) else None)
     return pa.DictionaryArray.from_arrays(pa.array(np.repeat(codes, counts), pa.int32()), texts.cast(pa.string()))
@@ -186,8 +186,8 @@ class SharedSegment:
     def _open(self) -> None:
         with self.path.open("rb", buffering=0) as file:
             stat = os.fstat(file.fileno())
-            end_at = max(0, stat.st_size - _END_BYTES)
-            end = os.pread(file.fileno(), _END_BYTES, end_at)
+            end_at = max(0, stat.st_size - _TAIL_READ_BYTES)
+            end = os.pread(file.fileno(), _TAIL_READ_BYTES, end_at)
             encoded_footer = find_shared_footer(end)
             if encoded_footer is None:
                 encoded_footer = pq.read_metadata(self.path).metadata[SHARED_KEY]
@@ -231,8 +231,8 @@ class SharedSegment:
         """Resolve the column names to IDs using ``number``, and discard the names."""
         if self._table is not None:
             table = self._table
-            self._places = self._reading(lambda: number(table))
-            self.columns, self.fields = self._places.numbers, self._places.fields
+            self._file_columns = self._reading(lambda: number(table))
+            self.columns, self.fields = self._file_columns.numbers, self._file_columns.fields
             self._table = None
 
     @property
@@ -245,7 +245,7 @@ class SharedSegment:
         at = int(self.fields.searchsorted(field))
         if at == len(self.fields) or int(self.fields[at]) != field:
             return None
-        return slice(int(self._places.starts[at]), int(self._places.stops[at]))
+        return slice(int(self._file_columns.starts[at]), int(self._file_columns.stops[at]))
 
     def times_of(self, columns: slice) -> tuple[int, int]:
         """Return the minimum and maximum timestamp of a non-empty range of columns."""
@@ -259,9 +259,11 @@ class SharedSegment:
         found: Int64s = np.zeros((len(fields), 2), np.int64)
         if len(self.fields):
             at = np.minimum(self.fields.searchsorted(fields), len(self.fields) - 1)
-            is_there = self.fields[at] == fields
-            at = at[is_there]
-            found[is_there] = self.starts[np.stack([self._places.starts[at], self._places.stops[at]], axis=1)]
+            is_present = self.fields[at] == fields
+            at = at[is_present]
+            found[is_present] = self.starts[
+                np.stack([self._file_columns.starts[at], self._file_columns.stops[at]], axis=1)
+            ]
         return found
 
     # --- values
@@ -278,12 +280,12 @@ class SharedSegment:
             range(first, last), self._groups(first, last, keep=keep), strict=True
         ):
             low = int(group_starts[group])
-            begin, end = max(start, low), min(stop, int(group_starts[group + 1]))
-            arrays = [array[begin - low : end - low] for array in (times, versions, words)]
-            if 2 * (end - begin) < len(times):
+            range_start, end = max(start, low), min(stop, int(group_starts[group + 1]))
+            arrays = [array[range_start - low : end - low] for array in (times, versions, words)]
+            if 2 * (end - range_start) < len(times):
                 # A view would keep the whole row group in memory, for each shard of a query.
                 arrays = [array.copy() for array in arrays]
-            parts.append(ValueTable(self._column_of(begin, end), arrays[0], arrays[1], arrays[2], texts))
+            parts.append(ValueTable(self._column_of(range_start, end), arrays[0], arrays[1], arrays[2], texts))
         return concat_values(parts)
 
     def read_fields(self, fields: Int64s) -> ValueTable:
@@ -311,14 +313,14 @@ class SharedSegment:
     def _groups(self, first: int, last: int, *, keep: bool) -> Iterator[Sequence[Any]]:
         """Yield the timestamp, version, value and string arrays of each row group from ``first`` up to ``last``."""
         wanted = list(range(first, last))
-        cached = [self._cache.get(self._id, name, wanted) for name in _CACHED]
+        cached = [self._cache.get(self._id, name, wanted) for name in _CACHED_ARRAY_NAMES]
         missing = [group for group in wanted if any(group not in found for found in cached)]
         read = {}
         if missing:
             check_may_read()
             read = dict(zip(missing, self._reading(lambda: self._read_groups(missing)), strict=True))
         for group, columns in read.items() if keep else ():
-            for name, column in zip(_CACHED, columns, strict=True):
+            for name, column in zip(_CACHED_ARRAY_NAMES, columns, strict=True):
                 self._cache.put(CachedColumn(self._id, name, group, group + 1, column))
         for group in wanted:
             columns = read[group] if group in read else [found[group].column for found in cached]

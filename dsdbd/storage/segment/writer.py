@@ -12,7 +12,7 @@ import numpy.typing as npt
 import pyarrow as pa
 import pyarrow.parquet as pq
 
-from dsdbd.model.columns import ARROW_TYPES, Column, Int32s, Int64s, with_values
+from dsdbd.model.columns import ARROW_TYPES, Column, Int32s, Int64s, non_empty_columns
 from dsdbd.model.field_type import FieldType
 from dsdbd.model.scan import SeriesSet, TagColumn
 from dsdbd.model.string_dictionary import StringDictionary
@@ -45,7 +45,7 @@ _ENCODINGS = {
     FieldType.STRING: (_DICTIONARY,),
 }
 """Candidate encodings by type. The first is the fast default; the most compact depends on the values."""
-_TRIAL_ROWS = 16_384
+_ENCODING_SAMPLE_ROWS = 16_384
 COMPRESSION: dict[str, Any] = {"version": "2.6", "compression": "zstd", "write_page_checksum": True}
 
 
@@ -154,7 +154,7 @@ class SegmentWriter:
         self.rows += len(rows)
         self._note_runs(rows)
         if self._without_values:
-            self._without_values -= with_values(rows.fields).keys()
+            self._without_values -= non_empty_columns(rows.fields).keys()
         self._pending = rows if self._pending is None else concat_rows([self._pending, rows], self._types)
         self._write_groups(final=False)
 
@@ -278,7 +278,7 @@ def _smallest_encodings(table: Any, types: Mapping[str, FieldType], names: Mappi
         encodings = {name: one for name, one in tried.items() if one != _DICTIONARY}
         sink = pa.BufferOutputStream()
         pq.write_table(
-            table.select(list(tried)).slice(0, _TRIAL_ROWS),
+            table.select(list(tried)).slice(0, _ENCODING_SAMPLE_ROWS),
             sink,
             use_dictionary=dictionary or False,
             column_encoding=encodings or None,

@@ -42,7 +42,7 @@ SHARD_INFO_FILE = "shard.json"
 SHARED_DIR = escape_name("")
 """The directory of the shared segments. It uses the empty measurement name, which also denotes them in file lists."""
 TOMBSTONES_FILE = "tombstones.json"
-_SMALL_FILE_FACTOR = 8
+_FREE_SPACE_PER_FILE_SIZE = 8
 """A new segment may use the disk reserve if the remaining free space is at least this multiple of its size."""
 
 
@@ -142,14 +142,14 @@ def removed_on_failure(path: Path) -> Iterator[None]:
 def _open_all(
     files: Iterable[FileRef],
     open_file: Callable[[Path, int, int], _File],
-    on_damage: Callable[[Path, CorruptData], None],
+    on_corruption: Callable[[Path, CorruptData], None],
 ) -> list[_File]:
     opened = []
     for file in files:
         try:
             opened.append(open_file(*file))
         except CorruptData as error:
-            on_damage(file.path, error)
+            on_corruption(file.path, error)
     return opened
 
 
@@ -206,17 +206,17 @@ class ShardDirectory:
 
     def load_shared(self) -> list[SharedSegment]:
         """Open every shared segment, quarantining corrupt files. Raises OSError."""
-        return self._load_files(self.path / SHARED_DIR, self.open_shared, self._open_alone)
+        return self._load_files(self.path / SHARED_DIR, self.open_shared, self._open_shared_lazily)
 
-    def reopen(self, files: Iterable[FileRef], on_damage: Callable[[Path, CorruptData], None]) -> list[Segment]:
-        """Reopen previously loaded segments, calling ``on_damage`` for each corrupt file. Raises OSError."""
-        return _open_all(files, self.open, on_damage)
+    def reopen(self, files: Iterable[FileRef], on_corruption: Callable[[Path, CorruptData], None]) -> list[Segment]:
+        """Reopen previously loaded segments, calling ``on_corruption`` for each corrupt file. Raises OSError."""
+        return _open_all(files, self.open, on_corruption)
 
     def reopen_shared(
-        self, files: Iterable[FileRef], on_damage: Callable[[Path, CorruptData], None]
+        self, files: Iterable[FileRef], on_corruption: Callable[[Path, CorruptData], None]
     ) -> list[SharedSegment]:
-        """Reopen previously loaded shared segments, calling ``on_damage`` for each corrupt file. Raises OSError."""
-        return _open_all(files, self._open_alone, on_damage)
+        """Reopen previously loaded shared segments, calling ``on_corruption`` for each corrupt file. Raises OSError."""
+        return _open_all(files, self._open_shared_lazily, on_corruption)
 
     def _load_files(
         self,
@@ -271,18 +271,18 @@ class ShardDirectory:
 
     def open_shared(self, path: Path, low: int, high: int) -> SharedSegment:
         """Open a shared segment and verify that its footer is readable. Raises CorruptData or OSError."""
-        segment = self._open_alone(path, low, high)
+        segment = self._open_shared_lazily(path, low, high)
         segment.group_starts()
         return segment
 
-    def _open_alone(self, path: Path, low: int, high: int) -> SharedSegment:
+    def _open_shared_lazily(self, path: Path, low: int, high: int) -> SharedSegment:
         """Open a shared segment, deferring the Parquet footer until the first read."""
         segment = SharedSegment(path, low, high, self._resources.cache)
         segment.number_columns(lambda table: number_columns(table, self._catalog))
         return segment
 
     @property
-    def most_shared_values(self) -> int:
+    def max_shared_values(self) -> int:
         """The maximum number of values for a measurement to be stored in a shared segment.
 
         The limit is 0 while nodes that cannot read shared segments may receive the files.
@@ -312,7 +312,7 @@ class ShardDirectory:
         """
         space = space_of(path)
         needed = reserve_of(space.total, self._resources.settings.reserve_bytes) // 2
-        if space.free < min(needed, 2 * MIN_RAFT_FREE_BYTES + _SMALL_FILE_FACTOR * path.stat().st_size):
+        if space.free < min(needed, 2 * MIN_RAFT_FREE_BYTES + _FREE_SPACE_PER_FILE_SIZE * path.stat().st_size):
             raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC), str(path))
 
     def open_numbered(self, path: Path, runs: Int64s) -> Segment:
@@ -346,20 +346,20 @@ class ShardDirectory:
 
     def quarantine(self, path: Path, error: CorruptData) -> None:
         """Move a corrupt file to the adjacent ``corrupt/`` directory and report the problem."""
-        kept = path.parent / CORRUPT_DIR / path.name
+        quarantine_path = path.parent / CORRUPT_DIR / path.name
         try:
             # Do this first: the WAL may still hold rows of the file, so the next startup must replay it in full.
             remove_checkpoint(self.path)
-            durable_files.make_dirs(kept.parent)
-            path.rename(kept)
+            durable_files.make_dirs(quarantine_path.parent)
+            path.rename(quarantine_path)
             durable_files.fsync_dir(path.parent)
             message = (
-                f"{error.message}; the file is kept in quarantine as {kept}; anti-entropy repair will restore any "
+                f"{error.message}; the file is kept in quarantine as {quarantine_path}; anti-entropy repair will restore any "
                 f"of its rows that other replicas of shard {self._key.shard_id} have"
             )
-            self._report(Quarantined(message, kept, self._key.shard_id))
+            self._report(Quarantined(message, quarantine_path, self._key.shard_id))
         except OSError as failure:
-            self._report(f"{error.message}; the file could not be moved to {kept}: {failure}")
+            self._report(f"{error.message}; the file could not be moved to {quarantine_path}: {failure}")
 
     # --- tombstones and shard.json
 

@@ -114,7 +114,7 @@ class FileExchange:
         with self._locked_state() as state:
             with state.lock:
                 known = state.measurement(measurement)
-                number = known.take_number()
+                number = known.allocate_segment_number()
             with contextlib.closing(Segment(path, number, number)) as arrived:
                 erased = state.tombstones.erased.get(measurement)
                 if erased is not None and arrived.newest_version() < erased:
@@ -133,7 +133,7 @@ class FileExchange:
                 known.add(segment)
                 state.is_numbered = False
                 known.ranges = ranges
-                if checked is not None and known.counts_entirely(segment, state.tombstones.of(measurement)):
+                if checked is not None and known.is_fully_visible(segment, state.tombstones.of(measurement)):
                     known.sums[segment] = checked
                 state.mark_changed(known)
 

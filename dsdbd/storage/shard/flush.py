@@ -41,7 +41,7 @@ class HeadFlusher:
                     state.head = None
                 frozen = list(state.frozen)
             for head in frozen:
-                own, moved = self._shared.with_own_files(head), []
+                own, moved = self._shared.dedicated_measurements(head), []
                 for number, name in enumerate(own):
                     if is_stopped(len(own) - number):
                         return written
@@ -76,7 +76,7 @@ class HeadFlusher:
         before = self._shared.blocks_to_move(name)
         with state.lock:
             types = dict(measurement.types)
-            number = measurement.take_number()
+            number = measurement.allocate_segment_number()
             blocks = [*before, *(block for table in tables for block in table.snapshot())]
         numbers = np.unique(np.concatenate([block.runs().series for block in blocks]))
         order, ranks, series, masks = state.segment_series(measurement, name, numbers)

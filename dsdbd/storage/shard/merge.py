@@ -6,14 +6,14 @@ from collections.abc import Sequence
 
 import numpy as np
 
-from dsdbd.storage.blocks.block import DamagedBlock
+from dsdbd.storage.blocks.block import CorruptBlock
 from dsdbd.storage.blocks.tombstone import Tombstone, without_deleted
 from dsdbd.storage.compaction.merge import (
     UNTHROTTLED,
     Throttle,
     choose_segments,
-    has_room,
-    has_room_to_purge,
+    has_disk_space,
+    has_disk_space_to_purge,
     merge_segments,
 )
 from dsdbd.storage.digest.digests import sums_of_parts
@@ -46,7 +46,7 @@ class SegmentMerger:
             for name in list(state.made):
                 while not state.dropped and self._merge_once(name, throttle, full):
                     merges += 1
-            while full and not throttle.is_stopped() and (size_bytes := self._take_in_small()):
+            while full and not throttle.is_stopped() and (size_bytes := self._consolidate_small_measurements()):
                 merges += 1
                 throttle.rest(size_bytes)
             if full and not state.dropped:
@@ -54,9 +54,9 @@ class SegmentMerger:
                     merges += self._shared.merge()
         return merges
 
-    def _take_in_small(self) -> int:
+    def _consolidate_small_measurements(self) -> int:
         with self._state.files_lock:
-            return self._shared.take_in()
+            return self._shared.consolidate_small_measurements()
 
     def purge(self, horizon: int, throttle: Throttle = UNTHROTTLED) -> int:
         """Rewrite segments to drop the rows deleted by tombstones older than ``horizon``, and return the count.
@@ -95,7 +95,7 @@ class SegmentMerger:
         state = self._state
         with state.lock:
             measurement = state.measurement(name)
-        if not self._has_room(measurement, segments):
+        if not self._has_disk_space(measurement, segments):
             return False
         state.number_series(name, is_required=True)
         with state.lock:
@@ -104,12 +104,16 @@ class SegmentMerger:
             state.pin(segments)
         with state.files_lock, state.lock:
             # New tombstones must list the output file from now on: after a crash, it may coexist with its inputs.
-            numbers = (segments[0].low, segments[-1].high) if len(segments) > 1 else (measurement.take_number(),) * 2
+            numbers = (
+                (segments[0].low, segments[-1].high)
+                if len(segments) > 1
+                else (measurement.allocate_segment_number(),) * 2
+            )
             state.tombstones.merge_output = (name, numbers)
             applied = state.tombstones.all
         try:
             merged = self._write(measurement, name, segments, numbers, throttle)
-        except DamagedBlock as error:
+        except CorruptBlock as error:
             state.quarantine(measurement, error)
             return True
         except FileNotFoundError:
@@ -123,11 +127,11 @@ class SegmentMerger:
             sums = sums._replace(file_digest=digest_of_file(merged.path))
         return self._replace(measurement, segments, merged, sums, applied)
 
-    def _has_room(self, measurement: Measurement, segments: Sequence[Segment]) -> bool:
+    def _has_disk_space(self, measurement: Measurement, segments: Sequence[Segment]) -> bool:
         size_bytes = sum(segment.size_bytes for segment in segments)
         if len(segments) > 1:
-            return has_room(measurement.directory, size_bytes, self._state.settings.reserve_bytes)
-        return has_room_to_purge(measurement.directory, size_bytes)
+            return has_disk_space(measurement.directory, size_bytes, self._state.settings.reserve_bytes)
+        return has_disk_space_to_purge(measurement.directory, size_bytes)
 
     def _write(
         self,

@@ -13,11 +13,11 @@ from dsdbd.errors import ShardUnavailable
 from dsdbd.model.columns import Bools, Int64s, Points
 from dsdbd.model.digest import Grid, TimeRanges
 from dsdbd.model.versions import NODES
-from dsdbd.storage.blocks.block import DamagedBlock
+from dsdbd.storage.blocks.block import CorruptBlock
 from dsdbd.storage.blocks.tombstone import Tombstone
 from dsdbd.storage.digest.diff import RowDiff, deleted_points, time_bounds
 from dsdbd.storage.digest.digests import digest, digest_since
-from dsdbd.storage.digest.export import ExportFilter, export_pieces
+from dsdbd.storage.digest.export import ExportFilter, export_batches
 from dsdbd.storage.digest.small_digests import SmallDigests, grids_of
 from dsdbd.storage.digest.versioned_rows import MeasurementSnapshot
 from dsdbd.storage.measurement.measurement import CachedDigest
@@ -27,7 +27,7 @@ from dsdbd.storage.shard.file_exchange import PinnedFiles
 from dsdbd.storage.shard.shard import Shard
 from dsdbd.storage.shard.snapshot import find_series, open_snapshot
 
-_MANY = 32
+_MIN_MEASUREMENTS_FOR_BULK_DIGEST = 32
 """Minimum number of requested measurements for computing the digests of all small measurements in one pass."""
 
 
@@ -72,7 +72,7 @@ class Replica:
         """
         grids = {}
         names = self.measurements() if measurements is None else measurements
-        if len(names) >= _MANY:
+        if len(names) >= _MIN_MEASUREMENTS_FOR_BULK_DIGEST:
             small = self._small_digests(min_ns, max_ns, below, since, coordinator)
             grids = {name: grid for name in names if (grid := small.grids.get(name)) is not None}
             names = [name for name in names if name in small.apart]
@@ -166,7 +166,7 @@ class Replica:
                     return None
                 try:
                     return work(snapshot)
-                except DamagedBlock as error:
+                except CorruptBlock as error:
                     state.quarantine(snapshot.measurement, error)
                 except FileNotFoundError:
                     if not state.dropped:
@@ -203,8 +203,8 @@ class Replica:
                 hashes = snapshot.hashes()
                 sources = None if since is None else snapshot.sources_since(since)
                 found = (chosen.rows(rows, hashes) for rows in snapshot.scan.read_all(chosen.series(hashes), sources))
-                yield from export_pieces(measurement, snapshot.measurement.index.keys, found)
-            except DamagedBlock as error:
+                yield from export_batches(measurement, snapshot.measurement.index.keys, found)
+            except CorruptBlock as error:
                 state.quarantine(snapshot.measurement, error)
                 raise ShardUnavailable(
                     f"{error.message}; the corruption was detected while reading shard {self.shard.shard_id}; "
@@ -241,7 +241,7 @@ class Replica:
             with open_snapshot(state, points.measurement, low, high) as snapshot:
                 try:
                     rows = np.flatnonzero(self._are_missing(points, versions, snapshot))
-                except DamagedBlock as error:
+                except CorruptBlock as error:
                     assert snapshot is not None, "a corrupt block can only come from a snapshot"
                     state.quarantine(snapshot.measurement, error)
                     continue

@@ -11,10 +11,10 @@ from dsdbd.errors import CorruptData
 from dsdbd.model.columns import Bools, Int64s
 from dsdbd.model.field_type import FieldType
 from dsdbd.model.scan import Extent, MeasurementSummary
-from dsdbd.storage.blocks.block import Block, DamagedBlock
+from dsdbd.storage.blocks.block import Block, CorruptBlock
 from dsdbd.storage.blocks.tombstone import MeasurementTombstones, deletion_masks
 from dsdbd.storage.blocks.value_table import column_numbers, fields_of, series_of
-from dsdbd.storage.measurement.head_table import READER_ROWS, HeadTable
+from dsdbd.storage.measurement.head_table import MAX_READER_MERGE_ROWS, HeadTable
 from dsdbd.storage.measurement.measurement import Measurement
 from dsdbd.storage.measurement.shared_rows import SharedRows, summary_of_shared
 from dsdbd.storage.nonblocking import check_may_read, check_may_wait, locked
@@ -144,7 +144,7 @@ class ShardSchema:
                 break
             if not measurement.deleted_from:
                 return measurement.series.mask(), dict(measurement.types)
-            state.sort_new_rows(name, READER_ROWS)
+            state.sort_new_rows(name, MAX_READER_MERGE_ROWS)
             shared, of_shared = state.shared_blocks(name)
             with state.lock:
                 segments = list(measurement.segments)
@@ -158,7 +158,7 @@ class ShardSchema:
                 state.pin(segments)
             try:
                 contents = [self._live_content(measurement, block, tombstones) for block in blocks]
-            except DamagedBlock as error:
+            except CorruptBlock as error:
                 state.quarantine(measurement, error)
                 continue
             except FileNotFoundError:
@@ -193,7 +193,7 @@ class ShardSchema:
             masks = deletion_masks(tombstones, block.runs().series, measurement.index.select, MIN_NS, MAX_NS)
             content = live_content(block, masks)
         except CorruptData as error:
-            raise DamagedBlock(error.message, block) from error
+            raise CorruptBlock(error.message, block) from error
         with self.state.lock:
             measurement.live[block] = tombstones, content
         return content

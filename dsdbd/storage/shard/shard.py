@@ -207,7 +207,7 @@ class Shard:
             if left is not None:
                 measurement = state.measurement(left.measurement)
                 if measurement.deleted_from:
-                    measurement.know_types(left)
+                    measurement.register_types(left)
                 head.add(left, batch.version, measurement.series)
                 state.mark_changed(measurement)
 

@@ -9,7 +9,7 @@ import numpy as np
 
 from dsdbd.errors import CorruptData
 from dsdbd.model.columns import Int64s
-from dsdbd.storage.blocks.block import DamagedBlock
+from dsdbd.storage.blocks.block import CorruptBlock
 from dsdbd.storage.blocks.row_ranges import expand
 from dsdbd.storage.blocks.value_table import ValueTable, concat_values, fields_of
 from dsdbd.storage.measurement.column_names import fields_in_file_order, in_file_order
@@ -21,19 +21,19 @@ from dsdbd.storage.segment.shared_segment import SharedSegment
 from dsdbd.storage.shard.state import ShardState
 from dsdbd.system import durable_files
 
-_LARGE = 8 << 20
+_MAX_COMPACTION_VALUES = 8 << 20
 """Maximum number of values in a shared-segment compaction, except for purges.
 
 It blocks the shard's other file writes.
 """
-_MANY = 16_384
+_MAX_SHARED_VALUES_PER_FLUSH = 16_384
 """A measurement with more values in one flush gets a dedicated segment, whose wide layout is faster to write."""
-_MANY_COLUMNS = 1_000
+_MAX_DEDICATED_FILE_COLUMNS = 1_000
 """A measurement with more tag keys than this, or with more fields and only a few rows, remains in a shared segment.
 
 A dedicated segment needs a column for each, which is many times slower to write.
 """
-_FEW_ROWS = 32
+_MIN_ROWS_FOR_WIDE_FILE = 32
 _LONG_STRING_BYTES = 256
 _MAX_LONG_STRINGS = 64
 """A measurement with more long strings than this gets a dedicated file.
@@ -53,7 +53,7 @@ class SharedFlusher:
         self._state = state
         self._portion_values = state.settings.portion_values
 
-    def with_own_files(self, head: Head) -> list[str]:
+    def dedicated_measurements(self, head: Head) -> list[str]:
         """Return the measurements of a head that should be flushed to dedicated segments.
 
         These are the measurements that already have dedicated segments or have many values, except those with thousands
@@ -61,7 +61,7 @@ class SharedFlusher:
         exists.
         """
         state, numbers = self._state, self._state.catalog.fields
-        most = state.directory.most_shared_values
+        max_values = state.directory.max_shared_values
         with state.lock:
             parts = head.values.parts()
         in_head = np.zeros(numbers.measurement_count, np.int64)
@@ -70,7 +70,7 @@ class SharedFlusher:
             measurements = numbers.measurements_of(part.fields)
             in_head += _count(measurements, None, len(in_head))
             if len(part.texts):
-                text_bytes += _count(measurements, part.text_lengths(), len(in_head))
+                text_bytes += _count(measurements, part.string_lengths(), len(in_head))
         with state.lock:
             for name, table in head.dense.items():
                 in_head[numbers.measurement(name)] += table.values
@@ -83,14 +83,14 @@ class SharedFlusher:
                 if one.segments:
                     counts[numbers.measurement(name)] = np.iinfo(np.int64).max
             held = np.flatnonzero(in_head)
-            is_large = (counts[held] > most) | (in_head[held] > _MANY)
+            is_large = (counts[held] > max_values) | (in_head[held] > _MAX_SHARED_VALUES_PER_FLUSH)
             is_large |= text_bytes[held] > _LONG_STRING_BYTES * np.maximum(in_head[held], _MAX_LONG_STRINGS)
-            shared = np.setdiff1d(np.flatnonzero((counts > 0) & (counts <= most)), held[is_large])
+            shared = np.setdiff1d(np.flatnonzero((counts > 0) & (counts <= max_values)), held[is_large])
             is_large |= np.isin(held, self._with_too_many_keys(shared, held))
             large = [numbers.measurement_name(place) for place in held[is_large].tolist()]
             if len(large) == len(held) - 1 and not state.shared:
                 large = [numbers.measurement_name(place) for place in held.tolist()]
-            return [name for name in large if not most or not self._is_sparse(head, name)]
+            return [name for name in large if not max_values or not self._is_sparse(head, name)]
 
     def _with_too_many_keys(self, shared: Int64s, movable: Int64s) -> list[int]:
         """Return the measurements to move to dedicated files so that a shared file's series keys fit in memory.
@@ -116,8 +116,8 @@ class SharedFlusher:
         tables = head.tables(name, series)
         rows, values = sum(table.rows for table in tables), sum(table.values for table in tables)
         fields = len(self._state.fields.of(name))
-        has_short_columns = fields > _MANY_COLUMNS and rows < _FEW_ROWS
-        return has_short_columns or len(series.tags) > _MANY_COLUMNS or is_sparse(rows, fields, values)
+        has_short_columns = fields > _MAX_DEDICATED_FILE_COLUMNS and rows < _MIN_ROWS_FOR_WIDE_FILE
+        return has_short_columns or len(series.tags) > _MAX_DEDICATED_FILE_COLUMNS or is_sparse(rows, fields, values)
 
     def blocks_to_move(self, name: str) -> list[MemoryBlock]:
         """Return a measurement's rows from shared segments, to be included in its new dedicated segment.
@@ -125,9 +125,9 @@ class SharedFlusher:
         A large shared segment is not rewritten after the move, so its rows exist twice. They are copied only into the
         measurement's first dedicated segment.
         """
-        has_own = bool(self._state.measurement(name).segments)
+        has_dedicated = bool(self._state.measurement(name).segments)
         _, found = self._state.read_shared(
-            name, lambda rows: [] if has_own and rows.file.values > _LARGE else rows.blocks()
+            name, lambda rows: [] if has_dedicated and rows.file.values > _MAX_COMPACTION_VALUES else rows.blocks()
         )
         return [block for blocks in found for block in blocks]
 
@@ -143,7 +143,7 @@ class SharedFlusher:
         values = concat_values(parts)
         self._write(self._files_to_merge(len(values), fields), values, fields)
 
-    def take_in(self) -> int:
+    def consolidate_small_measurements(self) -> int:
         """Move a batch of small measurements from dedicated files to a shared segment, and return the bytes moved.
 
         Such files were written by versions without shared segments. Raises OSError.
@@ -166,14 +166,14 @@ class SharedFlusher:
     def _small_files(self) -> tuple[list[str], int]:
         """Return a batch of small measurements that have dedicated files, and an upper bound on their value count."""
         state, names, total = self._state, [], 0
-        most = min(_MANY, state.directory.most_shared_values)
+        max_values = min(_MAX_SHARED_VALUES_PER_FLUSH, state.directory.max_shared_values)
         with state.lock:
             for name, one in state.made.items():
                 if one.series.count >= _MIN_SERIES_TO_MOVE:
                     continue
                 values = sum(segment.rows * len(segment.fields) for segment in one.segments)
                 has_long_strings = sum(segment.memory_bytes for segment in one.segments) > _LONG_STRING_BYTES * values
-                if 0 < values <= most and not has_long_strings and total + values <= self._portion_values:
+                if 0 < values <= max_values and not has_long_strings and total + values <= self._portion_values:
                     names.append(name)
                     total += values
         return names, total
@@ -186,7 +186,7 @@ class SharedFlusher:
                 series = segment.runs().series
                 groups = [segment.read_group(group, series) for group in range(segment.row_groups)]
             except CorruptData as error:
-                self._state.quarantine(self._state.measurement(name), DamagedBlock(error.message, segment))
+                self._state.quarantine(self._state.measurement(name), CorruptBlock(error.message, segment))
                 continue
             for rows in groups:
                 for key, column in rows.fields.items():
@@ -211,7 +211,7 @@ class SharedFlusher:
     def merge(self) -> bool:
         """Compact all shared segments into one unless they are too large, and return True if done. Raises OSError."""
         shared = self._state.shared
-        if len(shared) < 2 or sum(file.values for file in shared) > _LARGE:
+        if len(shared) < 2 or sum(file.values for file in shared) > _MAX_COMPACTION_VALUES:
             return False
         self._write(shared, ValueTable.empty())
         return True
@@ -228,7 +228,7 @@ class SharedFlusher:
         """
         files, first, total = self._state.shared, len(self._state.shared), 0
         for at in reversed(range(len(files))):
-            if total + files[at].values > _LARGE:
+            if total + files[at].values > _MAX_COMPACTION_VALUES:
                 break
             is_next = first == at + 1 and files[at].values <= values + total
             if is_next or np.isin(files[at].fields, moved).any():
@@ -245,7 +245,7 @@ class SharedFlusher:
             low = merged[0].low if merged else high
             try:
                 file = state.directory.write_shared(self._portions(merged, new, without), low, high)
-            except _DamagedFile as error:
+            except _CorruptSharedSegment as error:
                 state.quarantine_shared(error.file, error)
                 merged = [file for file in merged if file is not error.file]
                 continue
@@ -280,10 +280,10 @@ def _read(file: SharedSegment, fields: Int64s) -> ValueTable:
     try:
         return file.read_fields(fields)
     except CorruptData as error:
-        raise _DamagedFile(error.message, file) from error
+        raise _CorruptSharedSegment(error.message, file) from error
 
 
-class _DamagedFile(CorruptData):
+class _CorruptSharedSegment(CorruptData):
     """A CorruptData error that identifies the corrupt shared segment."""
 
     def __init__(self, message: str, file: SharedSegment) -> None:

@@ -9,8 +9,8 @@ import numpy as np
 
 from dsdbd.model.columns import Int64s
 from dsdbd.storage.digest.versioned_rows import MeasurementSnapshot, VersionedScan, limits_for
-from dsdbd.storage.index.hash_table import STEP
-from dsdbd.storage.measurement.head_table import READER_ROWS
+from dsdbd.storage.index.hash_table import INDEX_BATCH_SIZE
+from dsdbd.storage.measurement.head_table import MAX_READER_MERGE_ROWS
 from dsdbd.storage.measurement.measurement import Measurement
 from dsdbd.storage.scan.block_reader import BlockReader, ScanSource
 from dsdbd.storage.scan.run_selection import WantedSeries
@@ -68,7 +68,7 @@ def _pin(
         if not numbered:
             state.number_series(name)
         if not is_sorted:
-            state.sort_new_rows(name, READER_ROWS, below)
+            state.sort_new_rows(name, MAX_READER_MERGE_ROWS, below)
             is_sorted = True
     return None, []
 
@@ -84,5 +84,5 @@ def _all_rows(
 
 def find_series(measurement: Measurement, keys: Sequence[bytes]) -> Int64s:
     """Return the ID of each series key, or -1 for an unknown series."""
-    steps = [measurement.index.find(keys[at : at + STEP]) for at in range(0, len(keys), STEP)]
+    steps = [measurement.index.find(keys[at : at + INDEX_BATCH_SIZE]) for at in range(0, len(keys), INDEX_BATCH_SIZE)]
     return np.concatenate([np.empty(0, dtype=np.int64), *steps])

@@ -16,7 +16,7 @@ import numpy as np
 from dsdbd.errors import CorruptData, ShardUnavailable
 from dsdbd.model.columns import Int64s
 from dsdbd.model.scan import SeriesSet
-from dsdbd.storage.blocks.block import DamagedBlock
+from dsdbd.storage.blocks.block import CorruptBlock
 from dsdbd.storage.blocks.tombstone import DeletionMask
 from dsdbd.storage.blocks.value_table import ValueTable, concat_values, fields_of
 from dsdbd.storage.catalog.integer_map import IntegerMap
@@ -40,11 +40,11 @@ from dsdbd.storage.shard.generations import FileRef, Generations, ShardContents
 from dsdbd.storage.shard.tombstones import ShardTombstones
 
 _T = TypeVar("_T")
-_FEW_VALUES = 4_096
+_MAX_SMALL_MEASUREMENT_DENSE_VALUES = 4_096
 """A measurement with more values than this in its dense rows is not treated as a small measurement."""
 _UNCHANGED = -1
 """The change counter value of a measurement that exists but has not changed since the shard was loaded."""
-_PAUSE_S, _MAX_PAUSES = 0.01, 50
+_YIELD_SLEEP_S, _MAX_YIELDS_PER_SEGMENT = 0.01, 50
 """Duration and maximum number of the sleeps with which background indexing of a segment yields to SHOW statements."""
 _MEASUREMENT_BYTES, _SEGMENT_BYTES, _RUN_BYTES, _COLUMN_BYTES = 1_500, 4_000, 56, 48
 """Memory used per measurement, per open segment, per series in a segment, and per column of a shared segment."""
@@ -119,7 +119,7 @@ class ShardState:
         self.settings = resources.settings
         # Without a reference cycle, the catalog is freed as soon as the last reader is done.
         this = weakref.proxy(self)
-        self.directory = ShardDirectory(key, path, resources, lambda problem: this.report_damage(problem), catalog)
+        self.directory = ShardDirectory(key, path, resources, lambda problem: this.report_corruption(problem), catalog)
         self.tombstones = ShardTombstones(self.directory, key.shard_id)
         self.made: dict[str, Measurement] = {}
         self.fields = ShardFields(catalog.fields)
@@ -162,7 +162,7 @@ class ShardState:
         """Whether the tombstones have been loaded. They remain available after the shard is unloaded."""
         return self._inherited is not None or self.loaded
 
-    def report_damage(self, problem: str) -> None:
+    def report_corruption(self, problem: str) -> None:
         """Count and report a corrupt file."""
         self.damages += 1
         self._resources.on_problem(problem)
@@ -176,7 +176,7 @@ class ShardState:
         if self.loaded:
             return
         if not is_required:
-            self._check_room()
+            self._check_index_limit()
         with self.files_lock:
             if self.loaded:
                 return
@@ -224,9 +224,9 @@ class ShardState:
         # If this load fails, the next one must not look for the file.
         self._inherited = self._inherited.without(path)
 
-    def _check_room(self) -> None:
+    def _check_index_limit(self) -> None:
         if self._resources.series_memory is not None:
-            self._resources.series_memory.check_room_to_read(self.shard_id)
+            self._resources.series_memory.check_read_limit(self.shard_id)
 
     def update_meter(self) -> None:
         """Recompute the memory usage of the open files after the set of files has changed."""
@@ -285,7 +285,7 @@ class ShardState:
             self.tombstones.all,
         )
 
-    def _check_may_quarantine(self, error: CorruptData | DamagedBlock) -> None:
+    def _check_may_quarantine(self, error: CorruptData | CorruptBlock) -> None:
         """Raise ShardUnavailable if this state is retired. A retry quarantines the file in the current state."""
         if self._is_retired:
             raise ShardUnavailable(
@@ -358,7 +358,7 @@ class ShardState:
 
     def changed_since(self, changes: int) -> Int64s:
         """Return the IDs of the measurements that changed after the given counter value. Requires ``lock``."""
-        return self._changed.places_above(changes)
+        return self._changed.keys_above(changes)
 
     def add_head_bytes(self, change_bytes: int) -> None:
         """Adjust the recorded memory usage of the heads by ``change_bytes``. Requires ``lock``."""
@@ -479,17 +479,17 @@ class ShardState:
     def small_value_portions(self) -> Iterator[SmallValues]:
         """Yield the values of the small measurements in batches that never split a measurement. Raises OSError."""
         self.load()
-        numbers, most = self.catalog.fields, self.settings.portion_values
+        numbers, max_values = self.catalog.fields, self.settings.portion_values
         with self.lock:
             shared = self.shared
-            names = sorted(self.names()) if sum(file.values for file in shared) > most else []
+            names = sorted(self.names()) if sum(file.values for file in shared) > max_values else []
         if not names:
             yield self.small_values()
             return
         counts = np.zeros(numbers.measurement_count, np.int64)
         for file in shared:
             np.add.at(counts, numbers.measurements_of(fields_of(file.columns)), file.bounds.lengths)
-        portions = np.cumsum(counts[[numbers.measurement(name) for name in names]]) // most
+        portions = np.cumsum(counts[[numbers.measurement(name) for name in names]]) // max_values
         for _, portion in itertools.groupby(zip(portions.tolist(), names, strict=True), key=lambda pair: pair[0]):
             yield self.small_values([name for _, name in portion])
 
@@ -513,7 +513,9 @@ class ShardState:
                 apart = {tombstone.measurement for tombstone in self.tombstones.all}
                 apart |= {name for name, one in self.made.items() if one.segments}
                 for head in self.heads():
-                    apart |= {name for name, table in head.dense.items() if table.values > _FEW_VALUES}
+                    apart |= {
+                        name for name, table in head.dense.items() if table.values > _MAX_SMALL_MEASUREMENT_DENSE_VALUES
+                    }
                 if names is not None:
                     apart.intersection_update(names)
                     wanted = self._fields_of(names)  # a write may have added a field
@@ -521,13 +523,13 @@ class ShardState:
                     dense, parts = head.dense.keys() - apart, head.values.parts()
                     held += head.dense_values(dense if names is None else dense.intersection(names))
                     held += parts if wanted is None else [part.take(np.isin(part.fields, wanted)) for part in parts]
-                left_out = [
+                excluded_fields = [
                     *(field for name in apart for field in self.catalog.fields.of(name)),
                     *self.fields.refused(),
                 ]
             values = concat_values(held)
-            if left_out:
-                values = values.take(~np.isin(values.fields, left_out))
+            if excluded_fields:
+                values = values.take(~np.isin(values.fields, excluded_fields))
             return SmallValues(values, frozenset(apart))
         return SmallValues(ValueTable.empty(), frozenset())
 
@@ -560,7 +562,7 @@ class ShardState:
             segment.close()
             self.generations.remove([segment.path])
 
-    def quarantine(self, measurement: Measurement, error: DamagedBlock) -> None:
+    def quarantine(self, measurement: Measurement, error: CorruptBlock) -> None:
         """Remove a corrupt segment from the shard and move its file to ``corrupt/``."""
         segment = error.block
         assert isinstance(segment, Segment), "an in-memory block cannot be corrupt"
@@ -600,7 +602,7 @@ class ShardState:
             try:
                 for segment in segments:
                     if not is_required:
-                        self._check_room()
+                        self._check_index_limit()
                     self._number_segment(measurement, name, segment)
             except FileNotFoundError:
                 if not self.dropped:
@@ -631,15 +633,15 @@ class ShardState:
         try:
             tags = segment.read_tags()
         except CorruptData as error:
-            self.quarantine(measurement, DamagedBlock(error.message, segment))
+            self.quarantine(measurement, CorruptBlock(error.message, segment))
             return
         numbers: list[Int64s] = []
-        pauses = _MAX_PAUSES
+        yields_left = _MAX_YIELDS_PER_SEGMENT
         for add_step in measurement.index.steps_of_columns(name, tags):
             # SHOW can read the run tables instead, but each step would make it wait for the lock and for the GIL.
-            while numbers and pauses and not self._is_index_awaited and self._resources.is_listing():
-                time.sleep(_PAUSE_S)
-                pauses -= 1
+            while numbers and yields_left and not self._is_index_awaited and self._resources.is_listing():
+                time.sleep(_YIELD_SLEEP_S)
+                yields_left -= 1
             # Release the lock between steps, so that writes and queries can proceed.
             with self.lock:
                 numbers.append(add_step())
@@ -677,7 +679,7 @@ class ShardState:
                 if self._is_deleted(name, segment, segment.newest_version()):
                     deleted.append(segment)
             except CorruptData as error:
-                self.quarantine(measurement, DamagedBlock(error.message, segment))
+                self.quarantine(measurement, CorruptBlock(error.message, segment))
         with self.lock:
             for head in self.heads():
                 for table in head.tables(name, measurement.series):

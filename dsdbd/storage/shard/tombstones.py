@@ -32,7 +32,7 @@ from dsdbd.storage.scan.run_selection import MAX_NS, MIN_NS
 from dsdbd.storage.segment.reader import Segment
 from dsdbd.storage.shard.directory import ShardDirectory
 
-_FEW = 1_000
+_MIN_TOMBSTONES_TO_APPEND = 1_000
 """Up to this many tombstones, the whole file is rewritten on each change. Older versions cannot read a larger file."""
 
 
@@ -108,7 +108,11 @@ class ShardTombstones:
                 f"shard {self._shard_id} has reached the limit of {MAX_SHARD_TOMBSTONES} tombstones; retry after older "
                 "tombstones have expired"
             )
-        if len(after) == len(self.all) + len(new) and len(self.all) >= _FEW and self._appended < len(self.all):
+        if (
+            len(after) == len(self.all) + len(new)
+            and len(self.all) >= _MIN_TOMBSTONES_TO_APPEND
+            and self._appended < len(self.all)
+        ):
             # Append, because rewriting the whole file for each new tombstone would take quadratic time.
             self._appended += len(new)
             try:

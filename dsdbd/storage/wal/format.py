@@ -27,7 +27,7 @@ HEADER_BYTES = _HEADER.size
 _FRAME = struct.Struct("<II")
 _MARKER = b"\xd5rec"
 _BODY = struct.Struct("<4sBQHH")
-_HOP = struct.Struct("<II4sBQ")
+_RECORD_PREFIX = struct.Struct("<II4sBQ")
 """The prefix of a record, up to and including its shard ID."""
 
 
@@ -54,7 +54,7 @@ class Record(NamedTuple):
 
 
 @dataclass(slots=True)
-class Damage:
+class CorruptionReport:
     """The corruption found in a WAL file.
 
     Attributes:
@@ -95,8 +95,8 @@ def encode_record(record: Record) -> list[bytes | memoryview]:
     return [_FRAME.pack(length, check) + head, record.payload]
 
 
-def read_records(data: memoryview, damage: Damage, *, last_file: bool) -> Iterator[tuple[int, Record]]:
-    """Yield the offset and content of each valid record. ``damage`` is complete once iteration finishes.
+def read_records(data: memoryview, corruption: CorruptionReport, *, last_file: bool) -> Iterator[tuple[int, Record]]:
+    """Yield the offset and content of each valid record. ``corruption`` is complete once iteration finishes.
 
     In the newest file, any invalid record that is not followed by a valid one is treated as a torn write. Older files
     were closed cleanly, so there only a truncated or zero-filled tail is treated as a torn write.
@@ -108,12 +108,12 @@ def read_records(data: memoryview, damage: Damage, *, last_file: bool) -> Iterat
         at = HEADER_BYTES
     elif len(data) <= HEADER_BYTES or not any(data[:HEADER_BYTES]):
         # A crash occurred between the file's creation and its first fsync.
-        damage.torn_at = 0
+        corruption.torn_at = 0
         return
     while at < len(data):
         record, end = _read_one(data, at) if at or header_good else (None, None)
         if record is not None and end is not None:
-            damage.add_good(at, end)
+            corruption.add_good(at, end)
             yield at, record
             at = end
             continue
@@ -125,11 +125,11 @@ def read_records(data: memoryview, damage: Damage, *, last_file: bool) -> Iterat
         cut_off = end is None or end > len(data)
         all_zero = not data[at:].tobytes().strip(b"\0")
         if at and (cut_off or all_zero or last_file):
-            damage.torn_at = at
+            corruption.torn_at = at
         else:
             corrupt.append(at)
         break
-    damage.corrupt_at = tuple(corrupt)
+    corruption.corrupt_at = tuple(corrupt)
 
 
 def _read_one(data: memoryview, at: int) -> tuple[Record | None, int | None]:
@@ -180,9 +180,9 @@ def find_drops(data: memoryview) -> list[tuple[int, int]] | None:
     found: list[tuple[int, int]] = []
     at = HEADER_BYTES
     while at < len(data):
-        if at + _HOP.size > len(data):
+        if at + _RECORD_PREFIX.size > len(data):
             return None
-        length, _, marker, kind, shard_id = _HOP.unpack_from(data, at)
+        length, _, marker, kind, shard_id = _RECORD_PREFIX.unpack_from(data, at)
         if marker != _MARKER:
             return None
         if kind == RecordKind.DROP and _read_one(data, at)[0] is not None:

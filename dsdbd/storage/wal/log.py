@@ -19,7 +19,7 @@ from dsdbd.storage.bad_sectors import read_around_bad_sectors
 from dsdbd.storage.problems import CORRUPT_DIR, Quarantined
 from dsdbd.storage.wal.format import (
     HEADER_BYTES,
-    Damage,
+    CorruptionReport,
     Record,
     RecordKind,
     encode_header,
@@ -33,11 +33,11 @@ from dsdbd.system.free_space import FULL_ERRNOS, space_of
 _SUFFIX = ".wal"
 
 
-_STALLED_S = 1.0
+_STALL_THRESHOLD_S = 1.0
 """An append that takes longer than this is reported as a problem, because it blocks all writes on the node."""
 SPACE_CHECK_S = 1.0
 """Interval at which a full disk is checked for free space."""
-_SPACE_BYTES = 16 << 20
+_MIN_FREE_BYTES_TO_RESUME = 16 << 20
 """A full disk is considered usable again once it has this much free space."""
 
 
@@ -58,7 +58,7 @@ class LogWriter:
         self._segment_bytes = segment_bytes
         self._fd: int | None = None
         self._good = 0
-        self._began_s: float | None = None
+        self._append_started_s: float | None = None
         self.ends: list[int] = []
         """The end offset, in the newest file, of each record in the last appended group."""
         self.full = ""
@@ -70,23 +70,23 @@ class LogWriter:
         Raises DiskFull if space runs out, in which case nothing is stored. Any other OSError means that the WAL can no
         longer be trusted.
         """
-        self._began_s = time.monotonic()
+        self._append_started_s = time.monotonic()
         try:
             number = self._append(records)
         except DiskFull as error:
             self.full = error.message
             raise
         finally:
-            self._began_s = None
+            self._append_started_s = None
         self.full = ""
         return number
 
     def problems(self) -> list[str]:
         """Return messages about a full or unresponsive disk that is blocking writes. Thread-safe."""
-        began_s = self._began_s
-        waited_s = 0.0 if began_s is None else time.monotonic() - began_s
+        started_s = self._append_started_s
+        waited_s = 0.0 if started_s is None else time.monotonic() - started_s
         found = [self.full] if self.full else []
-        if waited_s > _STALLED_S:
+        if waited_s > _STALL_THRESHOLD_S:
             found.append(
                 f"the disk that holds {self.directory} has not responded for {waited_s:.0f}s; writes are blocked "
                 "until it does"
@@ -96,7 +96,7 @@ class LogWriter:
     def check_space(self) -> None:
         """Clear the disk-full state if space has been freed, without waiting for the next append."""
         with contextlib.suppress(OSError):
-            if self.full and space_of(self.directory).free >= _SPACE_BYTES:
+            if self.full and space_of(self.directory).free >= _MIN_FREE_BYTES_TO_RESUME:
                 self.full = ""
 
     def _append(self, records: list[Record]) -> int:
@@ -117,7 +117,7 @@ class LogWriter:
                 f"write-ahead log in {self.directory} is full; the points were not stored, writes resume when there is "
                 "space"
             ) from error
-        sizes = [sum(map(len, pieces)) for pieces in encoded]
+        sizes = [sum(map(len, buffers)) for buffers in encoded]
         self.ends = list(itertools.accumulate(sizes, initial=self._good))[1:]
         self._good += len(data)
         return self.sequence
@@ -218,7 +218,7 @@ def last_drops(directory: Path) -> dict[int, Position]:
         drops = None if content.unreadable_at else find_drops(memoryview(content.data))
         if drops is None:
             last_file = number == len(files) - 1
-            records = read_records(memoryview(content.data), Damage(), last_file=last_file)
+            records = read_records(memoryview(content.data), CorruptionReport(), last_file=last_file)
             drops = [(at, record.key.shard_id) for at, record in records if record.kind is RecordKind.DROP]
         found.update((shard_id, (sequence, at)) for at, shard_id in drops)
     return found
@@ -236,16 +236,16 @@ def replay(
     files = log_files(directory)
     for number, (sequence, path) in enumerate(files):
         data, unreadable_at = read_around_bad_sectors(path)
-        damage = Damage()
+        corruption = CorruptionReport()
         count = 0
-        for at, record in read_records(memoryview(data), damage, last_file=number == len(files) - 1):
+        for at, record in read_records(memoryview(data), corruption, last_file=number == len(files) - 1):
             count += 1
             yield (sequence, at), record
-        damage.add_unreadable(unreadable_at)
-        if damage.corrupt_at:
-            _quarantine(path, sequence, data, count, damage, report, before_rewrite)
-        elif damage.torn_at is not None:
-            _cut_torn_end(path, damage.torn_at, len(data), report)
+        corruption.add_unreadable(unreadable_at)
+        if corruption.corrupt_at:
+            _quarantine(path, sequence, data, count, corruption, report, before_rewrite)
+        elif corruption.torn_at is not None:
+            _cut_torn_end(path, corruption.torn_at, len(data), report)
 
 
 def _cut_torn_end(path: Path, torn_at: int, size: int, report: Callable[[str], None]) -> None:
@@ -264,15 +264,15 @@ def _cut_torn_end(path: Path, torn_at: int, size: int, report: Callable[[str], N
         report(f"WAL file {path}: cannot truncate an incomplete record of {size - torn_at} bytes: {error}")
 
 
-def _link_or_copy(path: Path, kept: Path, data: bytes) -> None:
-    """Preserve a corrupt file as ``kept``, preferably by hard link, because more of it may be readable later."""
-    kept.unlink(missing_ok=True)
+def _link_or_copy(path: Path, quarantine_path: Path, data: bytes) -> None:
+    """Preserve a corrupt file as ``quarantine_path``, preferably by hard link, because more of it may be readable later."""
+    quarantine_path.unlink(missing_ok=True)
     try:
-        os.link(path, kept)
-        durable_files.fsync_dir(kept.parent)
+        os.link(path, quarantine_path)
+        durable_files.fsync_dir(quarantine_path.parent)
     except OSError:
         # Not every file system has hard links.
-        durable_files.write_atomic(kept, data)
+        durable_files.write_atomic(quarantine_path, data)
 
 
 def _quarantine(
@@ -280,18 +280,20 @@ def _quarantine(
     sequence: int,
     data: bytes,
     count: int,
-    damage: Damage,
+    corruption: CorruptionReport,
     report: Callable[[str], None],
     before_rewrite: Callable[[], object],
 ) -> None:
     """Quarantine a corrupt WAL file and rewrite it with its valid records. Safe to repeat after a crash."""
-    kept = path.parent / CORRUPT_DIR / path.name
-    offsets = ", ".join(str(offset) for offset in damage.corrupt_at[:5])
+    quarantine_path = path.parent / CORRUPT_DIR / path.name
+    offsets = ", ".join(str(offset) for offset in corruption.corrupt_at[:5])
     try:
-        durable_files.make_dirs(kept.parent)
-        _link_or_copy(path, kept, data)
+        durable_files.make_dirs(quarantine_path.parent)
+        _link_or_copy(path, quarantine_path, data)
         before_rewrite()
-        durable_files.write_atomic(path, [encode_header(sequence), *(data[start:end] for start, end in damage.good)])
+        durable_files.write_atomic(
+            path, [encode_header(sequence), *(data[start:end] for start, end in corruption.good)]
+        )
     except OSError as error:
         report(
             f"WAL file {path} is corrupt at byte {offsets}: its {count} valid records were read, but the file "
@@ -300,7 +302,7 @@ def _quarantine(
         return
     message = (
         f"WAL file {path} is corrupt at byte {offsets}: its {count} valid records were kept and the original was "
-        f"quarantined as {kept}; anti-entropy repair will restore the missing rows of shards that have other "
+        f"quarantined as {quarantine_path}; anti-entropy repair will restore the missing rows of shards that have other "
         "replicas"
     )
-    report(Quarantined(message, kept))
+    report(Quarantined(message, quarantine_path))

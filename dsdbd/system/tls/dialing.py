@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 import uvloop
 
-from dsdbd.errors import INVITATION_ADVICE, SecretRefused
+from dsdbd.errors import INVITATION_ADVICE, SecretRejected
 from dsdbd.system.tls.node_certificates import digest_of
 
 if TYPE_CHECKING:
@@ -48,7 +48,7 @@ async def dial(
 ) -> P:
     """Connect to a node, trying each address of its host name in turn within a total of ``timeout_s``.
 
-    Raises OSError, or SecretRefused if the peer's certificate is not a cluster member's.
+    Raises OSError, or SecretRejected if the peer's certificate is not a cluster member's.
     """
     found = _numeric(host, port)
     if not found:
@@ -61,7 +61,7 @@ async def dial(
             sock.setblocking(False)
             # Split the timeout, so that an unreachable address leaves time for the remaining addresses.
             await _connect_socket(sock, target, timeout_s / len(found))
-            return await _begin(sock, host, port, make_protocol, purpose, security)
+            return await _start_connection(sock, host, port, make_protocol, purpose, security)
         except OSError as error:
             sock.close()
             failure = error
@@ -77,7 +77,7 @@ class NotEncrypted(ConnectionError):
     """A peer aborted the TLS handshake, because it runs the first release or is shutting down."""
 
 
-async def _begin(
+async def _start_connection(
     sock: socket.socket,
     host: str,
     port: int,
@@ -105,7 +105,7 @@ async def _begin(
             ssl_handshake_timeout=HANDSHAKE_TIMEOUT_S,
         )
     except ssl.SSLCertVerificationError as error:
-        raise SecretRefused(_foreign(f"{host}:{port}", error, contexts)) from error
+        raise SecretRejected(_untrusted_message(f"{host}:{port}", error, contexts)) from error
     except (ssl.SSLError, ConnectionError) as error:
         raise NotEncrypted(
             "the node aborted the TLS handshake: it is shutting down or does not support encryption; in that "
@@ -116,7 +116,7 @@ async def _begin(
         certificate = transport.get_extra_info("ssl_object").getpeercert(binary_form=True)
         if digest_of(certificate or b"") != contexts.wanted_digest:
             transport.abort()
-            raise SecretRefused(f"{host}:{port} is not the node that issued the invitation, or it has restarted since")
+            raise SecretRejected(f"{host}:{port} is not the node that issued the invitation, or it has restarted since")
     return protocol
 
 
@@ -138,7 +138,7 @@ async def _hand_over(
             sock.detach()
 
 
-def _foreign(address: str, error: ssl.SSLCertVerificationError, contexts: NodeContexts) -> str:
+def _untrusted_message(address: str, error: ssl.SSLCertVerificationError, contexts: NodeContexts) -> str:
     found = f"{address} presented an untrusted certificate ({error.verify_message})"
     if contexts.checks_names:
         return (

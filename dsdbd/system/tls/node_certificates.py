@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
     from cryptography.x509 import Certificate
 
-_BEGIN = datetime(1970, 1, 1, tzinfo=UTC)
+_NOT_VALID_BEFORE = datetime(1970, 1, 1, tzinfo=UTC)
 _NEVER = datetime(9999, 12, 31, 23, 59, 59, tzinfo=UTC)
 """The expiry date that marks a certificate as never expiring (RFC 5280, section 4.1.2.5)."""
 
@@ -163,7 +163,7 @@ def _sign(key: Ed25519PrivateKey, by: Ed25519PrivateKey, *, serial: int, is_auth
         .issuer_name(name(_authority_name(by)))
         .public_key(key.public_key())
         .serial_number(serial)
-        .not_valid_before(_BEGIN)
+        .not_valid_before(_NOT_VALID_BEFORE)
         .not_valid_after(_NEVER)
         .add_extension(x509.BasicConstraints(ca=is_authority, path_length=None), critical=True)
         .sign(by, None)

@@ -7,22 +7,22 @@ from itertools import pairwise
 from hypothesis import given
 from hypothesis import strategies as st
 
-from dsdb_cli.exporting.ranges import MAX_READS, TimeRange, divide
+from dsdb_cli.exporting.ranges import MAX_READS, TimeRange, query_ranges
 
 WEEKS = [TimeRange(start * 7, start * 7 + 7) for start in range(100)]
 ALWAYS = TimeRange(-1000, 1000)
 
 
 def test_a_group_is_a_range_unless_there_are_very_many_measurements() -> None:
-    assert divide(WEEKS, ALWAYS, MAX_READS // 100, types_differ=False) == WEEKS
-    assert divide(WEEKS, ALWAYS, MAX_READS // 50, types_differ=False)[:2] == [TimeRange(0, 14), TimeRange(14, 28)]
-    assert divide(WEEKS, ALWAYS, MAX_READS, types_differ=True) == WEEKS
-    assert divide([], ALWAYS, 1, types_differ=False) == []
+    assert query_ranges(WEEKS, ALWAYS, MAX_READS // 100, types_differ=False) == WEEKS
+    assert query_ranges(WEEKS, ALWAYS, MAX_READS // 50, types_differ=False)[:2] == [TimeRange(0, 14), TimeRange(14, 28)]
+    assert query_ranges(WEEKS, ALWAYS, MAX_READS, types_differ=True) == WEEKS
+    assert query_ranges([], ALWAYS, 1, types_differ=False) == []
 
 
 @given(st.integers(-5, 710), st.integers(-5, 710), st.integers(1, MAX_READS * 2), st.booleans())
 def test_ranges_cover_what_is_asked_for_once(start: int, stop: int, measurements: int, types_differ: bool) -> None:
-    ranges = divide(WEEKS[::-1], TimeRange(start, stop), measurements, types_differ=types_differ)
+    ranges = query_ranges(WEEKS[::-1], TimeRange(start, stop), measurements, types_differ=types_differ)
     assert all(first.stop == second.start for first, second in pairwise(ranges))
     covered = set(range(ranges[0].start, ranges[-1].stop)) if ranges else set()
     assert covered == set(range(max(start, 0), min(stop, 700)))

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 import pytest
 
 from dsdb_cli.importing.definitions import define
-from dsdb_cli.importing.source import Mistake, Note
+from dsdb_cli.importing.source import InputProblem, Note
 from dsdb_cli.server.client import Client
 from dsdb_cli.server.endpoint import Endpoint
 from tests.live.daemons import Daemon
@@ -64,7 +64,7 @@ def test_the_database_of_a_policy_is_created(cluster: Daemon, client: Client) ->
 
 
 def test_a_refused_statement(client: Client) -> None:
-    assert define(client, "CREATE RETENTION POLICY p ON nope DURATION 1y REPLICATION 1") == Mistake(
+    assert define(client, "CREATE RETENTION POLICY p ON nope DURATION 1y REPLICATION 1") == InputProblem(
         "CREATE RETENTION POLICY p ON nope DURATION 1y REPLICATION 1",
         "error parsing query: invalid duration at line 1, char 44",
     )

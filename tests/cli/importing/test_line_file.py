@@ -9,7 +9,7 @@ import pytest
 from dsdb_cli.importing import text_input
 from dsdb_cli.importing.kinds import open_source
 from dsdb_cli.importing.options import SourceOptions
-from dsdb_cli.importing.source import NOT_SELECTED, Definition, Mistake, Points, SourceError
+from dsdb_cli.importing.source import NOT_SELECTED, Definition, InputProblem, Points, SourceError
 
 EXPORT = """\
 # INFLUXDB EXPORT: 1677-09-21T00:12:43Z - 2262-04-11T23:47:16Z
@@ -68,7 +68,7 @@ def test_an_export_of_several_databases_and_policies(tmp_path: Path) -> None:
 def test_headings_in_any_form_or_none(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, headings: str, piece_bytes: int
 ) -> None:
-    monkeypatch.setattr(text_input, "_PIECE_BYTES", piece_bytes)
+    monkeypatch.setattr(text_input, "_CHUNK_BYTES", piece_bytes)
     items = read(tmp_path / "export", headings + "m v=1 1\nm v=2 2", database="d")
     assert [item.statement.lower().rstrip(";") for item in items if isinstance(item, Definition)] == (
         ["create database d"] if headings else []
@@ -79,7 +79,7 @@ def test_headings_in_any_form_or_none(
 
 
 def test_going_on_behind_each_batch(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(text_input, "_PIECE_BYTES", 50)
+    monkeypatch.setattr(text_input, "_CHUNK_BYTES", 50)
     whole = [item for item in read(tmp_path / "export", EXPORT) if isinstance(item, Points)]
     assert len(whole) > 3
     for number, batch in enumerate(whole, 1):
@@ -107,7 +107,7 @@ def test_only_the_chosen_database_is_made(tmp_path: Path) -> None:
     assert [item for item in items if isinstance(item, Definition)] == [Definition('CREATE DATABASE "work"')]
     *skipped, mistake = open_source(str(path), SourceOptions(database="garden")).read()
     assert {item.reason for item in skipped} == {NOT_SELECTED}
-    assert mistake == Mistake(str(path), "it has nothing of garden, only of home.autogen, work.autogen")
+    assert mistake == InputProblem(str(path), "it has nothing of garden, only of home.autogen, work.autogen")
 
 
 def test_points_without_a_database(tmp_path: Path) -> None:

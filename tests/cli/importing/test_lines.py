@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from dsdb_cli.importing.lines import complete_lines, each_line, parse_plain, with_times, within
+from dsdb_cli.importing.lines import complete_lines, each_line, parse_plain, with_timestamps, within
 from dsdbd.model.line_protocol.line_reader import numbered_lines
 from tests.helpers.examples import examples
 
@@ -49,7 +49,7 @@ def test_nothing_is_lost_between_pieces(pieces: list[str], cut: int) -> None:
     assert b"".join(whole[line.start : line.end] for line in lines) == whole
     if parse_plain(whole, "ns") is not None:
         assert all(line.newlines == 1 and line.text for line in lines)
-        assert with_times(whole, b"7") == whole
+        assert with_timestamps(whole, b"7") == whole
 
 
 @pytest.mark.parametrize(
@@ -67,8 +67,8 @@ def test_whole_lines(text: bytes, whole: bytes) -> None:
 
 def test_a_line_without_a_time_gets_one() -> None:
     body = b'm v=1 5\nm v=1\r\n# c\n\nm v="a\n 7"\nm v=1 6\n'
-    assert with_times(body, b"99") == b'm v=1 5\nm v=1 99\n# c\n\nm v="a\n 7" 99\nm v=1 6\n'
-    assert with_times(b"m v=1 5\nm v=1 -6 \r\n", b"99") == b"m v=1 5\nm v=1 -6 \r\n"
+    assert with_timestamps(body, b"99") == b'm v=1 5\nm v=1 99\n# c\n\nm v="a\n 7" 99\nm v=1 6\n'
+    assert with_timestamps(b"m v=1 5\nm v=1 -6 \r\n", b"99") == b"m v=1 5\nm v=1 -6 \r\n"
 
 
 def test_a_range_of_time_keeps_the_numbers_of_lines() -> None:

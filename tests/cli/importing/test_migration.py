@@ -113,7 +113,7 @@ def test_resuming_keeps_the_shard_durations(
         return {(statement, line) for statement, batch in batches for line in batch.body.splitlines()}
 
     monkeypatch.setattr("dsdb_cli.importing.running_server.plan.STATEMENTS_PER_REQUEST", 1)
-    monkeypatch.setattr("dsdb_cli.importing.running_server.source.REQUESTS_AT_ONCE", 1)
+    monkeypatch.setattr("dsdb_cli.importing.running_server.source.MAX_CONCURRENT_REQUESTS", 1)
     location = f"http://{old[0].address}" if kind == "server" else str(old[1] / kind)
     source = open_source(location, SourceOptions(database="home"))
     whole = read()

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dsdb_cli.importing.pace import Pace
+from dsdb_cli.importing.pace import RateLimiter
 from dsdb_cli.importing.source import Points
 
 
@@ -21,7 +21,7 @@ def points(count: int) -> Points:
 
 def test_a_large_batch_is_divided_and_spread() -> None:
     clock = Clock()
-    pace = Pace(4, lambda: clock.now_s, clock.sleep)
+    pace = RateLimiter(4, lambda: clock.now_s, clock.sleep)
     sent = [(clock.now_s - 100, piece) for piece in pace.pieces(points(10))]
     assert [(at, piece.count, piece.position, piece.line) for at, piece in sent] == [
         (0, 4, "", 10),
@@ -34,11 +34,11 @@ def test_a_large_batch_is_divided_and_spread() -> None:
 
 def test_lost_time_is_not_made_up_for() -> None:
     clock = Clock()
-    pace = Pace(10, lambda: clock.now_s, clock.sleep)
+    pace = RateLimiter(10, lambda: clock.now_s, clock.sleep)
     clock.sleep(60)
     assert [clock.now_s - 160 for _ in range(3) for _ in pace.pieces(points(10))] == [0, 1, 2]
 
 
 def test_no_limit() -> None:
     batch = points(5)
-    assert list(Pace(0).pieces(batch)) == [batch]
+    assert list(RateLimiter(0).pieces(batch)) == [batch]

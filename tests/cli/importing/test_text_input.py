@@ -26,7 +26,7 @@ def read(path: Path, skip: int = 0) -> bytes:
 def test_every_way_of_saving_gives_the_same_text(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, encoding: str, packed: bool, piece_bytes: int
 ) -> None:
-    monkeypatch.setattr(text_input, "_PIECE_BYTES", piece_bytes)
+    monkeypatch.setattr(text_input, "_CHUNK_BYTES", piece_bytes)
     path = tmp_path / "text"
     saved = TEXT.encode(encoding)
     path.write_bytes(gzip.compress(saved) if packed else saved)
@@ -36,7 +36,7 @@ def test_every_way_of_saving_gives_the_same_text(
 
 @pytest.mark.parametrize("piece_bytes", [4, 5, 6, 7, 8, 9])
 def test_joined_files(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, piece_bytes: int) -> None:
-    monkeypatch.setattr(text_input, "_PIECE_BYTES", piece_bytes)
+    monkeypatch.setattr(text_input, "_CHUNK_BYTES", piece_bytes)
     path = tmp_path / "text"
     path.write_bytes("a 1\n".encode("utf-8-sig") + "\ufeffb 2\n\ufeffc ﹅\n".encode() + b"\n\xef")
     assert read(path) == "a 1\nb 2\nc ﹅\n\n".encode() + b"\xef"

@@ -126,7 +126,7 @@ def test_an_import_resumes_only_if_its_earlier_part_is_stored(
     influxd: Influxd, database: str, cluster: Daemon, client: Client, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("dsdb_cli.importing.running_server.plan.VALUES_PER_REQUEST", 10)
-    monkeypatch.setattr("dsdb_cli.importing.running_server.source.REQUESTS_AT_ONCE", 1)
+    monkeypatch.setattr("dsdb_cli.importing.running_server.source.MAX_CONCURRENT_REQUESTS", 1)
     influxd.write(database, "\n".join(f"m{n % 3} v={n} {n * _WEEK_NS // 30}" for n in range(120)))
     source = connect_source(f"http://{influxd.address}", SourceOptions(database=database))
     batches = [item for item in source.read() if isinstance(item, Points)]

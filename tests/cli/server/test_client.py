@@ -15,7 +15,7 @@ from typing import Any
 
 import pytest
 
-from dsdb_cli.errors import BadAnswer, ConnectionFailed, RequestRefused
+from dsdb_cli.errors import BadResponse, ConnectionFailed, RequestRejected
 from dsdb_cli.server import connect as connecting
 from dsdb_cli.server.client import Client, Credentials
 from dsdb_cli.server.cluster_status import STATUS_PATH
@@ -151,7 +151,7 @@ def test_chunked_transfer_in_many_documents(peer: Any) -> None:
 )
 def test_answers_that_are_no_results(peer: Any, reply: bytes, part: str) -> None:
     _, client = peer([reply])
-    with pytest.raises(BadAnswer) as caught:
+    with pytest.raises(BadResponse) as caught:
         client.query("x")
     assert part in caught.value.message
 
@@ -191,7 +191,7 @@ def test_a_server_without_tls(peer: Any) -> None:
 )
 def test_a_server_with_tls_that_is_asked_without(peer: Any, reply: bytes) -> None:
     server, client = peer([reply])
-    with pytest.raises(BadAnswer, match=f"127.0.0.1:{server.port} speaks https, and was asked by http: use -ssl"):
+    with pytest.raises(BadResponse, match=f"127.0.0.1:{server.port} speaks https, and was asked by http: use -ssl"):
         client.ping()
 
 
@@ -262,7 +262,7 @@ def test_hints_for_401_and_503(peer: Any) -> None:
 
 def test_refused_writes_carry_what_a_retry_needs(peer: Any) -> None:
     _, client = peer([answer(b'{"error":"full"}\n', "503 Service Unavailable", Retry_After="5")])
-    with pytest.raises(RequestRefused) as caught:
+    with pytest.raises(RequestRejected) as caught:
         client.write(b"m v=1", database="d", retention_policy="", precision="n", consistency="any")
     assert (caught.value.status, caught.value.retry_after_s) == (503, 5.0)
     assert json.loads(caught.value.message) == {"error": "full"}
@@ -272,7 +272,7 @@ def test_ping_prefers_the_version_of_dsdb_and_refuses_other_servers(peer: Any) -
     _, client = peer([PONG, answer(b"nginx"), answer(b"", "404 Not Found", X_Influxdb_Version="1")])
     assert client.ping() == "0.1.0"
     for _ in range(2):
-        with pytest.raises(BadAnswer, match=r"neither DSDB nor InfluxDB 1\.x"):
+        with pytest.raises(BadResponse, match=r"neither DSDB nor InfluxDB 1\.x"):
             client.ping()
 
 

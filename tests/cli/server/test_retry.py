@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from dsdb_cli.errors import BadAnswer, ConnectionFailed, RequestRefused, ShellError
+from dsdb_cli.errors import BadResponse, ConnectionFailed, RequestRejected, ShellError
 from dsdb_cli.server import retry
 from dsdb_cli.server.retry import MAX_TRIES, MAX_WAIT_S, retry_wait_s
 
@@ -22,9 +22,9 @@ def test_the_wait_doubles_or_is_what_the_server_asks_for() -> None:
     ("error", "tries"),
     [
         (ConnectionFailed("refused"), MAX_TRIES),
-        (RequestRefused(503, "no leader", retry_after_s=7.0), MAX_TRIES),
-        (RequestRefused(400, "bad line", retry_after_s=7.0), 1),
-        (BadAnswer("no JSON"), 1),
+        (RequestRejected(503, "no leader", retry_after_s=7.0), MAX_TRIES),
+        (RequestRejected(400, "bad line", retry_after_s=7.0), 1),
+        (BadResponse("no JSON"), 1),
     ],
 )
 def test_only_errors_that_may_pass_are_retried(monkeypatch: pytest.MonkeyPatch, error: ShellError, tries: int) -> None:
@@ -39,4 +39,4 @@ def test_only_errors_that_may_pass_are_retried(monkeypatch: pytest.MonkeyPatch, 
     with pytest.raises(type(error)):
         retry.retry(request)
     assert (len(requests), len(waits)) == (tries, tries - 1)
-    assert not isinstance(error, RequestRefused) or set(waits) <= {7.0}
+    assert not isinstance(error, RequestRejected) or set(waits) <= {7.0}

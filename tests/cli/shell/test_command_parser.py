@@ -66,10 +66,10 @@ def test_commands(line: str, command: object) -> None:
 
 def test_what_a_pasted_insert_and_use_mean() -> None:
     point = Insert(None, None, 'note\u00a0text=“it’s\u00a0so”,more="a\u00a0b" 5')
-    assert point.as_meant() == Insert(None, None, 'note text="it’s\u00a0so",more="a\u00a0b" 5')
+    assert point.normalized() == Insert(None, None, 'note text="it’s\u00a0so",more="a\u00a0b" 5')
     pasted = parse_command("use “my home”")
     assert isinstance(pasted, Use)
-    assert pasted.as_meant() == Use('use "my home"', "my home", None)
+    assert pasted.normalized() == Use('use "my home"', "my home", None)
 
 
 @pytest.mark.parametrize(

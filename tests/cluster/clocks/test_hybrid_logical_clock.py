@@ -9,12 +9,12 @@ from hypothesis import strategies as st
 
 from dsdbd.cluster.clocks.hybrid_logical_clock import (
     FAR_NS,
+    NO_VERSION,
     NODE_BITS,
     NODES,
-    UNGIVEN,
     HybridLogicalClock,
     SettledVersions,
-    is_wild,
+    is_far_ahead,
 )
 from dsdbd.cluster.clocks.version_clock import CeilingFile
 
@@ -92,14 +92,14 @@ NOW_NS, HOUR_NS = 1_700_000_000 * 10**9, 3_600 * 10**9
 
 def test_a_clock_is_wild_only_when_it_is_a_day_ahead_of_everybody_who_answers() -> None:
     never, day_s = float("-inf"), FAR_NS / 1e9
-    assert not is_wild([], never), "nobody to compare with"
-    assert is_wild([(1.0, -day_s - 1), (2.0, -2 * day_s)], never)
-    assert not is_wild([(1.0, -day_s - 1), (2.0, -day_s + 1)], never), "one agrees"
-    assert not is_wild([(1.0, day_s + 1)], never), "it is the other one that is ahead"
-    assert is_wild([(1.0, 0.0)], 1.5), "looked at before it jumped"
-    assert not is_wild([(1.0, 0.0), (2.0, -10.0)], 1.5)
-    assert is_wild([(1.0, 0.0), (2.0, -day_s - 1)], 1.5)
-    assert not HybridLogicalClock(UNGIVEN - 1).is_reserved(UNGIVEN)
+    assert not is_far_ahead([], never), "nobody to compare with"
+    assert is_far_ahead([(1.0, -day_s - 1), (2.0, -2 * day_s)], never)
+    assert not is_far_ahead([(1.0, -day_s - 1), (2.0, -day_s + 1)], never), "one agrees"
+    assert not is_far_ahead([(1.0, day_s + 1)], never), "it is the other one that is ahead"
+    assert is_far_ahead([(1.0, 0.0)], 1.5), "looked at before it jumped"
+    assert not is_far_ahead([(1.0, 0.0), (2.0, -10.0)], 1.5)
+    assert is_far_ahead([(1.0, 0.0), (2.0, -day_s - 1)], 1.5)
+    assert not HybridLogicalClock(NO_VERSION - 1).is_reserved(NO_VERSION)
 
 
 @given(st.lists(st.tuples(st.floats(0.0, 3.0), st.integers(0, 10**9)), min_size=1, max_size=60), st.booleans())

@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from dsdbd.cluster.clocks.hybrid_logical_clock import UNGIVEN
+from dsdbd.cluster.clocks.hybrid_logical_clock import NO_VERSION
 from dsdbd.cluster.clocks.version_clock import VersionClock
 from dsdbd.errors import Unavailable
 from dsdbd.system.clock import SystemClock
@@ -58,17 +58,17 @@ def test_a_clock_that_jumps_while_the_node_runs_gives_nothing_until_the_others_a
         before = await clock.next_reserved()
         assert clock.problems() == []
         wall.ahead_s = 100 * DAY_S
-        assert clock.next() == UNGIVEN and not clock.is_reserved(clock.next())
+        assert clock.next() == NO_VERSION and not clock.is_reserved(clock.next())
         with pytest.raises(Unavailable, match="more than a day ahead of those of all other nodes"):
             await clock.next_reserved()
         assert "more than a day ahead" in clock.problems()[0]
         assert clock.last == before, "nothing has to follow it"
         others.looks = [(wall.monotonic_s(), -100 * DAY_S)]
-        assert clock.next() == UNGIVEN, "they have been looked at, and it is this clock"
+        assert clock.next() == NO_VERSION, "they have been looked at, and it is this clock"
         wall.ahead_s = 0.0
         assert before < await clock.next_reserved() < wall.now_ns() + 10**9
         wall.ahead_s = 100 * DAY_S  # this machine was asleep, and so were the others
-        assert clock.next() == UNGIVEN
+        assert clock.next() == NO_VERSION
         others.looks = [(wall.monotonic_s(), 0.0)]
         assert await clock.next_reserved() > before + 99 * DAY_S * 1e9
         await clock.close()
@@ -80,9 +80,9 @@ def test_at_a_start_the_others_decide_and_without_any_the_clock_is_right(tmp_pat
     async def act() -> None:
         clock, wall, others = await begin(tmp_path)
         others.looks = [(wall.monotonic_s(), -2 * DAY_S), (wall.monotonic_s(), -3 * DAY_S)]
-        assert clock.next() == UNGIVEN
+        assert clock.next() == NO_VERSION
         others.looks = []
-        assert await clock.next_reserved() < UNGIVEN
+        assert await clock.next_reserved() < NO_VERSION
         await clock.close()
 
     asyncio.run(act())

@@ -10,10 +10,10 @@ from dsdbd.cluster.disks.identity import (
     Kind,
     Mark,
     Situation,
+    classify_directory,
+    foreign_data_message,
     is_accepted,
-    judge,
     problem,
-    stranger,
 )
 
 CLUSTER, OTHER_CLUSTER = "c" * 32, "d" * 32
@@ -56,7 +56,8 @@ def test_what_a_directory_is(
     found: Mark | None, has_points: bool, number: int | None, had_points: bool, situation: Situation
 ) -> None:
     assert (
-        judge(Kind.DATA, DirectoryContent(found, has_points), CLUSTER, NODE, number, had_points=had_points) is situation
+        classify_directory(Kind.DATA, DirectoryContent(found, has_points), CLUSTER, NODE, number, had_points=had_points)
+        is situation
     )
 
 
@@ -97,8 +98,10 @@ def test_directories_that_are_alike_share_a_sentence() -> None:
 
 
 def test_a_node_without_an_identity_is_told_whose_points_it_would_begin_beside() -> None:
-    said = stranger({Kind.DATA: "/d", Kind.HH: "/h"}, {Kind.DATA: None, Kind.HH: mark()}, "/m")
+    said = foreign_data_message({Kind.DATA: "/d", Kind.HH: "/h"}, {Kind.DATA: None, Kind.HH: mark()}, "/m")
     assert "[data] dir /d and [hinted-handoff] dir /h hold points" in said
     assert f"node {NODE} of cluster {CLUSTER}" in said and "directories to another place" in said
-    assert "another node" in stranger({Kind.DATA: "/d"}, {Kind.DATA: None}, "/m")
-    assert "/d holds the files of InfluxDB" in stranger({Kind.DATA: "/d"}, {Kind.DATA: None}, "/m", of_influxdb=True)
+    assert "another node" in foreign_data_message({Kind.DATA: "/d"}, {Kind.DATA: None}, "/m")
+    assert "/d holds the files of InfluxDB" in foreign_data_message(
+        {Kind.DATA: "/d"}, {Kind.DATA: None}, "/m", of_influxdb=True
+    )

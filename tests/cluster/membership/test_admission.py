@@ -13,7 +13,7 @@ from hypothesis import strategies as st
 from dsdbd.cluster.join_progress import JoinProgress
 from dsdbd.cluster.membership.admission import refusal, removed_reason, vote_loss, votes_without_registration
 from dsdbd.cluster.membership.messages import PROTOCOL, JoinRequest
-from dsdbd.errors import MembershipRefused, NodeRemoved
+from dsdbd.errors import MembershipRejected, NodeRemoved
 from dsdbd.meta.metadata import Metadata
 from dsdbd.meta.state import DataNode, MetaNode, MetaState, Role, Tombstone
 from dsdbd.system.clock import SystemClock
@@ -35,7 +35,7 @@ def stone(number: int, uuid: str, role: Role, tcp: str) -> Tombstone:
 def test_a_taken_address_names_every_registration_to_drop() -> None:
     state = MetaState(meta_nodes=(MetaNode(3, "old", "n:2", "n:1"),), data_nodes=(DataNode(4, "old", "n:1", "n:1"),))
     found = refusal(state, request("new"))
-    assert isinstance(found, MembershipRefused)
+    assert isinstance(found, MembershipRejected)
     assert "DROP META SERVER 3 and DROP DATA SERVER 4" in found.message
     assert refusal(state, request("old")) is None
     assert refusal(state, request("new", "m:1", "m:2", "m:1")) is None
@@ -43,7 +43,7 @@ def test_a_taken_address_names_every_registration_to_drop() -> None:
 
 def test_an_address_taken_in_the_other_role_counts() -> None:
     state = MetaState(data_nodes=(DataNode(4, "old", "n:1", "n:1"),))
-    assert isinstance(refusal(state, request("new", data="")), MembershipRefused)
+    assert isinstance(refusal(state, request("new", data="")), MembershipRejected)
 
 
 def test_a_removed_node_stays_away_while_no_role_is_left() -> None:

@@ -10,15 +10,15 @@ from hypothesis import strategies as st
 from dsdbd.cluster.membership.join_decision import (
     Answer,
     Conflict,
-    Found,
+    CreateCluster,
     Hello,
     Join,
-    Myself,
-    Silence,
+    LocalCandidate,
+    NoResponse,
     Wait,
+    addresses_to_query,
     decide,
     heard_by,
-    to_ask,
 )
 from tests.helpers.examples import examples
 
@@ -48,8 +48,8 @@ class Machine:
         return self.kept_uuid or f"uuid-{self.number}-{self.boots}"
 
     @property
-    def me(self) -> Myself:
-        return Myself(self.uuid, self.address, self.join, self.can_found)
+    def me(self) -> LocalCandidate:
+        return LocalCandidate(self.uuid, self.address, self.join, self.can_found)
 
     def start(self) -> None:
         self.up, self.boots = True, self.boots + 1
@@ -75,7 +75,7 @@ class World:
     def answer(self, address: str) -> Answer:
         there = self.places.get(address)
         if there is None or not there.up:
-            return Silence("connection refused")
+            return NoResponse("connection refused")
         return Hello(there.uuid, there.address, there.cluster, there.join, there.heard, there.can_found)
 
     def judge(self, machine: Machine) -> None:
@@ -85,7 +85,7 @@ class World:
         answers = {address: machine.answers[address] for address in machine.asked}
         machine.heard = heard_by(machine.me, answers)
         match decide(machine.me, answers):
-            case Found():
+            case CreateCluster():
                 machine.store(f"cluster-of-{machine.number}")
                 self.founders.append(machine.number)
             case Join(addresses, cluster_id):
@@ -93,7 +93,7 @@ class World:
                 if there.up and there.cluster == cluster_id:
                     machine.store(cluster_id)
             case Wait():
-                machine.asked = to_ask(machine.me, answers)
+                machine.asked = addresses_to_query(machine.me, answers)
                 machine.answers = {a: answers[a] for a in machine.asked if a in answers}
             case Conflict(reason):
                 raise AssertionError(reason)
@@ -177,19 +177,19 @@ def test_nobody_founds_while_a_listed_node_is_silent(world: World, data: st.Data
 
 
 def test_an_address_that_left_every_list_is_not_waited_for() -> None:
-    me = Myself("a", "a:1", ("b:1",))
-    wrong = {"b:1": Hello("b", "b:1", "", ("typo:1",)), "typo:1": Silence("the name does not resolve")}
-    assert "typo:1" in to_ask(me, wrong)
-    mended = {"b:1": Hello("b2", "b:1", "", ("a:1",), frozenset({"a", "b2"})), "typo:1": Silence("no such name")}
-    assert to_ask(me, mended) == ("b:1",)
-    answers = {address: mended[address] for address in to_ask(me, mended)}
-    assert decide(me, answers) == Found()
+    me = LocalCandidate("a", "a:1", ("b:1",))
+    wrong = {"b:1": Hello("b", "b:1", "", ("typo:1",)), "typo:1": NoResponse("the name does not resolve")}
+    assert "typo:1" in addresses_to_query(me, wrong)
+    mended = {"b:1": Hello("b2", "b:1", "", ("a:1",), frozenset({"a", "b2"})), "typo:1": NoResponse("no such name")}
+    assert addresses_to_query(me, mended) == ("b:1",)
+    answers = {address: mended[address] for address in addresses_to_query(me, mended)}
+    assert decide(me, answers) == CreateCluster()
 
 
 def test_every_member_that_answers_is_named_in_the_order_of_the_list() -> None:
-    me = Myself("z", "z:1", ("dead:1", "a:1", "b:1"))
+    me = LocalCandidate("z", "z:1", ("dead:1", "a:1", "b:1"))
     answers: dict[str, Answer] = {
-        "dead:1": Silence("connection refused"),
+        "dead:1": NoResponse("connection refused"),
         "a:1": Hello("a", "a:1", "c1"),
         "b:1": Hello("b", "b:1", "c1"),
     }
@@ -197,7 +197,7 @@ def test_every_member_that_answers_is_named_in_the_order_of_the_list() -> None:
 
 
 def test_a_list_that_leads_to_two_clusters_is_refused_with_both_named() -> None:
-    me = Myself("z", "z:1", ("a:1", "b:1"))
+    me = LocalCandidate("z", "z:1", ("a:1", "b:1"))
     found = decide(me, {"a:1": Hello("a", "a:1", "c1"), "b:1": Hello("b", "b:1", "c2")})
     assert isinstance(found, Conflict)
     for word in ("c1", "c2", "a:1", "b:1", "join"):
@@ -207,6 +207,6 @@ def test_a_list_that_leads_to_two_clusters_is_refused_with_both_named() -> None:
 def test_a_long_reason_is_reported_once() -> None:
     advice = "has another secret. " + "Do this and that. " * 10
     addresses = ("b:1", "c:1")
-    answers = {address: Silence(f"{address} {advice}") for address in addresses}
-    decision = decide(Myself("a", "a:1", addresses, True), answers)
+    answers = {address: NoResponse(f"{address} {advice}") for address in addresses}
+    decision = decide(LocalCandidate("a", "a:1", addresses, True), answers)
     assert decision == Wait(f"waiting for b:1 (b:1 {advice}), c:1 (same reason as b:1)")

@@ -8,9 +8,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from dsdbd.cluster.membership.peer_state import (
+    MAX_REFUSED_CONNECTIONS,
     PAUSED_S,
     PROBE_PERIOD_S,
-    REFUSALS,
     SILENT_S,
     WEDGED_S,
     PeerState,
@@ -30,19 +30,19 @@ def test_silence_makes_a_node_down_and_an_answer_up() -> None:
     assert peer.is_down
     assert not peer.tick(20.0)
     assert peer.since_s == 10.0 + SILENT_S
-    assert peer.answered(21.0)
+    assert peer.record_response(21.0)
     assert (peer.is_down, peer.since_s, peer.reason) == (False, 21.0, "")
-    assert not peer.answered(21.5)
+    assert not peer.record_response(21.5)
 
 
 def test_refused_connections_make_a_node_down_at_once() -> None:
     peer = PeerState.begin(0.0)
-    for _ in range(REFUSALS - 1):
+    for _ in range(MAX_REFUSED_CONNECTIONS - 1):
         peer.failed("connection refused", refused=True)
         assert not peer.tick(0.1)
     peer.failed("no answer", refused=False)
     assert not peer.tick(0.2)
-    for _ in range(REFUSALS):
+    for _ in range(MAX_REFUSED_CONNECTIONS):
         peer.failed("connection refused", refused=True)
     assert peer.tick(0.3)
 
@@ -58,8 +58,8 @@ def test_a_node_that_is_heard_is_merely_busy_and_not_for_ever() -> None:
     assert peer.tick(now_s + 0.4), "it asks, and answers nobody"
     peer.heard(now_s + 0.6)
     assert peer.is_down, "only an answer makes it up"
-    assert peer.answered(now_s + 0.8)
-    for _ in range(REFUSALS):
+    assert peer.record_response(now_s + 0.8)
+    for _ in range(MAX_REFUSED_CONNECTIONS):
         peer.heard(now_s + 1.0)
         peer.failed("connection refused", refused=True)
     assert peer.tick(now_s + 1.0), "nothing listens, whatever came in a moment ago"
@@ -90,7 +90,7 @@ def test_silence_is_seen_within_two_seconds_and_its_end_within_five(
     look_s = now_s + look_phase
     while look_s < healed_s:
         look_s += 1.05
-    assert peer.answered(look_s)
+    assert peer.record_response(look_s)
     assert look_s - healed_s <= 5.0 and not peer.tick(look_s)
 
 
@@ -105,7 +105,7 @@ def test_time_in_which_this_node_did_not_run_counts_against_nobody(gaps_s: list[
 
 def test_an_answer_that_came_in_after_a_pause_of_this_node_is_no_younger_for_it() -> None:
     peer = PeerState.begin(0.0)
-    peer.answered(10.0)
+    peer.record_response(10.0)
     peer.heard(10.0)
     peer.paused(9.8, 10.0)
     assert not peer.tick(10.0)

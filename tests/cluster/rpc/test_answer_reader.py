@@ -8,7 +8,13 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from dsdbd.cluster.rpc.answer_reader import NO_CONTENT, Answer, AnswerReader, BrokenAnswer, TooLongAnswer
+from dsdbd.cluster.rpc.answer_reader import (
+    NO_CONTENT,
+    MalformedResponse,
+    PeerResponse,
+    ResponseReader,
+    ResponseTooLarge,
+)
 
 
 def plain(body: bytes) -> bytes:
@@ -20,9 +26,9 @@ def chunked(parts: list[bytes]) -> bytes:
     return b"HTTP/1.1 503 Service Unavailable\r\nTransfer-Encoding: chunked\r\n\r\n" + chunks + b"0\r\n\r\n"
 
 
-def read(data: bytes, cuts: list[int], max_bytes: int = 1000) -> Answer:
+def read(data: bytes, cuts: list[int], max_bytes: int = 1000) -> PeerResponse:
     """Feed the data in pieces; only the last one may complete the answer."""
-    reader, found = AnswerReader(max_bytes), None
+    reader, found = ResponseReader(max_bytes), None
     bounds = sorted({0, len(data), *(cut % len(data) for cut in cuts)})
     for start, stop in itertools.pairwise(bounds):
         assert found is None
@@ -34,15 +40,17 @@ def read(data: bytes, cuts: list[int], max_bytes: int = 1000) -> Answer:
 @given(st.lists(st.binary(max_size=40), max_size=5), st.lists(st.integers(0, 10_000), max_size=8))
 def test_the_pieces_do_not_matter(parts: list[bytes], cuts: list[int]) -> None:
     body = b"".join(parts)
-    assert read(plain(body), cuts) == Answer(200, "a/b", body, keeps_open=True)
+    assert read(plain(body), cuts) == PeerResponse(200, "a/b", body, keeps_open=True)
     usual = plain(body).replace(b"content-type: a/b; c=d", b"Content-Type: a/b")
-    assert read(usual, cuts) == read(usual, []) == Answer(200, "a/b", body, keeps_open=True)
-    assert read(NO_CONTENT, cuts) == read(NO_CONTENT, [1]) == Answer(204, "", b"", keeps_open=True)
-    assert read(chunked(parts), cuts) == Answer(503, "", body, keeps_open=True)
+    assert read(usual, cuts) == read(usual, []) == PeerResponse(200, "a/b", body, keeps_open=True)
+    assert read(NO_CONTENT, cuts) == read(NO_CONTENT, [1]) == PeerResponse(204, "", b"", keeps_open=True)
+    assert read(chunked(parts), cuts) == PeerResponse(503, "", body, keeps_open=True)
 
 
 def test_an_answer_without_a_body() -> None:
-    assert read(b"HTTP/1.1 204 No Content\r\nConnection: close\r\n\r\n", []) == Answer(204, "", b"", keeps_open=False)
+    assert read(b"HTTP/1.1 204 No Content\r\nConnection: close\r\n\r\n", []) == PeerResponse(
+        204, "", b"", keeps_open=False
+    )
 
 
 @pytest.mark.parametrize(
@@ -58,11 +66,11 @@ def test_an_answer_without_a_body() -> None:
     ],
 )
 def test_what_is_no_answer(data: bytes) -> None:
-    with pytest.raises(BrokenAnswer):
-        AnswerReader(1000).feed(data)
+    with pytest.raises(MalformedResponse):
+        ResponseReader(1000).feed(data)
 
 
 @pytest.mark.parametrize("data", [plain(b"x" * 11), chunked([b"x" * 6, b"y" * 5])])
 def test_a_body_beyond_the_limit(data: bytes) -> None:
-    with pytest.raises(TooLongAnswer):
-        AnswerReader(10).feed(data)
+    with pytest.raises(ResponseTooLarge):
+        ResponseReader(10).feed(data)

@@ -138,12 +138,12 @@ def test_nothing_waits_for_a_peer_that_is_down() -> None:
                     await call(client, peer, path)
                 assert not refused.value.sent
             assert sum(peer.asked.values()) == asked
-            assert client.lately_away(peer.address)
+            assert client.recently_unreachable(peer.address)
             assert await call(client, peer, CONTROL) == b"done"
             peer.hanging.clear()
             assert await call(client, peer, READ) == b"done", "the last resort of a read"
             client.set_up(peer.address)
-            assert not client.lately_away(peer.address)
+            assert not client.recently_unreachable(peer.address)
             for path in (WRITE, READ, BULK):
                 assert await call(client, peer, path) == b"done"
 
@@ -180,10 +180,10 @@ def test_a_peer_whose_reads_failed_is_asked_again_once_it_answers() -> None:
             for _ in range(FAILURES_TO_OPEN):
                 with pytest.raises(PeerUnreachable, match="no answer"):
                     await call(client, peer, READ, timeout_s=0.05)
-            assert client.lately_away(peer.address)
+            assert client.recently_unreachable(peer.address)
             peer.hanging.clear()
             client.set_up(peer.address)
-            assert not client.lately_away(peer.address), "else no read would ever find out"
+            assert not client.recently_unreachable(peer.address), "else no read would ever find out"
             assert await call(client, peer, READ) == b"done"
             assert client.breaker_counts(peer.address) == (0, 1)
 

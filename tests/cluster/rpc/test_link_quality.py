@@ -190,7 +190,7 @@ def test_what_was_lost_while_a_node_was_out_of_reach_says_nothing_of_the_way_onc
     way = LinkQuality()
     way.look(100.0, [LinkReading(1, 0.0002, 4, 5)])
     assert way.problem()
-    way.begin_anew()
+    way.reset()
     way.look(100.2, [LinkReading(2, 0.0002, 1, 4)])
     assert way.problem() == ""
 

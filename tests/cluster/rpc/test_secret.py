@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from dsdbd.cluster.rpc.secret import FILE_NAME, odd_secret, read_secret
+from dsdbd.cluster.rpc.secret import FILE_NAME, read_secret, secret_encoding_warning
 
 LETTERS = "0123456789abcdef" * 4
 
@@ -21,7 +21,7 @@ def save(directory: Path, content: bytes) -> Path:
 def test_blanks_and_line_ends_around_a_secret_do_not_count(tmp_path: Path, end: str) -> None:
     path = save(tmp_path, f"{end}{LETTERS}{end}".encode())
     assert read_secret(path) == LETTERS.encode()
-    assert odd_secret(None, tmp_path) == odd_secret(path, tmp_path / "other") == ""
+    assert secret_encoding_warning(None, tmp_path) == secret_encoding_warning(path, tmp_path / "other") == ""
 
 
 @pytest.mark.parametrize(
@@ -38,10 +38,10 @@ def test_a_secret_that_only_looks_like_the_others_is_named(tmp_path: Path, conte
     path = save(tmp_path, content)
     # Nodes that all have the very same file agree, as they did before.
     assert read_secret(path) == content.strip()
-    assert words in odd_secret(None, tmp_path) and str(path) in odd_secret(None, tmp_path)
+    assert words in secret_encoding_warning(None, tmp_path) and str(path) in secret_encoding_warning(None, tmp_path)
 
 
 def test_random_bytes_and_a_missing_file_are_not_odd(tmp_path: Path) -> None:
-    assert odd_secret(None, tmp_path) == ""
+    assert secret_encoding_warning(None, tmp_path) == ""
     save(tmp_path, bytes(range(255, 100, -1)))
-    assert odd_secret(None, tmp_path) == ""
+    assert secret_encoding_warning(None, tmp_path) == ""

@@ -15,7 +15,7 @@ from dsdbd.coordinator.backup.manifest import (
     decode_manifest,
     differing,
     encode_manifest,
-    number_of,
+    manifest_number,
 )
 from dsdbd.errors import CorruptData, NotFound
 from tests.backup.manifests import manifest, shard
@@ -83,7 +83,7 @@ def test_a_key_the_format_does_not_know_is_refused() -> None:
     ("name", "number"), [("meta.00", 0), ("meta.117", 117), ("meta.0", None), ("meta.00.tmp", None)]
 )
 def test_names_of_manifests(name: str, number: int | None) -> None:
-    assert number_of(name) == number
+    assert manifest_number(name) == number
 
 
 def test_digests_of_shards_add_up() -> None:

@@ -29,18 +29,18 @@ QUERY = "CREATE CONTINUOUS QUERY q ON d BEGIN SELECT mean(v) INTO d.short.m FROM
 def source() -> Machine:
     machine = Machine()
     for node in "ab":
-        machine.give(c.CreateDataNode(node, node, node))
-    machine.give(c.CreateDatabase("d"))
-    machine.give(c.CreateRetentionPolicy("d", "short", 48 * HOUR, 2, HOUR, default=True))
-    machine.give(c.CreateShardGroups("d", "autogen", (0,)))
-    machine.give(c.CreateShardGroups("d", "short", (0, HOUR)))
-    machine.give(c.CreateFields("d", "autogen", {"cpu": {"idle": FLOAT, "count": INTEGER}}))
-    machine.give(c.CreateContinuousQuery("d", "q", QUERY))
-    machine.give(c.CreateSubscription("d", "short", "s", SubscriptionMode.ALL, ("udp://h:1",)))
-    machine.give(c.CreateDatabase("other", c.PolicySpec("only", 0, 1, HOUR)))
-    machine.give(c.CreateUser("root", "hash-r", admin=True))
-    machine.give(c.CreateUser("reader", "hash-u"))
-    machine.give(c.SetPrivilege("reader", "d", Privilege.READ))
+        machine.put_back(c.CreateDataNode(node, node, node))
+    machine.put_back(c.CreateDatabase("d"))
+    machine.put_back(c.CreateRetentionPolicy("d", "short", 48 * HOUR, 2, HOUR, default=True))
+    machine.put_back(c.CreateShardGroups("d", "autogen", (0,)))
+    machine.put_back(c.CreateShardGroups("d", "short", (0, HOUR)))
+    machine.put_back(c.CreateFields("d", "autogen", {"cpu": {"idle": FLOAT, "count": INTEGER}}))
+    machine.put_back(c.CreateContinuousQuery("d", "q", QUERY))
+    machine.put_back(c.CreateSubscription("d", "short", "s", SubscriptionMode.ALL, ("udp://h:1",)))
+    machine.put_back(c.CreateDatabase("other", c.PolicySpec("only", 0, 1, HOUR)))
+    machine.put_back(c.CreateUser("root", "hash-r", admin=True))
+    machine.put_back(c.CreateUser("reader", "hash-u"))
+    machine.put_back(c.SetPrivilege("reader", "d", Privilege.READ))
     return machine
 
 
@@ -59,22 +59,22 @@ def bring(machine: Machine, wanted: Preparation) -> int:
         made = needed_database(machine.state, name, database, 3)
         given = [made] if made is not None else []
         for command in given:
-            machine.give(command)
+            machine.put_back(command)
         for policy in database.policies:
             needed = needed_policy(machine.state, name, policy, fresh=made is not None)
             if needed is not None:
-                machine.give(needed)
+                machine.put_back(needed)
                 count += 1
             missing = lookups.unknown_fields(lookups.policy(machine.state, name, policy.name), policy.fields)
             if missing:
-                machine.give(c.CreateFields(name, policy.name, missing))
+                machine.put_back(c.CreateFields(name, policy.name, missing))
         count += len(given)
         for command, _ in missing_queries_and_subscriptions(machine.state, database) if not wanted.new_database else ():
-            machine.give(command)
+            machine.put_back(command)
             count += 1
     for user in wanted.users:
         for command in user_commands(machine.state, user):
-            machine.give(command)
+            machine.put_back(command)
             count += 1
     return count
 
@@ -82,7 +82,7 @@ def bring(machine: Machine, wanted: Preparation) -> int:
 def test_everything_comes_back_and_a_second_time_changes_nothing() -> None:
     described = contents(source())
     target = Machine()
-    target.give(c.CreateDataNode("z", "z", "z"))
+    target.put_back(c.CreateDataNode("z", "z", "z"))
     wanted = Preparation(described.databases, described.users)
     assert bring(target, wanted) > 5
     again = contents(target)
@@ -114,9 +114,9 @@ def test_a_new_name_leaves_out_queries_that_name_the_old_one() -> None:
 def test_existing_objects_stay_as_they_are() -> None:
     described = contents(source())
     target = Machine()
-    target.give(c.CreateDataNode("z", "z", "z"))
-    target.give(c.CreateDatabase("d", c.PolicySpec("short", 96 * HOUR, 1, 2 * HOUR)))
-    target.give(c.CreateUser("reader", "another"))
+    target.put_back(c.CreateDataNode("z", "z", "z"))
+    target.put_back(c.CreateDatabase("d", c.PolicySpec("short", 96 * HOUR, 1, 2 * HOUR)))
+    target.put_back(c.CreateUser("reader", "another"))
     bring(target, Preparation(described.databases, described.users))
     database = lookups.database(target.state, "d")
     assert database.default_rp == "short"

@@ -13,13 +13,13 @@ from tests.storage.storage_model import make_batch, open_store
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from dsdbd.cluster.statistics import Figures
+    from dsdbd.cluster.statistics import StatisticsRow
 
 
-def gathered(tmp_path: Path) -> list[list[Figures]]:
+def gathered(tmp_path: Path) -> list[list[StatisticsRow]]:
     """The figures of a node before its storage is open, then with two series, and when their database was dropped."""
 
-    async def gather() -> list[list[Figures]]:
+    async def gather() -> list[list[StatisticsRow]]:
         node = lone_node(tmp_path, state_of(Shard(7, (1,))))
         node.statistics.register_tagged("listener", lambda: [({"bind": port}, {"received": 1}) for port in "12"])
         services = services_of(node)

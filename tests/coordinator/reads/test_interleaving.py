@@ -14,7 +14,7 @@ import pytest
 from dsdbd.coordinator.reads.interleaving import interleave
 from dsdbd.model.columns import Column
 from dsdbd.model.field_type import FieldType
-from dsdbd.query import AnswerPart, JsonDocument, SeriesBlock
+from dsdbd.query import JsonDocument, ResultPart, SeriesBlock
 from dsdbd.query.output.documents import PARTIAL_MARK_ROWS
 from dsdbd.query.tables.groups import GroupSet
 from dsdbd.query.tables.series_rows import iterate_series
@@ -36,13 +36,13 @@ def block_of(rows: list[Row]) -> SeriesBlock:
     return SeriesBlock(groups, codes[starts], starts, (), ("time", "s"), (times, texts))
 
 
-async def parts_of(rows: list[Row], rng: random.Random, scale: int) -> AsyncGenerator[AnswerPart, None]:
+async def parts_of(rows: list[Row], rng: random.Random, scale: int) -> AsyncGenerator[ResultPart, None]:
     start = 0
     while start < len(rows):
         if rng.random() < 0.2:
-            yield AnswerPart([])
+            yield ResultPart([])
         stop = start + rng.randint(1, 12 * scale)
-        yield AnswerPart([block_of(rows[start:stop])], continues=start > 0 and rows[start - 1][0] == rows[start][0])
+        yield ResultPart([block_of(rows[start:stop])], continues=start > 0 and rows[start - 1][0] == rows[start][0])
         start = stop
 
 

@@ -11,7 +11,7 @@ from typing import Any
 import msgspec
 import pytest
 
-from dsdbd.cluster.membership.messages import ProbeAnswer
+from dsdbd.cluster.membership.messages import ProbeResponse
 from dsdbd.cluster.rpc.channel import PeerUnreachable
 from dsdbd.cluster.rpc.message_codec import decode_request
 from dsdbd.coordinator.services import Services
@@ -38,7 +38,7 @@ class Ahead:
         if number == self.silent and path == "/cluster/pulse":
             raise PeerUnreachable(f"{address} does not answer", sent=False)
         if path == "/cluster/pulse":
-            return msgspec.json.encode(ProbeAnswer(str(number) * 32, 1, serves=True, version=self.version))
+            return msgspec.json.encode(ProbeResponse(str(number) * 32, 1, serves=True, version=self.version))
         assert path == "/internal/delete"
         self.told.append(decode_request(body, DeleteRequest).version)
         return b""

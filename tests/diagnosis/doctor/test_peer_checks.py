@@ -6,7 +6,7 @@ from email.utils import formatdate
 
 import pytest
 
-from dsdb_tools.diagnosis.doctor.peer_checks import clocks_apart_s
+from dsdb_tools.diagnosis.doctor.peer_checks import clock_skew_s
 
 NOW_S = 1_800_000_000
 
@@ -24,8 +24,8 @@ NOW_S = 1_800_000_000
 def test_only_a_difference_that_is_certain_counts(
     shown_s: float, sent_s: float, received_s: float, apart_s: float
 ) -> None:
-    assert clocks_apart_s(formatdate(shown_s, usegmt=True), sent_s, received_s) == apart_s
+    assert clock_skew_s(formatdate(shown_s, usegmt=True), sent_s, received_s) == apart_s
 
 
 def test_an_answer_without_a_time_says_nothing() -> None:
-    assert clocks_apart_s("", NOW_S, NOW_S) == clocks_apart_s("noon", NOW_S, NOW_S) == 0
+    assert clock_skew_s("", NOW_S, NOW_S) == clock_skew_s("noon", NOW_S, NOW_S) == 0

@@ -9,7 +9,7 @@ from collections.abc import Mapping, Sequence
 import msgspec
 
 from dsdbd.cluster.rpc import signing
-from dsdbd.replication.repair.messages import SUMMARIES_PATH, SummariesAnswer, SummariesRequest
+from dsdbd.replication.repair.messages import SUMMARIES_PATH, SummariesRequest, SummariesResponse
 from tests.fault.nodes.node import FaultNode
 
 _SENDER = "0" * 32
@@ -35,7 +35,7 @@ def totals(node: FaultNode, shards: Sequence[int], timeout_s: float = 10.0) -> d
     if answer.headers.get_content_type() == "application/x-dsdb-kept-alive":
         # Null bytes that kept the connection alive, a tag, and the answer.
         content = content.lstrip(b"\0")[1:]
-    found = {one.shard_id: one.total for one in msgspec.msgpack.decode(content, type=SummariesAnswer).summaries}
+    found = {one.shard_id: one.total for one in msgspec.msgpack.decode(content, type=SummariesResponse).summaries}
     return {shard: found.get(shard, 0) for shard in shards}
 
 

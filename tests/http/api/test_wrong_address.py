@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from dsdbd.config import load_config
-from dsdbd.http.api.wrong_address import where_the_api_is
+from dsdbd.http.api.wrong_address import wrong_address_message
 
 
 @pytest.mark.parametrize(
@@ -24,5 +24,5 @@ from dsdbd.http.api.wrong_address import where_the_api_is
     ],
 )
 def test_a_client_is_told_where_the_api_is(environ: dict[str, str], told: str) -> None:
-    sentence = where_the_api_is(load_config(None, {"HOME": "/x", **environ}), "influx1:8088")
+    sentence = wrong_address_message(load_config(None, {"HOME": "/x", **environ}), "influx1:8088")
     assert sentence == "this address is for the nodes of the cluster, not for clients" + told

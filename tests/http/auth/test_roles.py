@@ -45,11 +45,11 @@ TABLE = {
 def machine() -> Machine:
     made = Machine()
     for name in ("d", "other"):
-        made.give(c.CreateDatabase(name))
+        made.put_back(c.CreateDatabase(name))
     for role in ROLES:
-        made.give(c.CreateUser(role, "h", role == "admin"))
+        made.put_back(c.CreateUser(role, "h", role == "admin"))
     for role, privilege in (("reader", Privilege.READ), ("writer", Privilege.WRITE), ("owner", Privilege.ALL)):
-        made.give(c.SetPrivilege(role, "d", privilege))
+        made.put_back(c.SetPrivilege(role, "d", privilege))
     return made
 
 

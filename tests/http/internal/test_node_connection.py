@@ -12,7 +12,7 @@ import pytest
 
 from dsdbd.cluster.rpc import signing
 from dsdbd.cluster.rpc.client import PeerClient
-from dsdbd.errors import Overloaded, SecretRefused
+from dsdbd.errors import Overloaded, SecretRejected
 from dsdbd.http.auth.node_signature import NodeSignatures
 from dsdbd.http.internal.node_connection import NodeConnection, NodeConnections, NodeRoute
 from dsdbd.system.tls.link_security import LinkSecurity
@@ -97,7 +97,7 @@ def test_another_body_than_the_signed_one_is_refused(tmp_path: Path) -> None:
             lines = [f"POST {PATH} HTTP/1.1", *(f"{name}: {value}" for name, value in headers.items())]
             head = "\r\n".join([*lines, "Content-Length: 3", "", ""]).encode()
             reader, writer = await asyncio.open_connection(host, int(port))
-            for body, status in ((b"abd", SecretRefused.http_status), (b"abc", 200)):
+            for body, status in ((b"abd", SecretRejected.http_status), (b"abc", 200)):
                 # In pieces, and with the next request behind it.
                 writer.write(head + body[:1])
                 await writer.drain()

@@ -2,12 +2,12 @@ import pytest
 
 from dsdbd.cluster.load.byte_budget import ByteBudget
 from dsdbd.errors import BodyTooLarge, Overloaded
-from dsdbd.http.server.arriving_body import ArrivingBody
+from dsdbd.http.server.arriving_body import IncomingBody
 
 
 def test_a_body_ends_where_its_head_says() -> None:
     budget = ByteBudget(100, "bodies")
-    body = ArrivingBody(budget)
+    body = IncomingBody(budget)
     body.begin(5)
     assert body.add(b"ab") == b""
     assert (body.missing_bytes, budget.held_bytes) == (3, 2)
@@ -24,7 +24,7 @@ def test_a_body_ends_where_its_head_says() -> None:
 def test_a_refused_body_is_read_to_its_end_and_not_kept() -> None:
     budget = ByteBudget(8, "bodies")
     budget.take(6, 0)
-    body = ArrivingBody(budget)
+    body = IncomingBody(budget)
     body.begin(10)
     assert body.add(b"abcdefgh") == b""
     assert budget.held_bytes == 6

@@ -4,7 +4,7 @@ import pyarrow as pa
 import pytest
 
 from dsdbd.errors import BodyTooLarge, RequestError
-from dsdbd.http.server.request_body import unpack, unpack_snappy
+from dsdbd.http.server.request_body import decompress_gzip, decompress_snappy
 
 TEXT = b"cpu,host=a usage=1.5 1\n" * 500
 
@@ -13,7 +13,7 @@ def in_snappy(text: bytes) -> bytes:
     return pa.compress(text, codec="snappy", asbytes=True)
 
 
-@pytest.mark.parametrize(("pack", "unpacker"), [(gzip.compress, unpack), (in_snappy, unpack_snappy)])
+@pytest.mark.parametrize(("pack", "unpacker"), [(gzip.compress, decompress_gzip), (in_snappy, decompress_snappy)])
 def test_the_limit_counts_for_what_is_unpacked(pack, unpacker):
     assert unpacker(pack(TEXT), len(TEXT)) == TEXT
     with pytest.raises(BodyTooLarge):
@@ -23,4 +23,4 @@ def test_the_limit_counts_for_what_is_unpacked(pack, unpacker):
 @pytest.mark.parametrize("body", [b"", b"\x05", b"\xff" * 9, in_snappy(TEXT)[:-3], TEXT])
 def test_what_is_not_snappy_is_refused(body):
     with pytest.raises(RequestError, match="not packed with snappy"):
-        unpack_snappy(body, 1 << 20)
+        decompress_snappy(body, 1 << 20)

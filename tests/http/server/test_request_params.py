@@ -6,12 +6,12 @@ import pytest
 from yarl import URL
 
 from dsdbd.errors import RequestError
-from dsdbd.http.server.request_params import as_meant, check_encoding, epoch_problem
+from dsdbd.http.server.request_params import check_encoding, epoch_problem, normalize_params
 
 
 def test_words_count_as_they_were_meant() -> None:
     sent = {"epoch": "ms ", "precision": "\u00a0S\u200b", "consistency": "ALL", "chunked": "True", "chunk_size": " 5 "}
-    assert as_meant(sent) == {
+    assert normalize_params(sent) == {
         "epoch": "ms",
         "precision": "s",
         "consistency": "all",
@@ -22,12 +22,12 @@ def test_words_count_as_they_were_meant() -> None:
 
 def test_names_and_statements_stay() -> None:
     sent = {"db": "My Home ", "rp": "\u00a0a", "q": " SELECT “v” ", "u": "Ada ", "p": " P "}
-    assert as_meant(sent) == sent
+    assert normalize_params(sent) == sent
 
 
 def test_the_name_of_a_parameter_in_other_letters() -> None:
-    assert as_meant({"Precision": "s"})["precision"] == "s"
-    assert as_meant({"Precision": "s", "precision": "ms"})["precision"] == "ms"
+    assert normalize_params({"Precision": "s"})["precision"] == "s"
+    assert normalize_params({"Precision": "s", "precision": "ms"})["precision"] == "ms"
 
 
 def test_letters_that_were_sent_broken_are_refused() -> None:
@@ -46,4 +46,4 @@ def test_an_unknown_epoch_is_reported() -> None:
 
 def test_the_first_value_of_a_repeated_parameter_counts() -> None:
     query = URL("/query?db=a&epoch=S&db=b&epoch=ms").query
-    assert as_meant(query) == {"db": "a", "epoch": "s"}
+    assert normalize_params(query) == {"db": "a", "epoch": "s"}

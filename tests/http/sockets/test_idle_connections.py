@@ -14,7 +14,7 @@ def test_the_address_with_most_connections_loses_one_first() -> None:
     silent.remove("a", "a2")
     silent.remove("a", "a1")
     assert len(silent) == 3
-    while silent.make_room():
+    while silent.evict_one():
         pass
     assert sorted(closed) == ["a1", "a3", "b1", "c1"]
     assert len(silent) == 0

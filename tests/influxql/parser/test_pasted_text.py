@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from dsdbd.errors import QueryParseError
-from dsdbd.influxql.parser.pasted_text import as_meant
+from dsdbd.influxql.parser.pasted_text import normalize_pasted_query
 from dsdbd.influxql.parser.statements import parse
 
 TYPED = 'SELECT "t" FROM "my room" WHERE host = \'a\' AND time > now() - 1h'
@@ -37,21 +37,21 @@ def test_a_pasted_statement_is_the_typed_one(pasted: str) -> None:
     ],
 )
 def test_quoted_text_and_regexes_stay(text: str) -> None:
-    assert as_meant(text) == text
+    assert normalize_pasted_query(text) == text
 
 
 def test_a_regex_after_a_pasted_blank_stays() -> None:
-    assert as_meant("WHERE x =~\u00a0/a\u00a0b/\u00a0AND") == "WHERE x =~ /a\u00a0b/ AND"
+    assert normalize_pasted_query("WHERE x =~\u00a0/a\u00a0b/\u00a0AND") == "WHERE x =~ /a\u00a0b/ AND"
 
 
 @pytest.mark.parametrize("piece", [",", "/* ", "'\\", '"\\', "=~ ", "“", "‘\n", "(/\\", "from ", "--", "“'", ",/a\n"])
 def test_what_is_never_closed_costs_its_length(piece: str) -> None:
     text = "ü" + piece * 300_000
-    assert len(as_meant(text)) == len(text)
+    assert len(normalize_pasted_query(text)) == len(text)
 
 
 def test_a_division_is_no_regex() -> None:
-    assert as_meant("SELECT a / “b” / 2 FROM m") == 'SELECT a / "b" / 2 FROM m'
+    assert normalize_pasted_query("SELECT a / “b” / 2 FROM m") == 'SELECT a / "b" / 2 FROM m'
 
 
 def test_a_character_without_a_meaning_is_named() -> None:
@@ -61,4 +61,4 @@ def test_a_character_without_a_meaning_is_named() -> None:
 
 @given(st.text(alphabet=st.characters(max_codepoint=127)))
 def test_ascii_is_as_it_was_meant(text: str) -> None:
-    assert as_meant(text) == text
+    assert normalize_pasted_query(text) == text

@@ -7,7 +7,7 @@ from operator import itemgetter
 from pathlib import Path
 from typing import Any
 
-from dsdbd.http.server.request_body import unpack_snappy
+from dsdbd.http.server.request_body import decompress_snappy
 from dsdbd.inputs.prometheus.messages import Request2, TimeSeries, WriteRequest
 from dsdbd.inputs.prometheus.samples import RemoteWrite
 from dsdbd.inputs.prometheus.write_request import RemoteWriteReader
@@ -21,7 +21,7 @@ Labels = Mapping[str, str]
 
 def captured(name: str) -> bytes:
     """A recorded body, unpacked."""
-    return unpack_snappy(read_capture(DATA / name), 1 << 20)
+    return decompress_snappy(read_capture(DATA / name), 1 << 20)
 
 
 def series(labels: Labels, *samples: tuple[int, float], histograms: Sequence[Mapping[str, Any]] = ()) -> bytes:

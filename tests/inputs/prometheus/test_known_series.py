@@ -6,7 +6,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from dsdbd.inputs.prometheus.known_series import BadSeries, target_of
-from dsdbd.inputs.series_names import refusal, series_of
+from dsdbd.inputs.series_names import rejection_reason, series_of
 
 texts = st.sampled_from(["a", "b", "time", "web1:9100", "", "x y", "a,b", "c=d", "e\\", "ü", "f\ng"])
 labels = st.dictionaries(st.sampled_from(["__name__", "job", "mode"]) | texts, texts, max_size=4)
@@ -16,7 +16,7 @@ labels = st.dictionaries(st.sampled_from(["__name__", "job", "mode"]) | texts, t
 def test_labels_become_the_series_of_their_texts(tags: dict[str, str], in_order: bool) -> None:
     sent = [(name.encode(), value.encode()) for name, value in (sorted(tags.items()) if in_order else tags.items())]
     series = series_of(tags.get("__name__") or "prom_metric_not_specified", tags)
-    reason = refusal(series, series.key())
+    reason = rejection_reason(series, series.key())
     try:
         assert target_of(sent) == (series.measurement, series.key(), "value")
     except BadSeries as error:

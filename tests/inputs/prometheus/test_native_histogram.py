@@ -5,13 +5,13 @@ import math
 import pytest
 
 from dsdbd.inputs.prometheus.messages import TimeSeries
-from dsdbd.inputs.prometheus.native_histogram import BadHistogram, bound_text, ordinary_samples
+from dsdbd.inputs.prometheus.native_histogram import BadHistogram, bound_text, classic_samples
 from tests.inputs.prometheus.requests import TIME_MS, read, rows, series
 
 
 def buckets(**histogram: object) -> dict[str, float]:
     (message,) = TimeSeries(histograms=[histogram]).histograms
-    return {bound: value for suffix, bound, value in ordinary_samples(message) if suffix == "_bucket"}
+    return {bound: value for suffix, bound, value in classic_samples(message) if suffix == "_bucket"}
 
 
 def span(offset: int, length: int) -> dict[str, int]:

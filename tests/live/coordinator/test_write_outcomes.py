@@ -42,7 +42,7 @@ def test_every_failure_is_one_of_four_outcomes(kind: type[errors.DSDBError]) -> 
     assert "why" in outcome.message
     if outcome.http_status == 503:
         assert isinstance(outcome, errors.Unavailable)
-    if issubclass(kind, errors.MembershipRefused):
+    if issubclass(kind, errors.MembershipRejected):
         assert outcome.http_status == 503, "another node may store it"
     if kind.http_status == 500:
         assert isinstance(outcome, errors.OutcomeUnknown)

@@ -19,12 +19,12 @@ def failing(number: float) -> float:
     raise ValueError("no such sensor")
 """
 BROKEN_SCANS = """
-from dsdbd.storage.reading.shard_scan import ChosenSeries
+from dsdbd.storage.reading.shard_scan import SelectedSeries
 
 def broken(*_, **__):
     raise RuntimeError("injected fault")
 
-ChosenSeries.scan = ChosenSeries.scan_small = broken
+SelectedSeries.scan = SelectedSeries.scan_small = broken
 """
 INTERNAL = "internal error; the daemon's log has the details"
 

@@ -18,7 +18,7 @@ from dsdbd.coordinator.reads.cancellation import Cancellation
 from dsdbd.http.api.influxql.response_stream import ResponseStream
 from dsdbd.http.api.influxql.result_events import ResultBegin, ResultEnd
 from dsdbd.http.server.client import AiohttpClient
-from dsdbd.query import AnswerPart
+from dsdbd.query import ResultPart
 from tests.helpers.lone_node import lone_node, services_of, state_of
 from tests.live.daemons import Cluster, Daemon, free_port, wait_until
 from tests.query.output.test_documents import rows_of
@@ -217,7 +217,7 @@ async def cut_off(tmp_path: Path) -> None:
         yield ResultBegin(0)
         while True:
             parts += 1
-            yield AnswerPart([rows_of("m", None, 0, 20_000)], continues=parts > 1)
+            yield ResultPart([rows_of("m", None, 0, 20_000)], continues=parts > 1)
         yield ResultEnd(0)
 
     ended = asyncio.Event()

@@ -6,7 +6,7 @@ import random
 
 import pytest
 
-from dsdbd.storage.segment.file_digest import PIECE_BYTES
+from dsdbd.storage.segment.file_digest import FILE_CHUNK_BYTES
 from tests.live.coordinator.test_writes_during_failures import create, data_id, owned
 from tests.live.daemons import Cluster, Daemon, wait_until
 from tests.live.replication.test_add_node import SETTLE_S, moves, write_everywhere
@@ -28,7 +28,9 @@ def test_a_copy_continues_at_once_when_its_source_is_back(cluster: Cluster) -> N
     write_everywhere(source, "\n".join(lines))
     fresh = cluster.add(join=[source.meta_address], settings=SELDOM).start()
     parts = "data/*/*/*/transfer.tmp/*.part"
-    wait_until(lambda: any(one.stat().st_size >= PIECE_BYTES for one in fresh.root.glob(parts)), "a part", SETTLE_S)
+    wait_until(
+        lambda: any(one.stat().st_size >= FILE_CHUNK_BYTES for one in fresh.root.glob(parts)), "a part", SETTLE_S
+    )
     source.kill()
     wait_until(lambda: "shard cannot be copied yet" in fresh.log, "the copy fails", SETTLE_S)
     # Where the source had seemed to be back meanwhile, it is tried once more before that is said.

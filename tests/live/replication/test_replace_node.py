@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from dsdbd.storage.segment.file_digest import PIECE_BYTES
+from dsdbd.storage.segment.file_digest import FILE_CHUNK_BYTES
 from tests.live.coordinator.test_writes_during_failures import create, data_id, owned
 from tests.live.daemons import Cluster, Daemon, wait_until
 from tests.live.replication.test_add_node import SETTLE_S, Writer, done, holdings, moves, write_everywhere
@@ -71,11 +71,13 @@ def test_a_node_without_its_disk_is_replaced_despite_a_crash(cluster: Cluster) -
     plan = json.loads(done(staying[0], "replace", old, new, "-dry-run", "-format", "json"))
     assert {(move["to"], move["replaces"]) for move in plan["moves"]} == {(int(new), int(old))}
     assert done(staying[0], "replace", old, new, "-detach")
-    wait_until(lambda: any(path.stat().st_size >= PIECE_BYTES for path in parts(fresh)), "a part of a file", SETTLE_S)
+    wait_until(
+        lambda: any(path.stat().st_size >= FILE_CHUNK_BYTES for path in parts(fresh)), "a part of a file", SETTLE_S
+    )
     total_bytes = next(move["total_bytes"] for move in moves(staying[0]) if move["state"] == "copying")
     fresh.kill()
     (left,) = [path.stat().st_size for path in parts(fresh)]
-    assert PIECE_BYTES <= left < total_bytes
+    assert FILE_CHUNK_BYTES <= left < total_bytes
     assert {move["state"] for move in moves(staying[0])} == {"waiting"}, "shown although the node is away"
     silent = {f"data node {new} does not answer"}
     wait_until(lambda: {move["error"] for move in moves(staying[0])} == silent, "it is said why", SETTLE_S)

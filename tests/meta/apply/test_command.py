@@ -8,7 +8,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from dsdbd.errors import CorruptData
-from dsdbd.limits import MAX_TOMBSTONES, REQUEST_DEDUPE_CHUNK_BYTES, REQUEST_DEDUPE_ENTRIES
+from dsdbd.limits import MAX_REMOVED_NODES, REQUEST_DEDUPE_CHUNK_BYTES, REQUEST_DEDUPE_ENTRIES
 from dsdbd.meta import commands as c
 from dsdbd.meta import results
 from dsdbd.meta.apply.command import HANDLERS, apply, with_result
@@ -166,7 +166,7 @@ def test_invariants_hold_after_every_command(history):
     given_ids: dict[int, tuple] = {}
     for command in history:
         before = machine.state
-        result = machine.give(command)
+        result = machine.put_back(command)
         check(machine.state)
         assert machine.state.index == before.index + 1
         assert result.error is None or result.error.code not in ("internal", "bad_command"), result
@@ -184,7 +184,7 @@ def test_a_start_from_a_snapshot_gives_the_same_state(history, cut):
     for step, command in enumerate(history):
         if step == cut:
             restarted.state = decode_state(encode_state(restarted.state))
-        assert straight.give(command) == restarted.give(command)
+        assert straight.put_back(command) == restarted.put_back(command)
     assert straight.state == restarted.state
     assert encode_state(straight.state) == encode_state(restarted.state)
     assert decode_state(encode_state(straight.state)) == straight.state
@@ -194,10 +194,10 @@ def test_a_start_from_a_snapshot_gives_the_same_state(history, cut):
 @given(histories, st.data())
 def test_a_repeated_request_gets_the_first_answer_and_changes_nothing(history, data):
     machine = Machine()
-    answers = [machine.give(command, f"id{step}") for step, command in enumerate(history)]
+    answers = [machine.put_back(command, f"id{step}") for step, command in enumerate(history)]
     again = data.draw(st.integers(0, len(history) - 1))
     before = machine.state
-    assert machine.give(history[again], f"id{again}") == answers[again]
+    assert machine.put_back(history[again], f"id{again}") == answers[again]
     assert machine.state == msgspec.structs.replace(before, index=before.index + 1)
 
 
@@ -238,7 +238,7 @@ def test_a_defect_in_a_handler_gives_an_error_result(monkeypatch):
     monkeypatch.setitem(HANDLERS, c.DropUser, broken)
     machine = Machine()
     before = machine.state
-    result = machine.give(c.DropUser("u"))
+    result = machine.put_back(c.DropUser("u"))
     assert result.error == results.Failure("internal", "DropUser failed inside dsdbd: KeyError")
     assert without_marks(machine.state) == without_marks(before)
 
@@ -257,12 +257,12 @@ def test_the_table_of_recent_results_is_bounded_and_drops_the_oldest():
 
 def test_tombstones_are_bounded():
     machine = Machine()
-    machine.give(c.CreateMetaNode("stay", "stay", "stay"))
-    for number in range(MAX_TOMBSTONES + 5):
-        node = machine.give(c.CreateMetaNode(f"u{number}", "h", "h")).value
-        assert machine.give(c.DropMetaNode(node.id)).ok
-    assert len(machine.state.tombstones) == MAX_TOMBSTONES
-    assert machine.state.tombstones[-1].uuid == f"u{MAX_TOMBSTONES + 4}"
+    machine.put_back(c.CreateMetaNode("stay", "stay", "stay"))
+    for number in range(MAX_REMOVED_NODES + 5):
+        node = machine.put_back(c.CreateMetaNode(f"u{number}", "h", "h")).value
+        assert machine.put_back(c.DropMetaNode(node.id)).ok
+    assert len(machine.state.tombstones) == MAX_REMOVED_NODES
+    assert machine.state.tombstones[-1].uuid == f"u{MAX_REMOVED_NODES + 4}"
 
 
 @pytest.mark.parametrize("data", [b"", b"\x92\x01", b"\x92\x02\x90", b"\x92\x01\x91\x05", b"\xff" * 50])
@@ -279,8 +279,8 @@ def test_another_snapshot_format_names_both():
 def test_a_state_that_follows_newer_rules_has_a_format_that_the_first_release_refuses():
     machine = Machine()
     assert msgspec.msgpack.decode(encode_state(machine.state))[0] == 1
-    assert machine.give(c.RaiseFeatureLevel(1)).ok
-    assert machine.give(c.RaiseFeatureLevel(0)).ok, "never lowered, and no error"
+    assert machine.put_back(c.RaiseFeatureLevel(1)).ok
+    assert machine.put_back(c.RaiseFeatureLevel(0)).ok, "never lowered, and no error"
     assert machine.state.feature_level == 1
     encoded = encode_state(machine.state)
     assert msgspec.msgpack.decode(encoded)[0] == 2
@@ -289,9 +289,9 @@ def test_a_state_that_follows_newer_rules_has_a_format_that_the_first_release_re
 
 def test_too_many_groups_in_one_command_are_refused_whole():
     machine = Machine()
-    machine.give(c.CreateDataNode("n", "n", "n"))
-    machine.give(c.CreateDatabase("d", c.PolicySpec(shard_group_duration_ns=HOUR)))
+    machine.put_back(c.CreateDataNode("n", "n", "n"))
+    machine.put_back(c.CreateDatabase("d", c.PolicySpec(shard_group_duration_ns=HOUR)))
     many = tuple(hour * HOUR for hour in range(1001))
-    assert machine.give(c.CreateShardGroups("d", "autogen", many)).error.code == "too_many_shard_groups"
+    assert machine.put_back(c.CreateShardGroups("d", "autogen", many)).error.code == "too_many_shard_groups"
     assert not live_groups(machine.state)
-    assert len(machine.give(c.CreateShardGroups("d", "autogen", many[:1000])).value.groups) == 1000
+    assert len(machine.put_back(c.CreateShardGroups("d", "autogen", many[:1000])).value.groups) == 1000

@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from dsdbd.meta.placement.shard_owners import eligible_nodes, group_seed, heir, plan_group
+from dsdbd.meta.placement.shard_owners import choose_new_owner, eligible_nodes, group_seed, plan_group
 
 node_lists = st.lists(st.integers(1, 500), min_size=1, max_size=12, unique=True)
 
@@ -87,8 +87,8 @@ def test_draining_and_avoided_nodes_are_rotated():
 
 
 def test_heir_is_the_preferred_or_the_least_loaded_node():
-    assert heir([(1,), (1, 2)], (1, 2, 3), None) == 3
-    assert heir([(1,), (2,), (3,)], (3, 2, 1), None) == 1
-    assert heir([(1,)], (1, 2), 1) == 1
-    assert heir([(1,)], (1, 2), 9) == 2
-    assert heir([], (), 9) is None
+    assert choose_new_owner([(1,), (1, 2)], (1, 2, 3), None) == 3
+    assert choose_new_owner([(1,), (2,), (3,)], (3, 2, 1), None) == 1
+    assert choose_new_owner([(1,)], (1, 2), 1) == 1
+    assert choose_new_owner([(1,)], (1, 2), 9) == 2
+    assert choose_new_owner([], (), 9) is None

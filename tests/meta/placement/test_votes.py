@@ -8,7 +8,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from msgspec.structs import replace
 
-from dsdbd.meta.placement.votes import Candidate, Presence, losses_borne, next_change, wanted_votes
+from dsdbd.meta.placement.votes import Candidate, Presence, failures_tolerated, next_change, wanted_votes
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -27,7 +27,7 @@ def settle(candidates: Sequence[Candidate], voters: set[str], leader: str) -> se
         assert change.address != leader
         voters ^= {change.address}
         there = sum(one.address in voters and one.presence is THERE for one in candidates)
-        assert losses_borne(len(voters), there) >= 0
+        assert failures_tolerated(len(voters), there) >= 0
     raise AssertionError("the votes never settle")
 
 
@@ -70,5 +70,5 @@ def test_the_votes_settle_and_never_lose_their_majority(found: list[tuple[str, P
     candidates[0] = replace(candidates[0], presence=THERE)
     voters = {"n0"} | {one.address for one, (_, _, votes) in zip(candidates, found, strict=True) if votes}
     there = sum(one.address in voters and one.presence is THERE for one in candidates)
-    if losses_borne(len(voters), there) >= 0:
+    if failures_tolerated(len(voters), there) >= 0:
         assert len(settle(candidates, voters, "n0")) <= max(5, len(voters))

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from dsdbd import limits
-from dsdbd.errors import BodyTooLarge, IdentityError, MetaRefused, StorageCorrupt, StorageFailed, StorageFull
+from dsdbd.errors import BodyTooLarge, IdentityError, MetaRejected, StorageCorrupt, StorageFailed, StorageFull
 from dsdbd.meta.raft import NotCommitted, RaftNode, RaftTimings
 from dsdbd.meta.raft.faults import storage_error
 from dsdbd.meta.raft.log.disk_space import BALLAST_BYTES, BallastFile, DiskSpace
@@ -89,7 +89,7 @@ def test_commands_have_limits_and_failures_have_names(tmp_path):
             await node.propose(b"x" * (limits.MAX_COMMAND_BYTES + 1), 1)
         with pytest.raises(ValueError, match="barrier"):
             await node.propose(b"", 1)
-        with pytest.raises(MetaRefused, match="poisoned"):
+        with pytest.raises(MetaRejected, match="poisoned"):
             await node.propose(POISON, 2)
         largest = set_command("r", "k", "x" * (limits.MAX_COMMAND_BYTES - 20))
         await node.propose(largest[: limits.MAX_COMMAND_BYTES], 2)

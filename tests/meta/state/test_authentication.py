@@ -12,13 +12,13 @@ LAST = "last_administrator"
 def cluster(*nodes: str, level: int = 1) -> Machine:
     machine = Machine()
     for name in nodes:
-        machine.give(c.CreateDataNode(name, f"{name}:8086", f"{name}:8088"))
-    machine.give(c.RaiseFeatureLevel(level))
+        machine.put_back(c.CreateDataNode(name, f"{name}:8086", f"{name}:8088"))
+    machine.put_back(c.RaiseFeatureLevel(level))
     return machine
 
 
 def code(machine: Machine, command: c.Command) -> str:
-    error = machine.give(command).error
+    error = machine.put_back(command).error
     return "" if error is None else error.code
 
 
@@ -34,17 +34,17 @@ def test_one_of_many_becomes_the_first_administrator() -> None:
 @pytest.mark.parametrize("remove", [c.DropUser("ann"), c.SetAdminPrivilege("ann", False)])
 def test_the_last_administrator_stays(remove: c.Command) -> None:
     machine = cluster("a")
-    machine.give(c.DeclareAuthentication("a", True))
-    machine.give(c.CreateUser("ann", "h", True))
-    machine.give(c.CreateUser("ben", "h"))
+    machine.put_back(c.DeclareAuthentication("a", True))
+    machine.put_back(c.CreateUser("ann", "h", True))
+    machine.put_back(c.CreateUser("ben", "h"))
     assert code(machine, remove) == LAST
     assert code(machine, c.DropUser("ben")) == ""
-    machine.give(c.CreateUser("eve", "h"))
-    machine.give(c.SetAdminPrivilege("eve", True))
+    machine.put_back(c.CreateUser("eve", "h"))
+    machine.put_back(c.SetAdminPrivilege("eve", True))
     assert code(machine, remove) == ""
     assert code(machine, c.DropUser("eve")) == LAST
     # Where nobody logs in, an administrator guards nothing.
-    machine.give(c.DeclareAuthentication("a", False))
+    machine.put_back(c.DeclareAuthentication("a", False))
     assert code(machine, c.DropUser("eve")) == ""
 
 
@@ -57,20 +57,20 @@ def test_the_first_release_has_the_same_effect_on_its_level() -> None:
 
 def test_adding_or_removing_a_node_does_not_disable_authentication() -> None:
     machine = cluster("a")
-    machine.give(c.DeclareAuthentication("a", True))
+    machine.put_back(c.DeclareAuthentication("a", True))
     assert machine.state.authentication.required
-    machine.give(c.CreateDataNode("b", "b:8086", "b:8088"))
-    machine.give(c.DeclareAuthentication("b", False))
+    machine.put_back(c.CreateDataNode("b", "b:8086", "b:8088"))
+    machine.put_back(c.DeclareAuthentication("b", False))
     assert machine.state.authentication.required
     assert "b:8088" in authentication.problems(machine.state)[0]
     # Nor does the removal of the only node that is configured with care.
-    machine.give(c.DropDataNode(1, force=True))
-    machine.give(c.DeclareAuthentication("b", False))
+    machine.put_back(c.DropDataNode(1, force=True))
+    machine.put_back(c.DeclareAuthentication("b", False))
     assert machine.state.authentication.required
     assert "again after a restart with true" in authentication.problems(machine.state)[0]
-    machine.give(c.DeclareAuthentication("b", True))
+    machine.put_back(c.DeclareAuthentication("b", True))
     assert authentication.problems(machine.state) == []
-    machine.give(c.DeclareAuthentication("b", False))
+    machine.put_back(c.DeclareAuthentication("b", False))
     assert not machine.state.authentication.required
     assert decode_state(encode_state(machine.state)) == machine.state
 
@@ -78,16 +78,16 @@ def test_adding_or_removing_a_node_does_not_disable_authentication() -> None:
 def test_nodes_that_differ_are_named_and_lock_nobody_out() -> None:
     machine = cluster("a", "b", "c")
     for name, enabled in (("a", True), ("b", False), ("c", True)):
-        machine.give(c.DeclareAuthentication(name, enabled))
+        machine.put_back(c.DeclareAuthentication(name, enabled))
     assert not machine.state.authentication.required
     (problem,) = authentication.problems(machine.state)
     assert "b:8088" in problem
     assert "auth-enabled = true" in problem
     # The node in question leaves: the others have it on, and say so again.
     assert authentication.is_declared(machine.state, "a", enabled=True)
-    machine.give(c.DropDataNode(2, force=True))
+    machine.put_back(c.DropDataNode(2, force=True))
     assert not authentication.is_declared(machine.state, "a", enabled=True)
-    machine.give(c.DeclareAuthentication("a", True))
+    machine.put_back(c.DeclareAuthentication("a", True))
     assert machine.state.authentication.required
     assert authentication.is_declared(machine.state, "a", enabled=True)
 
@@ -95,8 +95,8 @@ def test_nodes_that_differ_are_named_and_lock_nobody_out() -> None:
 def test_authentication_is_disabled_at_every_node_or_not_at_all() -> None:
     machine = cluster("a", "b")
     for name in "ab":
-        machine.give(c.DeclareAuthentication(name, True))
-    machine.give(c.DeclareAuthentication("a", False))
+        machine.put_back(c.DeclareAuthentication(name, True))
+    machine.put_back(c.DeclareAuthentication("a", False))
     assert machine.state.authentication.required
-    machine.give(c.DeclareAuthentication("b", False))
+    machine.put_back(c.DeclareAuthentication("b", False))
     assert not machine.state.authentication.required

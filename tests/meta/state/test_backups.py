@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dsdbd.meta.state import BackupRun, DataNode, MetaState
-from dsdbd.meta.state.backups import Candidate, last_backup, may_begin, problems
+from dsdbd.meta.state.backups import Candidate, last_backup, may_start_backup, problems
 
 HOUR_NS = 3_600 * 10**9
 DAY_NS = 24 * HOUR_NS
@@ -17,12 +17,12 @@ def begins_after(run: BackupRun, uuid: str, *, is_away: bool = False) -> float |
     node = Candidate(uuid, "/backup", DAY_NS, 0)
     hours = (half / 2 for half in range(2 * 7 * 24))
     return next(
-        (at for at in hours if may_begin(run, node, run.begun_ns + int(at * HOUR_NS) + 1, is_away=is_away)), None
+        (at for at in hours if may_start_backup(run, node, run.begun_ns + int(at * HOUR_NS) + 1, is_away=is_away)), None
     )
 
 
 def test_the_node_of_the_last_good_one_goes_first() -> None:
-    assert may_begin(None, Candidate("b", "/backup", DAY_NS, 0), 0, is_away=False)
+    assert may_start_backup(None, Candidate("b", "/backup", DAY_NS, 0), 0, is_away=False)
     assert begins_after(GOOD, "a") == 24
     assert begins_after(GOOD, "b") == 24.5
 
@@ -34,10 +34,10 @@ def test_a_node_that_failed_lets_the_others_try_first() -> None:
 
 def test_a_restart_with_better_settings_is_tried_at_once() -> None:
     again = Candidate("a", "/backup", DAY_NS, FAILED.ended_ns + 1)
-    assert may_begin(FAILED, again, FAILED.ended_ns + 2, is_away=False)
-    assert not may_begin(FAILED, again._replace(uuid="b"), FAILED.ended_ns + 2, is_away=False)
-    assert not may_begin(GOOD, again, GOOD.ended_ns + 2, is_away=False)
-    assert may_begin(GOOD, again._replace(destination="/other"), GOOD.ended_ns + 2, is_away=False)
+    assert may_start_backup(FAILED, again, FAILED.ended_ns + 2, is_away=False)
+    assert not may_start_backup(FAILED, again._replace(uuid="b"), FAILED.ended_ns + 2, is_away=False)
+    assert not may_start_backup(GOOD, again, GOOD.ended_ns + 2, is_away=False)
+    assert may_start_backup(GOOD, again._replace(destination="/other"), GOOD.ended_ns + 2, is_away=False)
 
 
 def test_only_the_end_of_a_process_or_node_ends_a_backup_that_is_under_way() -> None:

@@ -71,10 +71,10 @@ def test_a_long_message_is_refused_before_it_arrives() -> None:
     reader.feed(b"Q" + struct.pack(">I", MAX_LOGIN_BYTES + 1))
     with pytest.raises(ProtocolViolation):
         reader.take()
-    reader.trust()
+    reader.mark_authenticated()
     assert reader.take() is None
     reader = MessageReader()
-    reader.trust()
+    reader.mark_authenticated()
     reader.feed(b"Q" + struct.pack(">I", MAX_SQL_MESSAGE_BYTES + 1))
     with pytest.raises(ProtocolViolation):
         reader.take()

@@ -19,12 +19,12 @@ from dsdbd.pgsql.statements.commands import (
     End,
     FetchRows,
     Ignored,
-    Question,
-    Refused,
+    Query,
     ResetAll,
     Savepoint,
     SetConfig,
     Show,
+    Unsupported,
 )
 from dsdbd.pgsql.values.copy import CopyFormat
 from tests.helpers.examples import examples
@@ -37,12 +37,12 @@ CSV = CopyFormat("csv", ",", "")
     [
         ("", []),
         (" ;; -- nothing", []),
-        ("select 1", [Question("select 1")]),
-        ("(select 1) union select 2", [Question("(select 1) union select 2")]),
-        ("select ';' ;SELECT 2", [Question("select ';' "), Question("SELECT 2", 12)]),
-        ("/* a /* ; */ */ select $$;$$", [Question("select $$;$$", 16)]),
-        ('select ";" -- ;\n, a$b$, 1', [Question('select ";" -- ;\n, a$b$, 1')]),
-        (r"select e'\';', fe';'", [Question(r"select e'\';', fe';'")]),
+        ("select 1", [Query("select 1")]),
+        ("(select 1) union select 2", [Query("(select 1) union select 2")]),
+        ("select ';' ;SELECT 2", [Query("select ';' "), Query("SELECT 2", 12)]),
+        ("/* a /* ; */ */ select $$;$$", [Query("select $$;$$", 16)]),
+        ('select ";" -- ;\n, a$b$, 1', [Query('select ";" -- ;\n, a$b$, 1')]),
+        (r"select e'\';', fe';'", [Query(r"select e'\';', fe';'")]),
         ("BEGIN", [Begin()]),
         ("start transaction isolation level serializable, read only, not deferrable", [Begin()]),
         ("/* c */ commit", [End(is_rollback=False)]),
@@ -66,7 +66,7 @@ CSV = CopyFormat("csv", ",", "")
             "select 1, pg_catalog.set_config(lower('A'), $1, false) as b from t",
             [
                 SetConfig(
-                    Question("select 1,  CAST(lower('A') AS text), CAST($1 AS text), CAST(false AS boolean) from t"),
+                    Query("select 1,  CAST(lower('A') AS text), CAST($1 AS text), CAST(false AS boolean) from t"),
                     ("b",),
                 )
             ],
@@ -78,38 +78,38 @@ CSV = CopyFormat("csv", ",", "")
         ("reset timezone", [Assignment("timezone", tag="RESET")]),
         ("reset all", [ResetAll()]),
         ("discard all", [ResetAll(forgets=True)]),
-        ("show time zone", [Show("timezone", Question("show time zone"))]),
+        ("show time zone", [Show("timezone", Query("show time zone"))]),
         (
             "show transaction isolation level",
-            [Show("transaction_isolation", Question("show transaction isolation level"))],
+            [Show("transaction_isolation", Query("show transaction isolation level"))],
         ),
-        ("show tables", [Show("tables", Question("show tables"))]),
-        ("show all tables", [Question("show all tables")]),
+        ("show tables", [Show("tables", Query("show tables"))]),
+        ("show all tables", [Query("show all tables")]),
         ("deallocate prepare a", [Deallocate("a")]),
         ("deallocate all", [Deallocate(None)]),
         (
             "declare c no scroll cursor with hold for select 1",
-            [DeclareCursor("c", Question("select 1", 41), is_held=True)],
+            [DeclareCursor("c", Query("select 1", 41), is_held=True)],
         ),
         ("fetch forward 10 from c; fetch next in c", [FetchRows("c", 10), FetchRows("c", 1)]),
         ("move all from c", [FetchRows("c", None, is_move=True)]),
         ("close all", [CloseCursor(None)]),
         ("listen x; unlisten *", [Ignored("LISTEN"), Ignored("UNLISTEN")]),
-        ("copy (select (1)) to stdout", [CopyOut(Question("select (1)", 6), CopyFormat())]),
-        ("copy a.b (c, d) to stdout binary", [CopyOut(Question("SELECT c, d FROM a.b", 5), CopyFormat("binary"))]),
+        ("copy (select (1)) to stdout", [CopyOut(Query("select (1)", 6), CopyFormat())]),
+        ("copy a.b (c, d) to stdout binary", [CopyOut(Query("SELECT c, d FROM a.b", 5), CopyFormat("binary"))]),
         (
             "copy t to stdout csv header",
-            [CopyOut(Question("SELECT * FROM t", 5), CopyFormat("csv", ",", "", has_header=True))],
+            [CopyOut(Query("SELECT * FROM t", 5), CopyFormat("csv", ",", "", has_header=True))],
         ),
         (
             "copy t to stdout with (format 'csv', delimiter ';', force_quote (a, b), header false)",
-            [CopyOut(Question("SELECT * FROM t", 5), CopyFormat("csv", ";", "", quoted=frozenset("ab")))],
+            [CopyOut(Query("SELECT * FROM t", 5), CopyFormat("csv", ";", "", quoted=frozenset("ab")))],
         ),
-        ("copy t from stdin", [Refused("COPY FROM")]),
-        ("copy t to '/tmp/t'", [Refused("COPY TO a file", writes=False)]),
-        ("insert into t values (1)", [Refused("INSERT")]),
-        ("create table t (a int)", [Refused("CREATE")]),
-        ("notify x", [Refused("NOTIFY", writes=False)]),
+        ("copy t from stdin", [Unsupported("COPY FROM")]),
+        ("copy t to '/tmp/t'", [Unsupported("COPY TO a file", writes=False)]),
+        ("insert into t values (1)", [Unsupported("INSERT")]),
+        ("create table t (a int)", [Unsupported("CREATE")]),
+        ("notify x", [Unsupported("NOTIFY", writes=False)]),
     ],
 )
 def test_statements(text: str, expected: list[Command]) -> None:
@@ -164,7 +164,7 @@ def test_any_text_is_divided_or_refused(text: str) -> None:
     except PgsqlError as error:
         assert error.position <= len(text) + 1
     else:
-        questions = [one for one in found if isinstance(one, Question)]
+        questions = [one for one in found if isinstance(one, Query)]
         assert all(text[one.offset :].startswith(one.text) for one in questions)
 
 

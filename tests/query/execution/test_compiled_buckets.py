@@ -73,7 +73,7 @@ def test_kernel_equals_numpy(monkeypatch, seed):
             for module in (aggregate_scan, fill):
                 monkeypatch.setattr(module, "compiled_buckets", compiled)
                 monkeypatch.setattr(module, "IS_COMPILED", compiled is not None)
-            monkeypatch.setattr(groups, "_FEW_SERIES", few_series)
+            monkeypatch.setattr(groups, "_MAX_SERIES_WITHOUT_ARROW", few_series)
             results.append(json_answer(text, nodes, 100 * SECOND_NS))
         assert same_json(*results), text
     assert used["aggregate"] > 100 and used["lay_out"] > 40, used

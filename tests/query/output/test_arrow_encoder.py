@@ -11,7 +11,7 @@ from hypothesis import given
 
 from dsdbd.model.columns import Column
 from dsdbd.model.field_type import FieldType
-from dsdbd.query import AnswerPart, ArrowDocument, SeriesRows
+from dsdbd.query import ArrowDocument, ResultPart, SeriesRows
 from tests.query.output.test_documents import Drawn, answers, rows_of
 
 if TYPE_CHECKING:
@@ -25,7 +25,7 @@ def streams_of(body: bytes) -> Iterator[Any]:
         yield pa.ipc.open_stream(source).read_all()
 
 
-def encoded(*statements: list[AnswerPart]) -> bytes:
+def encoded(*statements: list[ResultPart]) -> bytes:
     document = ArrowDocument()
     pieces = []
     for number, parts in enumerate(statements):
@@ -56,7 +56,7 @@ def test_a_column_says_what_it_is_and_keeps_its_type() -> None:
         Column(FieldType.BOOLEAN, np.array([True, False])),
     )
     rows = SeriesRows("m", {"host": "a", "rack": ""}, ("time", "host", "i", "b"), data, timezone="Europe/Berlin")
-    (table,) = streams_of(encoded([AnswerPart([rows])]))
+    (table,) = streams_of(encoded([ResultPart([rows])]))
     roles = [field.metadata[b"dsdb.role"].decode() for field in table.schema]
     assert list(zip(roles, table.schema.names, strict=True)) == [
         ("measurement", "name"),
@@ -77,7 +77,7 @@ def test_a_column_says_what_it_is_and_keeps_its_type() -> None:
 
 def test_a_statement_has_a_stream_of_its_own_and_one_more_where_columns_change() -> None:
     one, two = rows_of("m", None, 0, 2), rows_of("m", {"h": "x"}, 0, 3)
-    tables = list(streams_of(encoded([AnswerPart([one, two])], [], [AnswerPart([one])])))
+    tables = list(streams_of(encoded([ResultPart([one, two])], [], [ResultPart([one])])))
     assert [(table.schema.metadata[b"dsdb.statement_id"], table.num_rows) for table in tables] == [
         (b"0", 2),
         (b"0", 3),
@@ -88,7 +88,7 @@ def test_a_statement_has_a_stream_of_its_own_and_one_more_where_columns_change()
 
 def test_rows_after_a_mark_are_discarded() -> None:
     document = ArrowDocument()
-    rows = AnswerPart([rows_of("m", None, 1, 2)])
+    rows = ResultPart([rows_of("m", None, 1, 2)])
     first = [document.begin(0), *document.part(rows), document.end(), document.begin(1)]
     document.mark()
     list(document.part(rows))

@@ -13,7 +13,7 @@ from dsdbd.model.field_type import FieldType
 from dsdbd.model.timestamps import format_rfc3339nano
 from dsdbd.query import SeriesBlock, SeriesRows
 from dsdbd.query.output import json_encoder
-from dsdbd.query.output.cells import float_text, json_string
+from dsdbd.query.output.cells import format_float, json_string
 from dsdbd.query.tables.column_ops import dictionary_column
 from dsdbd.query.tables.groups import GroupSet
 
@@ -47,7 +47,7 @@ _INTS = st.integers(-(1 << 63), (1 << 63) - 1)
 @example([0.0, -0.0, 1e15, 1e15 - 1, 999999999999999.9, 1e-4, 9.999e-5, 1e21, 1e20, 5e-324, 0.1, 3.0])
 def test_floats_have_the_text_of_go(values: list[float]) -> None:
     column = Column(FieldType.FLOAT, np.array(values, dtype=np.float64))
-    assert encode_rows((column,), None, None).decode() == ",".join(f"[{float_text(value)}]" for value in values)
+    assert encode_rows((column,), None, None).decode() == ",".join(f"[{format_float(value)}]" for value in values)
 
 
 @given(st.lists(st.one_of(_TEXTS, st.none()), max_size=8))
@@ -135,7 +135,7 @@ def test_pieces_join_to_the_whole(monkeypatch: pytest.MonkeyPatch, most_bytes: i
     data = (Column(FieldType.INTEGER, times), Column(FieldType.FLOAT, times / 7), texts)
     block = SeriesBlock(groups, numbers, starts, ("host",), ("time", "f", "s"), data)
     whole = both(block, None)
-    monkeypatch.setattr(json_encoder, "_PIECE_BYTES", most_bytes)
+    monkeypatch.setattr(json_encoder, "_CHUNK_BYTES", most_bytes)
     pieces = list(json_encoder.encode_series(block, None))
     assert b"".join(pieces) == whole and len(pieces) > 1
 

@@ -17,11 +17,11 @@ from dsdbd.limits import ENCODE_ROWS
 from dsdbd.model.columns import Column
 from dsdbd.model.field_type import FieldType
 from dsdbd.query import (
-    AnswerPart,
     Chunker,
     CsvDocument,
     Indenter,
     JsonDocument,
+    ResultPart,
     SeriesBlock,
     SeriesRows,
     StatementResult,
@@ -64,7 +64,7 @@ def block_of(parts: Sequence[SeriesRows]) -> SeriesBlock:
 
 
 @st.composite
-def answers(draw: st.DrawFn) -> tuple[list[SeriesRows], list[AnswerPart]]:
+def answers(draw: st.DrawFn) -> tuple[list[SeriesRows], list[ResultPart]]:
     """Series, and the same divided into parts at any rows, some parts as blocks."""
     grouped = draw(st.booleans())
     sizes = draw(st.lists(st.integers(1, 30), max_size=6))
@@ -72,14 +72,14 @@ def answers(draw: st.DrawFn) -> tuple[list[SeriesRows], list[AnswerPart]]:
         rows_of(f"m{number // 3}" if grouped else f"m{number}", {"h": f"v{number}"} if grouped else None, 7, size)
         for number, size in enumerate(sizes)
     ]
-    parts: list[AnswerPart] = []
+    parts: list[ResultPart] = []
     now: list[SeriesRows] = []
     continues = False
 
     def cut(*, inside: bool) -> None:
         nonlocal now, continues
         as_block = grouped and now and draw(st.booleans())
-        parts.append(AnswerPart([block_of(now)] if as_block else now, continues=continues))
+        parts.append(ResultPart([block_of(now)] if as_block else now, continues=continues))
         now, continues = [], inside
 
     for rows in whole:
@@ -95,7 +95,7 @@ def answers(draw: st.DrawFn) -> tuple[list[SeriesRows], list[AnswerPart]]:
     return whole, parts
 
 
-Drawn = tuple[list[SeriesRows], list[AnswerPart]]
+Drawn = tuple[list[SeriesRows], list[ResultPart]]
 EPOCHS = st.sampled_from((None, "ns", "ms"))
 MESSAGES = (("warning", "old"),)
 
@@ -154,12 +154,12 @@ def test_chunks(drawn: Drawn, size: int) -> None:
 
 @pytest.mark.parametrize("document", [JsonDocument(epoch="ns"), CsvDocument(epoch="ns")])
 def test_rows_after_a_mark_are_discarded(document: JsonDocument | CsvDocument) -> None:
-    first = [document.begin(0), *document.part(AnswerPart([rows_of("m", None, 1, 2)])), document.end()]
+    first = [document.begin(0), *document.part(ResultPart([rows_of("m", None, 1, 2)])), document.end()]
     opening = document.begin(1)
     document.mark()
-    thrown = list(document.part(AnswerPart([rows_of("n", None, 1, 2)])))
+    thrown = list(document.part(ResultPart([rows_of("n", None, 1, 2)])))
     document.back()
-    again = list(document.part(AnswerPart([rows_of("n", None, 1, 2)])))
+    again = list(document.part(ResultPart([rows_of("n", None, 1, 2)])))
     assert thrown == again
     document.back()
     text = b"".join([*first, opening, document.end("failed"), document.close()])
@@ -181,8 +181,8 @@ def test_a_series_with_many_rows_says_partial() -> None:
     ]
     first, second = (block_of([half]) for half in halves)
     document = JsonDocument(epoch="ns")
-    text = document.begin(0) + b"".join(document.part(AnswerPart([block.series(0, cut), first])))
-    text += b"".join(document.part(AnswerPart([second, block.series(cut + 1, len(sizes)), shown], continues=True)))
+    text = document.begin(0) + b"".join(document.part(ResultPart([block.series(0, cut), first])))
+    text += b"".join(document.part(ResultPart([second, block.series(cut + 1, len(sizes)), shown], continues=True)))
     series = json.loads(text + document.end() + document.close())["results"][0]["series"]
     assert [len(one["values"]) for one in series] == [*sizes, 10_500]
     assert [one.get("partial", False) for one in series] == [False, True, False, False, True, False, False]
@@ -199,14 +199,14 @@ def test_a_json_document_can_be_closed_after_any_text(kind, timezone):
     series = [rows_of("m", {"h": f"v{number}"}, 0, size) for number, size in enumerate(sizes)]
     block = replace(block_of(series), timezone=timezone)
     parts = [
-        AnswerPart(
+        ResultPart(
             {
                 "rows": [replace(rows, timezone=timezone) for rows in series],
                 "block": [block],
                 "interleaved": InterleavedSeries({0: block}, [(0, 0, 2), (0, 2, 5)]),
             }[kind]
         ),
-        AnswerPart([replace(rows_of("m", {"h": "v4"}, sizes[-1], 2 * ENCODE_ROWS), timezone=timezone)], continues=True),
+        ResultPart([replace(rows_of("m", {"h": "v4"}, sizes[-1], 2 * ENCODE_ROWS), timezone=timezone)], continues=True),
     ]
 
     def rows_after(count):

@@ -18,8 +18,8 @@ from dsdbd.model.columns import Column
 from dsdbd.model.field_type import FieldType
 from dsdbd.model.timestamps import format_rfc3339nano
 from dsdbd.query import (
-    AnswerPart,
     Chunker,
+    ResultPart,
     SeriesBlock,
     SeriesRows,
     StatementResult,
@@ -29,7 +29,7 @@ from dsdbd.query import (
     show_finish,
 )
 from dsdbd.query.execution.wire_format import decode_parts
-from dsdbd.query.output.cells import float_parts, float_text, float_texts, json_string
+from dsdbd.query.output.cells import float_parts, format_float, format_floats, json_string
 from dsdbd.query.output.float_digits import shortest_digits
 from dsdbd.query.output.text_matrix import Part, integer_parts, join_rows, rfc3339_parts
 from dsdbd.query.tables.column_ops import decode_dictionary, dictionary_column
@@ -86,7 +86,7 @@ def test_text_equals_that_of_influxd(tmp_path: Path) -> None:
 
 def chunked(rows: Sequence[SeriesRows], size: int) -> list[StatementResult]:
     chunker = Chunker(0, (), size)
-    return [*chunker.part(AnswerPart(rows)), *chunker.end()]
+    return [*chunker.part(ResultPart(rows)), *chunker.end()]
 
 
 def lines(parts: list[Part], rows: int) -> list[str]:
@@ -105,7 +105,7 @@ def test_floats_parse_back_and_only_extreme_ones_have_exponents(values: list[flo
         assert math.copysign(1, float(text)) == math.copysign(1, value)
         assert ("e" in text) == (value != 0 and not 1e-6 <= abs(value) < 1e21)
         assert not text.endswith(".0")
-        assert text == float_text(value)
+        assert text == format_float(value)
     for value, text in zip(values, lines(float_parts(np.array(values), exponents=False), len(values)), strict=True):
         assert float(text) == value
         assert "e" not in text
@@ -260,6 +260,6 @@ def test_block_equals_its_series_encoded_separately(
 
 def test_infinite_values_are_null_in_json_and_named_in_csv() -> None:
     values = np.array([1.5, math.inf, -math.inf])
-    assert float_texts(values).to_pylist() == ["1.5", "null", "null"]
-    assert [float_text(value) for value in values.tolist()] == ["1.5", "null", "null"]
-    assert float_texts(values, exponents=False).to_pylist() == ["1.5", "+Inf", "-Inf"]
+    assert format_floats(values).to_pylist() == ["1.5", "null", "null"]
+    assert [format_float(value) for value in values.tolist()] == ["1.5", "null", "null"]
+    assert format_floats(values, exponents=False).to_pylist() == ["1.5", "+Inf", "-Inf"]

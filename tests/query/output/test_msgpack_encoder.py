@@ -15,7 +15,7 @@ from hypothesis import strategies as st
 from dsdbd.errors import RequestError
 from dsdbd.model.columns import Column
 from dsdbd.model.field_type import FieldType
-from dsdbd.query import AnswerPart, MsgpackDocument, SeriesRows, StatementResult
+from dsdbd.query import MsgpackDocument, ResultPart, SeriesRows, StatementResult
 from dsdbd.query.output.msgpack_encoder import encode_results_msgpack
 
 INT64 = st.integers(-(2**63) + 2, 2**63 - 2)
@@ -70,7 +70,7 @@ def test_parts_of_one_series_are_joined(parts: list[list[tuple[Any, ...]]]) -> N
     document = MsgpackDocument(epoch=None)
     document.begin(0)
     for number, rows in enumerate(parts):
-        list(document.part(AnswerPart([series(rows, partial=number == len(parts) - 1)], continues=number > 0)))
+        list(document.part(ResultPart([series(rows, partial=number == len(parts) - 1)], continues=number > 0)))
     document.end()
     (found,) = decoded(document.pieces())["results"][0]["series"]
     assert found["values"] == [list(row) for rows in parts for row in rows]
@@ -83,7 +83,7 @@ def test_lengths_of_arrays(count: int) -> None:
     rows = SeriesRows("m", None, ("time", "i"), (times, times))
     document = MsgpackDocument(epoch="ns")
     document.begin(0)
-    steps = list(document.part(AnswerPart([rows])))
+    steps = list(document.part(ResultPart([rows])))
     document.end(partial=True)
     found = decoded(document.pieces())["results"][0]
     assert found["series"][0]["values"] == [[number, number] for number in range(count)]
@@ -96,7 +96,7 @@ def test_rows_of_a_failed_statement_are_discarded() -> None:
     for number, error in enumerate([None, "it failed", None]):
         document.begin(number)
         document.mark()
-        list(document.part(AnswerPart([series([(1, 1.5, 2, True, "x")])])))
+        list(document.part(ResultPart([series([(1, 1.5, 2, True, "x")])])))
         if error is not None:
             document.back()
         document.end(error)
@@ -109,7 +109,7 @@ def test_rows_of_a_failed_statement_are_discarded() -> None:
 def test_an_answer_that_grows_too_large_is_refused() -> None:
     document = MsgpackDocument(epoch=None, most_bytes=10_000)
     document.begin(0)
-    part = AnswerPart([series([(1, 1.5, 2, True, "x" * 100)] * 50)])
+    part = ResultPart([series([(1, 1.5, 2, True, "x" * 100)] * 50)])
     list(document.part(part))
     with pytest.raises(RequestError, match="chunked=true"):
         list(document.part(part))

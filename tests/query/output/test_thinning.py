@@ -15,7 +15,7 @@ from msgspec.structs import replace
 from dsdbd.model.columns import Column
 from dsdbd.model.field_type import FieldType
 from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
-from dsdbd.query import AnswerPart, SeriesBlock, SeriesRows, SeriesThinner
+from dsdbd.query import ResultPart, SeriesBlock, SeriesDownsampler, SeriesRows
 from dsdbd.query.tables.groups import GroupSet
 from dsdbd.query.tables.series_rows import slice_columns
 
@@ -70,7 +70,7 @@ def answers(draw: st.DrawFn) -> tuple[list[FieldType], list[Cells]]:
 
 
 @st.composite
-def divided(draw: st.DrawFn, block: SeriesBlock) -> list[AnswerPart]:
+def divided(draw: st.DrawFn, block: SeriesBlock) -> list[ResultPart]:
     """The block, divided into parts at any rows."""
     cuts = sorted(draw(st.sets(st.integers(1, max(len(block) - 1, 1)), max_size=12)) | {0, len(block)})
     parts = []
@@ -80,12 +80,12 @@ def divided(draw: st.DrawFn, block: SeriesBlock) -> list[AnswerPart]:
         starts = np.maximum(block.starts[first:last] - start, 0)
         data = slice_columns(block.data, start, stop)
         part = replace(block, group=block.group[first:last], starts=starts, data=data)
-        parts.append(AnswerPart([part], continues=start not in block.starts.tolist()))
+        parts.append(ResultPart([part], continues=start not in block.starts.tolist()))
     return parts
 
 
-def thinned(parts: list[AnswerPart], most: int) -> tuple[list[Cells], bool]:
-    thinner = SeriesThinner(most)
+def thinned(parts: list[ResultPart], most: int) -> tuple[list[Cells], bool]:
+    thinner = SeriesDownsampler(most)
     found = [rows for part in parts for rows in thinner.part(part)] + thinner.end()
     names = [rows.tags for block in found if isinstance(block, SeriesBlock) for rows in block]
     assert names == [{"h": f"{number:02}"} for number in range(len(names))]
@@ -148,13 +148,13 @@ def test_a_long_series_is_held_in_bounded_memory(step: int) -> None:
     values = np.sin(times / 10**14)
     values[123_456] = 7
     one = block_of([FieldType.FLOAT], [[[0, 0.0]]])
-    thinner = SeriesThinner(most)
+    thinner = SeriesDownsampler(most)
     for start in range(0, len(times), size):
         data = (
             Column(FieldType.INTEGER, times[start : start + size]),
             Column(FieldType.FLOAT, values[start : start + size]),
         )
-        assert thinner.part(AnswerPart([replace(one, data=data)], continues=start > 0)) == []
+        assert thinner.part(ResultPart([replace(one, data=data)], continues=start > 0)) == []
         assert sum(map(len, thinner._held)) <= 8 * most
     (rows,) = thinner.end()
     assert most // 2 < len(rows) <= most
@@ -165,10 +165,10 @@ def test_a_long_series_is_held_in_bounded_memory(step: int) -> None:
 def test_short_series_and_tables_stay_as_they_are() -> None:
     block = block_of([FieldType.INTEGER, FieldType.STRING], [[[n, n, "a"] for n in range(9)]] * 3)
     table = SeriesRows("", None, ("name",), (Column(FieldType.STRING, pa.array(["d"] * 90)),), time_column=None)
-    thinner = SeriesThinner(9)
-    assert thinner.part(AnswerPart([block])) == []
-    (first,) = thinner.part(AnswerPart([])) or thinner.end()
+    thinner = SeriesDownsampler(9)
+    assert thinner.part(ResultPart([block])) == []
+    (first,) = thinner.part(ResultPart([])) or thinner.end()
     assert first is block
-    assert thinner.part(AnswerPart([table])) == [table]
+    assert thinner.part(ResultPart([table])) == [table]
     assert thinner.end() == []
     assert not thinner.has_thinned

@@ -13,7 +13,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from dsdbd.influxql.ast import Select
-from dsdbd.model.scan import Edge, Extent, Piece, ScanRequest
+from dsdbd.model.scan import Edge, Extent, ScanChunk, ScanRequest
 from dsdbd.query import (
     Fetch,
     PartialResult,
@@ -50,14 +50,14 @@ class CountedRowsShard(MemoryShard):
         super().__init__(rows, shard_id)
         self.rows_returned = 0
 
-    def scan(self, request: ScanRequest) -> Iterator[Piece]:
+    def scan(self, request: ScanRequest) -> Iterator[ScanChunk]:
         for whole in super().scan(request):
             piece = whole if request.edge is None else limit_piece(whole, request.edge, request.fields)
             self.rows_returned += len(piece)
             yield piece
 
 
-def limit_piece(piece: Piece, edge: Edge, fields: Sequence[str]) -> Piece:
+def limit_piece(piece: ScanChunk, edge: Edge, fields: Sequence[str]) -> ScanChunk:
     """The rows of a piece that the edge hint requests; only rows with a value count."""
     selected: list[int] = []
     starts = []
@@ -75,7 +75,7 @@ def limit_piece(piece: Piece, edge: Edge, fields: Sequence[str]) -> Piece:
         selected += sorted(rows_of_run)
     rows_kept = np.array(selected, dtype=np.int64)
     columns_selected = {name: column.take(rows_kept) for name, column in piece.fields.items()}
-    return Piece(piece.series, piece.run_series, np.array(starts), piece.time_ns[rows_kept], columns_selected)
+    return ScanChunk(piece.series, piece.run_series, np.array(starts), piece.time_ns[rows_kept], columns_selected)
 
 
 @dataclass

@@ -16,7 +16,7 @@ from hypothesis import strategies as st
 from dsdbd.errors import CorruptData
 from dsdbd.model.field_type import FieldType
 from dsdbd.model.predicate import TagPredicate
-from dsdbd.model.scan import MeasurementSummary, Piece, ScanRequest, SeriesSet
+from dsdbd.model.scan import MeasurementSummary, ScanChunk, ScanRequest, SeriesSet
 from dsdbd.model.series import Series, parse_key
 from dsdbd.query import show_finish, show_partial
 from dsdbd.query.cancel import QueryCancelled
@@ -57,7 +57,7 @@ class IndexedShard:
         index = self.indexes.get(measurement, SeriesIndex())
         return index.subset(measurement, index.select(predicate))
 
-    def scan(self, request: ScanRequest) -> Iterator[Piece]:
+    def scan(self, request: ScanRequest) -> Iterator[ScanChunk]:
         yield from ()
 
 

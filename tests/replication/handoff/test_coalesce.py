@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 from dsdbd.model.columns import Batch
 from dsdbd.model.encoding.batch_codec import decode_batch, encode_batch
 from dsdbd.model.samples import count_rows
-from dsdbd.replication.handoff.coalesce import MOST_BYTES, MOST_REQUESTS, merge_hints
+from dsdbd.replication.handoff.coalesce import MAX_CONCURRENT_REQUESTS, MAX_MERGED_RECORD_BYTES, merge_hints
 from dsdbd.storage import Record, RecordKind, ShardKey
 from tests.helpers.examples import examples
 from tests.storage.storage_model import make_batch, make_points, open_store, rows_of
@@ -73,7 +73,7 @@ def test_merged_hints_make_the_same_replica(
 )
 def test_every_hint_is_in_one_request_for_its_shard(those: list[tuple[int, str]], most: int) -> None:
     small = encode_batch(make_batch(7, [("h1", 1, {"i": 1})]))
-    payloads = {"small": small, "large": bytes(MOST_BYTES + 1), "bad": b"no batch", "delete": small}
+    payloads = {"small": small, "large": bytes(MAX_MERGED_RECORD_BYTES + 1), "bad": b"no batch", "delete": small}
     records = [
         hint(payloads[what], shard, RecordKind.DELETE if what == "delete" else RecordKind.WRITE)
         for shard, what in those
@@ -81,8 +81,8 @@ def test_every_hint_is_in_one_request_for_its_shard(those: list[tuple[int, str]]
     requests = merge_hints(records, most)
     places = sorted(place for request in requests for place in request.places)
     assert places == list(range(len(places))), "the first ones, without a gap"
-    assert len(places) <= most and len(requests) <= MOST_REQUESTS and bool(places) == bool(records)
-    assert len(places) == min(most, len(records)) or len(requests) == MOST_REQUESTS
+    assert len(places) <= most and len(requests) <= MAX_CONCURRENT_REQUESTS and bool(places) == bool(records)
+    assert len(places) == min(most, len(records)) or len(requests) == MAX_CONCURRENT_REQUESTS
     for request in requests:
         assert {records[place].key for place in request.places} == {request.record.key}
         if len(request.places) == 1:

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 import pytest
 from aiohttp import web
 
-from dsdbd.errors import DSDBError, NodeRemoved, SecretRefused
+from dsdbd.errors import DSDBError, NodeRemoved, SecretRejected
 from dsdbd.limits import LATE_BATCH_NS
 from dsdbd.meta.state import DataNode, Shard
 from dsdbd.replication.handoff.service import HintedHandoff
@@ -66,7 +66,7 @@ async def with_server(
 def test_a_node_excluded_from_the_cluster_keeps_its_hints(tmp_path: Path) -> None:
     async def use(handoff: HintedHandoff) -> None:
         target = handoff._targets[2]
-        for refused in (SecretRefused, NodeRemoved) * 10:
+        for refused in (SecretRejected, NodeRemoved) * 10:
             with pytest.raises(refused):
                 await handoff._deliver_batch(target)
         assert await handoff._deliver_batch(target) == len(b"firstsecond") and target.queue.empty

@@ -11,14 +11,14 @@ from typing import Any
 from msgspec.structs import replace
 
 from dsdbd.cluster.local_node import LocalNode
-from dsdbd.cluster.membership.messages import ProbeAnswer
+from dsdbd.cluster.membership.messages import ProbeResponse
 from dsdbd.cluster.membership.messages import encode as encode_json
 from dsdbd.cluster.rpc.channel import PeerUnreachable
 from dsdbd.cluster.rpc.message_codec import decode_request, encode
 from dsdbd.errors import ShardUnavailable
 from dsdbd.meta.state import DataNode, MetaNode, MetaState, Shard, lookups
 from dsdbd.replication.repair.coordinator_crash import CrashedCoordinators
-from dsdbd.replication.repair.messages import RECENT_WRITES_PATH, Range, RecentWritesAnswer, RecentWritesRequest
+from dsdbd.replication.repair.messages import RECENT_WRITES_PATH, Range, RecentWritesRequest, RecentWritesResponse
 from tests.helpers.lone_node import lone_node, services_of, state_of
 
 OTHERS = tuple(DataNode(number, str(number) * 32, f"b:{number}", f"c:{number}") for number in (2, 3, 4))
@@ -37,7 +37,7 @@ class Process:
         self.looks += 1
         if self.started_ns is None:
             raise PeerUnreachable(f"cannot reach {address}", sent=False, refused=True)
-        return encode_json(ProbeAnswer(self.uuid, 0, serves=True, started_ns=self.started_ns))
+        return encode_json(ProbeResponse(self.uuid, 0, serves=True, started_ns=self.started_ns))
 
     async def probed(self, times: int) -> None:
         looks = self.looks
@@ -104,7 +104,7 @@ class Owners:
         assert asked.ago_s > 10
         if number in self.silent:
             raise PeerUnreachable(f"cannot reach {address}", sent=False)
-        return encode(RecentWritesAnswer(1, self.recent.get(number, [])))
+        return encode(RecentWritesResponse(1, self.recent.get(number, [])))
 
     async def pull(self, place: lookups.ShardPlace, from_node: int, part: Range) -> None:
         await self.go.wait()

@@ -19,9 +19,9 @@ from dsdbd.replication.handoff.messages import encode_delete_hint
 from dsdbd.replication.repair.messages import (
     DIGESTS_PATH,
     SUMMARIES_PATH,
-    DigestsAnswer,
-    SummariesAnswer,
+    DigestsResponse,
     SummariesRequest,
+    SummariesResponse,
     Summary,
 )
 from dsdbd.replication.repair.service import AntiEntropy
@@ -45,13 +45,13 @@ class Equal:
 
     async def call(self, _address: str, _method: str, path: str, body: bytes, **_: Any) -> bytes:
         if path == DIGESTS_PATH:
-            return encode(DigestsAnswer([]))
+            return encode(DigestsResponse([]))
         assert path == SUMMARIES_PATH
         ((shard_id, below),) = decode_request(body, SummariesRequest).shards
         self.asked.append(below)
         glance = await self._repair.digest_server.totals(self._node.shards.all()[shard_id], below)
         self.meanwhile()
-        return encode(SummariesAnswer([Summary(shard_id, glance.total, glance.tombstones)]))
+        return encode(SummariesResponse([Summary(shard_id, glance.total, glance.tombstones)]))
 
 
 def comparing(tmp_path: Path, act: Callable[[Services, AntiEntropy, Equal], Any]) -> None:

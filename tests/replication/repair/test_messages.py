@@ -11,9 +11,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from dsdbd.cluster.rpc.client import ErrorBody
-from dsdbd.cluster.rpc.message_codec import decode_answer, decode_request, encode
+from dsdbd.cluster.rpc.message_codec import decode_request, decode_response, encode
 from dsdbd.errors import DiskFull, RequestError, ShardUnavailable
-from dsdbd.replication.repair.messages import CompleteRequest, DigestsRequest, SummariesAnswer, decode_digest_request
+from dsdbd.replication.repair.messages import CompleteRequest, DigestsRequest, SummariesResponse, decode_digest_request
 from dsdbd.replication.repair.puller import frames
 
 if TYPE_CHECKING:
@@ -71,4 +71,4 @@ def test_invalid_requests_and_answers_are_refused() -> None:
     with pytest.raises(RequestError, match="format 2 cannot be compared"):
         decode_digest_request(encode(DigestsRequest(0, 1, {}, 0, format=2)), DigestsRequest)
     with pytest.raises(ShardUnavailable, match=r"^peer:1 answers what cannot be decoded"):
-        decode_answer(b"", SummariesAnswer, "peer:1")
+        decode_response(b"", SummariesResponse, "peer:1")

@@ -12,8 +12,8 @@ from dsdbd.replication.repair.comparison import tombstone_id
 from dsdbd.replication.repair.schedule import (
     COST_SHARE,
     HANDOFF_TURNS,
+    LOW_PRIORITY_INTERVAL_FACTOR,
     MAX_VERSION,
-    SELDOM,
     ComparisonResult,
     RepairSchedule,
 )
@@ -61,7 +61,7 @@ def test_shards_with_figures_of_nodes_are_compared_seldom_but_at_once_after_a_su
     plan.record_result((1, 3), EQUAL, 0.0)
     plan.record_result((2, 3), EQUAL, 0.0)
     assert plan.due(10.0) == {3: [1]}
-    assert plan.due(10.0 * SELDOM) == {3: [1, 2]}
+    assert plan.due(10.0 * LOW_PRIORITY_INTERVAL_FACTOR) == {3: [1, 2]}
     plan.suspect(20.0, node=3)
     assert plan.due(20.0) == {3: [1, 2]}
     plan.record_result((2, 3), MORE, 20.0)
@@ -150,7 +150,7 @@ def test_a_replica_that_refused_writes_is_not_clean_and_compared_soon_but_not_fo
     plan, pair = schedule({1: [3], 2: [3]}), (1, 3)
     for shard in (1, 2):
         plan.record_result((shard, 3), EQUAL, 0.0)
-    plan.suspect_refusing(1, 5.0)
+    plan.suspect_after_failed_write(1, 5.0)
     assert (plan.is_clean(1), plan.is_clean(2)) == (False, True)
     assert plan.due(5.9) == {} and plan.due(6.0) == {3: [1]}
     looks = 0
@@ -159,14 +159,14 @@ def test_a_replica_that_refused_writes_is_not_clean_and_compared_soon_but_not_fo
         if 1 in plan.due(now_s).get(3, []):
             looks += 1
             before = plan.suspicions(pair)
-            plan.suspect_refusing(1, now_s)
+            plan.suspect_after_failed_write(1, now_s)
             plan.record_result(pair, EQUAL._replace(suspicions=before), now_s)
-        plan.suspect_refusing(1, now_s)
+        plan.suspect_after_failed_write(1, now_s)
         assert not plan.is_clean(1)
     assert 2 <= looks <= 7, "refusals that go on do not make it compare without a pause"
     plan.record_result(pair, EQUAL._replace(suspicions=plan.suspicions(pair)), 40.0)
     assert plan.is_clean(1)
-    plan.suspect_refusing(9, 41.0)  # another node's
+    plan.suspect_after_failed_write(9, 41.0)  # another node's
 
 
 def test_tombstones_are_settled_once_every_owner_has_them() -> None:

@@ -10,12 +10,12 @@ from pathlib import Path
 import pytest
 from aiohttp import web
 
-from dsdbd.cluster.rpc.message_codec import decode_answer, encode
+from dsdbd.cluster.rpc.message_codec import decode_response, encode
 from dsdbd.coordinator.services import Services
 from dsdbd.errors import ShardUnavailable, Unavailable
 from dsdbd.meta.state import DataNode, Shard
 from dsdbd.replication.handoff.messages import encode_delete_hint
-from dsdbd.replication.repair.messages import DIGESTS_PATH, CompleteRequest, SummariesAnswer, SummariesRequest
+from dsdbd.replication.repair.messages import DIGESTS_PATH, CompleteRequest, SummariesRequest, SummariesResponse
 from dsdbd.replication.repair.shard_sync import ShardSync
 from dsdbd.storage import ShardKey, Store
 from dsdbd.storage.blocks.tombstone import Tombstone, encode_tombstones
@@ -56,14 +56,14 @@ def services_with(store: Store, directory: Path) -> Services:
 
 
 def test_an_unreadable_shard_delays_no_other(store: Store, tmp_path: Path) -> None:
-    async def ask() -> SummariesAnswer:
+    async def ask() -> SummariesResponse:
         services = services_with(store, tmp_path)
         repair = services.repair
         try:
             with pytest.raises(ShardUnavailable, match="shard 8 of this node cannot be read"):
                 await repair.digest_server.totals(services.node.shards.all()[8], 0)
             body = encode(SummariesRequest(5, 2, [(number, 0) for number in SHARDS]))
-            return decode_answer(await repair.digest_server.summaries(body), SummariesAnswer, "a")
+            return decode_response(await repair.digest_server.summaries(body), SummariesResponse, "a")
         finally:
             repair.digest_server.close()
 

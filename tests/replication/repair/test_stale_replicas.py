@@ -69,7 +69,7 @@ def test_tombstones_are_kept_while_a_former_owner_may_come_back(tmp_path: Path) 
 
         async def settled() -> int:
             async with asyncio.TaskGroup() as group:
-                repair._begin_rounds(group)
+                repair._start_rounds(group)
             return repair.settled_tombstone_version(7)
 
         try:

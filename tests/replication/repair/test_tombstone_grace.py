@@ -6,7 +6,7 @@ import asyncio
 from pathlib import Path
 from typing import Any
 
-from dsdbd.cluster.membership.messages import ProbeAnswer, encode
+from dsdbd.cluster.membership.messages import ProbeResponse, encode
 from dsdbd.cluster.rpc.channel import PeerUnreachable
 from dsdbd.limits import LATE_BATCH_NS
 from dsdbd.meta.state.meta_state import DataNode, MetaNode, MetaState
@@ -32,7 +32,7 @@ class Others:
         told = self.kept_for_s["data" if one is DATA else "meta"]
         if told is None:
             raise PeerUnreachable(f"cannot reach {address}", sent=False)
-        return encode(ProbeAnswer(one.uuid, 0, serves=True, kept_for_s=told))
+        return encode(ProbeResponse(one.uuid, 0, serves=True, kept_for_s=told))
 
 
 def late_with(tmp_path: Path, others: Others, state: MetaState) -> tuple[int, int]:

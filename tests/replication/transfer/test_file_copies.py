@@ -15,18 +15,18 @@ import numpy as np
 import pytest
 from aiohttp import web
 
-from dsdbd.cluster.load.background_threads import gentle_threads
+from dsdbd.cluster.load.background_threads import low_priority_executor
 from dsdbd.cluster.rpc.channel import PeerUnreachable
 from dsdbd.cluster.rpc.client import PeerClient
 from dsdbd.cluster.rpc.message_codec import decode_request, encode
 from dsdbd.errors import CorruptData
 from dsdbd.model.digest import CELLS, Grid, TimeRanges
 from dsdbd.replication.transfer import file_client
-from dsdbd.replication.transfer.file_server import file_pieces
+from dsdbd.replication.transfer.file_server import file_chunks
 from dsdbd.replication.transfer.messages import FileEntry, new_digest, sums_of, wire_sums
 from dsdbd.replication.transfer.receiver import _adopt as adopt_file
 from dsdbd.replication.transfer.workspace import WORK_DIR, Workspace, remove_leftovers
-from dsdbd.storage.segment.file_digest import DIGEST_BYTES, PIECE_BYTES, FileSums, digest_of_file
+from dsdbd.storage.segment.file_digest import DIGEST_BYTES, FILE_CHUNK_BYTES, FileSums, digest_of_file
 from dsdbd.system.tls.link_security import LinkSecurity
 from tests.storage.storage_model import KEY, open_store, put
 
@@ -34,7 +34,7 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator
     from pathlib import Path
 
-SIZE = 2 * PIECE_BYTES + 12_345
+SIZE = 2 * FILE_CHUNK_BYTES + 12_345
 ENTRY = FileEntry("cpu", "00000001.parquet", SIZE, 1)
 
 
@@ -60,7 +60,7 @@ class Owner:
         response.content_length = SIZE - offset + DIGEST_BYTES
         await response.prepare(request)
         left, self._breaks_after = self._breaks_after, None
-        async with contextlib.aclosing(file_pieces(self._path, SIZE, offset)) as pieces:
+        async with contextlib.aclosing(file_chunks(self._path, SIZE, offset)) as pieces:
             async for piece in pieces:
                 if left == 0:
                     assert request.transport is not None
@@ -111,7 +111,7 @@ def test_an_interrupted_copy_continues_where_it_was(original: Path, tmp_path: Pa
     with pytest.raises(PeerUnreachable):
         asyncio.run(copy(owner, target))
     had = target.stat().st_size
-    assert had >= PIECE_BYTES
+    assert had >= FILE_CHUNK_BYTES
     assert asyncio.run(copy(owner, target)) == SIZE - had + DIGEST_BYTES
     assert owner.offsets == [0, had]
     assert target.read_bytes() == original.read_bytes()
@@ -183,14 +183,14 @@ def test_the_digest_of_a_file_is_of_its_bytes_and_not_of_how_they_are_cut(origin
             at += step
         return digest.digest()
 
-    wanted = digest_of(whole, 3 * PIECE_BYTES)
+    wanted = digest_of(whole, 3 * FILE_CHUNK_BYTES)
     assert len(wanted) == DIGEST_BYTES
-    assert {digest_of(whole, most) for most in (5_000, PIECE_BYTES, 3 * PIECE_BYTES)} == {wanted}
-    swapped = whole[PIECE_BYTES : 2 * PIECE_BYTES] + whole[:PIECE_BYTES] + whole[2 * PIECE_BYTES :]
-    others = [swapped, whole[:-1], whole + b"\0", whole[: 2 * PIECE_BYTES], whole[:99] + b"\0" + whole[100:], b""]
-    found = {digest_of(other, PIECE_BYTES) for other in others}
+    assert {digest_of(whole, most) for most in (5_000, FILE_CHUNK_BYTES, 3 * FILE_CHUNK_BYTES)} == {wanted}
+    swapped = whole[FILE_CHUNK_BYTES : 2 * FILE_CHUNK_BYTES] + whole[:FILE_CHUNK_BYTES] + whole[2 * FILE_CHUNK_BYTES :]
+    others = [swapped, whole[:-1], whole + b"\0", whole[: 2 * FILE_CHUNK_BYTES], whole[:99] + b"\0" + whole[100:], b""]
+    found = {digest_of(other, FILE_CHUNK_BYTES) for other in others}
     assert len(found) == len(others) and wanted not in found
-    assert digest_of(b"\0" * PIECE_BYTES, 9_000) != digest_of(b"\0" * (PIECE_BYTES + 1), 9_000)
+    assert digest_of(b"\0" * FILE_CHUNK_BYTES, 9_000) != digest_of(b"\0" * (FILE_CHUNK_BYTES + 1), 9_000)
 
 
 def test_only_partial_files_of_unwanted_copies_are_removed(tmp_path: Path) -> None:
@@ -270,7 +270,7 @@ def test_a_cancelled_copy_leaves_no_thread_waiting_for_its_owner(tmp_path: Path)
 
 
 def test_an_owner_that_stops_sending_counts_as_unreachable(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(file_client, "_SILENCE_S", 0.2)
+    monkeypatch.setattr(file_client, "_IDLE_TIMEOUT_S", 0.2)
 
     async def act() -> None:
         owner = Silent()
@@ -286,7 +286,7 @@ def test_an_owner_that_stops_sending_counts_as_unreachable(tmp_path: Path, monke
 
 
 def test_threads_for_copies_have_low_priority() -> None:
-    with gentle_threads(1, "some") as threads:
+    with low_priority_executor(1, "some") as threads:
         theirs, name = threads.submit(
             lambda: (os.getpriority(os.PRIO_PROCESS, threading.get_native_id()), threading.current_thread().name)
         ).result()

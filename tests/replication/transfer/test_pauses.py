@@ -6,7 +6,7 @@ import pytest
 
 from dsdbd.errors import RequestError
 from dsdbd.meta.state import Shard
-from dsdbd.replication.transfer.pauses import only_here, pause_s, time_left
+from dsdbd.replication.transfer.pauses import pause_s, time_left, unreadable_shards_warning
 from tests.helpers.lone_node import state_of
 
 
@@ -26,6 +26,6 @@ def test_the_rest_of_a_pause_is_short_to_read(seconds: float, text: str) -> None
 
 def test_shards_are_named_that_nobody_else_can_serve() -> None:
     state = state_of(Shard(1, (1,)), Shard(2, (1, 2)), Shard(3, (1, 2, 3)), Shard(4, (2, 3)))
-    assert "shards 1:" in only_here(state, 1, ())
-    assert "shards 1, 2:" in only_here(state, 1, (2,))
-    assert only_here(state, 3, ()) == ""
+    assert "shards 1:" in unreadable_shards_warning(state, 1, ())
+    assert "shards 1, 2:" in unreadable_shards_warning(state, 1, (2,))
+    assert unreadable_shards_warning(state, 3, ()) == ""

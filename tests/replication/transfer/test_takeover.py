@@ -196,7 +196,7 @@ def test_a_removed_former_owner_is_not_waited_for(tmp_path: Path) -> None:
 
 
 def test_a_former_owner_that_fails_for_long_is_not_waited_for(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(takeover, "_FORMER_OWNER_TIMEOUT_S", 0.05)
+    monkeypatch.setattr(takeover, "_PREVIOUS_OWNER_TIMEOUT_S", 0.05)
 
     async def act(moment: Moment) -> None:
         moment.pulls.let.set()
@@ -213,7 +213,7 @@ def test_writes_that_a_majority_may_have_confirmed_are_waited_for(
 ) -> None:
     """Two of three owners may have confirmed a write at quorum: after a sync with one of the three it may be
     missing."""
-    monkeypatch.setattr(takeover, "_FORMER_OWNER_TIMEOUT_S", 0.05)
+    monkeypatch.setattr(takeover, "_PREVIOUS_OWNER_TIMEOUT_S", 0.05)
     taking = Shard(7, (2, 3, 4), (IncomingCopy(1, 2),))
     nodes = (*OTHERS, DataNode(4, "4" * 32, "127.0.0.1:1", "127.0.0.4:1"))
 

@@ -19,22 +19,22 @@ def cluster(nodes: int, replica_n: int | None, groups: int = 2) -> Machine:
     machine = Machine()
     for number in range(nodes):
         join(machine, number)
-    machine.give(c.CreateDatabase("d", c.PolicySpec(replica_n=replica_n, shard_group_duration_ns=HOUR_NS)))
-    assert machine.give(c.CreateShardGroups("d", "autogen", tuple(hour * HOUR_NS for hour in range(groups)))).ok
+    machine.put_back(c.CreateDatabase("d", c.PolicySpec(replica_n=replica_n, shard_group_duration_ns=HOUR_NS)))
+    assert machine.put_back(c.CreateShardGroups("d", "autogen", tuple(hour * HOUR_NS for hour in range(groups)))).ok
     return machine
 
 
 def join(machine: Machine, number: int) -> None:
-    assert machine.give(c.CreateDataNode(f"n{number}", f"n{number}:1", f"n{number}:2")).ok
+    assert machine.put_back(c.CreateDataNode(f"n{number}", f"n{number}:1", f"n{number}:2")).ok
 
 
 def test_automatic_numbers_are_behind_when_a_node_joins_until_the_cap():
     machine = cluster(1, None)
-    machine.give(c.CreateDatabase("_internal"))
+    machine.put_back(c.CreateDatabase("_internal"))
     due = []
     for number in range(1, 5):
         due.append(replica_counts.replication_to_raise(machine.state, 3))
-        machine.give(due[-1] or c.RaiseReplication(3))
+        machine.put_back(due[-1] or c.RaiseReplication(3))
         join(machine, number)
     assert due == [None, c.RaiseReplication(3), c.RaiseReplication(3), None]
     assert replica_counts.replication_to_raise(machine.state, 0) == c.RaiseReplication(0)
@@ -43,12 +43,12 @@ def test_automatic_numbers_are_behind_when_a_node_joins_until_the_cap():
 
 def test_the_nodes_own_figures_get_copies_once_all_nodes_know_that():
     machine = cluster(1, 1)
-    machine.give(c.CreateDatabase("_internal"))
+    machine.put_back(c.CreateDatabase("_internal"))
     join(machine, 1)
     assert replica_counts.replication_to_raise(machine.state, 3) is None
-    machine.give(c.RaiseFeatureLevel(1))
+    machine.put_back(c.RaiseFeatureLevel(1))
     assert replica_counts.replication_to_raise(machine.state, 3) == c.RaiseReplication(3)
-    machine.give(c.RaiseReplication(3))
+    machine.put_back(c.RaiseReplication(3))
     assert replica_counts.replication_to_raise(machine.state, 3) is None
 
 
@@ -60,28 +60,28 @@ def test_stated_numbers_are_never_behind():
 
 def test_copies_are_missing_after_a_raise_until_they_are_ordered():
     machine = cluster(2, 1)
-    assert not replica_counts.has_missing_copies(machine.state, ())
-    machine.give(c.UpdateRetentionPolicy("d", "autogen", replica_n=3))
-    assert replica_counts.has_missing_copies(machine.state, ())
+    assert not replica_counts.has_missing_replicas(machine.state, ())
+    machine.put_back(c.UpdateRetentionPolicy("d", "autogen", replica_n=3))
+    assert replica_counts.has_missing_replicas(machine.state, ())
     moves = tuple(c.ShardMove(place.shard.id, 3 - place.shard.owners[0]) for place in lookups.all_shards(machine.state))
-    assert machine.give(c.BeginMoves(moves[:-1])).ok
-    assert replica_counts.has_missing_copies(machine.state, ())
-    assert machine.give(c.BeginMoves(moves[-1:])).ok
+    assert machine.put_back(c.BeginMoves(moves[:-1])).ok
+    assert replica_counts.has_missing_replicas(machine.state, ())
+    assert machine.put_back(c.BeginMoves(moves[-1:])).ok
     # Three copies are asked for, two nodes are there.
-    assert not replica_counts.has_missing_copies(machine.state, ())
+    assert not replica_counts.has_missing_replicas(machine.state, ())
 
 
 def test_copies_are_missing_while_a_lost_or_draining_node_is_an_owner():
     machine = cluster(3, 2)
-    assert not replica_counts.has_missing_copies(machine.state, ())
-    assert replica_counts.has_missing_copies(machine.state, (2,))
-    machine.give(c.SetDraining(2, draining=True))
-    assert replica_counts.has_missing_copies(machine.state, ())
+    assert not replica_counts.has_missing_replicas(machine.state, ())
+    assert replica_counts.has_missing_replicas(machine.state, (2,))
+    machine.put_back(c.SetDraining(2, draining=True))
+    assert replica_counts.has_missing_replicas(machine.state, ())
     for place in lookups.shards_owned(machine.state, 2):
         free = ({1, 3} - {*place.shard.owners}).pop()
-        assert machine.give(c.BeginMoves((c.ShardMove(place.shard.id, free, 2),))).ok
-    assert not replica_counts.has_missing_copies(machine.state, ())
-    assert not replica_counts.has_missing_copies(machine.state, (2,))
+        assert machine.put_back(c.BeginMoves((c.ShardMove(place.shard.id, free, 2),))).ok
+    assert not replica_counts.has_missing_replicas(machine.state, ())
+    assert not replica_counts.has_missing_replicas(machine.state, (2,))
     assert replica_counts.dead_receivers(machine.state, (2,)) == []
     assert replica_counts.dead_receivers(machine.state, (1, 2)) == [1]
 
@@ -89,20 +89,20 @@ def test_copies_are_missing_while_a_lost_or_draining_node_is_an_owner():
 def test_no_copy_is_missing_where_no_node_could_take_it():
     """A node of three is gone for good: there is nobody to ask until another one joins."""
     machine = cluster(3, 3)
-    assert not replica_counts.has_missing_copies(machine.state, (2,))
-    machine.give(c.SetDraining(2, draining=True))
-    assert not replica_counts.has_missing_copies(machine.state, ())
+    assert not replica_counts.has_missing_replicas(machine.state, (2,))
+    machine.put_back(c.SetDraining(2, draining=True))
+    assert not replica_counts.has_missing_replicas(machine.state, ())
     join(machine, 3)
-    assert replica_counts.has_missing_copies(machine.state, (2,))
-    assert not replica_counts.has_missing_copies(machine.state, (2, 4))
+    assert replica_counts.has_missing_replicas(machine.state, (2,))
+    assert not replica_counts.has_missing_replicas(machine.state, (2, 4))
 
 
 def test_a_draining_owner_drops_a_surplus_replica():
     machine = cluster(3, 3)
-    machine.give(c.SetDraining(2, draining=True))
-    assert not replica_counts.has_missing_copies(machine.state, ())
-    machine.give(c.UpdateRetentionPolicy("d", "autogen", replica_n=2))
-    assert replica_counts.has_missing_copies(machine.state, ())
+    machine.put_back(c.SetDraining(2, draining=True))
+    assert not replica_counts.has_missing_replicas(machine.state, ())
+    machine.put_back(c.UpdateRetentionPolicy("d", "autogen", replica_n=2))
+    assert replica_counts.has_missing_replicas(machine.state, ())
 
 
 @given(st.integers(1, 5), st.integers(1, 4), st.sets(st.integers(1, 6)), st.sets(st.integers(1, 6)), st.booleans())
@@ -112,33 +112,33 @@ def test_a_plan_is_made_only_where_it_finds_work(nodes, replica_n, gone, drainin
         join(machine, nodes)
     known = {node.id for node in machine.state.data_nodes}
     for node_id in draining & known:
-        machine.give(c.SetDraining(node_id, draining=True))
+        machine.put_back(c.SetDraining(node_id, draining=True))
     plan = move_plans.plan_restore(machine.state, {}, gone, gone)
     if plan.moves or plan.removals:
-        assert replica_counts.has_missing_copies(machine.state, gone)
+        assert replica_counts.has_missing_replicas(machine.state, gone)
 
 
 def test_replicas_under_way_are_bounded():
     machine = cluster(2, 1, groups=40)
-    assert replica_counts.room_for_moves(machine.state, ()) == 2 * RESTORES_PER_NODE
-    assert replica_counts.room_for_moves(machine.state, (2,)) == RESTORES_PER_NODE
+    assert replica_counts.free_transfer_slots(machine.state, ()) == 2 * RESTORES_PER_NODE
+    assert replica_counts.free_transfer_slots(machine.state, (2,)) == RESTORES_PER_NODE
     moves = [c.ShardMove(place.shard.id, 3 - place.shard.owners[0]) for place in lookups.all_shards(machine.state)]
-    machine.give(c.BeginMoves(tuple(moves[:3])))
-    assert replica_counts.room_for_moves(machine.state, ()) == 2 * RESTORES_PER_NODE - 3
-    machine.give(c.BeginMoves(tuple(moves[3:30])))
-    assert replica_counts.room_for_moves(machine.state, ()) == 0
+    machine.put_back(c.BeginMoves(tuple(moves[:3])))
+    assert replica_counts.free_transfer_slots(machine.state, ()) == 2 * RESTORES_PER_NODE - 3
+    machine.put_back(c.BeginMoves(tuple(moves[3:30])))
+    assert replica_counts.free_transfer_slots(machine.state, ()) == 0
 
 
 def test_a_lowered_replication_factor_leaves_surplus_replicas():
     machine = cluster(3, 3)
-    assert not replica_counts.has_surplus_copies(machine.state, (1, 2, 3))
-    machine.give(c.UpdateRetentionPolicy("d", "autogen", replica_n=2))
-    assert replica_counts.has_surplus_copies(machine.state, (1, 2, 3))
-    assert not replica_counts.has_surplus_copies(machine.state, (1, 3))
+    assert not replica_counts.has_surplus_replicas(machine.state, (1, 2, 3))
+    machine.put_back(c.UpdateRetentionPolicy("d", "autogen", replica_n=2))
+    assert replica_counts.has_surplus_replicas(machine.state, (1, 2, 3))
+    assert not replica_counts.has_surplus_replicas(machine.state, (1, 3))
 
 
 def test_many_small_copies_are_assigned_at_once():
-    assert replica_counts.next_copies([1 << 30] * 50, 4) == 4
-    assert replica_counts.next_copies([1 << 20] * 50, 4) == 40
-    assert replica_counts.next_copies([1 << 20] * 9, 4) == 9
-    assert replica_counts.next_copies([1 << 20] * 50, 0) == 0
+    assert replica_counts.transfers_to_assign([1 << 30] * 50, 4) == 4
+    assert replica_counts.transfers_to_assign([1 << 20] * 50, 4) == 40
+    assert replica_counts.transfers_to_assign([1 << 20] * 9, 4) == 9
+    assert replica_counts.transfers_to_assign([1 << 20] * 50, 0) == 0

@@ -4,7 +4,7 @@ import re
 from pathlib import Path
 
 from dsdbd.sql.catalog import TableInfo, relations
-from dsdbd.sql.catalog.contents import OF_SESSION, OF_TABLES
+from dsdbd.sql.catalog.contents import SESSION_RELATIONS, TABLE_RELATIONS
 from dsdbd.sql.catalog.definitions import definitions
 from dsdbd.sql.catalog.fixed import FIXED
 from dsdbd.sql.catalog.names import FIRST_OID, object_oids
@@ -21,7 +21,7 @@ def test_every_relation_has_the_columns_of_postgresql() -> None:
 
 
 def test_relations_that_need_no_tables_are_the_same_without_them() -> None:
-    others = [name for name in (*FIXED, *OF_SESSION) if name not in OF_TABLES]
+    others = [name for name in (*FIXED, *SESSION_RELATIONS) if name not in TABLE_RELATIONS]
     given = [f"{definitions()[name].schema}.{name}" if name in definitions() else name for name in others]
     with_tables = relations(given, "telegraf", ["telegraf"], TABLES, ["anna"])
     assert with_tables == relations(given, "telegraf", ["telegraf"], (), ["anna"])
@@ -57,5 +57,5 @@ def test_the_manual_names_the_relations_that_have_rows() -> None:
     table = manual.partition("| Relation | Rows |")[2].partition("\n\n")[0]
     named = {name for row in table.splitlines()[2:] for name in re.findall(r"`([\w.]+)`", row.split("|")[1])}
     assert {name.rpartition(".")[2] for name in named} == {
-        name for name in (*FIXED, *OF_SESSION) if not name.startswith("dsdb_")
+        name for name in (*FIXED, *SESSION_RELATIONS) if not name.startswith("dsdb_")
     }

@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from dsdbd.limits import MAX_CATALOG_EXPRESSION
+from dsdbd.limits import MAX_CATALOG_EXPRESSION_CHARS
 from dsdbd.sql.answer import SqlError
 from dsdbd.sql.catalog import is_catalog_statement, translate
 from dsdbd.sql.catalog.tokens import tokens_of
@@ -148,7 +148,7 @@ def test_a_list_of_numbers_or_names_may_be_a_parameter(server: Asker) -> None:
 def test_a_deep_expression_does_not_grow_without_end(part: str) -> None:
     text = f"SELECT pg_catalog.version(), {part * 10_000}'a'{')' * 10_000}"
     try:
-        assert len(translate(text, "telegraf", "anna").text) < 2 * MAX_CATALOG_EXPRESSION
+        assert len(translate(text, "telegraf", "anna").text) < 2 * MAX_CATALOG_EXPRESSION_CHARS
     except SqlError as error:
         assert "too long" in str(error)
 

@@ -6,7 +6,7 @@ import pytest
 from dsdbd.meta.state import MetaState
 from dsdbd.meta.state.meta_state import Database, RetentionPolicy
 from dsdbd.sql.answer import SqlError, SqlSession
-from dsdbd.sql.execution.names import default_schema, places_of
+from dsdbd.sql.execution.names import default_schema, locations_of
 
 POLICY = RetentionPolicy(name="", duration_ns=0, shard_group_duration_ns=0, replica_n=1)
 
@@ -26,7 +26,7 @@ STATE = MetaState(databases={one.name: one for one in DATABASES})
 
 def places(qualifier, **session):
     client = SqlSession(may_read=lambda name: name != "secret", database="telegraf", **session)
-    return [f"{place.database}.{place.policy}" for place in places_of(STATE, client, qualifier)]
+    return [f"{place.database}.{place.policy}" for place in locations_of(STATE, client, qualifier)]
 
 
 @pytest.mark.parametrize(

@@ -51,7 +51,7 @@ def test_much_memory_of_quiet_shards_is_flushed_soon(tmp_path: Path, monkeypatch
     shards, settings = store.shards(), StoreSettings(flush_age_s=60.0)
     now_s = time.monotonic() + 6.0
     assert not flusher.shards_to_flush(shards, settings, now_s)
-    monkeypatch.setattr(flusher, "_QUIET_BYTES", sum(shard.head_bytes for shard in shards) - 1)
+    monkeypatch.setattr(flusher, "_IDLE_FLUSH_THRESHOLD_BYTES", sum(shard.head_bytes for shard in shards) - 1)
     assert set(flusher.shards_to_flush(shards, settings, now_s)) == set(shards)
     assert shards[1].state.head is not None
     shards[1].state.head.written_s = now_s

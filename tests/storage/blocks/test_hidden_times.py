@@ -6,7 +6,7 @@ import numpy as np
 from hypothesis import given
 from hypothesis import strategies as st
 
-from dsdbd.storage.blocks.hidden_times import NOTHING, HiddenTimes
+from dsdbd.storage.blocks.hidden_times import NOT_DELETED, DeletedRanges
 
 LEAST, GREATEST = -(1 << 63), (1 << 63) - 1
 times = st.integers(-5, 15) | st.sampled_from([LEAST, LEAST + 1, GREATEST - 1, GREATEST])
@@ -17,12 +17,12 @@ ranges = st.lists(st.tuples(times, times, st.integers(1, 9)).map(lambda one: (*s
 def test_each_time_has_the_greatest_version_of_its_ranges(
     many: list[tuple[int, int, int]], one: int, other: int
 ) -> None:
-    hidden = HiddenTimes(*zip(*many, strict=True))
+    hidden = DeletedRanges(*zip(*many, strict=True))
     every = [*range(-6, 17), LEAST, LEAST + 1, GREATEST - 1, GREATEST]
-    expected = [max((version for low, high, version in many if low <= at <= high), default=NOTHING) for at in every]
+    expected = [max((version for low, high, version in many if low <= at <= high), default=NOT_DELETED) for at in every]
     assert hidden.versions_at(np.array(every)).tolist() == expected
     low, high = sorted((one, other))
     meets = any(first <= high and last >= low for first, last, _ in many)
-    assert hidden.meets(np.array([low]), np.array([high])).tolist() == [meets]
+    assert hidden.overlaps(np.array([low]), np.array([high])).tolist() == [meets]
     if low >= -6 and high <= 16:
-        assert hidden.least_version(low, high) == min(expected[low + 6 : high + 7])
+        assert hidden.min_version(low, high) == min(expected[low + 6 : high + 7])

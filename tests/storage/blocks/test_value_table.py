@@ -55,7 +55,7 @@ def test_the_newest_value_of_each_field_series_and_time_is_left(written: list) -
             known = expected.get((field, series, time))
             if value is not None and (known is None or version >= known[0]):
                 expected[field, series, time] = version, value
-    table = concat_values([table_of(numbers, rows) for rows in written]).in_order().without_unused_texts()
+    table = concat_values([table_of(numbers, rows) for rows in written]).in_order().without_unused_strings()
     assert len(table) == len(expected)
     assert len(table.starts()) == len({one[:2] for one in expected})
     found = {}

@@ -26,7 +26,7 @@ from dsdbd.model.predicate import TagEquals, TagMatches, matches
 from dsdbd.storage import Replica
 from dsdbd.storage.blocks.tombstone import Tombstone
 from dsdbd.storage.digest import export, versioned_rows
-from dsdbd.storage.measurement.head_table import READER_ROWS
+from dsdbd.storage.measurement.head_table import MAX_READER_MERGE_ROWS
 from tests.helpers.examples import examples
 from tests.storage.storage_model import MAX_NS, MIN_NS, Row, make_points, make_shard, rows_of, scan, series_of
 
@@ -143,7 +143,7 @@ class Copy:
         elif name == "purge":
             self.shard.purge(1 << 62)
         elif name == "sort":
-            self.shard.state.sort_new_rows("m", READER_ROWS)
+            self.shard.state.sort_new_rows("m", MAX_READER_MERGE_ROWS)
         elif name:
             getattr(self.shard, name)()
 
@@ -163,10 +163,10 @@ class Copy:
 def pieces_of(rows: int) -> Iterator[None]:
     """Rows are read and exported in pieces of about ``rows`` rows."""
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(versioned_rows, "_LEAST_ROWS", 1)
-        patch.setattr(versioned_rows, "_PIECE_ROWS", rows)
-        patch.setattr(versioned_rows, "_TEXT_ROWS", rows)
-        patch.setattr(export, "PIECE_BYTES", 40 * rows)
+        patch.setattr(versioned_rows, "_MIN_BATCH_ROWS", 1)
+        patch.setattr(versioned_rows, "_MAX_BATCH_ROWS", rows)
+        patch.setattr(versioned_rows, "_MAX_STRING_BATCH_ROWS", rows)
+        patch.setattr(export, "EXPORT_BATCH_BYTES", 40 * rows)
         yield
 
 

@@ -46,7 +46,7 @@ def test_digests_do_not_depend_on_how_many_are_asked_for(
     found = []
     for least in (0, 1 << 30):
         with pytest.MonkeyPatch.context() as patch:
-            patch.setattr(replicas, "_MANY", least)
+            patch.setattr(replicas, "_MIN_MEASUREMENTS_FOR_BULK_DIGEST", least)
             grids = [replica.digests(**one) for one in chosen]
         found.append(
             [{name: (g.places.tolist(), g.sums.tolist(), g.total) for name, g in one.items()} for one in grids]

@@ -24,7 +24,7 @@ from dsdbd.query import show_finish, show_partial
 from dsdbd.query.tables.series_rows import iterate_series
 from dsdbd.storage import CatalogReader, Shard, ShardKey, ShardSet, ShardSpan, Store
 from dsdbd.storage.blocks.tombstone import Tombstone
-from dsdbd.storage.index.hash_table import STEP
+from dsdbd.storage.index.hash_table import INDEX_BATCH_SIZE
 from dsdbd.storage.live_catalog.cache import LiveCatalogs
 from dsdbd.storage.live_catalog.reader import MAX_LISTED_STRINGS
 from dsdbd.storage.nonblocking import WouldBlock, nonblocking
@@ -334,7 +334,7 @@ def test_tags_are_listed_without_the_index_after_a_restart(tmp_path: Path, count
 @pytest.mark.parametrize("in_background", [True, False])
 def test_only_background_indexing_yields_to_show(tmp_path: Path, in_background: bool) -> None:
     shard = make_shard(tmp_path, pytest.fail)
-    insert(shard, make_batch(1, [(f"h{number}", WIDTH, {"f": 1.0}) for number in range(STEP + 1)]))
+    insert(shard, make_batch(1, [(f"h{number}", WIDTH, {"f": 1.0}) for number in range(INDEX_BATCH_SIZE + 1)]))
     shard.flush()
     polls: list[None] = []
 
@@ -345,7 +345,7 @@ def test_only_background_indexing_yields_to_show(tmp_path: Path, in_background: 
     resources = ShardResources(StoreSettings(), ColumnCache(1 << 20), pytest.fail, is_listing=is_listing)
     state = Shard(key_of(1), tmp_path, resources).state
     state.number_all_series((lambda: False) if in_background else None)
-    assert state.catalog.series_count == STEP + 1, "a SHOW that never ends does not prevent indexing"
+    assert state.catalog.series_count == INDEX_BATCH_SIZE + 1, "a SHOW that never ends does not prevent indexing"
     assert (len(polls) > 1) == in_background
 
 

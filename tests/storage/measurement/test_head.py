@@ -19,7 +19,7 @@ from dsdbd.storage.catalog.sample_values import field_numbers, values_of
 from dsdbd.storage.catalog.series_catalog import CatalogEntry, SeriesCatalog
 from dsdbd.storage.measurement import head_values
 from dsdbd.storage.measurement.head import Head
-from dsdbd.storage.measurement.head_table import READER_ROWS, HeadTable, mergeable, segment_rows
+from dsdbd.storage.measurement.head_table import MAX_READER_MERGE_ROWS, HeadTable, mergeable, segment_rows
 from dsdbd.storage.measurement.memory_block import MemoryBlock
 from dsdbd.storage.measurement.shard_series import ShardSeries
 from tests.helpers.examples import examples
@@ -58,8 +58,8 @@ def test_rows_can_be_sorted_at_any_time(written: list, seals: list[bool]) -> Non
         versions = np.full(len(points), version, dtype=np.int64)
         parts.append(Rows(index.numbers(points.series)[points.series_index], points.time_ns, versions, points.fields))
         if seal:
-            table.sort_new_rows(lock, changes.append, READER_ROWS)
-    table.sort_new_rows(lock, changes.append, READER_ROWS)
+            table.sort_new_rows(lock, changes.append, MAX_READER_MERGE_ROWS)
+    table.sort_new_rows(lock, changes.append, MAX_READER_MERGE_ROWS)
     blocks = table.snapshot()
     assert not table.has_new_rows and sum(changes) == table.size_bytes == held_bytes(blocks)
     ranks = np.arange(index.count, dtype=np.int64)[::-1].copy()
@@ -82,9 +82,9 @@ def test_many_tiny_writes_leave_few_parts_and_few_blocks() -> None:
     for number in range(5_000):
         table.add(one_field(1, np.array([number])), number, index)
         if number % 50 == 0:
-            table.sort_new_rows(lock, lambda change: None, READER_ROWS)
+            table.sort_new_rows(lock, lambda change: None, MAX_READER_MERGE_ROWS)
             sealed += 1
-    table.sort_new_rows(lock, lambda change: None, READER_ROWS)
+    table.sort_new_rows(lock, lambda change: None, MAX_READER_MERGE_ROWS)
     blocks = table.snapshot()
     assert sealed == 100 and len(blocks) < 20 and sum(block.rows for block in blocks) == 5_000
     # Objects around a row in a block are shared by the rows of the block.
@@ -97,7 +97,7 @@ def test_blocks_with_quite_different_fields_are_not_merged() -> None:
     for number in range(40):
         time_ns = np.arange(2_000) + number * 2_000
         table.add(one_field(2_000, time_ns, [f"f{number}_{at}" for at in range(10)]), number, index)
-        table.sort_new_rows(lock, lambda change: None, READER_ROWS)
+        table.sort_new_rows(lock, lambda change: None, MAX_READER_MERGE_ROWS)
     values = 40 * 2_000 * 10 * 8
     assert table.size_bytes < 3 * values
 
@@ -108,12 +108,12 @@ def test_merges_keep_blocks_few_and_move_rows_seldom(added: list[int]) -> None:
     moved = 0
     for count in added:
         rows.append(count)
-        while (start := mergeable(rows, READER_ROWS)) is not None:
+        while (start := mergeable(rows, MAX_READER_MERGE_ROWS)) is not None:
             moved += sum(rows[start:])
-            assert sum(rows[start:]) <= max(READER_ROWS, sum(rows) // 8)
+            assert sum(rows[start:]) <= max(MAX_READER_MERGE_ROWS, sum(rows) // 8)
             rows[start:] = [sum(rows[start:])]
     total = sum(added)
-    assert len(rows) <= 3 * 8 + total / (READER_ROWS / 8)
+    assert len(rows) <= 3 * 8 + total / (MAX_READER_MERGE_ROWS / 8)
     assert moved <= 6 * total
 
 
@@ -169,7 +169,7 @@ def test_sorting_and_merging_do_not_hold_the_interpreter_for_long() -> None:
 
     ticker = threading.Thread(target=count)
     ticker.start()
-    table.sort_new_rows(lock, lambda change: None, READER_ROWS)
+    table.sort_new_rows(lock, lambda change: None, MAX_READER_MERGE_ROWS)
     rows = segment_rows(table.snapshot(), dict.fromkeys(fields, FieldType.FLOAT), np.arange(1_000))
     done.set()
     ticker.join()
@@ -218,8 +218,8 @@ def test_each_measurement_gets_its_samples(written: list[tuple[list[tuple[int, d
     """Each write has samples of some of eight series; then somebody may ask for a measurement."""
     with pytest.MonkeyPatch.context() as patch:
         # So that a few values are joined and sorted like thousands.
-        patch.setattr(head_values, "_SEARCHED_ROWS", 5)
-        patch.setattr(head_values, "_FAN", 3)
+        patch.setattr(head_values, "_MAX_LINEAR_SEARCH_VALUES", 5)
+        patch.setattr(head_values, "_PARTS_PER_TIER", 3)
         check_samples(written)
 
 

@@ -8,7 +8,7 @@ import pyarrow as pa
 from dsdbd.model.columns import Column
 from dsdbd.model.field_type import FieldType
 from dsdbd.model.predicate import EVERY_SERIES
-from dsdbd.model.scan import Edge, Piece, ScanRequest, SeriesSet
+from dsdbd.model.scan import Edge, ScanChunk, ScanRequest, SeriesSet
 from dsdbd.model.series import Series
 from dsdbd.storage.reading.changed_types import of_one_type, summarize, with_all_keys
 
@@ -40,7 +40,7 @@ def test_rows_are_divided_by_type() -> None:
         "v\rinteger": Column(INTEGER, np.array([0, 2, 0, 7, 3]), np.array([0, 1, 0, 1, 1], bool)),
         "w": Column(STRING, pa.array(["a", "b", "c", "d", "e"])),
     }
-    piece = Piece(series, np.array([0, 1], np.int32), np.array([0, 3]), np.arange(5), fields)
+    piece = ScanChunk(series, np.array([0, 1], np.int32), np.array([0, 3]), np.arange(5), fields)
     found = {}
     for part in of_one_type(piece, summarize({**STORED, "w": STRING}, set(), ()).changed):
         assert set(part.fields) <= {"v", "w"}

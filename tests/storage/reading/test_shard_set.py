@@ -13,7 +13,7 @@ from msgspec import structs
 from dsdbd.model.columns import Batch
 from dsdbd.model.field_type import FieldType
 from dsdbd.model.predicate import EVERY_SERIES, TagEquals
-from dsdbd.model.scan import Edge, ManyRequest
+from dsdbd.model.scan import Edge, MultiScanRequest
 from dsdbd.storage import Shard, ShardKey, ShardSet, ShardSpan, Store, StoreSettings
 from dsdbd.storage.blocks.tombstone import Tombstone
 from dsdbd.storage.catalog.series_catalog import SeriesCatalog
@@ -39,7 +39,7 @@ SHARDS = 7
 
 @pytest.fixture(autouse=True)
 def join_few_shards(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("dsdbd.storage.reading.shard_set._MANY_SHARDS", 4)
+    monkeypatch.setattr("dsdbd.storage.reading.shard_set._MIN_SHARDS_TO_CACHE", 4)
 
 
 NAMES = ["m", "n", "o"]
@@ -142,7 +142,7 @@ def check_many(reader: ShardSet, models: dict[str, Model], chance: random.Random
     high = low + chance.randrange(3 * WIDTH)
     types = chance.choice([{"f": FieldType.FLOAT}, {"f": FieldType.FLOAT, "i": FieldType.INTEGER}])
     predicate = chance.choice([EVERY_SERIES, TagEquals("host", "a")])
-    request = ManyRequest(measurements=["m", "o"], types=types, predicate=predicate, min_ns=low, max_ns=high)
+    request = MultiScanRequest(measurements=["m", "o"], types=types, predicate=predicate, min_ns=low, max_ns=high)
     pieces, left = reader.scan_many(request)
     found = [row for piece in pieces for row in rows_of(as_points(piece))]
     for name, others in left.items():
@@ -223,7 +223,7 @@ def test_files_of_small_measurements_are_joined_by_a_full_merge(tmp_path: Path) 
 
 
 def test_a_catalog_of_many_series_takes_no_further_shards(store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("dsdbd.storage.catalog.series_catalog.MOST_SERIES", 3)
+    monkeypatch.setattr("dsdbd.storage.catalog.series_catalog.MAX_CATALOG_SERIES", 3)
     for shard_id in range(1, SHARDS + 1):
         rows = [(f"h{shard_id}{letter}", shard_id * WIDTH, {"f": 1.0}) for letter in "ab"]
         put(store, shard_id, rows, key_of(shard_id))

@@ -90,7 +90,7 @@ def test_a_question_about_one_measurement_does_not_wait_for_many_values(
     *found, is_joining = cache.find_soon(spans_of(store), 4)
     assert not is_joining
     assert ids((found[0], found[1])) == ([[1, 2, 3, 4, 5, 6]], [])
-    monkeypatch.setattr("dsdbd.storage.reading.value_cache._FEW_BYTES", 0)
+    monkeypatch.setattr("dsdbd.storage.reading.value_cache._MAX_SYNCHRONOUS_JOIN_BYTES", 0)
     cache = ValueCache(max_bytes=1 << 30)
     *found, is_joining = cache.find_soon(spans_of(store), 4)
     assert is_joining
@@ -106,7 +106,7 @@ def test_shards_that_were_never_read_count_with_all_their_values(
         # One small measurement alone has a file of its own.
         put(store, 9, [("a", shard_id * WIDTH, {"f": 1.0})], ShardKey("db", "autogen", shard_id), "n")
     store.flush()
-    monkeypatch.setattr("dsdbd.storage.reading.value_cache._FEW_BYTES", SHARDS * 10 * VALUE_BYTES)
+    monkeypatch.setattr("dsdbd.storage.reading.value_cache._MAX_SYNCHRONOUS_JOIN_BYTES", SHARDS * 10 * VALUE_BYTES)
     cache = ValueCache(max_bytes=1 << 30)
     *_, is_joining = cache.find_soon(unopened(store), 4)
     assert is_joining

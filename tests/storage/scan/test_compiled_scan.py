@@ -81,17 +81,17 @@ def random_request(rng):
 @pytest.mark.parametrize("seed", range(4))
 def test_kernel_equals_numpy_and_model(tmp_path, monkeypatch, seed):
     monkeypatch.setattr(columns, "SPAN_GROUPS", 2)
-    monkeypatch.setattr(shared_flush, "_LARGE", [8, 10**6][seed % 2])
-    monkeypatch.setattr(head, "_MAX_BACKLOG", 400)
+    monkeypatch.setattr(shared_flush, "_MAX_COMPACTION_VALUES", [8, 10**6][seed % 2])
+    monkeypatch.setattr(head, "_MAX_BACKLOG_VALUES", 400)
     monkeypatch.setattr(head_values, "_MAX_SMALL_PARTS", 2)
-    outcomes, read_small = Counter(), shard_scan._small_pieces
+    outcomes, read_small = Counter(), shard_scan._compiled_scan_batches
 
     def counted(pinned, request):
         pieces = read_small(pinned, request)
         outcomes["declined" if pieces is None else "backlog" if any(one.values for one in pinned) else "read"] += 1
         return pieces
 
-    monkeypatch.setattr(shard_scan, "_small_pieces", counted)
+    monkeypatch.setattr(shard_scan, "_compiled_scan_batches", counted)
     rng, model = random.Random(seed), Model()
     unused = {(at, host): list(range((at + 1) * SHARD_NS - 1, at * SHARD_NS, -1)) for at in (0, 1) for host in HOSTS}
     store = open_store(tmp_path, row_group_bytes=512)

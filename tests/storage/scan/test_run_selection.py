@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 from dsdbd.model.columns import Int64s
 from dsdbd.storage.blocks.row_ranges import expand
 from dsdbd.storage.scan import run_selection
-from dsdbd.storage.scan.run_selection import RunSelection, divide
+from dsdbd.storage.scan.run_selection import RunSelection, split_selection
 from tests.helpers.examples import examples
 
 gaps_and_lengths = st.lists(st.tuples(st.integers(0, 5), st.integers(1, 9)), min_size=1, max_size=12)
@@ -34,8 +34,8 @@ def test_pieces_hold_all_rows_and_end_with_a_portion(
 ) -> None:
     part, portions = part_of(runs), np.array([0, *sorted(cuts)], dtype=np.int64)
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(run_selection, "_PORTION_ROWS", least)
-        pieces = divide(part, rows, portions)
+        patch.setattr(run_selection, "_MIN_ROWS_PER_SPLIT", least)
+        pieces = split_selection(part, rows, portions)
     found = [rows_and_series(piece) for piece in pieces]
     for joined, whole in zip(map(np.concatenate, zip(*found, strict=True)), rows_and_series(part), strict=True):
         assert joined.tolist() == whole.tolist()

@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 
 from dsdbd.model.scan import Edge, SeriesSet
 from dsdbd.model.series import Series, parse_key
-from dsdbd.storage.blocks.hidden_times import HiddenTimes
+from dsdbd.storage.blocks.hidden_times import DeletedRanges
 from dsdbd.storage.blocks.rows import Rows
 from dsdbd.storage.blocks.tombstone import DeletionMask
 from dsdbd.storage.measurement.memory_block import MemoryBlock
@@ -132,7 +132,7 @@ def test_deleted_rows_are_hidden_and_later_writes_are_not(
     low, high = sorted((one, other))
     ordered = [host for host in HOSTS if host in hosts]
     hidden = [
-        DeletionMask(np.array([host in who for host in ordered]), HiddenTimes([a], [b], [at]))
+        DeletionMask(np.array([host in who for host in ordered]), DeletedRanges([a], [b], [at]))
         for who, a, b, at in deleted
     ]
     found = found_by(scan_of(blocks_of(written), hosts, low, high, fields, limits=limit, deletions=hidden, edge=edge))

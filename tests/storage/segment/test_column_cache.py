@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dsdbd.storage.segment.column_cache import CachedColumn, ColumnCache, OpenFiles
+from dsdbd.storage.segment.column_cache import CachedColumn, ColumnCache, ReaderPool
 from tests.storage.segment.test_segment_files import sample_rows
 
 
@@ -76,12 +76,12 @@ class Reader:
 
 
 def test_open_files_are_bounded_and_used_by_one_thread_at_a_time() -> None:
-    files = OpenFiles(2)
+    files = ReaderPool(2)
     readers = [Reader() for _ in range(4)]
     for file_id, reader in zip((1, 1, 2, 3), readers, strict=True):
-        files.give(file_id, reader)
+        files.put_back(file_id, reader)
     assert [reader.closed for reader in readers] == [True, True, False, False] and len(files) == 2
     assert files.take(1) is None and files.take(2) is readers[2] and files.take(2) is None
-    files.give(2, readers[2])
+    files.put_back(2, readers[2])
     files.drop(2)
     assert readers[2].closed and len(files) == 1 and files.take(3) is readers[3]

@@ -190,7 +190,7 @@ def test_a_segment_has_its_runs_and_tags(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("few_ranges", [0, 32])
 def test_ranges_of_rows_read_back(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, few_ranges: int) -> None:
-    monkeypatch.setattr(segment_columns, "_FEW_RANGES", few_ranges)
+    monkeypatch.setattr(segment_columns, "_MAX_RANGES_FOR_PYTHON_LOOP", few_ranges)
     path = tmp_path / "00000001.parquet"
     rows = write_sample(path)
     scattered = [(at, at + 3) for at in range(5, 150_000 - 3, 611)]

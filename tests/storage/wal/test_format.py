@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 from dsdbd.storage.settings import ShardKey
 from dsdbd.storage.wal.format import (
     HEADER_BYTES,
-    Damage,
+    CorruptionReport,
     Record,
     RecordKind,
     encode_header,
@@ -40,8 +40,8 @@ def encoded(items: list[Record]) -> tuple[bytes, list[int]]:
     return data, offsets
 
 
-def read(data: bytes, *, last_file: bool = True) -> tuple[list[Record], Damage]:
-    damage = Damage()
+def read(data: bytes, *, last_file: bool = True) -> tuple[list[Record], CorruptionReport]:
+    damage = CorruptionReport()
     return [record for _, record in read_records(memoryview(data), damage, last_file=last_file)], damage
 
 
@@ -53,8 +53,8 @@ def sample(count: int = 3) -> list[Record]:
 @given(st.lists(records, max_size=6))
 def test_records_are_read_as_written(items: list[Record]) -> None:
     data, _ = encoded(items)
-    assert read(data) == (items, Damage())
-    assert read(data, last_file=False) == (items, Damage())
+    assert read(data) == (items, CorruptionReport())
+    assert read(data, last_file=False) == (items, CorruptionReport())
 
 
 @pytest.mark.parametrize("last_file", [True, False])
@@ -71,13 +71,13 @@ def test_a_file_cut_at_any_byte_loses_only_the_cut_records(last_file: bool) -> N
 
 def test_a_cut_header_is_an_empty_file() -> None:
     for size in range(HEADER_BYTES):
-        assert read(encode_header(1)[:size]) == ([], Damage(torn_at=0))
-    assert read(bytes(4096)) == ([], Damage(torn_at=0))
+        assert read(encode_header(1)[:size]) == ([], CorruptionReport(torn_at=0))
+    assert read(bytes(4096)) == ([], CorruptionReport(torn_at=0))
 
 
 def test_zeros_behind_the_last_record_are_a_torn_end() -> None:
     data, _ = encoded(sample())
-    assert read(data + bytes(512), last_file=False) == (sample(), Damage(torn_at=len(data)))
+    assert read(data + bytes(512), last_file=False) == (sample(), CorruptionReport(torn_at=len(data)))
 
 
 def test_any_flipped_bit_is_detected_and_loses_one_record() -> None:

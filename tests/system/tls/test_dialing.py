@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 import uvloop
 
-from dsdbd.errors import SecretRefused
+from dsdbd.errors import SecretRejected
 from dsdbd.system.tls.dialing import PREAMBLE_BYTES, NotEncrypted, Purpose, dial
 from dsdbd.system.tls.link_security import LinkSecurity, Mode
 
@@ -88,7 +88,7 @@ def test_nodes_that_know_encryption_use_it() -> None:
         async with node(LinkSecurity(SECRET)) as (port, received):
             await send(port, LinkSecurity(SECRET, mode=Mode.ALWAYS))
             assert await received.get() == MESSAGE
-            with pytest.raises(SecretRefused, match="foreign certificate"):
+            with pytest.raises(SecretRejected, match="foreign certificate"):
                 await send(port, LinkSecurity(OTHER, mode=Mode.ALWAYS))
 
     asyncio.run(act())

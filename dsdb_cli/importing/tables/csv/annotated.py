@@ -16,11 +16,11 @@ import pyarrow as pa
 
 from dsdb_cli.importing.kinds import Input
 from dsdb_cli.importing.options import SourceOptions
-from dsdb_cli.importing.source import Mistake, SourceError
+from dsdb_cli.importing.source import InputProblem, SourceError
 from dsdb_cli.importing.tables.rows import Rows
 from dsdb_cli.importing.tables.table_source import TableSource
 from dsdb_cli.importing.text_input import open_text
-from dsdb_cli.output.piece_file import PieceFile
+from dsdb_cli.output.piece_file import ChunkFile
 from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS, parse_time
 
 _NEEDED = ("_time", "_value", "_field", "_measurement")
@@ -83,13 +83,13 @@ class AnnotatedCsv:
         """Return False, because the file determines the tags."""
         return False
 
-    def rows(self, *, with_fields: bool) -> Iterator[Rows | Mistake]:  # noqa: ARG002 - part of the Table protocol
+    def rows(self, *, with_fields: bool) -> Iterator[Rows | InputProblem]:  # noqa: ARG002 - part of the Table protocol
         """Yield the rows of all tables."""
         table = _Table()
         waiting: list[tuple[int, list[str]]] = []
         with open_text(self._path) as text:
-            pieces = io.BufferedReader(PieceFile(iter(text.read, b"")))
-            reader = csv.reader(io.TextIOWrapper(pieces, "utf-8", errors="replace", newline=""))
+            stream = io.BufferedReader(ChunkFile(iter(text.read, b"")))
+            reader = csv.reader(io.TextIOWrapper(stream, "utf-8", errors="replace", newline=""))
             for row in filter(any, reader):
                 is_header = row[0].startswith("#") or not table.names or row[1:3] == ["result", "table"]
                 if is_header or len(waiting) >= _BATCH_ROWS:
@@ -105,19 +105,19 @@ class AnnotatedCsv:
     def _header(self, table: _Table, row: list[str], line: int) -> _Table:
         """Apply an annotation row or a header row, and return the updated table."""
         if row[0].startswith("#"):
-            begun = _Table() if table.names else table
+            current = _Table() if table.names else table
             if row[0] == "#datatype":
-                begun.types = row
+                current.types = row
             elif row[0] == "#group":
-                begun.groups = row
-            return begun
+                current.groups = row
+            return current
         missing = [name for name in _NEEDED if name not in row]
         if missing or len(table.types) != len(row):
             lack = f"no column {missing[0]}" if missing else "no #datatype line"
             raise SourceError(f"{self._path}:{line}: the table has {lack}: export it unpivoted and with annotations.")
         return _Table(table.types, table.groups, row)
 
-    def _rows(self, table: _Table, rows: list[tuple[int, list[str]]], share: float) -> Iterator[Rows | Mistake]:
+    def _rows(self, table: _Table, rows: list[tuple[int, list[str]]], share: float) -> Iterator[Rows | InputProblem]:
         """Yield rows with one field each, grouped by measurement and field."""
         if not rows:
             return
@@ -126,7 +126,7 @@ class AnnotatedCsv:
         groups: dict[tuple[str, str], list[tuple[int, int, object, list[str]]]] = defaultdict(list)
         for line, row in rows:
             if len(row) != len(table.names):
-                yield Mistake(
+                yield InputProblem(
                     f"{self._path}:{line}",
                     f"the row has {len(row)} cells, but the table has {len(table.names)} columns",
                     1,
@@ -137,7 +137,7 @@ class AnnotatedCsv:
                 if not MIN_TIME_NS <= time_ns <= MAX_TIME_NS:
                     raise ValueError("the time is out of range")
             except ValueError as error:
-                yield Mistake(f"{self._path}:{line}", "a time or value cannot be read", 1, str(error))
+                yield InputProblem(f"{self._path}:{line}", "a time or value cannot be read", 1, str(error))
             else:
                 groups[row[places["_measurement"]], row[places["_field"]]].append((line, time_ns, value, row))
         for (measurement, key), own in groups.items():

@@ -7,7 +7,7 @@ from typing import Any
 import pyarrow as pa
 
 
-def unpacked_tags(texts: Any) -> dict[str, Any]:
+def split_tags(texts: Any) -> dict[str, Any]:
     """Split a column of tag sets such as ``host=a,region=eu`` into one column per tag key."""
     encoded = texts.dictionary_encode()
     distinct = [dict(_pairs(text)) for text in encoded.dictionary.to_pylist()]

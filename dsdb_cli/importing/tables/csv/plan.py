@@ -13,7 +13,7 @@ import pyarrow.compute as pc
 from dsdb_cli.importing.options import SourceOptions
 from dsdb_cli.importing.source import SourceError
 from dsdb_cli.importing.tables.arrays import NO_STRING
-from dsdb_cli.importing.tables.csv.influx_tags import unpacked_tags
+from dsdb_cli.importing.tables.csv.influx_tags import split_tags
 from dsdb_cli.importing.tables.csv.reader import Block
 from dsdb_cli.importing.tables.names import find_columns, require_columns, unused_name, usable_key
 from dsdb_cli.importing.tables.times.column_finder import TimeColumnFinder
@@ -82,7 +82,7 @@ class HeaderPlan:
         tags = {key: unescape(columns[position]) for key, position in self.tags.items()}
         if len(self._missing):
             tags = {key: pc.if_else(pc.is_in(cells, self._missing), NO_STRING, cells) for key, cells in tags.items()}
-        return tags if self._packed_tags is None else tags | unpacked_tags(unescape(columns[self._packed_tags]))
+        return tags if self._packed_tags is None else tags | split_tags(unescape(columns[self._packed_tags]))
 
     def measurements(self, columns: Sequence[Any]) -> Iterator[tuple[str, Any]]:
         """Yield each measurement in a block with the indices of its rows, or with None if it covers all rows."""

@@ -111,8 +111,8 @@ class CsvReader:
         with open_text(self.path) as text:
             decoder = codecs.getincrementaldecoder(self.encoding)(errors="replace")
             rest = b""
-            while piece := text.read():
-                rest += piece if self.encoding == "utf-8" else decoder.decode(piece).encode()
+            while chunk_bytes := text.read():
+                rest += chunk_bytes if self.encoding == "utf-8" else decoder.decode(chunk_bytes).encode()
                 end = rest.rfind(b"\n") + 1 or rest.rfind(b"\r", 0, -1) + 1
                 if end:
                     yield rest[:end], text.share_read
@@ -297,8 +297,8 @@ def _encoding(path: Path) -> str:
     decoder = codecs.getincrementaldecoder("utf-8")()
     with open_text(path) as text:
         try:
-            while piece := text.read():
-                decoder.decode(piece)
+            while chunk_bytes := text.read():
+                decoder.decode(chunk_bytes)
         except UnicodeDecodeError:
             return WINDOWS
     return "utf-8"

@@ -11,7 +11,7 @@ import pyarrow as pa
 
 from dsdb_cli.importing.kinds import Input
 from dsdb_cli.importing.options import SourceOptions
-from dsdb_cli.importing.source import Mistake, Skipped, SourceError
+from dsdb_cli.importing.source import InputProblem, Skipped, SourceError
 from dsdb_cli.importing.table_options import TableOptions
 from dsdb_cli.importing.tables.arrays import matches
 from dsdb_cli.importing.tables.csv.fields import Fields
@@ -154,7 +154,7 @@ class CsvTable:
         )
         return ", ".join(parts)
 
-    def rows(self, *, with_fields: bool) -> Iterator[Rows | Mistake | Skipped]:
+    def rows(self, *, with_fields: bool) -> Iterator[Rows | InputProblem | Skipped]:
         """Yield the rows that have a valid time, and reject the other rows."""
         prefix = f"{self._path}:"
         for block in self._reader.blocks():

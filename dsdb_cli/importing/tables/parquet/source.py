@@ -14,7 +14,7 @@ import pyarrow.parquet as pq
 
 from dsdb_cli.importing.kinds import Input
 from dsdb_cli.importing.options import SourceOptions
-from dsdb_cli.importing.source import Mistake, SourceError
+from dsdb_cli.importing.source import InputProblem, SourceError
 from dsdb_cli.importing.tables.parquet.columns import ParquetColumns, flattened
 from dsdb_cli.importing.tables.rows import Rows, rejected_rows
 from dsdb_cli.importing.tables.table_source import TableSource
@@ -93,7 +93,7 @@ class ParquetTable:
             first, count = self._other_files[0], len(self._other_files)
             yield f"{first}{f' and {count - 1:,} more files' if count > 1 else ''}: not Parquet, not imported."
 
-    def rows(self, *, with_fields: bool) -> Iterator[Rows | Mistake]:
+    def rows(self, *, with_fields: bool) -> Iterator[Rows | InputProblem]:
         """Yield the rows that have a valid time, and reject the other rows."""
         for done, (path, columns) in enumerate(self._files.items()):
             prefix, start = f"{path}, row ", 1

@@ -11,9 +11,9 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from dsdbd.cluster.membership.bootstrap import hello
-from dsdbd.cluster.membership.messages import AddressChange, AddressChangeAnswer, encode
+from dsdbd.cluster.membership.messages import AddressChange, AddressChangeResponse, encode
 from dsdbd.decoding import decode_json
-from dsdbd.errors import DSDBError, IdentityError, MembershipRefused
+from dsdbd.errors import DSDBError, IdentityError, MembershipRejected
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable
@@ -23,18 +23,20 @@ if TYPE_CHECKING:
     from dsdbd.meta.state import MetaState
 
 PATH = "/cluster/moved"
-_TELL_TIMEOUT_S = 5.0
+_ANNOUNCE_TIMEOUT_S = 5.0
 """Must exceed the time that a member waits for a response from the previous address."""
 
 
-async def tell(peers: PeerClient, change: AddressChange, addresses: Iterable[str]) -> dict[str, AddressChangeAnswer]:
-    """Announce an address change and return the responses. Raises MembershipRefused if a node rejects it."""
+async def announce(
+    peers: PeerClient, change: AddressChange, addresses: Iterable[str]
+) -> dict[str, AddressChangeResponse]:
+    """Announce an address change and return the responses. Raises MembershipRejected if a node rejects it."""
 
-    async def tell_one(address: str) -> AddressChangeAnswer | None:
+    async def tell_one(address: str) -> AddressChangeResponse | None:
         try:
-            raw = await peers.call(address, "POST", PATH, encode(change), timeout_s=_TELL_TIMEOUT_S)
-            return decode_json(raw, AddressChangeAnswer)
-        except MembershipRefused:
+            raw = await peers.call(address, "POST", PATH, encode(change), timeout_s=_ANNOUNCE_TIMEOUT_S)
+            return decode_json(raw, AddressChangeResponse)
+        except MembershipRejected:
             raise
         except (DSDBError, msgspec.MsgspecError):
             return None
@@ -44,19 +46,19 @@ async def tell(peers: PeerClient, change: AddressChange, addresses: Iterable[str
     return {address: answer for address, answer in zip(told, answers, strict=True) if answer is not None}
 
 
-async def note(node: LocalNode, body: bytes) -> AddressChangeAnswer:
-    """Handle an announced address change by redirecting requests. Raises MembershipRefused."""
+async def note(node: LocalNode, body: bytes) -> AddressChangeResponse:
+    """Handle an announced address change by redirecting requests. Raises MembershipRejected."""
     change = decode_json(body, AddressChange)
     state = node.metadata.state
-    refuse_taken(state, change)
+    reject_taken_address(state, change)
     for former in change.former:
         if former == node.addresses.tcp or holder(state, former, change.uuid):
             continue
         if node.peers.current(former) == former:
-            await refuse_copy(node.peers, change, former)
+            await reject_duplicate(node.peers, change, former)
         node.peers.follow(former, change.address)
     known = addresses_by_uuid(state).get(change.uuid) == {change.address}
-    return AddressChangeAnswer(known, state.index)
+    return AddressChangeResponse(known, state.index)
 
 
 def addresses_by_uuid(state: MetaState) -> dict[str, set[str]]:
@@ -81,30 +83,30 @@ def holder(state: MetaState, address: str, uuid: str) -> str:
     return ""
 
 
-def refuse_taken(state: MetaState, change: AddressChange) -> None:
-    """Raise MembershipRefused if the new address belongs to another member."""
+def reject_taken_address(state: MetaState, change: AddressChange) -> None:
+    """Raise MembershipRejected if the new address belongs to another member."""
     if found := holder(state, change.address, change.uuid):
-        raise MembershipRefused(
+        raise MembershipRejected(
             f"{change.address} is the address of {found}: two nodes cannot swap addresses. Start this node as "
             f"{' or '.join(change.former)} again, or first move the other node to an unused address"
         )
 
 
-async def refuse_copy(peers: PeerClient, change: AddressChange, former: str) -> None:
-    """Raise MembershipRefused if a process with the same identity still runs at the previous address."""
+async def reject_duplicate(peers: PeerClient, change: AddressChange, former: str) -> None:
+    """Raise MembershipRejected if a process with the same identity still runs at the previous address."""
     try:
         answer = await hello(peers, former, cluster_id="")
     except DSDBError:
         return
     if answer.uuid == change.uuid and answer.tcp_addr == former:
-        raise MembershipRefused(
+        raise MembershipRejected(
             f"node {former} (uuid {change.uuid}) is running, and a second node with the same identity is "
             f"configured as {change.address}: if the second node uses a copy of the first node's directories, "
             "give it separate directories; to move the first node to the new address, stop it first"
         )
 
 
-async def refuse_second_process(node: LocalNode, known_at: Collection[str]) -> None:
+async def reject_second_process(node: LocalNode, known_at: Collection[str]) -> None:
     """Raise IdentityError if another process with this node's identity runs at an address in ``known_at``.
 
     ``known_at`` holds the addresses that peers have for this node.
@@ -113,6 +115,6 @@ async def refuse_second_process(node: LocalNode, known_at: Collection[str]) -> N
     own = node.addresses.tcp
     for address in {*known_at} - {own, node.identity.tcp_addr}:
         try:
-            await refuse_copy(node.peers, AddressChange(node.uuid, (address,), own), address)
-        except MembershipRefused as error:
+            await reject_duplicate(node.peers, AddressChange(node.uuid, (address,), own), address)
+        except MembershipRejected as error:
             raise IdentityError(error.message) from error

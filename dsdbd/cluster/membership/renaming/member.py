@@ -7,12 +7,12 @@ from typing import TYPE_CHECKING
 
 import structlog
 
-from dsdbd.cluster.membership.messages import PROTOCOL, AddressChange, JoinRequest, PrepareAnswer, encode
+from dsdbd.cluster.membership.messages import PROTOCOL, AddressChange, JoinRequest, PrepareResponse, encode
 from dsdbd.cluster.membership.renaming import announcement
 from dsdbd.cluster.membership.renaming.announcement import addresses_by_uuid, addresses_of_others
 from dsdbd.cluster.membership.renaming.registration import register_changes
 from dsdbd.decoding import decode_json
-from dsdbd.errors import DSDBError, IdentityError, MembershipRefused, NoLeader, Unavailable
+from dsdbd.errors import DSDBError, IdentityError, MembershipRejected, NoLeader, Unavailable
 from dsdbd.meta.raft import NotCommitted
 from dsdbd.version import VERSION
 
@@ -49,10 +49,10 @@ class Renaming:
             group.create_task(register_changes(node))
             if former:
                 node.health.register_warnings("address", self._problems)
-                group.create_task(self._tell(AddressChange(node.uuid, former, node.addresses.tcp)))
+                group.create_task(self._announce(AddressChange(node.uuid, former, node.addresses.tcp)))
                 group.create_task(self._change_vote())
 
-    async def _tell(self, change: AddressChange) -> None:
+    async def _announce(self, change: AddressChange) -> None:
         """Repeat the announcement until the metadata on every peer has the new address."""
         node, pause_s = self._node, _FIRST_PAUSE_S
         knowing: set[str] = set()
@@ -62,8 +62,8 @@ class Renaming:
                 knowing.clear()
             others = {*addresses_of_others(node.metadata.state, node.uuid), *node.join} - {change.address}
             try:
-                answers = await announcement.tell(node.peers, change, others - knowing)
-            except MembershipRefused as error:
+                answers = await announcement.announce(node.peers, change, others - knowing)
+            except MembershipRejected as error:
                 node.fail(IdentityError(error.message))
                 return
             knowing |= {address for address, answer in answers.items() if answer.known}
@@ -127,7 +127,7 @@ class Renaming:
         except NotCommitted as error:
             raise Unavailable(f"no other node can become leader ({error.reason.lower()})") from error
 
-    async def _end_vote(self) -> PrepareAnswer:
+    async def _end_vote(self) -> PrepareResponse:
         """Ask the leader, through any member, to remove the voter at the previous address. Raises DSDBError."""
         node = self._node
         addresses = node.addresses
@@ -144,7 +144,7 @@ class Renaming:
                 raw = await node.peers.call(
                     address, "POST", "/cluster/prepare", encode(request), timeout_s=_ASK_TIMEOUT_S
                 )
-                return decode_json(raw, PrepareAnswer)
+                return decode_json(raw, PrepareResponse)
             except DSDBError as error:
                 last = error
                 if address == leader:

@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING
 
 import structlog
 
-from dsdbd.cluster.membership.renaming.announcement import addresses_by_uuid, refuse_second_process
-from dsdbd.errors import DSDBError, IdentityError, MetaRefused
+from dsdbd.cluster.membership.renaming.announcement import addresses_by_uuid, reject_second_process
+from dsdbd.errors import DSDBError, IdentityError, MetaRejected
 from dsdbd.meta.commands import CreateDataNode, CreateMetaNode, CreateQueryNode, SetZone
 from dsdbd.meta.results import NodeRegistered
 from dsdbd.meta.state import Role
@@ -53,7 +53,7 @@ async def register_changes(node: LocalNode) -> None:
     while True:
         try:
             await node.metadata.barrier(5.0)
-            await refuse_second_process(node, addresses_by_uuid(node.metadata.state).get(node.uuid, set()))
+            await reject_second_process(node, addresses_by_uuid(node.metadata.state).get(node.uuid, set()))
             if node.config.data.enabled and node.data_id is None:
                 await take_data_role(node)
             for command in outdated(node.metadata.state, node):
@@ -70,7 +70,7 @@ async def register_changes(node: LocalNode) -> None:
         except IdentityError as error:
             node.fail(error)
             return
-        except MetaRefused as error:
+        except MetaRejected as error:
             # For example, the address is taken or the role was dropped. The registration remains unchanged.
             log.error("cluster refused changed addresses or roles", reason=error.message)
             return
@@ -94,7 +94,7 @@ async def _follow_registration(node: LocalNode) -> None:
 
 
 async def take_data_role(node: LocalNode) -> None:
-    """Register this member as a data node. Raises MetaRefused if its data role was dropped."""
+    """Register this member as a data node. Raises MetaRejected if its data role was dropped."""
     assert node.identity is not None
     result = await node.metadata.propose(CreateDataNode(node.uuid, node.addresses.data_http, node.addresses.tcp))
     assert isinstance(result.value, NodeRegistered)

@@ -12,7 +12,7 @@ from dsdbd.cluster.membership.messages import AddressChange
 from dsdbd.cluster.membership.renaming import announcement
 from dsdbd.cluster.membership.renaming.announcement import addresses_of_others
 from dsdbd.cluster.rpc.client import PeerClient
-from dsdbd.errors import CorruptData, IdentityError, MembershipRefused, StorageCorrupt, StorageFailed
+from dsdbd.errors import CorruptData, IdentityError, MembershipRejected, StorageCorrupt, StorageFailed
 from dsdbd.meta.identity import Phase, is_being_renamed, save_identity
 from dsdbd.meta.raft.log.offline import locked, rename_voter
 from dsdbd.meta.stored_metadata import read_metadata
@@ -108,11 +108,11 @@ async def _introduce(
     change = AddressChange(identity.uuid, (identity.tcp_addr,), tcp_addr)
     others = addresses_of_others(state, identity.uuid)
     try:
-        await announcement.refuse_copy(peers, change, identity.tcp_addr)
-        answers = await announcement.tell(peers, change, {*others, *(join if others else ())} - {tcp_addr})
+        await announcement.reject_duplicate(peers, change, identity.tcp_addr)
+        answers = await announcement.announce(peers, change, {*others, *(join if others else ())} - {tcp_addr})
         if not any(answer.applied_index for answer in answers.values()):
-            announcement.refuse_taken(state, change)
-    except MembershipRefused as error:
+            announcement.reject_taken_address(state, change)
+    except MembershipRejected as error:
         raise IdentityError(error.message) from error
     finally:
         await peers.close()

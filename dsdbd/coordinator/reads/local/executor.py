@@ -30,7 +30,7 @@ if TYPE_CHECKING:
     from dsdbd.coordinator.reads.scatter_gather import ReadRequest
     from dsdbd.influxql import ast_show
     from dsdbd.meta.state.lookups import ShardPlace
-    from dsdbd.query import MeasurementSchema, OwnerAnswer, SelectPlan
+    from dsdbd.query import MeasurementSchema, OwnerResponse, SelectPlan
     from dsdbd.storage import Store
 
 log = structlog.get_logger("query")
@@ -52,30 +52,30 @@ class LocalExecutor:
 
     def schema(self, request: ReadRequest, shards: FoundShards) -> dict[str, MeasurementSchema]:
         """Return the fields and tags of the requested measurements. Raises NotOwner, ShardUnavailable."""
-        with self._complete_or_refused(shards):
+        with self._require_complete(shards):
             return query.shard_schema(shards.sets, _measurement_filters(request))
 
     def run(
         self, request: ReadRequest, shards: FoundShards, cancelled: Cancellation, plan: SelectPlan | None = None
-    ) -> OwnerAnswer:
+    ) -> OwnerResponse:
         """Return the response to a read request. The response is empty if it would exceed the request's row limit.
 
         ``plan`` is the request's plan, if it is already decoded. Raises NotOwner, ShardUnavailable, RequestError or
         QueryCancelled.
         """
-        with self._complete_or_refused(shards):
+        with self._require_complete(shards):
             return self._read(request, shards.sets, cancelled, plan)
 
     def stream(self, plan: SelectPlan, places: Sequence[ShardPlace], cancelled: Cancellation) -> Iterator[Any]:
         """Lazily yield the rows of a single-source plan as record batches. Raises the same errors as ``run``."""
-        with self._complete_or_refused(shards := self.shards(places)):
+        with self._require_complete(shards := self.shards(places)):
             source = (plan.sources[0].database, plan.sources[0].policy)
             readers = self._with_limits(plan, source, shards.sets, cancelled)
             yield from query.scan_batches(plan, source, readers, cancelled)
 
     def _read(
         self, request: ReadRequest, readers: Sequence[ShardSet], cancelled: Cancellation, plan: SelectPlan | None
-    ) -> OwnerAnswer:
+    ) -> OwnerResponse:
         if request.kind == "schema":
             schema = query.shard_schema(readers, _measurement_filters(request))
             return query.encode_schema(schema, with_mixed_fields=request.argument == WITH_MIXED_FIELDS)
@@ -96,7 +96,7 @@ class LocalExecutor:
 
     def _run_plan(
         self, request: ReadRequest, plan: SelectPlan, readers: Sequence[ShardSet], cancelled: Cancellation
-    ) -> OwnerAnswer:
+    ) -> OwnerResponse:
         source = (request.database, request.policy)
         limited = self._with_limits(plan, source, readers, cancelled)
         if request.kind == "groups":
@@ -125,7 +125,7 @@ class LocalExecutor:
             return readers
         return [CountingReader(reader, cancelled.points, settings.max_select_point) for reader in readers]
 
-    def _complete_or_refused(self, shards: FoundShards) -> _CompletenessCheck:
+    def _require_complete(self, shards: FoundShards) -> _CompletenessCheck:
         return _CompletenessCheck(self._node, self._storage.opened, shards)
 
 
@@ -143,9 +143,9 @@ class _CompletenessCheck:
         self._node, self._store, self._shards = node, store, shards
         places = shards.places if shards.sole_owner_in is None else ()
         self._shared = [place.shard.id for place in places if len(place.shard.owners) > 1]
-        self._damages = self._count_damages()
+        self._damages = self._count_corruptions()
 
-    def _count_damages(self) -> dict[int, int]:
+    def _count_corruptions(self) -> dict[int, int]:
         """Return the corruption count of each replicated shard, keyed by shard ID."""
         if not self._shared or self._store is None:
             return {}
@@ -165,7 +165,7 @@ class _CompletenessCheck:
         for place in lookups.current_places(node.metadata.state, self._shards.places):
             if own not in place.shard.owners:
                 raise node.shards.not_owner(place.shard.id)
-        for shard_id, count in self._count_damages().items():
+        for shard_id, count in self._count_corruptions().items():
             if count > self._damages.get(shard_id, 0):
                 raise ShardUnavailable(f"data node {own} found a corrupt file while reading shard {shard_id}")
 
@@ -186,7 +186,7 @@ def requested_plan(request: ReadRequest) -> SelectPlan:
     )
 
 
-def encode_answer(answer: query.PartialResult | query.RowBatches | query.SchemaAndPartial | query.Listing) -> bytes:
+def encode_response(answer: query.PartialResult | query.RowBatches | query.SchemaAndPartial | query.Listing) -> bytes:
     """Encode the result of ``LocalExecutor.run`` for another node."""
     if isinstance(answer, query.Listing):
         return answer.encode()

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from dsdbd.meta.state.lookups import ShardPlace
     from dsdbd.storage import Store
 
-_MOST_KNOWN = 64
+_MAX_CACHED_LOOKUPS = 64
 
 
 class FoundShards(NamedTuple):
@@ -56,7 +56,7 @@ class LocalShards:
         if not groups:
             return FoundShards((), [])
         cache: dict[tuple[str, str, int, int], FoundShards] = store.shard_lookups
-        if self._state is not state or len(cache) >= _MOST_KNOWN:
+        if self._state is not state or len(cache) >= _MAX_CACHED_LOOKUPS:
             self._state = state
             cache.clear()
         key = database, policy, groups[0].id, groups[-1].id

@@ -12,7 +12,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from dsdbd.http.api.influxql.result_events import ResultBegin
-    from dsdbd.query import AnswerPart, SeriesBlock, SeriesRows
+    from dsdbd.query import ResultPart, SeriesBlock, SeriesRows
 
 
 class WholeChunker:
@@ -23,7 +23,7 @@ class WholeChunker:
         self._series: list[SeriesRows | SeriesBlock] = []
         self._has_series = False
 
-    def part(self, part: AnswerPart) -> Iterator[StatementResult]:
+    def part(self, part: ResultPart) -> Iterator[StatementResult]:
         """Yield the chunks that are complete once ``part`` has been added."""
         if self._begin.chunking is Chunking.WHOLE:
             self._series += part.series

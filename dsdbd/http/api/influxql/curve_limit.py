@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from dsdbd.errors import RequestError
 from dsdbd.http.api.influxql.result_events import ResultBegin, ResultEnd, ResultEvent
 from dsdbd.limits import MAX_CURVE_POINTS, MIN_CURVE_POINTS
-from dsdbd.query import AnswerPart, SeriesThinner
+from dsdbd.query import ResultPart, SeriesDownsampler
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Mapping
@@ -33,7 +33,7 @@ def parse_max_points(params: Mapping[str, str]) -> int:
     )
 
 
-def _messages(thinner: SeriesThinner, max_points: int) -> _Messages:
+def _messages(thinner: SeriesDownsampler, max_points: int) -> _Messages:
     if not thinner.has_thinned:
         return ()
     return (
@@ -49,19 +49,19 @@ async def thin_series(
     A ``ResultBegin`` event is delayed until the result's first series are complete, because the event reports whether
     they were downsampled.
     """
-    begin, thinner = None, SeriesThinner(max_points)
+    begin, thinner = None, SeriesDownsampler(max_points)
     async with contextlib.aclosing(events):
         async for event in events:
             if isinstance(event, ResultBegin):
-                begin, thinner = event, SeriesThinner(max_points)
+                begin, thinner = event, SeriesDownsampler(max_points)
                 continue
             series = await (
-                reader.work(thinner.part, event) if isinstance(event, AnswerPart) else reader.work(thinner.end)
+                reader.work(thinner.part, event) if isinstance(event, ResultPart) else reader.work(thinner.end)
             )
             if begin is not None and (series or isinstance(event, ResultEnd)):
                 yield replace(begin, messages=(*begin.messages, *_messages(thinner, max_points)))
                 begin = None
             if series:
-                yield AnswerPart(series)
+                yield ResultPart(series)
             if isinstance(event, ResultEnd):
                 yield event

@@ -21,7 +21,7 @@ from dsdbd.http.api.influxql.response_stream import ResponseStream, is_chunked
 from dsdbd.http.api.influxql.result_events import NOT_EXECUTED, ResultBegin, ResultEnd, ResultEvent
 from dsdbd.http.api.influxql.row_limit import limit_rows
 from dsdbd.http.api.influxql.statement_runner import StatementRunner
-from dsdbd.http.auth.browser_requests import changes, refuse_other_site
+from dsdbd.http.auth.browser_requests import changes, reject_cross_site
 from dsdbd.http.auth.form_login import FormLogin
 from dsdbd.http.server.client import AiohttpClient, Client
 from dsdbd.http.server.responses import no_content
@@ -101,7 +101,7 @@ class QueryHandler:
                     "the request has read_only=true but contains a statement that makes changes; no statement "
                     "was executed"
                 )
-            refuse_other_site(request, form, login_required=self._auth.enabled)
+            reject_cross_site(request, form, login_required=self._auth.enabled)
             audit = functools.partial(audit_statement, request)
         if form.get("async") == "true":
             self._start(client, query, await self._context(query), audit)
@@ -173,7 +173,7 @@ class QueryHandler:
             if client.is_streaming:
                 raise
             stream = ResponseStream(client, form, self._reader, Cancellation(), 1)
-            return await stream.send_document(_refusal(error))
+            return await stream.send_document(_cancelled_result(error))
 
     def _start(self, client: Client[object], query: Query, context: StatementContext, audit: _Audit | None) -> None:
         """Execute the statements in the background, and log their errors. Raises Overloaded."""
@@ -194,7 +194,7 @@ class QueryHandler:
         task.add_done_callback(self._async_tasks.discard)
 
 
-async def _refusal(error: QueryCancelled) -> AsyncGenerator[ResultEvent, None]:
+async def _cancelled_result(error: QueryCancelled) -> AsyncGenerator[ResultEvent, None]:
     """Yield the error result for a request that was cancelled before its first statement."""
     yield ResultBegin(0)
     yield ResultEnd(0, error.message)

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 import structlog
 
 from dsdbd.coordinator.reads.query_watch import QueryWatch
-from dsdbd.coordinator.statements.executor import statement_words
+from dsdbd.coordinator.statements.executor import statement_keywords
 from dsdbd.http.auth.browser_requests import changes
 from dsdbd.http.server.audit_log import log_operation
 from dsdbd.influxql import ast, ast_show
@@ -50,7 +50,7 @@ def audit_statement(request: web.Request, statement: ast.Statement, database: st
     if changes([statement]) and not isinstance(statement, ast.Select):
         name = getattr(statement, "name", "") or getattr(statement, "user", "")
         database = getattr(statement, "database", "") or database
-        log_operation(request, statement_words(statement), text=to_text(statement), database=database, name=name)
+        log_operation(request, statement_keywords(statement), text=to_text(statement), database=database, name=name)
 
 
 def track(

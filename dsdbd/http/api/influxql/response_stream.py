@@ -18,9 +18,8 @@ from dsdbd.http.api.influxql.chunks import WholeChunker
 from dsdbd.http.api.influxql.result_events import NOT_EXECUTED, Chunking, ResultBegin, ResultEnd, ResultEvent
 from dsdbd.http.server.request_params import epoch_problem, escapes_formulas
 from dsdbd.http.server.responses import ARROW, CSV, JSON, MSGPACK, header_text
-from dsdbd.limits import CLIENT_STALL_TIMEOUT_S, MAX_CHUNK_ROWS, SMALL_ANSWER_CELLS
+from dsdbd.limits import CLIENT_STALL_TIMEOUT_S, MAX_CHUNK_ROWS, SMALL_RESPONSE_CELLS
 from dsdbd.query import (
-    AnswerPart,
     ArrowDocument,
     Chunker,
     CsvDocument,
@@ -29,6 +28,7 @@ from dsdbd.query import (
     JsonDocument,
     MsgpackDocument,
     QueryCancelled,
+    ResultPart,
     StatementResult,
     encode_results_json,
     encode_results_msgpack,
@@ -129,7 +129,7 @@ class ResponseStream(Generic[_Response]):
                     self._add_headers(event)
                     self._body.hold(_indented(indenter, document.begin(statement_id, event.messages)))
                     mark = self._mark(document, indenter)
-                elif isinstance(event, AnswerPart):
+                elif isinstance(event, ResultPart):
                     await self._add_part(_all_indented(indenter, document.part(event)), event.series)
                     self._hold_document(document)
                 else:
@@ -228,7 +228,7 @@ class ResponseStream(Generic[_Response]):
                     case ResultBegin(statement_id):
                         self._add_headers(event)
                         chunker = WholeChunker(event)
-                    case AnswerPart():
+                    case ResultPart():
                         has_rows = True
                         await self._add_chunks(chunker.part(event), event.series)
                     case ResultEnd(error=None):
@@ -276,7 +276,7 @@ class ResponseStream(Generic[_Response]):
 
 def _is_small(series: Iterable[SeriesRows | SeriesBlock]) -> bool:
     """Return True if encoding the rows on the event loop is faster than handing them to a thread."""
-    return sum([len(one) * len(one.columns) for one in in_any_order(series)]) <= SMALL_ANSWER_CELLS
+    return sum([len(one) * len(one.columns) for one in in_any_order(series)]) <= SMALL_RESPONSE_CELLS
 
 
 def _indented(indenter: Indenter | None, text: bytes) -> bytes:

@@ -6,7 +6,7 @@ import enum
 
 import msgspec
 
-from dsdbd.query import AnswerPart
+from dsdbd.query import ResultPart
 
 NOT_EXECUTED = "not executed"
 
@@ -40,4 +40,4 @@ class ResultEnd(msgspec.Struct, frozen=True):
     error: str | None = None
 
 
-ResultEvent = ResultBegin | AnswerPart | ResultEnd
+ResultEvent = ResultBegin | ResultPart | ResultEnd

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from msgspec.structs import replace
 
 from dsdbd.http.api.influxql.result_events import ResultBegin, ResultEnd, ResultEvent
-from dsdbd.query import AnswerPart
+from dsdbd.query import ResultPart
 from dsdbd.query.tables.series_rows import SeriesRows, iterate_series
 
 if TYPE_CHECKING:
@@ -25,20 +25,20 @@ async def limit_rows(events: AsyncGenerator[ResultEvent, None], max_rows: int) -
         async for event in events:
             if isinstance(event, ResultBegin):
                 statement_id = event.statement_id
-            if not max_rows or not isinstance(event, AnswerPart) or len(event) < left:
-                left -= len(event) if isinstance(event, AnswerPart) else 0
+            if not max_rows or not isinstance(event, ResultPart) or len(event) < left:
+                left -= len(event) if isinstance(event, ResultPart) else 0
                 yield event
                 continue
             rows, is_cut = _first_rows(event, left)
             following = None if is_cut else await anext(events, None)
-            if isinstance(following, AnswerPart) and following.continues:
+            if isinstance(following, ResultPart) and following.continues:
                 rows[-1] = replace(rows[-1], partial=True)
-            yield AnswerPart(rows, event.continues)
+            yield ResultPart(rows, event.continues)
             yield ResultEnd(statement_id, following.error if isinstance(following, ResultEnd) else None)
             return
 
 
-def _first_rows(part: AnswerPart, max_rows: int) -> tuple[list[SeriesRows], bool]:
+def _first_rows(part: ResultPart, max_rows: int) -> tuple[list[SeriesRows], bool]:
     """Return the first ``max_rows`` rows of ``part``, and whether a series was truncated."""
     first: list[SeriesRows] = []
     for rows in iterate_series(part.series):

@@ -11,7 +11,7 @@ from dsdbd.errors import DSDBError, NotFound
 from dsdbd.http.api.influxql.result_events import NOT_EXECUTED, Chunking, ResultBegin, ResultEnd, ResultEvent
 from dsdbd.influxql import ast, ast_show
 from dsdbd.influxql.format.expressions import to_text
-from dsdbd.query import AnswerPart, QueryCancelled
+from dsdbd.query import QueryCancelled, ResultPart
 from dsdbd.text.typed_text import visible_in_json
 
 if TYPE_CHECKING:
@@ -77,7 +77,7 @@ class StatementRunner:
                 begun = options.answer_begun = True
                 yield ResultBegin(number, messages, _chunking(statement), bool(options.missing), warning)
                 if isinstance(series, Iterator):
-                    yield AnswerPart(await _collect(series, self._services.reader, context.cancelled))
+                    yield ResultPart(await _collect(series, self._services.reader, context.cancelled))
                 else:
                     try:
                         async for part in series:

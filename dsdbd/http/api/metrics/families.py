@@ -35,9 +35,9 @@ def gauges(name: str, text: str, labels: str, values: Mapping[_Key, float]) -> G
     return _filled(GaugeMetricFamily(name, text, labels=labels.split()), values)
 
 
-def each(figures: FiguresByTag, name: str) -> dict[str, float]:
+def each(statistics: FiguresByTag, name: str) -> dict[str, float]:
     """Return the value of the statistic ``name`` for each tag value."""
-    return {tag: values[name] for tag, values in figures.items()}
+    return {tag: values[name] for tag, values in statistics.items()}
 
 
 def _filled(family: _Family, values: Mapping[_Key, float]) -> _Family:

@@ -11,15 +11,17 @@ if TYPE_CHECKING:
 
     from prometheus_client.core import Metric
 
-    from dsdbd.cluster.statistics import Figures
+    from dsdbd.cluster.statistics import StatisticsRow
 
 _LABELS = "input bind proto"
 _OUTCOMES = {"stored": "pointsTx", "dropped": "pointsDropped", "unreadable": "pointsParseFail"}
 
 
-def input_families(figures: Iterable[Figures]) -> Iterator[Metric]:
+def input_families(statistics: Iterable[StatisticsRow]) -> Iterator[Metric]:
     """Yield the traffic metrics of each listener. Listeners are identified by the ``proto`` tag of their statistics."""
-    listeners = {(one.name, one.tags["bind"], one.tags["proto"]): one.values for one in figures if "proto" in one.tags}
+    listeners = {
+        (one.name, one.tags["bind"], one.tags["proto"]): one.values for one in statistics if "proto" in one.tags
+    }
 
     def each(name: str) -> dict[tuple[str, str, str], float]:
         return {key: values[name] for key, values in listeners.items() if name in values}

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
     from prometheus_client.core import Metric
 
-    from dsdbd.cluster.statistics import Figures
+    from dsdbd.cluster.statistics import StatisticsRow
     from dsdbd.coordinator.services import Services
     from dsdbd.http.api.metrics.families import FiguresByTag
 
@@ -33,7 +33,7 @@ class MetricsPage:
 
     def __init__(self, services: Services) -> None:
         self._services = services
-        self._gathering: asyncio.Task[list[Figures]] | None = None
+        self._gathering: asyncio.Task[list[StatisticsRow]] | None = None
 
     async def render(self, accept: str, *, names: bool) -> tuple[bytes, str]:
         """Return the response body and its content type: OpenMetrics if ``accept`` requests it, otherwise plain text.
@@ -41,14 +41,14 @@ class MetricsPage:
         If ``names`` is true, metrics that reveal database and user names are included.
         """
         encode, content_type = _encoder(accept)
-        services, figures = self._services, await self._figures()
-        now = list(_now(services))
+        services, statistics = self._services, await self._gather_statistics()
+        now = list(_event_loop_families(services))
         state, down = services.node.metadata.state, services.detector.down()
         shards = cluster.shard_families(state, down, services.node.clock.now_ns())
-        lasting = itertools.chain(shards, _of_figures(services, figures, names=names))
+        lasting = itertools.chain(shards, _snapshot_families(services, statistics, names=names))
         return await asyncio.to_thread(encode, _Page(itertools.chain(now, lasting))), content_type
 
-    async def _figures(self) -> list[Figures]:
+    async def _gather_statistics(self) -> list[StatisticsRow]:
         """Return all statistics, omitting the storage statistics if the disk fails or hangs."""
         # Concurrent scrapes share one task, so that at most one thread blocks on the disk.
         task = self._gathering = self._gathering or asyncio.create_task(self._services.figures.gather())
@@ -60,7 +60,7 @@ class MetricsPage:
         return task.result()
 
 
-def _now(services: Services) -> Iterator[Metric]:
+def _event_loop_families(services: Services) -> Iterator[Metric]:
     """Yield the metrics that must be read on the event loop."""
     yield from node.state_families(services)
     yield from cluster.metadata_families(services)
@@ -69,29 +69,29 @@ def _now(services: Services) -> Iterator[Metric]:
     yield from REQUESTS.collect()
 
 
-def _of_figures(services: Services, figures: Sequence[Figures], *, names: bool) -> Iterator[Metric]:
+def _snapshot_families(services: Services, statistics: Sequence[StatisticsRow], *, names: bool) -> Iterator[Metric]:
     """Yield the metrics that are derived from a snapshot of the statistics. Safe to call from any thread."""
-    counted = {one.name: one.values for one in figures if not one.tags}
-    peers = _by_tag(figures, "peer", "peer")
+    counted = {one.name: one.values for one in statistics if not one.tags}
+    peers = _by_tag(statistics, "peer", "peer")
     yield from memory.memory_families(services.node.memory)
     yield from requests.request_families(counted["httpd"])
     yield from requests.write_families(counted["write"])
     yield from requests.query_families(counted["queryExecutor"])
-    yield from inputs.input_families(figures)
-    yield from storage.disk_families(_by_tag(figures, "disk", "directory"))
+    yield from inputs.input_families(statistics)
+    yield from storage.disk_families(_by_tag(statistics, "disk", "directory"))
     if "storage" in counted:
         yield from storage.store_families(counted["storage"])
     if names:
-        yield from storage.database_families(figures)
-        yield from requests.top_families(figures)
+        yield from storage.database_families(statistics)
+        yield from requests.top_families(statistics)
     yield from cluster.peer_families(peers)
     if "handoff" in counted:
         yield from replicas.hint_families(services, counted["handoff"])
     if "antiEntropy" in counted:
         yield from replicas.repair_families(counted["antiEntropy"])
     if "transfer" in counted:
-        yield from replicas.copy_families(counted["transfer"])
-    yield from node.certificate_families(_by_tag(figures, "certificate", "path"))
+        yield from replicas.transfer_families(counted["transfer"])
+    yield from node.certificate_families(_by_tag(statistics, "certificate", "path"))
     yield from node.backup_families(counted["backup"])
     yield from node.task_families(counted)
     if "subscriber" in counted:
@@ -99,9 +99,9 @@ def _of_figures(services: Services, figures: Sequence[Figures], *, names: bool) 
     yield from released_families(counted, peers)
 
 
-def _by_tag(figures: Iterable[Figures], name: str, tag: str) -> FiguresByTag:
+def _by_tag(statistics: Iterable[StatisticsRow], name: str, tag: str) -> FiguresByTag:
     """Return the values of the statistics called ``name``, keyed by the value of ``tag``."""
-    return {one.tags[tag]: one.values for one in figures if one.name == name}
+    return {one.tags[tag]: one.values for one in statistics if one.name == name}
 
 
 class _Page(Collector):

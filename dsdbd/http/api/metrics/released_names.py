@@ -47,9 +47,9 @@ def released_families(counted: FiguresByTag, peers: FiguresByTag) -> Iterator[Me
     yield gauges("dsdb_store", "See also dsdb_storage_head_bytes and others.", "name", counted.get("storage", {}))
 
 
-def _renamed(figures: Mapping[str, float], names: Mapping[str, str]) -> dict[str, float]:
-    return {label: figures[name] for label, name in names.items()}
+def _renamed(statistics: Mapping[str, float], names: Mapping[str, str]) -> dict[str, float]:
+    return {label: statistics[name] for label, name in names.items()}
 
 
-def _flat(figures: FiguresByTag) -> dict[tuple[str, str], float]:
-    return {(tag, name): value for tag, values in figures.items() for name, value in values.items()}
+def _flat(statistics: FiguresByTag) -> dict[tuple[str, str], float]:
+    return {(tag, name): value for tag, values in statistics.items() for name, value in values.items()}

@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 
     from prometheus_client.core import Metric
 
-    from dsdbd.cluster.statistics import Figures
+    from dsdbd.cluster.statistics import StatisticsRow
 
 
 def request_families(http: Mapping[str, float]) -> Iterator[Metric]:
@@ -65,10 +65,10 @@ def write_families(writes: Mapping[str, float]) -> Iterator[Metric]:
     )
 
 
-def top_families(figures: Iterable[Figures]) -> Iterator[Metric]:
+def top_families(statistics: Iterable[StatisticsRow]) -> Iterator[Metric]:
     """Yield the ten measurements and the ten writers with the highest current write rates."""
     measurements, writers = (
-        {tuple(one.tags.values()): one.values["pointsPerSecond"] for one in figures if one.name == name}
+        {tuple(one.tags.values()): one.values["pointsPerSecond"] for one in statistics if one.name == name}
         for name in ("topMeasurements", "topWriters")
     )
     yield gauges(

@@ -11,7 +11,7 @@ if TYPE_CHECKING:
 
     from prometheus_client.core import Metric
 
-    from dsdbd.cluster.statistics import Figures
+    from dsdbd.cluster.statistics import StatisticsRow
     from dsdbd.http.api.metrics.families import FiguresByTag
 
 
@@ -96,11 +96,11 @@ def series_families(rejected_points: Mapping[str, int], limit: int) -> Iterator[
     yield gauge("dsdb_series_limit", "[data] series-limit of this node; 0 if there is no limit.", limit)
 
 
-def database_families(figures: Sequence[Figures]) -> Iterator[Metric]:
+def database_families(statistics: Sequence[StatisticsRow]) -> Iterator[Metric]:
     """Yield per-database metrics for the data on this node. Other nodes may store replicas of the same data."""
-    databases = {one.tags["database"]: one.values for one in figures if one.name == "database"}
+    databases = {one.tags["database"]: one.values for one in statistics if one.name == "database"}
     sizes = dict.fromkeys(databases, 0.0)
-    for one in figures:
+    for one in statistics:
         if one.name == "shard":
             sizes[one.tags["database"]] += one.values["diskBytes"]
     yield gauges("dsdb_database_bytes", "Size of a database's Parquet files on this node.", "database", sizes)

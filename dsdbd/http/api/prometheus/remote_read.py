@@ -15,7 +15,7 @@ from dsdbd.errors import Forbidden, NotFound, RequestError
 from dsdbd.http.api.influxql.query_tracking import track
 from dsdbd.http.server.client import AiohttpClient
 from dsdbd.http.server.request_body import read_body
-from dsdbd.http.server.request_params import as_meant
+from dsdbd.http.server.request_params import normalize_params
 from dsdbd.influxql.format.expressions import to_text
 from dsdbd.inputs.prometheus.read_request import read_queries
 from dsdbd.inputs.prometheus.read_response import QueryResult, encode_response
@@ -31,7 +31,7 @@ if TYPE_CHECKING:
     from dsdbd.http.auth.authorizer import Authorizer
     from dsdbd.inputs.prometheus.read_request import Query
     from dsdbd.meta.state import RetentionPolicy
-    from dsdbd.query import AnswerPart
+    from dsdbd.query import ResultPart
 
 
 class RemoteReadHandler:
@@ -42,14 +42,14 @@ class RemoteReadHandler:
         self._node = services.node
         self._auth = auth
         self._catch_up = catch_up
-        self._answers = ByteBudget(MAX_REMOTE_READ_BYTES_HELD, "Prometheus remote read responses")
-        self._answers.fit_into(services.node.memory, Share.QUERIES)
+        self._response_budget = ByteBudget(MAX_REMOTE_READ_BYTES_HELD, "Prometheus remote read responses")
+        self._response_budget.fit_into(services.node.memory, Share.QUERIES)
 
     async def __call__(self, request: web.Request) -> web.StreamResponse:
         """Respond with raw samples, regardless of which other response types the request accepts."""
         await self._catch_up.catch_up()
         user = await self._auth.user_of(request, {})
-        params = as_meant(request.query)
+        params = normalize_params(request.query)
         database = params.get("db", "")
         if not database:
             raise RequestError("database is required")
@@ -57,9 +57,9 @@ class RemoteReadHandler:
             raise Forbidden(f'{user or "a request without a user"} may not read database "{database}"')
         body = await read_body(request, self._node.config.http.max_body_size_bytes, packed="snappy")
         place = await self._policy(database, params.get("rp", ""))
-        with self._answers.held() as hold:
-            results = [await self._answer(request, query, database, place, hold) for query in read_queries(body)]
-            packed = await asyncio.to_thread(_pack, results)
+        with self._response_budget.held() as hold:
+            results = [await self._run_query(request, query, database, place, hold) for query in read_queries(body)]
+            packed = await asyncio.to_thread(_encode_and_compress, results)
             return web.Response(
                 body=packed, content_type="application/x-protobuf", headers={"Content-Encoding": "snappy"}
             )
@@ -73,7 +73,7 @@ class RemoteReadHandler:
                 raise
             return lookups.policy(self._node.metadata.state, database, name)
 
-    async def _answer(
+    async def _run_query(
         self, request: web.Request, query: Query, database: str, policy: RetentionPolicy, hold: Hold
     ) -> QueryResult:
         """Return the series that match a query. Raises RequestError if the result is too large."""
@@ -99,7 +99,7 @@ class RemoteReadHandler:
         return result
 
 
-def _add(result: QueryResult, part: AnswerPart) -> int:
+def _add(result: QueryResult, part: ResultPart) -> int:
     """Add the rows of ``part`` to ``result``, and return their size in bytes."""
     size_bytes = 0
     for rows in iterate_series(part.series):
@@ -109,6 +109,6 @@ def _add(result: QueryResult, part: AnswerPart) -> int:
     return size_bytes
 
 
-def _pack(results: list[QueryResult]) -> bytes:
+def _encode_and_compress(results: list[QueryResult]) -> bytes:
     packed: bytes = pa.compress(encode_response(results), codec="snappy", asbytes=True)
     return packed

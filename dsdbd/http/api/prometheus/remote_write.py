@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING
 from msgspec.structs import replace
 
 from dsdbd.errors import DSDBError, UnsupportedFormat
-from dsdbd.http.api.writes.formats import BodyFormat, Target, raise_refused, target_of
-from dsdbd.http.server.request_body import unpack_snappy
+from dsdbd.http.api.writes.formats import BodyFormat, Target, raise_if_rejected, target_of
+from dsdbd.http.server.request_body import decompress_snappy
 from dsdbd.http.server.responses import error_response, no_content
 from dsdbd.inputs.intake import INLINE_BYTES
 from dsdbd.inputs.prometheus.samples import RemoteWrite
@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 
     Read = Callable[[bytes], RemoteWrite]
 
-_FIRST, _SECOND = "prometheus.WriteRequest", "io.prometheus.write.v2.Request"
+_V1_MESSAGE, _V2_MESSAGE = "prometheus.WriteRequest", "io.prometheus.write.v2.Request"
 """The protobuf message names that the Content-Type header may specify, for remote write 1.0 and 2.0."""
 _LABELS_FRACTION = 0.1
 """The fraction of the cache memory budget that is used for label sets."""
@@ -46,10 +46,10 @@ class RemoteWriteHandler:
         memory.track(Share.CACHES, reader.size_bytes)
         memory.on_pressure(reader.clear)
         self._handlers = {
-            _FIRST: write.serve(_RemoteWriteFormat(reader.read)),
-            _SECOND: write.serve(_RemoteWriteFormat(reader.read_2)),
+            _V1_MESSAGE: write.serve(_RemoteWriteFormat(reader.read)),
+            _V2_MESSAGE: write.serve(_RemoteWriteFormat(reader.read_2)),
         }
-        self.packed: BodyFormat = _RemoteWriteFormat(lambda body: reader.read(unpack_snappy(body, limit_bytes())))
+        self.packed: BodyFormat = _RemoteWriteFormat(lambda body: reader.read(decompress_snappy(body, limit_bytes())))
         self.packed.inline_bytes = BodyFormat.inline_bytes
 
     async def __call__(self, request: web.Request) -> web.StreamResponse:
@@ -64,9 +64,9 @@ def _message_name(request: web.Request) -> str:
         raise UnsupportedFormat(f'Content-Encoding "{encoding}" is not supported here; use snappy')
     header = Message()
     header["Content-Type"] = sent = request.headers.get("Content-Type", "application/x-protobuf")
-    name = header.get_param("proto", _FIRST)
-    if header.get_content_type() != "application/x-protobuf" or name not in (_FIRST, _SECOND):
-        known = f"{_FIRST} or {_SECOND}"
+    name = header.get_param("proto", _V1_MESSAGE)
+    if header.get_content_type() != "application/x-protobuf" or name not in (_V1_MESSAGE, _V2_MESSAGE):
+        known = f"{_V1_MESSAGE} or {_V2_MESSAGE}"
         raise UnsupportedFormat(f'Content-Type "{sent}" is not supported here; use application/x-protobuf with {known}')
     return str(name)
 
@@ -110,4 +110,4 @@ class _RemoteWriteFormat(BodyFormat):
 
     def check(self, parsed: Parsed, dropped: list[DroppedPoints]) -> None:
         """Raise an error for rejected points, but ignore infinite values, which senders cannot avoid sending."""
-        raise_refused(replace(parsed, conflict_count=0) if parsed.conflict_count else parsed, dropped)
+        raise_if_rejected(replace(parsed, conflict_count=0) if parsed.conflict_count else parsed, dropped)

@@ -18,7 +18,7 @@ from dsdbd.http.auth.form_login import FormLogin
 from dsdbd.http.server.client import AiohttpClient
 from dsdbd.http.server.client_disconnect import cancel_when_gone
 from dsdbd.http.server.responses import error_response, header_text, request_id
-from dsdbd.limits import SMALL_ANSWER_CELLS
+from dsdbd.limits import SMALL_RESPONSE_CELLS
 from dsdbd.query import QueryCancelled
 from dsdbd.sql.answer import SqlError, SqlSession
 from dsdbd.text.typed_text import visible_in_json
@@ -35,7 +35,7 @@ if TYPE_CHECKING:
 log = structlog.get_logger("query")
 
 
-class StatementEnded(RequestError):
+class StatementCancelled(RequestError):
     """A statement was killed or timed out. This is a client error, because a retry may fail in the same way."""
 
     code = "query_cancelled"
@@ -71,56 +71,64 @@ class SqlHandler:
             raise Forbidden("create admin user first or disable authentication")
         posted = request.clone(client_max_size=self._node.config.http.max_body_size_bytes)
         user, form = await self._login.authenticate(request, posted)
-        asked = await read_request(posted, form)
+        sql_request = await read_request(posted, form)
         if self._node.config.data.query_log_enabled:
-            log_statement(asked.text, asked.database, user, request.remote or "-", header_text(request_id(request)))
+            log_statement(
+                sql_request.text, sql_request.database, user, request.remote or "-", header_text(request_id(request))
+            )
         session = SqlSession(
             may_read=lambda database: self._auth.may_read(user, database),
-            database=asked.database,
+            database=sql_request.database,
             user=user,
             is_admin=self._auth.is_administrator(user),
-            time_zone=asked.time_zone,
+            time_zone=sql_request.time_zone,
             address=request.remote or "",
-            shards=asked.shards,
+            shards=sql_request.shards,
         )
         gone = Cancellation()
         with cancel_when_gone(request, gone):
-            return await gone.guard(asyncio.ensure_future(self._answer(request, asked, session)))
+            return await gone.guard(asyncio.ensure_future(self._respond(request, sql_request, session)))
 
-    async def _answer(self, request: web.Request, asked: SqlRequest, session: SqlSession) -> web.StreamResponse:
-        body = BlockResponse(AiohttpClient(request), CONTENT_TYPES[asked.format], packs=asked.format != "parquet")
+    async def _respond(self, request: web.Request, sql_request: SqlRequest, session: SqlSession) -> web.StreamResponse:
+        body = BlockResponse(
+            AiohttpClient(request), CONTENT_TYPES[sql_request.format], packs=sql_request.format != "parquet"
+        )
         # Imported lazily with the first statement, like DuckDB.
         from dsdbd.sql.output import DOCUMENTS, SpreadsheetTable
 
-        escaped = asked.format == "csv" and asked.escape_formulas
-        document = (SpreadsheetTable if escaped else DOCUMENTS[asked.format])(asked.unit_ns)
+        escaped = sql_request.format == "csv" and sql_request.escape_formulas
+        document = (SpreadsheetTable if escaped else DOCUMENTS[sql_request.format])(sql_request.unit_ns)
         try:
-            await self._send(asked, session, document, body)
+            await self._send(sql_request, session, document, body)
             return await body.finish()
         except QueryCancelled as error:
-            failure: DSDBError = StatementEnded(error.message)
+            failure: DSDBError = StatementCancelled(error.message)
         except DSDBError as error:
             failure = error
-        told = _told(failure, asked.text)
+        error_body = _error_body(failure, sql_request.text)
         if body.is_begun:
             log.warning("query failed while its answer was being sent", error=failure.message)
             # Append the error for human readers, then abort the connection so that client libraries detect the failure.
-            await body.write(document.failure(msgspec.to_builtins(told)))
+            await body.write(document.failure(msgspec.to_builtins(error_body)))
             raise failure
         response = error_response(failure, request)
-        response.body = msgspec.json.encode(told) + b"\n"
+        response.body = msgspec.json.encode(error_body) + b"\n"
         return response
 
     async def _send(
-        self, asked: SqlRequest, session: SqlSession, document: TableDocument, body: BlockResponse[web.StreamResponse]
+        self,
+        sql_request: SqlRequest,
+        session: SqlSession,
+        document: TableDocument,
+        body: BlockResponse[web.StreamResponse],
     ) -> None:
-        async with await self._engine.run(asked.text, session, asked.parameters) as answer:
-            if answer.warning:
-                body.headers[WARNING_HEADER] = header_text(answer.warning)
-            await body.add(document.begin(answer.schema))
-            async for batch in answer:
+        async with await self._engine.run(sql_request.text, session, sql_request.parameters) as result:
+            if result.warning:
+                body.headers[WARNING_HEADER] = header_text(result.warning)
+            await body.add(document.begin(result.schema))
+            async for batch in result:
                 pieces = document.rows(batch)
-                if batch.num_rows * batch.num_columns <= SMALL_ANSWER_CELLS:
+                if batch.num_rows * batch.num_columns <= SMALL_RESPONSE_CELLS:
                     await body.add(b"".join(pieces))
                     continue
                 while block := await self._reader.work(next_block, pieces):
@@ -128,7 +136,7 @@ class SqlHandler:
             await body.add(document.end())
 
 
-def _told(error: DSDBError, text: str) -> _ErrorBody:
+def _error_body(error: DSDBError, text: str) -> _ErrorBody:
     """Return the error body for the client, including the position of the error in the statement."""
     position = error.position if isinstance(error, SqlError) else 0
     line = text.count("\n", 0, position - 1) + 1 if position else 0

@@ -38,7 +38,7 @@ class Bucket(msgspec.Struct, frozen=True, rename="camel"):
     labels: tuple[str, ...] = ()
 
 
-class BucketOrder(msgspec.Struct, frozen=True, rename="camel"):
+class BucketRequest(msgspec.Struct, frozen=True, rename="camel"):
     """A request to create or update a bucket. ``retention_rules`` is None if the client did not specify any.
 
     Clients also send ``rp``, which is always "0" and is ignored.
@@ -61,14 +61,17 @@ def bucket_of(database: str, policy: RetentionPolicy, name: str = "") -> Bucket:
 
 
 def creation(
-    order: BucketOrder, database: str, policy: str, existing: Database | None
+    request: BucketRequest, database: str, policy: str, existing: Database | None
 ) -> ast.CreateDatabase | ast.CreateRetentionPolicy:
     """Return the statement that creates a bucket: a new database, or a new retention policy in an existing one.
 
     A new retention policy inherits the replication factor of the database's default retention policy. It becomes the
     default if the database has none.
     """
-    duration_ns, shard_ns = order.rule.every_seconds * _SECOND_NS, order.rule.shard_group_duration_seconds * _SECOND_NS
+    duration_ns, shard_ns = (
+        request.rule.every_seconds * _SECOND_NS,
+        request.rule.shard_group_duration_seconds * _SECOND_NS,
+    )
     if existing is None or not existing.policies:
         return ast.CreateDatabase(database, ast.PolicyOptions(duration_ns, None, shard_ns or None, policy or None))
     default = resolve_policy(existing, None)
@@ -77,7 +80,7 @@ def creation(
     return ast.CreateRetentionPolicy(name, database, duration_ns, copies, shard_ns or None, default=default is None)
 
 
-def change(order: BucketOrder, database: str, policy: str) -> ast.AlterRetentionPolicy:
+def change(request: BucketRequest, database: str, policy: str) -> ast.AlterRetentionPolicy:
     """Return the statement that changes a bucket's retention period."""
-    shard_ns = order.rule.shard_group_duration_seconds * _SECOND_NS
-    return ast.AlterRetentionPolicy(policy, database, order.rule.every_seconds * _SECOND_NS, None, shard_ns)
+    shard_ns = request.rule.shard_group_duration_seconds * _SECOND_NS
+    return ast.AlterRetentionPolicy(policy, database, request.rule.every_seconds * _SECOND_NS, None, shard_ns)

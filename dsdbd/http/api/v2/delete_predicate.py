@@ -16,11 +16,11 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
 _MEASUREMENT = "_measurement"
-_NO_TAGS = ("_field", "_time", "_value", "time")
+_RESERVED_NAMES = ("_field", "_time", "_value", "time")
 """Names that are reserved in InfluxDB 2.x. If they were treated as tags, the delete would silently match nothing."""
 
 
-class DeleteOrder(msgspec.Struct, frozen=True):
+class DeleteRequest(msgspec.Struct, frozen=True):
     """The body of ``/api/v2/delete``."""
 
     start: str = ""
@@ -28,14 +28,14 @@ class DeleteOrder(msgspec.Struct, frozen=True):
     predicate: str = ""
 
 
-def deletion(order: DeleteOrder) -> ast.Delete:
+def deletion(request: DeleteRequest) -> ast.Delete:
     """Return the DELETE statement for a request, from ``start`` (inclusive) to ``stop`` (exclusive).
 
     Raises RequestError, with the same message prefix as InfluxDB 1.12, if the request is invalid or ambiguous.
     """
-    start_ns, stop_ns = _time(order.start, "start"), _time(order.stop, "stop")
+    start_ns, stop_ns = _time(request.start, "start"), _time(request.stop, "stop")
     if start_ns >= stop_ns:
-        raise RequestError(f"delete - start {order.start} is not before stop {order.stop}; nothing is deleted")
+        raise RequestError(f"delete - start {request.start} is not before stop {request.stop}; nothing is deleted")
     time = ast.VarRef("time")
     condition: ast.Expr = ast.BinaryExpr(
         "AND",
@@ -43,7 +43,7 @@ def deletion(order: DeleteOrder) -> ast.Delete:
         ast.BinaryExpr("<", time, ast.IntegerLiteral(stop_ns)),
     )
     measurements: set[str] = set()
-    for name, value in _comparisons(_parsed(order.predicate), order.predicate) if order.predicate.strip() else ():
+    for name, value in _comparisons(_parsed(request.predicate), request.predicate) if request.predicate.strip() else ():
         if name == _MEASUREMENT:
             measurements.add(value)
         else:
@@ -53,7 +53,7 @@ def deletion(order: DeleteOrder) -> ast.Delete:
     if len(measurements) > 1:
         raise RequestError(
             "delete - the predicate specifies more than one measurement; send one request per measurement: "
-            f"{order.predicate}"
+            f"{request.predicate}"
         )
     return ast.Delete(tuple(map(ast.Measurement, measurements)), condition)
 
@@ -91,7 +91,7 @@ def _comparisons(expr: ast.Expr, predicate: str) -> Iterator[tuple[str, str]]:
             yield from _comparisons(rhs, predicate)
         # InfluxDB 2.x puts strings in double quotes, which InfluxQL parses as identifiers.
         case ast.BinaryExpr("=", ast.VarRef(name, None), ast.VarRef(value, None) | ast.StringLiteral(value)):
-            if name in _NO_TAGS:
+            if name in _RESERVED_NAMES:
                 raise RequestError(
                     f"delete - the predicate may reference only _measurement and tags, not {name}: {predicate}"
                 )

@@ -16,9 +16,9 @@ from dsdbd.decoding import decode_json
 from dsdbd.errors import NotFound, RequestError
 from dsdbd.http.api.influxql.query_tracking import audit_statement, log_statement
 from dsdbd.http.api.influxql.statement_runner import StatementRunner
-from dsdbd.http.api.v2.bucket import ORGANIZATION_ID, Bucket, BucketOrder, bucket_of, change, creation
+from dsdbd.http.api.v2.bucket import ORGANIZATION_ID, Bucket, BucketRequest, bucket_of, change, creation
 from dsdbd.http.api.v2.bucket_name import split_bucket
-from dsdbd.http.api.v2.delete_predicate import DeleteOrder, deletion
+from dsdbd.http.api.v2.delete_predicate import DeleteRequest, deletion
 from dsdbd.http.auth.credentials import LOGIN_HINT
 from dsdbd.http.server.request_body import read_body
 from dsdbd.http.server.responses import header_text, json_response, no_content, request_id
@@ -32,9 +32,9 @@ if TYPE_CHECKING:
     from dsdbd.coordinator.services import Services
     from dsdbd.http.auth.authorizer import Authorizer
 
-_Order = TypeVar("_Order")
+_Body = TypeVar("_Order")
 _MAX_BODY_BYTES = 64 << 10
-_PAGE = 100
+_DEFAULT_PAGE_SIZE = 100
 """The default number of buckets per response, as in InfluxDB 1.12."""
 
 
@@ -67,8 +67,8 @@ class V2Routes:
     async def _organizations(self, request: web.Request) -> web.StreamResponse:
         """Return a placeholder organization with whatever name and ID the client requested."""
         await self._user(request)
-        asked = request.query
-        found = {"id": asked.get("orgID") or ORGANIZATION_ID, "name": asked.get("org") or "default"}
+        params = request.query
+        found = {"id": params.get("orgID") or ORGANIZATION_ID, "name": params.get("org") or "default"}
         return json_response({"orgs": [found]})
 
     # --- buckets
@@ -76,8 +76,8 @@ class V2Routes:
     async def _list(self, request: web.Request) -> web.StreamResponse:
         """List the buckets that the user may read, or only the bucket that matches ``name`` or ``id``."""
         user = await self._user(request)
-        asked = request.query
-        wanted = asked.get("id") or asked.get("name")
+        params = request.query
+        wanted = params.get("id") or params.get("name")
         if wanted is not None:
             try:
                 found = [self._bucket(user, wanted)]
@@ -92,9 +92,9 @@ class V2Routes:
             if self._auth.may_read(user, name)
             for policy in sorted(databases[name].policies)
         ]
-        after = asked.get("after", "")
-        first = next((at + 1 for at, bucket in enumerate(buckets) if bucket.id == after), _number(asked, "offset", 0))
-        end = first + (_number(asked, "limit", _PAGE) or len(buckets))
+        after = params.get("after", "")
+        first = next((at + 1 for at, bucket in enumerate(buckets) if bucket.id == after), _number(params, "offset", 0))
+        end = first + (_number(params, "limit", _DEFAULT_PAGE_SIZE) or len(buckets))
         links = {"self": request.path_qs}
         if end < len(buckets):
             links["next"] = str(request.rel_url.update_query(after=buckets[end - 1].id))
@@ -112,7 +112,7 @@ class V2Routes:
     async def _create(self, request: web.Request) -> web.StreamResponse:
         """Create a bucket, as a new database or as a new retention policy in an existing database."""
         user = await self._user(request)
-        order = await _order(request, BucketOrder, '{"name": "database/policy"}')
+        order = await _decode_body(request, BucketRequest, '{"name": "database/policy"}')
         database, policy = split_bucket(order.name)
         existing = self._node.metadata.state.databases.get(database)
         await self._run(request, user, creation(order, database, policy, existing))
@@ -124,7 +124,9 @@ class V2Routes:
         user = await self._user(request)
         name = request.match_info["bucket"]
         bucket = self._bucket(user, name)
-        order = await _order(request, BucketOrder, '{"retentionRules": [{"type": "expire", "everySeconds": 86400}]}')
+        order = await _decode_body(
+            request, BucketRequest, '{"retentionRules": [{"type": "expire", "everySeconds": 86400}]}'
+        )
         database, _ = split_bucket(name)
         if order.name and order.name not in (bucket.id, name, database):
             raise RequestError(f'buckets - cannot rename "{name}" to "{order.name}": renaming buckets is not supported')
@@ -146,7 +148,9 @@ class V2Routes:
         """Delete points from a bucket."""
         user = await self._user(request)
         database, policy = split_bucket(request.query.get("bucket", ""))
-        statement = deletion(await _order(request, DeleteOrder, '{"start": "2026-01-01T00:00:00Z", "stop": "…"}'))
+        statement = deletion(
+            await _decode_body(request, DeleteRequest, '{"start": "2026-01-01T00:00:00Z", "stop": "…"}')
+        )
         self._authorize(request, user, statement, database)
         audit_statement(request, statement, database)
         now_ns = self._node.clock.now_ns()
@@ -171,7 +175,7 @@ class V2Routes:
         self._auth.authorize(user, statement, database)
 
 
-async def refuse_unknown(request: web.Request) -> web.StreamResponse:
+async def reject_unsupported(request: web.Request) -> web.StreamResponse:
     """Reject requests for unsupported InfluxDB 2.x and 3 endpoints, such as sessions, tasks and SQL."""
     raise NotFound(
         f"{request.method} {request.path} is not supported: {LOGIN_HINT}, write to /api/v2/write or "
@@ -179,7 +183,7 @@ async def refuse_unknown(request: web.Request) -> web.StreamResponse:
     )
 
 
-async def _order(request: web.Request, kind: type[_Order], example: str) -> _Order:
+async def _decode_body(request: web.Request, kind: type[_Body], example: str) -> _Body:
     """Decode the JSON request body as ``kind``. Raises RequestError."""
     body = await read_body(request, _MAX_BODY_BYTES)
     try:
@@ -188,8 +192,8 @@ async def _order(request: web.Request, kind: type[_Order], example: str) -> _Ord
         raise RequestError(f"cannot parse request body: {error}; send {example}") from error
 
 
-def _number(asked: Mapping[str, str], name: str, default: int) -> int:
-    text = asked.get(name, "")
+def _number(params: Mapping[str, str], name: str, default: int) -> int:
+    text = params.get(name, "")
     if text and not (text.isascii() and text.isdigit() and len(text) < 10):
         raise RequestError(f'{name} must be a number, not "{text}"')
     return int(text) if text else default

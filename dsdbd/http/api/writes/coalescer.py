@@ -14,7 +14,7 @@ import msgspec
 import structlog
 
 from dsdbd.coordinator.writes.consistency import client_error
-from dsdbd.coordinator.writes.points_writer import Together
+from dsdbd.coordinator.writes.points_writer import CombinedWriteOutcome
 from dsdbd.errors import DSDBError, OutcomeUnknown
 from dsdbd.http.server.request_body import GZIP_MAGIC
 from dsdbd.inputs.intake import INLINE_COMPILED_BYTES
@@ -126,8 +126,11 @@ class WriteCoalescer:
             self._start(target, queue)
         try:
             if len(group) == 1:
-                await self._store_separately(target, group[0], Together.NOT_STORED)
-            elif group and (result := await self._store_together(target, group, size_bytes)) is not Together.STORED:
+                await self._store_separately(target, group[0], CombinedWriteOutcome.NOT_STORED)
+            elif (
+                group
+                and (result := await self._store_together(target, group, size_bytes)) is not CombinedWriteOutcome.STORED
+            ):
                 await asyncio.gather(*(self._store_separately(target, write, result) for write in group))
         finally:
             task = asyncio.current_task()
@@ -139,7 +142,7 @@ class WriteCoalescer:
                     # Clients choose the targets, so idle queues must not accumulate.
                     del self._queues[target]
 
-    async def _store_together(self, target: Target, group: list[_Write], size_bytes: int) -> Together:
+    async def _store_together(self, target: Target, group: list[_Write], size_bytes: int) -> CombinedWriteOutcome:
         """Store a group as one write. If the result is ``STORED``, every request's callback has been called."""
         unit_ns = PRECISION_NS[target.precision]
         rows: list[int] = []
@@ -151,14 +154,14 @@ class WriteCoalescer:
         try:
             parsed = await self._intake.decode(read, size_bytes, INLINE_COMPILED_BYTES)
         except Exception:  # each body reports its own error
-            return Together.NOT_STORED
+            return CombinedWriteOutcome.NOT_STORED
         if parsed.error_count or parsed.conflict_count or not parsed.rows:
-            return Together.NOT_STORED
+            return CombinedWriteOutcome.NOT_STORED
         error = None
         try:
             senders = [(write.sender, count) for write, count in zip(group, rows, strict=True)]
             result = await self._intake.store_together(parsed, target.destination, senders)
-            if result is not Together.STORED:
+            if result is not CombinedWriteOutcome.STORED:
                 return result
             self._stats.count_points(parsed.rows)
         except OutcomeUnknown as raised:
@@ -166,16 +169,16 @@ class WriteCoalescer:
             self._stats.count_points(0, failed=parsed.rows)
         except Exception:
             log.exception("internal error in a request", method="POST", path="/write")
-            return Together.MAYBE_STORED
+            return CombinedWriteOutcome.MAYBE_STORED
         for write in group:
             write.done(error)
-        return Together.STORED
+        return CombinedWriteOutcome.STORED
 
-    async def _store_separately(self, target: Target, write: _Write, before: Together) -> None:
+    async def _store_separately(self, target: Target, write: _Write, before: CombinedWriteOutcome) -> None:
         try:
             await self._store_alone(write.body, target, write.sender, write.now_ns)
         except Exception as error:  # the client gets a response in every case
-            write.done(_after_unknown_outcome(error) if before is Together.MAYBE_STORED else error)
+            write.done(_after_unknown_outcome(error) if before is CombinedWriteOutcome.MAYBE_STORED else error)
         else:
             write.done(None)
 

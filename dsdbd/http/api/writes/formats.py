@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from dsdbd.coordinator.writes.consistency import Consistency, parse_consistency
 from dsdbd.errors import DSDBError, PartialWrite, RequestError, UnparsablePoints
 from dsdbd.http.api.v2 import bucket_name as v2
-from dsdbd.http.server.request_params import as_meant
+from dsdbd.http.server.request_params import normalize_params
 from dsdbd.http.server.responses import no_content
 from dsdbd.inputs.intake import INLINE_COMPILED_BYTES, Destination
 from dsdbd.limits import MAX_REPORTED_LINES
@@ -67,7 +67,7 @@ class BodyFormat:
 
     def params(self, request: web.Request) -> Mapping[str, str]:
         """Return the request's parameters under the names that ``/write`` uses. Raises DSDBError."""
-        return as_meant(request.query)
+        return normalize_params(request.query)
 
     def target(self, params: Mapping[str, str]) -> Target:
         """Return the write target that the parameters specify. Raises RequestError."""
@@ -92,7 +92,7 @@ class BodyFormat:
 
     def check(self, parsed: Parsed, dropped: list[DroppedPoints]) -> None:
         """Raise PartialWrite if rejected points must be reported, or UnparsablePoints if no line could be parsed."""
-        raise_refused(parsed, dropped)
+        raise_if_rejected(parsed, dropped)
 
     def refuse(self, request: web.Request, error: DSDBError) -> web.StreamResponse:
         """Return the response for a failed write. By default, re-raise the error for the standard error handler."""
@@ -105,10 +105,10 @@ class V2Format(BodyFormat):
 
     def params(self, request: web.Request) -> Mapping[str, str]:
         """Return the request's parameters under the names that ``/write`` uses. Raises DSDBError."""
-        return v2.write_params(as_meant(request.query))
+        return v2.write_params(normalize_params(request.query))
 
 
-def raise_refused(parsed: Parsed, dropped: list[DroppedPoints]) -> None:
+def raise_if_rejected(parsed: Parsed, dropped: list[DroppedPoints]) -> None:
     """Raise PartialWrite if some lines or rows were not stored, and UnparsablePoints if no line could be read."""
     if not parsed.rows:
         _raise_unparsable(parsed)

@@ -12,7 +12,7 @@ from dsdbd.coordinator.writes.consistency import client_error
 from dsdbd.errors import TOO_LARGE, BodyTooLarge, DSDBError, NotFound, RequestError
 from dsdbd.http.api.writes.coalescer import WriteCoalescer
 from dsdbd.http.api.writes.formats import BodyFormat
-from dsdbd.http.server.request_body import GZIP_MAGIC, read_body, unpack
+from dsdbd.http.server.request_body import GZIP_MAGIC, decompress_gzip, read_body
 from dsdbd.http.server.responses import no_content
 from dsdbd.inputs.intake import INLINE_BYTES
 from dsdbd.limits import MAX_WRITE_BYTES_HELD
@@ -103,7 +103,7 @@ class WriteHandler:
                 if body_format.is_line_protocol and self.coalescer.accepts(body):
                     await self.coalescer.store(target, body, sender)
                     return no_content(request)
-                parsed, dropped = await self.store_good(body, target, sender, body_format, request.content_type)
+                parsed, dropped = await self.store_valid(body, target, sender, body_format, request.content_type)
             except DSDBError:
                 raise
             except Exception as error:
@@ -131,12 +131,12 @@ class WriteHandler:
         if body_format.is_line_protocol and self.coalescer.accepts(body):
             await self.coalescer.store(target, body, sender)
         else:
-            body_format.check(*await self.store_good(body, target, sender, body_format))
+            body_format.check(*await self.store_valid(body, target, sender, body_format))
 
     async def _store_lines(self, body: bytes, target: Target, sender: str, now_ns: int) -> None:
-        LINE_PROTOCOL.check(*await self.store_good(body, target, sender, now_ns=now_ns))
+        LINE_PROTOCOL.check(*await self.store_valid(body, target, sender, now_ns=now_ns))
 
-    async def store_good(
+    async def store_valid(
         self,
         body: bytes,
         target: Target,
@@ -156,7 +156,7 @@ class WriteHandler:
         def read() -> Parsed:
             plain = body
             if is_packed:
-                plain = unpack(body, self.max_body_bytes())
+                plain = decompress_gzip(body, self.max_body_bytes())
             parsed = body_format.read(plain, content_type, target, default_ns)
             if not target.stores_rest and (parsed.errors or parsed.conflicts):
                 return replace(parsed, points=(), rows=0)

@@ -10,7 +10,7 @@ from dsdbd.coordinator.writes.consistency import client_error
 from dsdbd.errors import DSDBError, UnparsablePoints
 from dsdbd.http.api.writes.formats import BodyFormat, Target
 from dsdbd.http.api.writes.handler import NO_ADDRESS
-from dsdbd.http.auth.browser_requests import refuse_other_site
+from dsdbd.http.auth.browser_requests import reject_cross_site
 from dsdbd.http.server.request_body import read_body
 from dsdbd.http.server.responses import json_response
 from dsdbd.inputs.intake import INLINE_BYTES
@@ -67,13 +67,13 @@ class PutHandler:
 
     async def __call__(self, request: web.Request) -> web.StreamResponse:
         """Store the points in a request and return the response. Raises DSDBError."""
-        refuse_other_site(request, {}, login_required=False, adds=True)
+        reject_cross_site(request, {}, login_required=False, adds=True)
         sender = request.remote or NO_ADDRESS
         try:
             await self._writes.intake.ensure_database(self._target.database)
             with self._writes.bodies.held() as hold:
                 body = await read_body(request, self._limit_bytes(), hold)
-                parsed, dropped = await self._writes.store_good(body, self._target, sender, self._format)
+                parsed, dropped = await self._writes.store_valid(body, self._target, sender, self._format)
         except DSDBError as error:
             raise client_error(error) from error
         return self._format.answer(request, self._target, parsed, dropped)

@@ -9,7 +9,7 @@ from aiohttp import web
 from dsdbd.errors import DSDBError, NotFound, RequestError
 from dsdbd.http.api.v2.bucket_name import split_bucket
 from dsdbd.http.api.writes.formats import BodyFormat, Target, target_of
-from dsdbd.http.server.request_params import as_meant
+from dsdbd.http.server.request_params import normalize_params
 from dsdbd.http.server.responses import JSON, error_response, header_text, json_response
 from dsdbd.inputs.intake import INLINE_BYTES
 
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from dsdbd.model.line_protocol.parsed import Parsed
 
 _PROTOBUF = "application/x-protobuf"
-_MOST_REASONS = 3
+_MAX_REASONS = 3
 _SHOWN_CHARS = 200
 """The maximum length of a series name in an error message. Series names can be up to 64 KB long."""
 
@@ -40,7 +40,7 @@ class OtlpFormat(BodyFormat):
         if unknown:
             variable = f"OTEL_{unknown.upper()}_EXPORTER=none"
             raise NotFound(f"DSDB stores only metrics, not {unknown}: send them elsewhere, or set {variable}")
-        params = as_meant(request.query)
+        params = normalize_params(request.query)
         if "bucket" in request.match_info:
             database, policy = split_bucket(request.match_info["bucket"])
             return {**params, "db": database, "rp": policy}
@@ -75,7 +75,7 @@ class OtlpFormat(BodyFormat):
         count = parsed.error_count + parsed.conflict_count + sum(drop.count for drop in dropped)
         reasons = [f"{error.text[:_SHOWN_CHARS]}: {error.reason}" for error in (*parsed.errors, *parsed.conflicts)]
         reasons += [drop.reason for drop in dropped]
-        message = "; ".join([*reasons[:_MOST_REASONS], *["…"] * (len(reasons) > _MOST_REASONS)])
+        message = "; ".join([*reasons[:_MAX_REASONS], *["…"] * (len(reasons) > _MAX_REASONS)])
         if request.content_type == JSON:
             partial = {"partialSuccess": {"rejectedDataPoints": str(count), "errorMessage": message}}
             return json_response(partial if count else {})

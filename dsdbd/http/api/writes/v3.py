@@ -12,7 +12,7 @@ from msgspec.structs import replace
 from dsdbd.errors import PartialWrite, RequestError
 from dsdbd.http.api.v2.bucket_name import split_bucket
 from dsdbd.http.api.writes.formats import BodyFormat, Target, target_of
-from dsdbd.http.server.request_params import as_meant
+from dsdbd.http.server.request_params import normalize_params
 from dsdbd.http.server.responses import json_response
 from dsdbd.model.timestamps import PRECISION_NS
 
@@ -37,7 +37,7 @@ class V3Format(BodyFormat):
 
     def params(self, request: web.Request) -> Mapping[str, str]:
         """Return the request's parameters under the names that ``/write`` uses. Raises DSDBError."""
-        return write_params(as_meant(request.query))
+        return write_params(normalize_params(request.query))
 
     def target(self, params: Mapping[str, str]) -> Target:
         """Return the write target that the parameters specify. Raises RequestError."""
@@ -54,9 +54,11 @@ class V3Format(BodyFormat):
         self, request: web.Request, target: Target, parsed: Parsed, dropped: list[DroppedPoints]
     ) -> web.StreamResponse:
         """Return 204, or an error response that lists the rejected lines."""
-        refused = sorted((*parsed.errors, *parsed.conflicts), key=attrgetter("line_number"))
-        if refused:
-            return json_response(refusal(refused, stored_rest=target.stores_rest), status=PartialWrite.http_status)
+        rejected = sorted((*parsed.errors, *parsed.conflicts), key=attrgetter("line_number"))
+        if rejected:
+            return json_response(
+                rejection_document(rejected, stored_rest=target.stores_rest), status=PartialWrite.http_status
+            )
         return super().answer(request, target, parsed, dropped)
 
 
@@ -93,10 +95,10 @@ def _guessed(times: Int64s) -> Int64s:
     return np.select([size < limit for limit, _ in _GUESSES], [times * unit_ns for _, unit_ns in _GUESSES], times)
 
 
-def refusal(refused: list[LineError], *, stored_rest: bool) -> dict[str, object]:
+def rejection_document(rejected: list[LineError], *, stored_rest: bool) -> dict[str, object]:
     """Return the error document that lists the rejected lines, with the messages that InfluxDB 3 clients expect."""
     data = [
-        {"original_line": line.text, "line_number": line.line_number, "error_message": line.reason} for line in refused
+        {"original_line": line.text, "line_number": line.line_number, "error_message": line.reason} for line in rejected
     ]
     if stored_rest:
         return {"error": "partial write of line protocol occurred", "data": data}

@@ -93,7 +93,7 @@ def rename_voter(data_dir: Path, address: str) -> None:
     durable_files.write_atomic(data_dir / _JOURNAL, records.encode_journal(journal))
 
 
-def vote_alone(data_dir: Path, address: str, index: int, state: bytes) -> None:
+def force_sole_voter(data_dir: Path, address: str, index: int, state: bytes) -> None:
     """Replace a stopped node's log with the snapshot ``state`` at ``index``, making it the only voter.
 
     The change is durable and idempotent. A crash leaves either the old log, or the new snapshot with the old journal,
@@ -118,7 +118,7 @@ def vote_alone(data_dir: Path, address: str, index: int, state: bytes) -> None:
     durable_files.write_atomic(data_dir / _JOURNAL, records.encode_journal(journal))
 
 
-def keep_aside(data_dir: Path, place: Path) -> None:
+def back_up_log(data_dir: Path, place: Path) -> None:
     """Hard-link a stopped node's journal and snapshot into ``place``, so that they survive being replaced."""
     durable_files.make_dirs(place)
     for name in (_JOURNAL, _SNAPSHOT):

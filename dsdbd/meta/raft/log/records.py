@@ -156,14 +156,14 @@ def replay(data: bytes) -> JournalContent:
     return state
 
 
-def _witness_of_corruption(data: bytes, damaged: int, salt: int) -> int | None:
+def _witness_of_corruption(data: bytes, corrupt_offset: int, salt: int) -> int | None:
     """Return the offset of a record proving that the bad bytes were synced, or None for a torn tail."""
-    offset = damaged + 1
+    offset = corrupt_offset + 1
     while offset + _HEADER.size <= len(data):
         record = parse_record(data, offset, salt) if data[offset + 16] in _TYPES else None
         if record is None:
             offset += 1
-        elif record.synced > damaged:
+        elif record.synced > corrupt_offset:
             return offset
         else:
             offset = record.end

@@ -110,7 +110,7 @@ class Connection(asyncio.Protocol):
         try:
             for body in self._reader.feed(data):
                 if self._seal_in is None:
-                    self._shake(body)
+                    self._continue_handshake(body)
                 else:
                     value = codec.decode(self._seal_in.unwrap(body))
                     if value is not None:
@@ -118,7 +118,7 @@ class Connection(asyncio.Protocol):
                 if self._stream is None or self._stream.is_closing():
                     return
         except HandshakeRefused as refusal:
-            self._refuse(refusal)
+            self._reject(refusal)
         except Exception as error:
             level = logging.DEBUG if self._seal_in is None else logging.WARNING
             log.log(level, "malformed data, closing the Raft connection", peer=self.peer, reason=str(error))
@@ -137,7 +137,7 @@ class Connection(asyncio.Protocol):
 
     # --- handshake
 
-    def _shake(self, body: bytes) -> None:
+    def _continue_handshake(self, body: bytes) -> None:
         if self._dialer is not None:
             reply, session = self._dialer.receive(body)
             self._write(frame(reply))
@@ -159,7 +159,7 @@ class Connection(asyncio.Protocol):
         self.peer, self.peer_role = session.peer, session.peer_role
         self._owner.transport.opened(self)
 
-    def _refuse(self, refusal: HandshakeRefused) -> None:
+    def _reject(self, refusal: HandshakeRefused) -> None:
         self._owner.on_refused(refusal.peer, refusal.sentence)
         if self._stream is not None and refusal.reply is not None:
             self._write(frame(refusal.reply))

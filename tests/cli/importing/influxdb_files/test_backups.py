@@ -13,7 +13,7 @@ import pytest
 from dsdb_cli.importing.influxdb_files.directory_source import open_source
 from dsdb_cli.importing.kinds import Input
 from dsdb_cli.importing.options import SourceOptions
-from dsdb_cli.importing.source import Item, Mistake, Note, Points
+from dsdb_cli.importing.source import InputProblem, Item, Note, Points
 from dsdbd.model.line_protocol.grammar import read_point
 from tests.live.daemons import wait_until
 from tests.reference.servers.influxd import Influxd, influxd, needs_influxd
@@ -104,7 +104,7 @@ def test_full_and_incremental_backups(server: Influxd, tmp_path: Path) -> None:
         expected = _shown(server)
         for kind in _FORMATS:
             items = _read(tmp_path / kind)
-            assert [item for item in items if isinstance(item, Mistake)] == []
+            assert [item for item in items if isinstance(item, InputProblem)] == []
             assert _values(items) == expected, kind
             notes = "\n".join(item.text for item in items if isinstance(item, Note))
             assert "of dropped.autogen, dropped or expired" in notes
@@ -122,7 +122,7 @@ def test_incomplete_backups_are_reported(server: Influxd, tmp_path: Path) -> Non
     for kind in _FORMATS:
         items = _read(tmp_path / kind)
         assert list(_values(items).values()) == [2]
-        empty, gap = (item.cause for item in items if isinstance(item, Mistake))
+        empty, gap = (item.cause for item in items if isinstance(item, InputProblem))
         assert empty.startswith("no backup has any file for shards 1, 2 of d.autogen")
         assert gap.startswith("no backup has the files that precede this file")
 
@@ -130,8 +130,8 @@ def test_incomplete_backups_are_reported(server: Influxd, tmp_path: Path) -> Non
     server.write("d", f"m,t=a v=3i {2 * _WEEK_NS + 2}")
     server.backup(tmp_path / "portable", "-portable", "-start", "1970-01-14T00:00:00Z", "-end", "1971-01-01T00:00:00Z")
     items = _read(tmp_path / "portable")
-    assert (_values(items), [item for item in items if isinstance(item, Mistake)]) == (_shown(server), [])
+    assert (_values(items), [item for item in items if isinstance(item, InputProblem)]) == (_shown(server), [])
 
     (tmp_path / "full/legacy/d.autogen.00002.00").unlink()
-    [mistake] = (item for item in _read(tmp_path / "full/legacy") if isinstance(item, Mistake))
+    [mistake] = (item for item in _read(tmp_path / "full/legacy") if isinstance(item, InputProblem))
     assert mistake.cause.startswith("the metadata lists shard 2 of d.autogen, but there are no files")

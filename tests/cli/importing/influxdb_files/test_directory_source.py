@@ -20,7 +20,7 @@ from dsdb_cli.importing.influxdb_files.directory_source import open_source, reco
 from dsdb_cli.importing.influxdb_files.shard import ShardReader
 from dsdb_cli.importing.kinds import Input
 from dsdb_cli.importing.options import SourceOptions
-from dsdb_cli.importing.source import Definition, Item, Mistake, Note, Points, SourceError, Total
+from dsdb_cli.importing.source import Definition, InputProblem, Item, Note, Points, SourceError, Total
 from dsdbd.model.field_type import FieldType
 from tests.cli.importing.influxdb_files import encoders
 from tests.cli.importing.influxdb_files.encoders import FLOAT, INTEGER, STRING, varint, write_file
@@ -78,7 +78,7 @@ def _lines(items: list[Item]) -> list[bytes]:
 
 
 def _mistakes(items: list[Item]) -> list[str]:
-    return [f"{item.place}: {item.cause}" for item in items if isinstance(item, Mistake)]
+    return [f"{item.place}: {item.cause}" for item in items if isinstance(item, InputProblem)]
 
 
 def _notes(items: list[Item]) -> str:
@@ -164,7 +164,7 @@ def test_skipped_files_of_a_data_directory_are_reported(data_directory: Path) ->
     (shard / "000000003-000000001.tsm").symlink_to("nowhere")
     write_file(shard.with_name("5"), b"a shard of InfluxDB 0.9")
     shutil.rmtree(data_directory / "wal")
-    places = [Path(item.place).name for item in _read(data_directory) if isinstance(item, Mistake)]
+    places = [Path(item.place).name for item in _read(data_directory) if isinstance(item, InputProblem)]
     assert places == ["5", "wal", "000000002-000000001.tsm.old", "000000003-000000001.tsm"]
 
 

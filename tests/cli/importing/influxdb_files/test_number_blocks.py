@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 
 from dsdb_cli.importing.influxdb_files.number_blocks import (
     MAX_BLOCK_POINTS,
-    DamagedBlock,
+    CorruptBlock,
     count_numbers,
     decode_integers,
     decode_times,
@@ -62,12 +62,12 @@ def test_a_word_may_hold_240_ones() -> None:
 
 def test_a_repeated_difference_cannot_claim_any_number_of_points() -> None:
     block = bytes([REPEATED << 4]) + bytes(8) + varint(1) + varint(MAX_BLOCK_POINTS + 1)
-    with pytest.raises(DamagedBlock, match="100001 values"):
+    with pytest.raises(CorruptBlock, match="100001 values"):
         count_numbers(block, times=True)
 
 
 def test_another_number_of_integers_than_times_is_damage() -> None:
-    with pytest.raises(DamagedBlock, match="more times than values"):
+    with pytest.raises(CorruptBlock, match="more times than values"):
         decode_integers([integers_block([1, 2, 3])], np.array([2]))
 
 
@@ -75,7 +75,7 @@ def test_another_number_of_integers_than_times_is_damage() -> None:
     "block", [b"", b"\x10", b"\x40" + bytes(8), b"\x10" + bytes(9), b"\x20" + bytes(8) + b"\xff" * 12]
 )
 def test_what_no_server_writes_is_damage(block: bytes) -> None:
-    with pytest.raises(DamagedBlock):
+    with pytest.raises(CorruptBlock):
         count_numbers(block, times=True)
 
 

@@ -13,7 +13,7 @@ from dsdb_cli.importing.influxdb_files.directory_source import open_source, reco
 from dsdb_cli.importing.kinds import Input
 from dsdb_cli.importing.lines import each_line
 from dsdb_cli.importing.options import SourceOptions
-from dsdb_cli.importing.source import Mistake, Points
+from dsdb_cli.importing.source import InputProblem, Points
 from dsdbd.model.line_protocol.grammar import read_point
 from tests.helpers.line_text import field_text
 from tests.reference.servers.influxd import Influxd, influxd, needs_influxd
@@ -76,7 +76,7 @@ def _read(path: Path) -> dict[tuple[str, str], Rows]:
     source = Input(str(path), path)
     assert recognise(source)
     for item in open_source(source, SourceOptions()).read():
-        assert not isinstance(item, Mistake), item
+        assert not isinstance(item, InputProblem), item
         if isinstance(item, Points):
             rows = found.setdefault((item.database, item.retention_policy), {})
             before = len(rows)

@@ -140,7 +140,7 @@ def test_later_files_win_and_deletions_hold(
     with pytest.MonkeyPatch.context() as patch, ExitStack() as opened:
         patch.setattr(shard, "BATCH_POINTS", batch_points)
         patch.setattr(write_ahead_log, "GROUP_BYTES", group_bytes)
-        patch.setattr(tsm_file, "PIECE_BYTES", batch_points)
+        patch.setattr(tsm_file, "INDEX_CHUNK_BYTES", batch_points)
         assert _read([_open(name, data, opened) for name, data in files.items()]) == shown.points()
 
 

@@ -11,12 +11,12 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from dsdb_cli.importing.influxdb_files.number_blocks import DamagedBlock
+from dsdb_cli.importing.influxdb_files.number_blocks import CorruptBlock
 from dsdb_cli.importing.influxdb_files.value_blocks import (
     decode_booleans,
     decode_floats,
     decode_strings,
-    unpack_snappy,
+    decompress_snappy,
 )
 from tests.cli.importing.influxdb_files.encoders import booleans_block, floats_block, snappy, strings_block, varint
 from tests.helpers.examples import examples
@@ -55,22 +55,22 @@ def test_strings_of_many_blocks_are_decoded_together(blocks: list[list[bytes]]) 
 
 def test_a_block_that_ends_too_early_is_damage() -> None:
     values = [math.sin(n) for n in range(50)]
-    with pytest.raises(DamagedBlock, match="end too early"):
+    with pytest.raises(CorruptBlock, match="end too early"):
         decode_floats([floats_block(values)[:200], floats_block(values)], np.array([50, 50]))
-    with pytest.raises(DamagedBlock, match="more times than values"):
+    with pytest.raises(CorruptBlock, match="more times than values"):
         decode_booleans([booleans_block([True] * 9)], np.array([10]))
-    with pytest.raises(DamagedBlock, match="other lengths"):
+    with pytest.raises(CorruptBlock, match="other lengths"):
         decode_strings([strings_block([b"a", b"b"])], np.array([1]))
 
 
 def test_packed_text_cannot_claim_any_size() -> None:
-    with pytest.raises(DamagedBlock, match="cannot hold"):
-        unpack_snappy(varint(1 << 40) + b"abc")
-    assert unpack_snappy(snappy(bytes(1 << 20))) == bytes(1 << 20)
+    with pytest.raises(CorruptBlock, match="cannot hold"):
+        decompress_snappy(varint(1 << 40) + b"abc")
+    assert decompress_snappy(snappy(bytes(1 << 20))) == bytes(1 << 20)
 
 
 @settings(max_examples=examples(400))
 @given(st.binary(max_size=80), st.integers(1, 300), st.sampled_from([decode_floats, decode_booleans, decode_strings]))
 def test_no_bytes_are_worse_than_damage(block: bytes, count: int, decode: object) -> None:
-    with suppress(DamagedBlock):
+    with suppress(CorruptBlock):
         assert len(decode([b"\x10" + block], np.array([count]))) == count  # type: ignore[operator]

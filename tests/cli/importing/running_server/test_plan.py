@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 from dsdb_cli.importing.running_server.plan import (
     STATEMENTS_PER_REQUEST,
     VALUES_PER_REQUEST,
-    Done,
+    CopyProgress,
     Measurement,
     Request,
     Span,
@@ -78,7 +78,7 @@ def test_small_measurements_are_read_together() -> None:
     measurements = [Measurement(f"m{number}", ONE, 50) for number in range(60)]
     (request,) = plan(measurements, SHARDS)
     assert [read.span for read in request.reads] == [Span(0, 500)] * 60
-    assert request.done == Done(Span(0, 500), "m9", 500)
+    assert request.done == CopyProgress(Span(0, 500), "m9", 500)
 
 
 def test_overlapping_shards_are_split_at_every_boundary() -> None:

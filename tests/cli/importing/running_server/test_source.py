@@ -77,7 +77,7 @@ def test_only_the_range_that_is_asked_for(influxd: Influxd, database: str) -> No
 
 def test_an_import_goes_on_where_it_broke_off(influxd: Influxd, database: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("dsdb_cli.importing.running_server.plan.VALUES_PER_REQUEST", 50)
-    monkeypatch.setattr(source_module, "REQUESTS_AT_ONCE", 1)
+    monkeypatch.setattr(source_module, "MAX_CONCURRENT_REQUESTS", 1)
     for week in range(4):
         written = (f"m{n % 3},n={n} v={n}i {(START_S + week * WEEK_S) * 10**9 + n}" for n in range(100))
         influxd.write(database, "\n".join(written))

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from dsdb_cli.commands.import_options import parse_import
 from dsdb_cli.importing.kinds import open_source
-from dsdb_cli.importing.source import Mistake, Note, Points
+from dsdb_cli.importing.source import InputProblem, Note, Points
 from dsdbd.model.timestamps import format_rfc3339nano
 
 if TYPE_CHECKING:
@@ -22,7 +22,7 @@ def read(path: Path, *flags: str) -> tuple[list[str], list[str], str]:
         if isinstance(item, Points):
             assert item.body.count(b"\n") >= item.count
             lines += item.body.decode().splitlines()
-        elif isinstance(item, Mistake):
+        elif isinstance(item, InputProblem):
             mistakes.append(f"{item.place.rpartition(':')[2]}: {item.cause}" + (f": {item.text}" if item.text else ""))
         elif isinstance(item, Note):
             notes.append(item.text)

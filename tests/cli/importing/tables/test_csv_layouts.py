@@ -127,7 +127,7 @@ def test_each_series_of_the_influx_shell_has_its_own_header(tmp_path):
 
 @pytest.mark.parametrize("seed", range(6))
 def test_arrow_and_python_parse_the_same_rows(tmp_path, monkeypatch, seed):
-    monkeypatch.setattr("dsdb_cli.importing.text_input._PIECE_BYTES", 300)
+    monkeypatch.setattr("dsdb_cli.importing.text_input._CHUNK_BYTES", 300)
     generator = random.Random(seed)
     usual = ["1.5", "", " x ", '"a,b"', '"say ""hi"""', '5" pipe', "ü", '"end "']
     rare = ['"two\nlines"', '"many' + "\nlines" * 100 + '"', ' "a,b"', "1,2,3,4"]

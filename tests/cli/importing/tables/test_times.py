@@ -156,7 +156,7 @@ def test_rows_that_continue_across_midnight_show_the_order_of_day_and_month(tmp_
     ],
 )
 def test_local_times_around_a_clock_change(tmp_path, monkeypatch, zone, start, order, minutes, newest_first):
-    monkeypatch.setattr("dsdb_cli.importing.text_input._PIECE_BYTES", 128)
+    monkeypatch.setattr("dsdb_cli.importing.text_input._CHUNK_BYTES", 128)
     moments = [datetime.fromisoformat(start) + timedelta(minutes=step) for step in range(0, 600, minutes)]
     rows = [(f"{one.astimezone(ZoneInfo(zone)):%F %R}", meter, f"{one:%FT%TZ}") for one in moments for meter in "ab"]
     rows.sort(key=lambda row: {"by time": row[2], "by series": row[1], "by local time": row[0]}[order])

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from dsdbd.errors import RequestError
-from dsdbd.http.api.v2.delete_predicate import DeleteOrder, deletion
+from dsdbd.http.api.v2.delete_predicate import DeleteRequest, deletion
 from dsdbd.influxql import to_text
 
 DAY = ("2026-01-01T00:00:00Z", "2026-01-02T00:00:00Z")
@@ -26,7 +26,7 @@ WITHIN = "time >= 1767225600000000000 AND time < 1767312000000000000"
     ],
 )
 def test_a_predicate_names_the_measurement_and_tags(predicate: str, text: str) -> None:
-    assert to_text(deletion(DeleteOrder(*DAY, predicate))) == text
+    assert to_text(deletion(DeleteRequest(*DAY, predicate))) == text
 
 
 @pytest.mark.parametrize(
@@ -49,7 +49,7 @@ def test_a_predicate_names_the_measurement_and_tags(predicate: str, text: str) -
 )
 def test_what_could_be_misunderstood_deletes_nothing(predicate: str) -> None:
     with pytest.raises(RequestError, match=r"^delete - ") as refused:
-        deletion(DeleteOrder(*DAY, predicate))
+        deletion(DeleteRequest(*DAY, predicate))
     assert predicate in refused.value.message
 
 
@@ -65,11 +65,11 @@ def test_what_could_be_misunderstood_deletes_nothing(predicate: str) -> None:
 )
 def test_a_range_of_time_is_needed(start: str, stop: str, reason: str) -> None:
     with pytest.raises(RequestError, match=f"^delete - .*{reason}"):
-        deletion(DeleteOrder(start, stop))
+        deletion(DeleteRequest(start, stop))
 
 
 def test_the_range_may_have_any_zone_and_be_as_long_as_time() -> None:
-    whole = deletion(DeleteOrder("0001-01-01T00:00:00Z", "9999-12-31T23:59:59.999+02:00"))
+    whole = deletion(DeleteRequest("0001-01-01T00:00:00Z", "9999-12-31T23:59:59.999+02:00"))
     assert to_text(whole) == "DELETE WHERE time >= -9223372036854775806 AND time < 9223372036854775806"
-    shifted = deletion(DeleteOrder("2026-01-01T02:00:00+02:00", DAY[1]))
-    assert shifted == deletion(DeleteOrder(*DAY))
+    shifted = deletion(DeleteRequest("2026-01-01T02:00:00+02:00", DAY[1]))
+    assert shifted == deletion(DeleteRequest(*DAY))

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from dsdbd.errors import RequestError
-from dsdbd.http.api.writes.v3 import refusal, with_guessed_units, write_params
+from dsdbd.http.api.writes.v3 import rejection_document, with_guessed_units, write_params
 from dsdbd.model.line_protocol.parsed import LineError
 from dsdbd.model.line_protocol.parser import parse_lines
 
@@ -49,7 +49,10 @@ def test_the_unit_of_a_time_follows_from_its_size() -> None:
 def test_refused_lines_are_named_one_by_one() -> None:
     lines = [LineError(2, "m v=", "missing field value"), LineError(3, "m", "missing fields")]
     first = {"original_line": "m v=", "line_number": 2, "error_message": "missing field value"}
-    assert refusal(lines, stored_rest=False) == {"error": "parsing failed for write_lp endpoint", "data": first}
-    document = refusal(lines, stored_rest=True)
+    assert rejection_document(lines, stored_rest=False) == {
+        "error": "parsing failed for write_lp endpoint",
+        "data": first,
+    }
+    document = rejection_document(lines, stored_rest=True)
     assert document["error"] == "partial write of line protocol occurred"
     assert document["data"] == [first, {"original_line": "m", "line_number": 3, "error_message": "missing fields"}]
