@@ -9,7 +9,6 @@ from typing import Any
 
 from dsdb_cli.commands.node_losses import LOSS_COMMANDS
 from dsdb_cli.commands.node_options import NodeOptions, parse_node
-from dsdb_cli.commands.node_secret import SECRET_COMMANDS
 from dsdb_cli.errors import BadResponse, ConnectionFailed, RequestRejected, ShellError
 from dsdb_cli.output import exact_json
 from dsdb_cli.output.table import duration_text, size_text, table_lines, value_text
@@ -17,6 +16,8 @@ from dsdb_cli.server.client import Client
 from dsdb_cli.server.connect import open_client
 from dsdb_cli.terminal import shown_document
 
+Post = Callable[[str], Any]
+"""A function that sends an empty POST request to a path and returns the JSON response. Raises ShellError."""
 USAGE = """\
 Usage of dsdb node:
   dsdb node list                    list the nodes with their shard counts, sizes and pending transfers
@@ -62,6 +63,38 @@ _DONE = {
     "pause": "node {node} is paused and can be stopped now; dsdb node resume {node} ends the pause",
     "resume": "node {node} is no longer paused",
 }
+
+
+def _invite(post: Post) -> int:
+    found = shown_document(post("/cluster/invite"))
+    print(f"dsdbd -join {found['join']} -invitation {found['invitation']}")
+    print(
+        "Run this command on the new host within an hour; it is valid once. With the Debian package, put the "
+        'flags in DSDB_OPTS="…" in /etc/default/dsdb instead, and run: sudo service dsdb restart',
+        file=sys.stderr,
+    )
+    return 0
+
+
+def _renew_secret(post: Post) -> int:
+    found = shown_document(post("/cluster/renew-secret"))
+    print(f"{found['nodes']} nodes have a new cluster secret")
+    stale = found.get("stale_cluster_files", [])
+    if stale:
+        print(
+            "The cluster file is now stale: it contains the old secret, so a new node cannot join with it. Members are "
+            "not affected. Update the file on each node, and any copy that you distribute it from:",
+            file=sys.stderr,
+        )
+    for one in stale:
+        print(
+            f'  {one["node"]}: set secret in {one["path"]} to the output of "sudo cat {one["secret_file"]}"',
+            file=sys.stderr,
+        )
+    return 0
+
+
+SECRET_COMMANDS: Mapping[str, Callable[[Post], int]] = {"invite": _invite, "renew-secret": _renew_secret}
 
 
 def run_node(args: Sequence[str], environ: Mapping[str, str]) -> int:

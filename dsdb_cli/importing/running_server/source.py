@@ -1,6 +1,9 @@
 """The import source for a running server.
 
 It yields databases and retention policies first, then points, and finally continuous queries and users.
+
+The inventory is independent of the copy. Its counts do not depend on the shard list, and its measurements come from
+both ``SHOW MEASUREMENTS`` and ``SHOW FIELD KEYS``, so it detects omissions in the lists that the copy used.
 """
 
 from __future__ import annotations
@@ -8,7 +11,7 @@ from __future__ import annotations
 import json
 import time
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 from typing import NamedTuple
@@ -18,7 +21,6 @@ from dsdb_cli.importing.options import SourceOptions
 from dsdb_cli.importing.running_server.catalog import read_databases, read_measurements, read_users
 from dsdb_cli.importing.running_server.connection import MAX_CONCURRENT_REQUESTS, Server
 from dsdb_cli.importing.running_server.counts import NUMBERS, count_values
-from dsdb_cli.importing.running_server.inventory import policy_totals
 from dsdb_cli.importing.running_server.parallel import read_jobs
 from dsdb_cli.importing.running_server.plan import CopyProgress, Measurement, Request, Span, Stage, plan, stages
 from dsdb_cli.importing.running_server.reader import Batch, PolicyReader
@@ -42,6 +44,30 @@ _EXPIRY_MARGIN_NS = 60_000_000_000
 """Points that expire within this time are not copied, because the cluster would reject them when they arrive."""
 _CLOCK_MARGIN_NS = 60_000_000_000
 """The assumed maximum by which client clocks run ahead."""
+
+
+def policy_totals(
+    server: Server, database: str, policy: Policy, spans_of: Callable[[str], Sequence[Span]]
+) -> Iterator[Total]:
+    """Yield the totals of a retention policy. ``spans_of`` returns the time ranges to count for a measurement."""
+    measurements = {row["name"]: Measurement(row["name"], {}) for _, row in server.show("SHOW MEASUREMENTS", database)}
+    measurements |= {one.name: one for one in read_measurements(server, database, policy.name)}
+    wanted = [
+        (one, [span for span in spans_of(name) if not span.is_empty]) for name, one in sorted(measurements.items())
+    ]
+    counts = count_values(server, (database, policy.name), wanted, cuts_ns=policy.boundaries_ns)
+    for (measurement, spans), counted in zip(wanted, counts, strict=True):
+        if counted.fields or counted.error:
+            yield Total(
+                database,
+                policy.name,
+                measurement.name,
+                dict(counted.fields),
+                counted.sum,
+                tuple(spans),
+                frozenset(counted.types),
+                counted.error,
+            )
 
 
 @dataclass(frozen=True, slots=True)

@@ -3,8 +3,13 @@
 from __future__ import annotations
 
 import functools
+import io
 import os
+import socket
+import tarfile
 import time
+import zipfile
+from collections.abc import Mapping
 from typing import TYPE_CHECKING
 from urllib.parse import urlencode
 
@@ -15,27 +20,30 @@ from dsdb_cli.output.table import size_text, table_lines
 from dsdb_cli.server.connect import open_client
 from dsdb_cli.server.endpoint import DEFAULT_PORT
 from dsdb_tools.diagnosis.machine_config import machine_config
-from dsdb_tools.diagnosis.report.archive import write_archive
-from dsdb_tools.diagnosis.report.known_names import names_of_node, stored_names
 from dsdb_tools.diagnosis.report.log_file import last_lines
 from dsdb_tools.diagnosis.report.log_privacy import anonymize_audit
 from dsdb_tools.diagnosis.report.privacy import Pseudonyms, clean_file, without_secrets
 from dsdbd.cluster.rpc.secret import is_loopback
-from dsdbd.config import Flags, changed_settings, load_config, render_config
+from dsdbd.config import Flags, changed_settings, load_config, render_config, split_address
 from dsdbd.diagnostics.node_files import LOG, host_files, node_files
-from dsdbd.errors import ConfigError
+from dsdbd.errors import ConfigError, CorruptData
+from dsdbd.meta.state.meta_state import INTERNAL_DATABASE
+from dsdbd.meta.stored_metadata import read_metadata
 from dsdbd.version import VERSION
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
+    from collections.abc import Callable
+    from pathlib import Path
+    from typing import BinaryIO
 
     from dsdb_cli.server.client import Client
     from dsdb_tools.diagnosis.flags import ReportOptions
     from dsdbd.config import Config
 
+_TIMEOUT_S = 60.0
+_TAR = (".tar.gz", ".tgz")
 CONTENTS = "contents.txt"
 NODE_FILES_PATH = "/debug/report"
-_TIMEOUT_S = 60.0
 _PAGES = {
     "status.json": "/cluster/status",
     "nodes.json": "/cluster/nodes",
@@ -68,6 +76,62 @@ _ABOUT = {
 _OMISSIONS_NOTE = """\
 Omitted from all files: passwords, tokens, keys, points, literals in statements, and the access log.
 Names and addresses are"""
+
+
+def names_of_node(client: Client) -> dict[str, set[str]]:
+    """Return the host, user, database and measurement names from a running node. Raises ShellError on failure."""
+
+    def listed(statement: str, database: str = "") -> set[str]:
+        response = client.query(statement, database=database, timeout_s=_TIMEOUT_S)
+        if error := response.first_error():
+            raise ShellError(f"-anonymous: cannot list the names to replace: {error}")
+        return set(response.first_column())
+
+    # This statement and the following requests require administrator privileges.
+    users = listed("SHOW USERS")
+    databases = listed("SHOW DATABASES") - {INTERNAL_DATABASE}
+    _, status = client.get_document("/cluster/status", _TIMEOUT_S)
+    nodes = status.get("nodes", ()) if isinstance(status, Mapping) else ()
+    return {
+        "host": {socket.gethostname(), *(str(row["host"]) for row in nodes)},
+        "user": users,
+        "database": databases,
+        "measurement": {name for database in databases for name in listed("SHOW MEASUREMENTS", database)},
+    }
+
+
+def stored_names(meta_dir: Path) -> dict[str, set[str]]:
+    """Return the names in a stopped node's metadata. Raises ShellError if the metadata cannot be read."""
+    try:
+        state = read_metadata(meta_dir).state
+    except OSError as error:
+        raise ShellError(f"-anonymous: cannot read {error.filename}: {error.strerror}") from error
+    except CorruptData as error:
+        raise ShellError(f"-anonymous: the names to replace cannot be read: {error.message}") from error
+    databases = [database for name, database in state.databases.items() if name != INTERNAL_DATABASE]
+    policies = [policy for database in databases for policy in database.policies.values()]
+    return {
+        "host": {socket.gethostname(), *(split_address(node.tcp_addr)[0] for node in state.nodes)},
+        "user": set(state.users),
+        "database": {database.name for database in databases},
+        "measurement": {name for policy in policies for name, _ in policy.schema.items()},
+    }
+
+
+def write_archive(path: Path, file: BinaryIO, texts: Mapping[str, str]) -> None:
+    """Write ``texts`` to ``file`` as an archive. ``path`` determines the format and the top-level directory."""
+    directory = path.name.split(".")[0] or "report"
+    if not path.name.lower().endswith(_TAR):
+        with zipfile.ZipFile(file, "w", zipfile.ZIP_DEFLATED) as archive:
+            for name, text in texts.items():
+                archive.writestr(f"{directory}/{name}", text)
+        return
+    with tarfile.open(fileobj=file, mode="w:gz") as archive:
+        for name, text in texts.items():
+            content = text.encode()
+            entry = tarfile.TarInfo(f"{directory}/{name}")
+            entry.size, entry.mtime = len(content), int(time.time())
+            archive.addfile(entry, io.BytesIO(content))
 
 
 class Report(msgspec.Struct):

@@ -4,12 +4,15 @@ An owner rejects new series when its series index is full or a database has reac
 not reject the batch itself, because replicas would then diverge, and a hint could never be delivered. Instead, the
 coordinator asks the owners first, and drops the same points for all of them. Hints, repair, shard moves and restores
 are not checked.
+
+Names remain in the metadata after their points have expired, until DROP MEASUREMENT removes them.
 """
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
+import time
 from collections import Counter
 from typing import TYPE_CHECKING
 
@@ -21,7 +24,6 @@ from dsdbd.cluster.metadata_catch_up import reach_index
 from dsdbd.cluster.shard_map import key_of
 from dsdbd.coordinator.writes.field_types import DroppedPoints, filter_rows
 from dsdbd.coordinator.writes.offload import run_or_offload
-from dsdbd.coordinator.writes.schema_size import SchemaSize
 from dsdbd.coordinator.writes.shard_mapper import split_by_shard
 from dsdbd.decoding import decode_msgpack
 from dsdbd.errors import DSDBError, Overloaded, RequestError, ShardUnavailable
@@ -40,12 +42,46 @@ if TYPE_CHECKING:
     from dsdbd.model.columns import Bools, Points
     from dsdbd.storage import ShardKey, Store
 
+_MEASUREMENT_BYTES, _FIELD_BYTES = 300, 100
+"""The memory overhead of a measurement and of a field, excluding their names."""
+_MIN_INTERVAL_S, _INTERVAL_FACTOR = 1.0, 50
+"""The interval between counts is the larger of this minimum and this multiple of the last count's CPU time."""
 PATH = "/internal/read/series"
 LIMIT, MEMORY = "series_limit", "memory"
 """The causes of a rejection, as used in metric labels."""
 _SHOWN_KEY_BYTES = 200
 _SCHEMA_FRACTION = 0.5
 """The memory limit for names in the metadata, as a fraction of the series index budget."""
+
+
+def schema_bytes(state: MetaState) -> int:
+    """Return the estimated memory used by the measurement and field names in all retention policies."""
+    return sum(
+        _MEASUREMENT_BYTES + len(name) + _FIELD_BYTES * len(fields) + sum(map(len, fields))
+        for database in state.databases.values()
+        for policy in database.policies.values()
+        for name, fields in policy.schema.items()
+    )
+
+
+class SchemaSize:
+    """Caches ``schema_bytes``. Use it on the event loop."""
+
+    def __init__(self) -> None:
+        self.size_bytes = 0
+        self._index = -1
+        self._next_s = 0.0
+
+    async def update(self, state: MetaState) -> None:
+        """Recompute the size if the metadata has changed and the minimum interval has elapsed."""
+        if state.index != self._index and time.monotonic() >= self._next_s:
+            self._index, self._next_s = state.index, time.monotonic() + _MIN_INTERVAL_S
+            await asyncio.to_thread(self._count, state)
+
+    def _count(self, state: MetaState) -> None:
+        started_s = time.thread_time()
+        self.size_bytes = schema_bytes(state)
+        self._next_s = time.monotonic() + max(_MIN_INTERVAL_S, _INTERVAL_FACTOR * (time.thread_time() - started_s))
 
 
 class SeriesRequest(msgspec.Struct, frozen=True):

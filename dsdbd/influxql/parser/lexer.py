@@ -16,12 +16,18 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from dsdbd.influxql.parser.pasted_text import normalize_pasted_query
-from dsdbd.text.typed_text import unix_lines, visible
+from dsdbd.text.typed_text import SMART_QUOTED, plain_outside, unix_lines, visible
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
+# A slash starts a regex wherever a division is impossible. An unterminated token matches the remaining input, because
+# searching repeatedly for its closing delimiter would take quadratic time.
+_QUOTED: Final = re.compile(
+    r"""'(?:\\.|[^'\\\n])*+'?|"(?:\\.|[^"\\\n])*+"?|--[^\n]*|/\*.*?(?:\*/|\Z)"""
+    r"""|(?P<before>(?:[~(,.]|\b(?:select|from|by)\b)[^'"/\w~(,.]*+)(?P<rest>/(?:\\.|[^/\\\n])++/?)|""" + SMART_QUOTED,
+    re.DOTALL | re.IGNORECASE,
+)
 _KEYWORD_TEXT = (
     "ALL ALTER ANALYZE ANY AS ASC BEGIN BY CARDINALITY CREATE CONTINUOUS DATABASE DATABASES DEFAULT "
     "DELETE DESC DESTINATIONS DIAGNOSTICS DISTINCT DROP DURATION END EVERY EXACT EXPLAIN FIELD FOR FROM "
@@ -68,6 +74,14 @@ _QUOTED_BODY = {
 }
 _ESCAPE = re.compile(r"\\(.)")
 _REGEX_BODY = re.compile(r"[^/\\\n]*(?:(?:\\/|\\)[^/\\\n]*)*")
+
+
+def normalize_pasted_query(text: str) -> str:
+    """Replace typographic spaces and quotes with ASCII, except in strings, quoted names, regexes and comments.
+
+    The only non-ASCII character that is valid elsewhere is the µ of a duration, so valid queries are unchanged.
+    """
+    return plain_outside(_QUOTED, text)
 
 
 class Token(NamedTuple):

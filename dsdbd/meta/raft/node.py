@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Hashable, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
@@ -17,8 +17,6 @@ from dsdbd.meta.raft.log.directory_lock import DirectoryLock
 from dsdbd.meta.raft.log.disk_space import BallastFile, DiskSpace
 from dsdbd.meta.raft.log.journal import Journal
 from dsdbd.meta.raft.log.membership import Change, check_address
-from dsdbd.meta.raft.reply_queue import ReplyQueue
-from dsdbd.meta.raft.report_limiter import ReportLimiter
 from dsdbd.meta.raft.thread import LoopThread
 from dsdbd.meta.raft.ticker import Ticker
 from dsdbd.meta.raft.transport.connection import Connections
@@ -30,6 +28,8 @@ from dsdbd.system.free_space import space_of
 if TYPE_CHECKING:
     from dsdbd.system.tls.link_security import LinkSecurity
 
+REPEAT_AFTER_S: Final = 60.0
+_MAX_REMEMBERED: Final = 256
 _T = TypeVar("_T")
 
 CAUGHT_UP_ENTRIES: Final = 16
@@ -46,6 +46,56 @@ _CERTAIN: Final = frozenset(
     )
 )
 """The failures after which a command is guaranteed never to commit."""
+
+
+class ReportLimiter:
+    """Allows each distinct report once a minute, and limits the number of distinct reports."""
+
+    def __init__(self) -> None:
+        self._reported_s: dict[Hashable, float] = {}
+
+    def allow(self, key: Hashable, now_s: float) -> bool:
+        """Return True if ``key`` may be reported at ``now_s``, and record the report."""
+        told_s = self._reported_s.get(key)
+        if told_s is not None and now_s - told_s < REPEAT_AFTER_S:
+            return False
+        self._reported_s.pop(key, None)
+        if len(self._reported_s) >= _MAX_REMEMBERED:
+            oldest = next(iter(self._reported_s))
+            if now_s - self._reported_s[oldest] < REPEAT_AFTER_S:
+                return False
+            del self._reported_s[oldest]
+        self._reported_s[key] = now_s
+        return True
+
+
+class ReplyQueue:
+    """Collects the results of one tick, and wakes each event loop once for all of them.
+
+    They are sent after the tick, when the node's status (its applied index) agrees with them.
+    """
+
+    def __init__(self) -> None:
+        self._ready: dict[asyncio.AbstractEventLoop, list[tuple[asyncio.Future[Any], Any]]] = {}
+
+    def put(self, loop: asyncio.AbstractEventLoop, future: asyncio.Future[Any], value: object) -> None:
+        """Set the result of ``future``, which belongs to ``loop``, at the next ``flush``."""
+        self._ready.setdefault(loop, []).append((future, value))
+
+    def flush(self) -> None:
+        """Deliver all queued results to their event loops."""
+        if not self._ready:
+            return
+        ready, self._ready = self._ready, {}
+        for loop, answers in ready.items():
+            if not loop.is_closed():
+                loop.call_soon_threadsafe(self._settle_all, answers)
+
+    @staticmethod
+    def _settle_all(answers: list[tuple[asyncio.Future[Any], Any]]) -> None:
+        for future, value in answers:
+            if not future.done():
+                future.set_result(value)
 
 
 class RaftNode:

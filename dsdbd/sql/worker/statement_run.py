@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import functools
 from typing import TYPE_CHECKING, Any
 
 import duckdb
@@ -13,12 +14,14 @@ from dsdbd.sql import protocol
 from dsdbd.sql.answer import Description, SqlError
 from dsdbd.sql.postgresql.errors import runtime_error
 from dsdbd.sql.postgresql.translation import converted
-from dsdbd.sql.statements.statement import Statement, nodes, original_position
+from dsdbd.sql.pushdown.aggregate_pushdown import find_aggregates
+from dsdbd.sql.pushdown.aggregate_table import AggregateTable, view_columns
+from dsdbd.sql.statements.source import Source
+from dsdbd.sql.statements.statement import Statement, edited, nodes, original_position
 from dsdbd.sql.worker.binding import Binder
 from dsdbd.sql.worker.description import describe
 from dsdbd.sql.worker.duckdb_errors import to_sql_error
 from dsdbd.sql.worker.parameter_values import duckdb_values
-from dsdbd.sql.worker.pushdown import keeps_column_names, pushed_down
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -32,6 +35,35 @@ BATCH_ROWS = 2_048
 _CHUNK_ROWS = 65_536
 _DUCKDB_ERRORS = (duckdb.Error, OSError, ValueError, pa.ArrowException)
 """Includes the exceptions to which Arrow's reader converts errors that occur while DuckDB computes rows."""
+
+
+def pushed_down(bound: BoundStatement, instance: Instance, daemon: DaemonLink) -> str | None:
+    """Return an equivalent statement over tables of partial aggregates, or None if no SELECT qualifies."""
+    tables = {one.name.start: one for one in bound.tables}
+    if not bound.statement.functions.isdisjoint(function.name.lower() for function in instance.functions.found):
+        return None  # a user-defined function can have the name of a built-in function
+    found = find_aggregates(bound.statement.tree, {at: one.columns for at, one in tables.items()}, instance.time_zone)
+    if not found:
+        return None
+    edits, source = dict(bound.edits), Source(bound.written)
+    for pushdown in found:
+        table = tables[pushdown.table_start]
+        key = table.measurement, pushdown.parts
+        create = functools.partial(AggregateTable, daemon.read_aggregates, daemon.read_rows, daemon.note_failure, *key)
+        view = instance.view(table.name.path[-1], key, view_columns(pushdown.parts), create)
+        for edit in pushdown.edits:
+            for start in edits.keys() & range(edit.start, edit.start + edit.length):
+                del edits[start]  # the edit of a qualified column name within the replaced text
+        edits |= {edit.start: edit for edit in (*source.replace(table.name, view), *pushdown.edits)}
+    return bound.explain + edited(bound.written, [*edits.values(), *bound.order_edits])
+
+
+def keeps_column_names(bound: BoundStatement) -> bool:
+    """Return True if no result column is named after an expression that ``pushed_down`` may have rewritten."""
+    node = bound.statement.tree["statements"][0]["node"]
+    if node["type"] != "SELECT_NODE":
+        return False
+    return all(item["alias"] or item["class"] == "COLUMN_REF" for item in node["select_list"])
 
 
 class StatementRun:

@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from dsdbd.errors import QueryParseError
-from dsdbd.influxql.parser.pasted_text import normalize_pasted_query
+from dsdbd.influxql.parser.lexer import normalize_pasted_query
 from dsdbd.influxql.parser.statements import parse
 
 TYPED = 'SELECT "t" FROM "my room" WHERE host = \'a\' AND time > now() - 1h'

@@ -17,7 +17,7 @@ import pysyncobj.transport
 import pytest
 
 import dsdbd.meta.raft.core as core_module
-import dsdbd.meta.raft.core_status as view_module
+import dsdbd.meta.raft.core as view_module
 from dsdbd.meta.raft import RaftTimings, codec, library
 from dsdbd.meta.raft.core import RaftCore
 from dsdbd.meta.raft.log.journal import Journal

@@ -16,7 +16,7 @@ from dsdbd.errors import BodyTooLarge, IdentityError, MetaRejected, StorageCorru
 from dsdbd.meta.raft import NotCommitted, RaftNode, RaftTimings
 from dsdbd.meta.raft.faults import storage_error
 from dsdbd.meta.raft.log.disk_space import BALLAST_BYTES, BallastFile, DiskSpace
-from dsdbd.meta.raft.report_limiter import ReportLimiter
+from dsdbd.meta.raft.node import ReportLimiter
 from dsdbd.system.tls.link_security import LinkSecurity
 from tests.meta.raft.harness import RUNNING, Member, eventually, free_address, leader_of
 from tests.meta.raft.machines import POISON, MapMachine, set_command

@@ -3,7 +3,7 @@
 import asyncio
 
 from dsdbd.coordinator.reads.cancellation import Cancellation
-from dsdbd.sql.execution.slots import Slots
+from dsdbd.sql.execution.worker_pool import Slots
 
 
 async def queue_up(slots, clients, served):

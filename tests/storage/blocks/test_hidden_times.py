@@ -6,7 +6,7 @@ import numpy as np
 from hypothesis import given
 from hypothesis import strategies as st
 
-from dsdbd.storage.blocks.hidden_times import NOT_DELETED, DeletedRanges
+from dsdbd.storage.blocks.tombstone import NOT_DELETED, DeletedRanges
 
 LEAST, GREATEST = -(1 << 63), (1 << 63) - 1
 times = st.integers(-5, 15) | st.sampled_from([LEAST, LEAST + 1, GREATEST - 1, GREATEST])

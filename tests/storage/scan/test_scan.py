@@ -12,9 +12,8 @@ from hypothesis import strategies as st
 
 from dsdbd.model.scan import Edge, SeriesSet
 from dsdbd.model.series import Series, parse_key
-from dsdbd.storage.blocks.hidden_times import DeletedRanges
 from dsdbd.storage.blocks.rows import Rows
-from dsdbd.storage.blocks.tombstone import DeletionMask
+from dsdbd.storage.blocks.tombstone import DeletedRanges, DeletionMask
 from dsdbd.storage.measurement.memory_block import MemoryBlock
 from dsdbd.storage.scan.block_reader import BlockReader, Limits, ScanSource
 from dsdbd.storage.scan.run_selection import RunLookup, WantedSeries

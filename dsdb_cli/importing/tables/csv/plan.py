@@ -13,7 +13,6 @@ import pyarrow.compute as pc
 from dsdb_cli.importing.options import SourceOptions
 from dsdb_cli.importing.source import SourceError
 from dsdb_cli.importing.tables.arrays import NO_STRING
-from dsdb_cli.importing.tables.csv.influx_tags import split_tags
 from dsdb_cli.importing.tables.csv.reader import Block
 from dsdb_cli.importing.tables.names import find_columns, require_columns, unused_name, usable_key
 from dsdb_cli.importing.tables.times.column_finder import TimeColumnFinder
@@ -22,6 +21,36 @@ from dsdbd.text.spreadsheet_cells import unescape, unescape_text
 
 _SAMPLE_ROWS = 2_000
 _PANDAS_PLACEHOLDER = re.compile(r"Unnamed: \d+")
+
+
+def split_tags(texts: Any) -> dict[str, Any]:
+    """Split a column of tag sets such as ``host=a,region=eu`` into one column per tag key."""
+    encoded = texts.dictionary_encode()
+    distinct = [dict(_pairs(text)) for text in encoded.dictionary.to_pylist()]
+    keys = sorted({key for tags in distinct for key in tags})
+    return {key: pa.array([tags.get(key) for tags in distinct], pa.string()).take(encoded.indices) for key in keys}
+
+
+def _pairs(text: str) -> list[tuple[str, str]]:
+    """Parse a tag set that uses line protocol escapes into (key, value) pairs."""
+    pairs, key, part = [], "", ""
+    letters = iter(f"{text},")
+    for letter in letters:
+        if letter == "\\":
+            following = next(letters)
+            part += following if following in ",= " else letter + following
+        elif letter == "=" and not key:
+            key, part = part, ""
+        elif letter == ",":
+            if key:
+                pairs.append((key, part))
+            elif pairs:
+                # The influx shell does not escape commas in values.
+                pairs[-1] = pairs[-1][0], f"{pairs[-1][1]},{part}"
+            key, part = "", ""
+        else:
+            part += letter
+    return pairs
 
 
 class HeaderPlan:

@@ -14,7 +14,6 @@ import structlog
 
 from dsdbd.errors import STALE_RESULT, DSDBError, ShardUnavailable
 from dsdbd.http.api.block_response import BlockResponse, next_block
-from dsdbd.http.api.influxql.chunks import WholeChunker
 from dsdbd.http.api.influxql.result_events import NOT_EXECUTED, Chunking, ResultBegin, ResultEnd, ResultEvent
 from dsdbd.http.server.request_params import epoch_problem, escapes_formulas
 from dsdbd.http.server.responses import ARROW, CSV, JSON, MSGPACK, header_text
@@ -34,6 +33,7 @@ from dsdbd.query import (
     encode_results_msgpack,
     in_any_order,
 )
+from dsdbd.query.tables.series_rows import iterate_series
 
 if TYPE_CHECKING:
     from dsdbd.cluster.load.byte_budget import Hold
@@ -58,6 +58,29 @@ DOCUMENTS: Mapping[str, type[Document]] = {
     MSGPACK: MsgpackDocument,
     ARROW: ArrowDocument,
 }
+
+
+class WholeChunker:
+    """Produces one chunk per statement or one chunk per series, from rows that are already in memory."""
+
+    def __init__(self, begin: ResultBegin) -> None:
+        self._begin = begin
+        self._series: list[SeriesRows | SeriesBlock] = []
+        self._has_series = False
+
+    def part(self, part: ResultPart) -> Iterator[StatementResult]:
+        """Yield the chunks that are complete once ``part`` has been added."""
+        if self._begin.chunking is Chunking.WHOLE:
+            self._series += part.series
+            return
+        for rows in iterate_series(part.series):
+            self._has_series = True
+            yield StatementResult(self._begin.statement_id, (rows,), messages=self._begin.messages)
+
+    def end(self) -> Iterator[StatementResult]:
+        """Yield a final chunk with all collected series, unless a chunk was already yielded for each series."""
+        if not self._has_series:
+            yield StatementResult(self._begin.statement_id, self._series, messages=self._begin.messages)
 
 
 def is_chunked(form: Mapping[str, str]) -> bool:
