@@ -26,7 +26,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from benchmarks._cluster import cpu_s, print_line
 from benchmarks._program import stop_servers_on_signal
 from benchmarks.household.data import MONDAY_NS, WEEK_S, bodies_by_time
-from benchmarks.household.questions import QueryTemplate, household_queries, measurements_queries
+from benchmarks.household.queries import QueryTemplate, household_queries, measurements_queries
 from benchmarks.sql import in_sql
 from benchmarks.tsbs.client import Connection
 from benchmarks.tsbs.generator import START_NS, Workload, cpu_bodies

@@ -34,9 +34,9 @@ from dsdbd.cluster.secrets.cluster_file import stale_file_advice
 from dsdbd.cluster.secrets.invitations import Invitations
 from dsdbd.cluster.secrets.keyring import Keyring
 from dsdbd.coordinator.cluster_status import ClusterStatus
-from dsdbd.coordinator.figures.activity import Activity
-from dsdbd.coordinator.figures.node_figures import NodeMetrics
 from dsdbd.coordinator.health_checks import HealthChecks
+from dsdbd.coordinator.metrics.activity import Activity
+from dsdbd.coordinator.metrics.node_metrics import NodeMetrics
 from dsdbd.coordinator.reads.replica_health import ReplicaHealth
 from dsdbd.coordinator.reads.running_queries import RunningQueries
 from dsdbd.coordinator.reads.select_executor import SelectExecutor

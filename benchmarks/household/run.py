@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 import numpy as np
 
 from benchmarks._program import print_progress
-from benchmarks.household.questions import QueryTemplate, household_queries, measurements_queries
+from benchmarks.household.queries import QueryTemplate, household_queries, measurements_queries
 from benchmarks.tsbs.compare import difference_of_responses
 from benchmarks.tsbs.report import number
 from benchmarks.tsbs.run import FAILURES, fresh_server, note_failure

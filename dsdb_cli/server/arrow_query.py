@@ -11,7 +11,7 @@ from urllib.parse import urlencode
 import pyarrow as pa
 
 from dsdb_cli.errors import BadResponse, ConnectionFailed, RequestRejected
-from dsdb_cli.output.piece_file import ChunkFile
+from dsdb_cli.output.chunk_file import ChunkFile
 from dsdb_cli.server.client import Client
 
 ARROW = "application/vnd.apache.arrow.stream"

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, NamedTuple
 import msgspec
 
 from dsdb_cli.errors import ShellError
-from dsdb_tools.backup.moment import databases_at, parts_at
+from dsdb_tools.backup.point_in_time import databases_at, parts_at
 from dsdb_tools.backup.shard import open_stored, paths_of
 from dsdb_tools.backup.verify import checked_digests, open_backup, open_directory
 from dsdbd.coordinator.backup.manifest import DatabaseEntry, add_digests, differing
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
     from dsdb_tools.backup.client import BackupClient
     from dsdb_tools.backup.flags import RestoreOptions
-    from dsdb_tools.backup.moment import RestorePoint, ShardPart
+    from dsdb_tools.backup.point_in_time import RestorePoint, ShardPart
     from dsdbd.coordinator.backup.manifest import Digests, ShardRecord
     from dsdbd.storage.shard.replica import Replica
 

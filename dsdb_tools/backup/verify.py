@@ -12,7 +12,7 @@ from dsdb_cli.importing.influxdb_files.directories import find_files
 from dsdb_cli.importing.node_directories import is_node_directory
 from dsdb_tools.backup.directory import BackupDirectory, manifest_name
 from dsdb_tools.backup.files.destination import open_destination
-from dsdb_tools.backup.moment import RestorePoint, find_restore_point, parts_at
+from dsdb_tools.backup.point_in_time import RestorePoint, find_restore_point, parts_at
 from dsdb_tools.backup.shard import open_shard, paths_of
 from dsdbd.coordinator.backup.manifest import Scope, differing, grid_digests
 from dsdbd.errors import CorruptData, NotFound

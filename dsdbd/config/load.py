@@ -13,7 +13,7 @@ import msgspec
 from msgspec.structs import replace
 
 from dsdbd.config import rules
-from dsdbd.config.cluster_file.own_machine import local_settings
+from dsdbd.config.cluster_file.local_host import local_settings
 from dsdbd.config.cluster_file.precedence import drop_defaults
 from dsdbd.config.cluster_file.reader import MachinesFile, read_machines
 from dsdbd.config.ineffective import ineffective_settings

@@ -28,8 +28,8 @@ if TYPE_CHECKING:
 
     from dsdbd.cluster.local_node import LocalNode
     from dsdbd.cluster.membership.failure_detector import FailureDetector
-    from dsdbd.coordinator.figures.activity import Activity
     from dsdbd.coordinator.health_checks import HealthChecks, ShardCounts
+    from dsdbd.coordinator.metrics.activity import Activity
     from dsdbd.meta.state import MetaState
     from dsdbd.replication.handoff.service import HintedHandoff
     from dsdbd.replication.transfer.receiver import ShardReceiver

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from dsdbd.cluster.rpc.secret import is_loopback
 from dsdbd.config import split_address
-from dsdbd.config.further_addresses import extra_http_addresses, pgsql_address
+from dsdbd.config.optional_listeners import extra_http_addresses, pgsql_address
 from dsdbd.meta.state import lookups
 
 if TYPE_CHECKING:

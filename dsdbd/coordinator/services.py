@@ -19,9 +19,9 @@ if TYPE_CHECKING:
     from dsdbd.cluster.secrets.invitations import Invitations
     from dsdbd.cluster.secrets.keyring import Keyring
     from dsdbd.coordinator.cluster_status import ClusterStatus
-    from dsdbd.coordinator.figures.activity import Activity
-    from dsdbd.coordinator.figures.node_figures import NodeMetrics
     from dsdbd.coordinator.health_checks import HealthChecks
+    from dsdbd.coordinator.metrics.activity import Activity
+    from dsdbd.coordinator.metrics.node_metrics import NodeMetrics
     from dsdbd.coordinator.reads.running_queries import RunningQueries
     from dsdbd.coordinator.reads.select_executor import SelectExecutor
     from dsdbd.coordinator.writes.deletes import Deleter

@@ -13,7 +13,7 @@ from aiohttp import web
 
 from dsdbd import limits
 from dsdbd.config import join_address, split_address
-from dsdbd.config.further_addresses import ADMIN, extra_http_addresses
+from dsdbd.config.optional_listeners import ADMIN, extra_http_addresses
 from dsdbd.errors import AddressError, ConfigError
 from dsdbd.http.internal.node_connection import NodeConnection
 from dsdbd.http.server.aiohttp_connection import AiohttpConnection, track_requests

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from dsdbd.pgsql.sqlstate import PgsqlError, SqlState
-from dsdbd.sql.answer import SqlSession
+from dsdbd.sql.interface import SqlSession
 
 if TYPE_CHECKING:
     from collections.abc import Callable

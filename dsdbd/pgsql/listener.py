@@ -11,14 +11,14 @@ from typing import TYPE_CHECKING
 import structlog
 
 from dsdbd.config import join_address, split_address
-from dsdbd.config.further_addresses import pgsql_address
+from dsdbd.config.optional_listeners import pgsql_address
 from dsdbd.errors import AddressError, DSDBError, Unavailable
 from dsdbd.http.sockets.idle_connections import IdleConnections
 from dsdbd.limits import MAX_LOGGED_HEADER_CHARS, MAX_SQL_CONNECTIONS, MAX_SQL_ROW_BYTES_HELD, PREAMBLE_TIMEOUT_S
 from dsdbd.pgsql.link import ClientLink
 from dsdbd.pgsql.login import log_in
 from dsdbd.pgsql.messages import client, server
-from dsdbd.pgsql.questions import QueryGateway
+from dsdbd.pgsql.query_gateway import QueryGateway
 from dsdbd.pgsql.row_stream import RowMemory
 from dsdbd.pgsql.session import Session
 from dsdbd.pgsql.session_settings import SessionSettings

@@ -6,13 +6,13 @@ import asyncio
 from typing import TYPE_CHECKING, Any
 
 from dsdbd.limits import SMALL_RESPONSE_CELLS
-from dsdbd.pgsql.answer_forms import BinaryCopyEncoder, DataRowEncoder, TextCopyEncoder
 from dsdbd.pgsql.messages import server
+from dsdbd.pgsql.result_encoders import BinaryCopyEncoder, DataRowEncoder, TextCopyEncoder
 from dsdbd.pgsql.values.rows import slices
 
 if TYPE_CHECKING:
-    from dsdbd.pgsql.answer_forms import ResultEncoder
     from dsdbd.pgsql.link import ClientLink
+    from dsdbd.pgsql.result_encoders import ResultEncoder
     from dsdbd.pgsql.row_stream import RowStream
     from dsdbd.pgsql.statement_runner import Portal
 

@@ -9,7 +9,7 @@ import pyarrow as pa
 
 from dsdbd.errors import DSDBError, Overloaded
 from dsdbd.pgsql.sqlstate import PgsqlError, SqlState
-from dsdbd.sql.answer import SqlResult
+from dsdbd.sql.interface import SqlResult
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Callable, Sequence

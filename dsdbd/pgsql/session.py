@@ -18,12 +18,12 @@ import structlog
 from dsdbd.errors import DSDBError
 from dsdbd.limits import MAX_QUERY_CHARS
 from dsdbd.pgsql.access import LoginExpired
-from dsdbd.pgsql.answer_forms import row_description
 from dsdbd.pgsql.messages import client, server
 from dsdbd.pgsql.messages.reader import ProtocolViolation
+from dsdbd.pgsql.named_objects import NamedObjects
+from dsdbd.pgsql.result_encoders import row_description
 from dsdbd.pgsql.row_sender import send_rows
 from dsdbd.pgsql.row_stream import with_open_scales
-from dsdbd.pgsql.shelf import NamedObjects
 from dsdbd.pgsql.sqlstate import PgsqlError, SqlState, pgsql_error
 from dsdbd.pgsql.statement_runner import IDLE, DescribedSchema, Portal
 from dsdbd.pgsql.statements import commands, parse
@@ -38,7 +38,7 @@ if TYPE_CHECKING:
     from dsdbd.pgsql.link import ClientLink
     from dsdbd.pgsql.statement_runner import StatementRunner
     from dsdbd.pgsql.statements.commands import Command, Query
-    from dsdbd.sql.answer import Description
+    from dsdbd.sql.interface import Description
 
 log = structlog.get_logger("pgsql")
 _Result = TypeVar("_Result")

@@ -16,7 +16,7 @@ from dsdbd.errors import (
     Unavailable,
 )
 from dsdbd.query import QueryCancelled
-from dsdbd.sql.answer import SqlError
+from dsdbd.sql.interface import SqlError
 
 READ_ONLY_HINT = (
     "SQL only reads. Write points with POST /write in line protocol, and change databases, policies and users with "

@@ -10,23 +10,23 @@ import pyarrow as pa
 
 from dsdbd.pgsql.access import StatementAccess
 from dsdbd.pgsql.messages import server
+from dsdbd.pgsql.named_objects import NamedObjects
 from dsdbd.pgsql.row_stream import RowStream, single_batch_result, text_batch
-from dsdbd.pgsql.shelf import NamedObjects
 from dsdbd.pgsql.sqlstate import READ_ONLY_HINT, PgsqlError, SqlState, pgsql_error
 from dsdbd.pgsql.statements import commands
-from dsdbd.sql.answer import SqlError
 from dsdbd.sql.catalog.settings import canonical_name
+from dsdbd.sql.interface import SqlError
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Mapping, Sequence
 
     from dsdbd.pgsql.access import Login
-    from dsdbd.pgsql.questions import QueryGateway
+    from dsdbd.pgsql.query_gateway import QueryGateway
     from dsdbd.pgsql.row_stream import RowMemory
     from dsdbd.pgsql.session_settings import SessionSettings
     from dsdbd.pgsql.statements.commands import Command, Query
     from dsdbd.pgsql.values.copy import CopyFormat
-    from dsdbd.sql.answer import Description
+    from dsdbd.sql.interface import Description
 
 _ARGUMENTS = 3
 IDLE, OPEN, FAILED = b"I", b"T", b"E"

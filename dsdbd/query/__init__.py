@@ -35,7 +35,7 @@ from dsdbd.query.execution.partial_result import (
 )
 from dsdbd.query.execution.row_batches import RowBatches, decode_batches, encode_batches, read_batches, scan_batches
 from dsdbd.query.execution.shard_runner import run_aggregates, run_groups, run_partial
-from dsdbd.query.execution.small import is_small_plan, is_small_result, is_small_schema, is_small_statement
+from dsdbd.query.execution.size_estimates import is_small_plan, is_small_result, is_small_schema, is_small_statement
 from dsdbd.query.execution.subquery_shard import row_ranges, subquery_shards
 from dsdbd.query.explain import explain_plan
 from dsdbd.query.logical_plan import SelectPlan, decode_plan, encode_plan

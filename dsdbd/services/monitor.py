@@ -13,7 +13,7 @@ from dsdbd.services.monitor_database import MonitorDatabase
 if TYPE_CHECKING:
     from dsdbd.cluster.local_node import LocalNode
     from dsdbd.cluster.local_store import LocalStore
-    from dsdbd.coordinator.figures.node_figures import NodeMetrics
+    from dsdbd.coordinator.metrics.node_metrics import NodeMetrics
     from dsdbd.coordinator.writes.points_writer import PointsWriter
 
 log = structlog.get_logger("monitor")

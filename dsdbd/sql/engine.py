@@ -13,7 +13,6 @@ from dsdbd.errors import RequestError
 from dsdbd.limits import MAX_QUERY_CHARS, MAX_SHOWN_QUERY_CHARS
 from dsdbd.meta.state import lookups
 from dsdbd.sql import protocol
-from dsdbd.sql.answer import Description, SqlError, SqlResult
 from dsdbd.sql.catalog import session_view
 from dsdbd.sql.execution.conversation import Conversation
 from dsdbd.sql.execution.execution import Execution
@@ -22,6 +21,7 @@ from dsdbd.sql.execution.reads import Reads
 from dsdbd.sql.execution.spool import Spool
 from dsdbd.sql.execution.worker_pool import WorkerPool
 from dsdbd.sql.execution.worker_setup import temp_root
+from dsdbd.sql.interface import Description, SqlError, SqlResult
 from dsdbd.sql.parameter_codec import encode_value
 from dsdbd.sql.system_tables import SystemTables
 
@@ -29,7 +29,7 @@ if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Callable, Iterator, Mapping, Sequence
 
     from dsdbd.coordinator.services import Services
-    from dsdbd.sql.answer import SqlSession
+    from dsdbd.sql.interface import SqlSession
 
 _THREADS_PER_SLOT = 4
 """The thread of a cancelled statement may still be scanning when the next statement takes over the slot."""

@@ -16,8 +16,8 @@ import msgspec
 import pyarrow as pa
 
 from dsdbd.decoding import msgpack_decoder
-from dsdbd.sql.answer import Description, Dialect
 from dsdbd.sql.catalog import SessionView
+from dsdbd.sql.interface import Description, Dialect
 from dsdbd.sql.literals.timestamps import Context
 
 CHUNK_BYTES = 4 << 20

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from dsdbd.coordinator.services import Services
     from dsdbd.meta.state import MetaState
     from dsdbd.replication.transfer.operations import StoredShards
-    from dsdbd.sql.answer import SqlSession
+    from dsdbd.sql.interface import SqlSession
 
     Row = dict[str, Any]
 

@@ -17,7 +17,7 @@ from dsdbd.cluster.rpc.secret import FILE_NAME, link_security, read_secret, stor
 from dsdbd.cluster.secrets.invitations import request_grant
 from dsdbd.errors import DSDBError, IdentityError, SecretError, SecretRejected
 from dsdbd.meta.identity import MOVE_ASIDE
-from dsdbd.startup.lone_cluster import reset_if_empty
+from dsdbd.startup.single_node_cluster import reset_if_empty
 
 if TYPE_CHECKING:
     from dsdbd.config import Config

@@ -21,7 +21,7 @@ from dsdbd.errors import ConfigError, IdentityError
 from dsdbd.meta.identity import Phase, load_identity
 from dsdbd.meta.metadata import Metadata
 from dsdbd.startup.invitation import accept_invitation
-from dsdbd.startup.lone_cluster import adopt_cluster_file
+from dsdbd.startup.single_node_cluster import adopt_cluster_file
 from dsdbd.system import directories
 from dsdbd.system.clock import SystemClock
 from dsdbd.system.durable_files import make_dirs

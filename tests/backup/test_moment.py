@@ -6,7 +6,7 @@ import msgspec
 import numpy as np
 from msgspec.structs import replace
 
-from dsdb_tools.backup.moment import ShardPart, databases_at, find_restore_point, parts_at
+from dsdb_tools.backup.point_in_time import ShardPart, databases_at, find_restore_point, parts_at
 from dsdbd.coordinator.backup.manifest import DatabaseEntry, FileRecord, Manifest, Policy, Scope, ShardRecord
 from dsdbd.model.columns import Points
 from dsdbd.model.field_type import FieldType

@@ -8,7 +8,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from benchmarks.household.data import MONDAY_NS, WEEK_S, bodies_by_series, bodies_by_time, item_name, sparse_bodies
-from benchmarks.household.questions import household_queries
+from benchmarks.household.queries import household_queries
 from benchmarks.tsbs.bodies import Body
 from benchmarks.tsbs.generator import Workload
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from dsdbd.config import load_config
-from dsdbd.config.further_addresses import extra_http_addresses, pgsql_address
+from dsdbd.config.optional_listeners import extra_http_addresses, pgsql_address
 
 
 @pytest.mark.parametrize(

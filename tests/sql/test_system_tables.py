@@ -14,7 +14,7 @@ from dsdbd.errors import Forbidden
 from dsdbd.meta.state import BackupRun, DataNode, IncomingCopy, MetaState, Shard, User
 from dsdbd.replication.transfer.messages import SizesResponse
 from dsdbd.replication.transfer.operations import StoredShards
-from dsdbd.sql.answer import SqlSession
+from dsdbd.sql.interface import SqlSession
 from dsdbd.sql.system_tables import SCHEMAS, SystemTables, backup_rows, replica_rows, shard_rows
 from tests.helpers.lone_node import UUID, lone_node, services_of, state_of
 

@@ -51,7 +51,7 @@ PURE_MODULES = (
     "dsdbd/pgsql/statements/*.py",
     "dsdbd/pgsql/values/*.py",
     "dsdbd/pgsql/session_settings.py",
-    "dsdbd/pgsql/shelf.py",
+    "dsdbd/pgsql/named_objects.py",
     "dsdbd/pgsql/sqlstate.py",
 )
 IMPURE_MODULES = {"asyncio", "socket", "os", "time", "random", "aiohttp", "structlog"}

@@ -8,7 +8,7 @@ from typing import Any
 from urllib.parse import urlencode
 
 from dsdb_cli.errors import BadResponse
-from dsdb_cli.importing.running_server.answers import MSGPACK, documents
+from dsdb_cli.importing.running_server.responses import MSGPACK, documents
 from dsdb_cli.importing.source import SourceError
 from dsdb_cli.server.client import Client
 from dsdb_cli.server.pool import ClientPool

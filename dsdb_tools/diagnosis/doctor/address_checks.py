@@ -11,7 +11,7 @@ from dsdb_tools.diagnosis.processes import account_of
 from dsdbd.cluster.membership.advertised_addresses import advertise, misleading_names
 from dsdbd.cluster.rpc.secret import is_loopback
 from dsdbd.config import split_address
-from dsdbd.config.further_addresses import OPTIONAL_ADDRESS_SETTINGS, optional_addresses
+from dsdbd.config.optional_listeners import OPTIONAL_ADDRESS_SETTINGS, optional_addresses
 from dsdbd.config.schema.setting import Kind
 from dsdbd.config.schema.table import SECTIONS
 

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 from dsdbd.cluster.rpc.secret import is_loopback
 from dsdbd.config import split_address
-from dsdbd.config.further_addresses import optional_addresses
+from dsdbd.config.optional_listeners import optional_addresses
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping

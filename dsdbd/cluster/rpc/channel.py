@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
     from types import TracebackType
 
-    from dsdbd.cluster.rpc.answer_reader import PeerResponse
+    from dsdbd.cluster.rpc.response_reader import PeerResponse
     from dsdbd.system.tls.link_security import LinkSecurity
 
 

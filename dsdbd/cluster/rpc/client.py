@@ -17,10 +17,10 @@ from aiohttp.client_proto import ResponseHandler
 
 from dsdbd import errors, limits
 from dsdbd.cluster.rpc import signing, tcp_info
-from dsdbd.cluster.rpc.answer_reader import MalformedResponse, ResponseTooLarge
 from dsdbd.cluster.rpc.channel import Channel, Lane, PeerUnreachable, lane_of
 from dsdbd.cluster.rpc.connection import NoConnection, connect
 from dsdbd.cluster.rpc.refused_peers import SecretVerdicts
+from dsdbd.cluster.rpc.response_reader import MalformedResponse, ResponseTooLarge
 from dsdbd.decoding import decode_json
 from dsdbd.errors import DSDBError, Unavailable
 

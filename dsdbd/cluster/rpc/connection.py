@@ -10,7 +10,7 @@ import asyncio
 from typing import TYPE_CHECKING, TypeVar, cast
 
 from dsdbd import limits
-from dsdbd.cluster.rpc.answer_reader import MalformedResponse, PeerResponse, ResponseReader, ResponseTooLarge
+from dsdbd.cluster.rpc.response_reader import MalformedResponse, PeerResponse, ResponseReader, ResponseTooLarge
 from dsdbd.config import split_address
 from dsdbd.system.tls.dialing import Purpose, dial
 

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 import msgspec
 from aiohttp import web
 
-from dsdbd.coordinator.figures.node_figures import memory_metrics
+from dsdbd.coordinator.metrics.node_metrics import memory_metrics
 from dsdbd.coordinator.reads.cancellation import Cancellation
 from dsdbd.errors import RequestError
 from dsdbd.http.server.client_disconnect import cancel_when_gone

@@ -29,7 +29,7 @@ from dsdbd.http.fast_path.request_head import (
     parse_head,
     parse_query,
 )
-from dsdbd.http.server.arriving_body import IncomingBody
+from dsdbd.http.server.incoming_body import IncomingBody
 from dsdbd.http.server.middleware import CLIENT_GONE, INTERNAL_ERROR, access_line
 from dsdbd.http.server.request_body import decompress_gzip
 from dsdbd.http.server.request_metrics import REQUESTS

@@ -14,12 +14,12 @@ import structlog
 
 from dsdbd import limits
 from dsdbd.cluster.rpc import signing
-from dsdbd.cluster.rpc.answer_reader import NO_CONTENT
 from dsdbd.cluster.rpc.client import KEPT_ALIVE, TAG_ALIVE, TAG_ANSWER, TAG_ERROR
+from dsdbd.cluster.rpc.response_reader import NO_CONTENT
 from dsdbd.errors import TOO_LARGE, BodyTooLarge, DSDBError
 from dsdbd.http.auth.node_signature import is_between_loopback
 from dsdbd.http.internal.keepalive import KEEPALIVE_S
-from dsdbd.http.server.arriving_body import IncomingBody
+from dsdbd.http.server.incoming_body import IncomingBody
 from dsdbd.http.server.middleware import INTERNAL_ERROR
 from dsdbd.http.server.request_metrics import REQUESTS
 from dsdbd.http.server.responses import JSON, error_body

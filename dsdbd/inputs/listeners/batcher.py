@@ -10,7 +10,7 @@ import structlog
 from dsdbd.cluster.load.backoff import Backoff
 from dsdbd.errors import DSDBError, RequestError
 from dsdbd.inputs.intake import Destination
-from dsdbd.inputs.listeners.refusal_log import RejectionLog
+from dsdbd.inputs.listeners.rejection_log import RejectionLog
 from dsdbd.inputs.message import Decoder, Message
 from dsdbd.limits import MAX_WRITE_BODY_BYTES
 

@@ -6,8 +6,8 @@ import re
 from collections import deque
 from typing import TypeAlias
 
-from dsdbd.sql.answer import SqlError
 from dsdbd.sql.catalog.names import string_literal
+from dsdbd.sql.interface import SqlError
 from dsdbd.sql.statements.tokens import Kind, Token, Unterminated, tokens
 
 Array: TypeAlias = list["str | Array | None"]

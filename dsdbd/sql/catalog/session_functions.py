@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from dsdbd.sql.answer import SqlError
 from dsdbd.sql.catalog.functions import NULL_VARCHAR, lookup
 from dsdbd.sql.catalog.names import string_literal
 from dsdbd.sql.catalog.settings import canonical_name
+from dsdbd.sql.interface import SqlError
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

@@ -12,6 +12,7 @@ from dsdbd.sql.catalog.arrays import rewrite_arrays
 from dsdbd.sql.catalog.contents import SESSION_RELATIONS, TABLE_RELATIONS
 from dsdbd.sql.catalog.definitions import column_types, definitions
 from dsdbd.sql.catalog.fixed import FIXED
+from dsdbd.sql.catalog.fragments import Fragments
 from dsdbd.sql.catalog.functions import (
     FUNCTIONS,
     OID_ALIAS_TYPES,
@@ -23,7 +24,6 @@ from dsdbd.sql.catalog.functions import (
     lookup_oid,
 )
 from dsdbd.sql.catalog.names import INFORMATION_SCHEMA, KEYWORDS, PG_CATALOG, quoted, string_literal
-from dsdbd.sql.catalog.pieces import Fragments
 from dsdbd.sql.catalog.session_functions import SESSION_FUNCTIONS, session_call
 from dsdbd.sql.catalog.tokens import Token, tokens_of
 from dsdbd.sql.catalog.view import DEFAULT_VIEW, SessionView

@@ -11,7 +11,7 @@ from dsdbd.sql.catalog.names import INFORMATION_SCHEMA, PG_CATALOG, PUBLIC
 from dsdbd.sql.catalog.settings import SETTINGS
 
 if TYPE_CHECKING:
-    from dsdbd.sql.answer import SqlSession
+    from dsdbd.sql.interface import SqlSession
 
 _BUILT_IN = (PUBLIC, PG_CATALOG, INFORMATION_SCHEMA, "system")
 

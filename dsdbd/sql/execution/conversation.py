@@ -10,7 +10,7 @@ from dsdbd.errors import DSDBError
 from dsdbd.limits import MAX_SQL_OPEN_SCANS
 from dsdbd.query import decode_plan, encode_partial
 from dsdbd.sql import protocol
-from dsdbd.sql.answer import SqlError
+from dsdbd.sql.interface import SqlError
 
 if TYPE_CHECKING:
     from collections.abc import Generator

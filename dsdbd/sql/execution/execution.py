@@ -10,7 +10,7 @@ import structlog
 from dsdbd.errors import DSDBError
 from dsdbd.limits import MAX_SQL_SPOOL_BYTES
 from dsdbd.sql import protocol
-from dsdbd.sql.answer import SqlError, memory_limit_error
+from dsdbd.sql.interface import SqlError, memory_limit_error
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection

@@ -17,8 +17,8 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from dsdbd.meta.state import MetaState
-    from dsdbd.sql.answer import SqlSession
     from dsdbd.sql.execution.reads import Reads
+    from dsdbd.sql.interface import SqlSession
 
 
 class TableLookup:

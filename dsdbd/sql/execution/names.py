@@ -6,13 +6,13 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from dsdbd.sql.answer import SqlError
+from dsdbd.sql.interface import SqlError
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Sequence
 
     from dsdbd.meta.state import MetaState
-    from dsdbd.sql.answer import SqlSession
+    from dsdbd.sql.interface import SqlSession
 
 DEFAULT_SCHEMA = "public"
 """The schema of a database's default retention policy."""

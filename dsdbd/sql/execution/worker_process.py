@@ -15,7 +15,7 @@ import msgspec
 
 from dsdbd.limits import MAX_SQL_ROW_BYTES, SQL_WORKER_BUFFER_BYTES
 from dsdbd.sql import protocol
-from dsdbd.sql.answer import SqlError
+from dsdbd.sql.interface import SqlError
 from dsdbd.system.interpreter import module_command, module_environment
 from dsdbd.system.memory import private_memory_bytes
 from dsdbd.version import VERSION

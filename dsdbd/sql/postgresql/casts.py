@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from datetime import UTC, datetime, timedelta
 
-from dsdbd.sql.answer import SqlError
+from dsdbd.sql.interface import SqlError
 from dsdbd.sql.literals.arrays import array_items
 from dsdbd.sql.postgresql import values
 from dsdbd.sql.postgresql.errors import fail, out_of_range, unsupported

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 
-from dsdbd.sql.answer import SqlError
+from dsdbd.sql.interface import SqlError
 
 SWITCH_DIALECT = "To use DuckDB's SQL instead, run SET dsdb.dialect = 'duckdb'."
 _MARKED = re.compile(r"<postgresql ([\w ]{1,20})>([^<]*+)</postgresql>")

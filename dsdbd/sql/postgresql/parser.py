@@ -7,7 +7,7 @@ from typing import Any, TypeAlias
 
 import pgparse
 
-from dsdbd.sql.answer import SqlError
+from dsdbd.sql.interface import SqlError
 from dsdbd.sql.postgresql.errors import SWITCH_DIALECT
 from dsdbd.sql.statements.tokens import Kind, Unterminated, tokens
 

@@ -13,7 +13,7 @@ from typing import Any
 import msgspec
 import pyarrow as pa
 
-from dsdbd.sql.answer import SqlError
+from dsdbd.sql.interface import SqlError
 from dsdbd.sql.literals.intervals import DAY_US, SECOND_US, Interval
 from dsdbd.sql.literals.output import float_text, interval_text
 from dsdbd.sql.literals.timestamps import Context

@@ -9,7 +9,7 @@ from typing import Any
 import msgspec
 import pyarrow as pa
 
-from dsdbd.sql.answer import SqlError
+from dsdbd.sql.interface import SqlError
 from dsdbd.sql.literals.timestamps import Context
 from dsdbd.sql.postgresql import casts, values
 from dsdbd.sql.postgresql.environment import CatalogStatement, Environment, FindTable, UserFunctions

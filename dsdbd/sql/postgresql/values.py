@@ -7,7 +7,7 @@ import math
 import re
 import struct
 
-from dsdbd.sql.answer import SqlError
+from dsdbd.sql.interface import SqlError
 from dsdbd.sql.literals.intervals import DAY_US, SECOND_US, Interval, parse_interval
 from dsdbd.sql.literals.timestamps import Context
 from dsdbd.sql.literals.values import MAX_LITERAL_CHARS, TypedText, duckdb_text, parse_temporal

@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from dsdbd.sql.answer import SqlError
+from dsdbd.sql.interface import SqlError
 from dsdbd.sql.statements.source import Source
 from dsdbd.sql.statements.statement import Edit, Statement, quoted
 from dsdbd.sql.statements.tokens import Kind

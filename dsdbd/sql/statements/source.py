@@ -6,7 +6,7 @@ import contextlib
 import itertools
 from collections.abc import Iterator
 
-from dsdbd.sql.answer import SqlError
+from dsdbd.sql.interface import SqlError
 from dsdbd.sql.statements.statement import Edit, TableName
 from dsdbd.sql.statements.tokens import Kind, Token, Unterminated, tokens
 

@@ -13,7 +13,7 @@ import pyarrow as pa
 
 from dsdbd.query import decode_schema
 from dsdbd.sql import protocol
-from dsdbd.sql.answer import SqlError
+from dsdbd.sql.interface import SqlError
 from dsdbd.sql.pushdown.limit_pushdown import find_limit
 from dsdbd.sql.statements.exact_names import rename_identifiers
 from dsdbd.sql.statements.explain import split_explain

@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 import duckdb
 import pyarrow as pa
 
-from dsdbd.sql.answer import Description
 from dsdbd.sql.catalog.types import postgres_type
+from dsdbd.sql.interface import Description
 from dsdbd.sql.statements.parameters import parameter_names
 from dsdbd.sql.worker.parameter_types import (
     EMPTY_UNIT,

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 
 import duckdb
 
-from dsdbd.sql.answer import SqlError
+from dsdbd.sql.interface import SqlError
 from dsdbd.sql.worker.advice import advice
 
 _HINT_SEPARATOR = "\n"

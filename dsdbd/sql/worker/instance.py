@@ -11,10 +11,10 @@ from typing import TYPE_CHECKING, Any, TypeAlias
 import duckdb
 import msgspec
 
-from dsdbd.sql.answer import SqlError
 from dsdbd.sql.catalog.formatting.macros import add_formatting_functions
 from dsdbd.sql.catalog.functions import DEFINITIONS
 from dsdbd.sql.catalog.names import string_literal
+from dsdbd.sql.interface import SqlError
 from dsdbd.sql.statements.statement import quoted
 from dsdbd.sql.worker.dialect import prepare_connection
 from dsdbd.sql.worker.duckdb_errors import sql_error
@@ -22,7 +22,7 @@ from dsdbd.sql.worker.functions import Functions, add_functions
 from dsdbd.sql.worker.parsing import parse
 
 if TYPE_CHECKING:
-    from dsdbd.sql.answer import Dialect
+    from dsdbd.sql.interface import Dialect
     from dsdbd.sql.protocol import InstanceLimits
     from dsdbd.sql.statements.statement import Statement
 

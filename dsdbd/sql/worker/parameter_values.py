@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 
 import duckdb
 
-from dsdbd.sql.answer import SqlError
+from dsdbd.sql.interface import SqlError
 from dsdbd.sql.literals.values import TypedText, parse_temporal
 from dsdbd.sql.statements.statement import Edit
 from dsdbd.sql.worker.parameter_types import NUMBERS, TEMPORAL, base_type, infer_types

@@ -7,7 +7,7 @@ from typing import Any, NoReturn
 import duckdb
 import msgspec
 
-from dsdbd.sql.answer import SqlError
+from dsdbd.sql.interface import SqlError
 from dsdbd.sql.statements.statement import Statement, read_statement
 from dsdbd.sql.worker.duckdb_errors import sql_error
 

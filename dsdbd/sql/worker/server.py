@@ -10,7 +10,7 @@ import duckdb
 
 from dsdbd.limits import SQL_WORKER_BUFFER_BYTES
 from dsdbd.sql import protocol
-from dsdbd.sql.answer import SqlError, memory_limit_error
+from dsdbd.sql.interface import SqlError, memory_limit_error
 from dsdbd.sql.parameter_codec import decode_value
 from dsdbd.sql.worker.daemon_link import DaemonLink, RequestFailed
 from dsdbd.sql.worker.functions import Functions, load_functions

@@ -11,7 +11,7 @@ import pyarrow as pa
 
 from dsdbd.limits import MAX_SQL_ROW_BYTES
 from dsdbd.sql import protocol
-from dsdbd.sql.answer import Description, SqlError
+from dsdbd.sql.interface import Description, SqlError
 from dsdbd.sql.postgresql.errors import runtime_error
 from dsdbd.sql.postgresql.translation import converted
 from dsdbd.sql.pushdown.aggregate_pushdown import find_aggregates

@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from dsdbd.cluster.rpc.answer_reader import (
+from dsdbd.cluster.rpc.response_reader import (
     NO_CONTENT,
     MalformedResponse,
     PeerResponse,

@@ -6,8 +6,8 @@ from pathlib import Path
 import pytest
 
 from dsdbd.config import Config, Flags, load_config, render_config
+from dsdbd.config.cluster_file.local_host import find_machine
 from dsdbd.config.cluster_file.machine import Machine, read_machine
-from dsdbd.config.cluster_file.own_machine import find_machine
 from dsdbd.config.generated_file import HEADER, PACKAGE_MARK
 from dsdbd.config.schema.setting import Kind
 from dsdbd.config.schema.table import SECTIONS

@@ -2,7 +2,7 @@ import pytest
 
 from dsdbd.cluster.load.byte_budget import ByteBudget
 from dsdbd.errors import BodyTooLarge, Overloaded
-from dsdbd.http.server.arriving_body import IncomingBody
+from dsdbd.http.server.incoming_body import IncomingBody
 
 
 def test_a_body_ends_where_its_head_says() -> None:

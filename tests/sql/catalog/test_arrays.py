@@ -6,8 +6,8 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from dsdbd.sql.answer import SqlError
 from dsdbd.sql.catalog.arrays import parse_array, rewrite_arrays
+from dsdbd.sql.interface import SqlError
 
 if TYPE_CHECKING:
     from tests.sql.catalog.asking import Asker

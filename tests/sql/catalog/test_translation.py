@@ -9,9 +9,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from dsdbd.limits import MAX_CATALOG_EXPRESSION_CHARS
-from dsdbd.sql.answer import SqlError
 from dsdbd.sql.catalog import is_catalog_statement, translate
 from dsdbd.sql.catalog.tokens import tokens_of
+from dsdbd.sql.interface import SqlError
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

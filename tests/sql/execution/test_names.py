@@ -5,8 +5,8 @@ import pytest
 
 from dsdbd.meta.state import MetaState
 from dsdbd.meta.state.meta_state import Database, RetentionPolicy
-from dsdbd.sql.answer import SqlError, SqlSession
 from dsdbd.sql.execution.names import default_schema, locations_of
+from dsdbd.sql.interface import SqlError, SqlSession
 
 POLICY = RetentionPolicy(name="", duration_ns=0, shard_group_duration_ns=0, replica_n=1)
 

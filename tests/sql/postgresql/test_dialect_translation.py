@@ -9,7 +9,7 @@ import pytest
 
 from dsdbd.model.field_type import FieldType
 from dsdbd.query import MeasurementSchema
-from dsdbd.sql.answer import SqlError
+from dsdbd.sql.interface import SqlError
 from dsdbd.sql.literals.timestamps import Context
 from dsdbd.sql.postgresql.environment import Table
 from dsdbd.sql.postgresql.translation import translate

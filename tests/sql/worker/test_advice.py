@@ -5,7 +5,7 @@ from __future__ import annotations
 import duckdb
 import pytest
 
-from dsdbd.sql.answer import SqlError
+from dsdbd.sql.interface import SqlError
 from dsdbd.sql.worker.advice import table_advice
 from dsdbd.sql.worker.duckdb_errors import sql_error
 

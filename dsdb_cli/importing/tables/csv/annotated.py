@@ -20,7 +20,7 @@ from dsdb_cli.importing.source import InputProblem, SourceError
 from dsdb_cli.importing.tables.rows import Rows
 from dsdb_cli.importing.tables.table_source import TableSource
 from dsdb_cli.importing.text_input import open_text
-from dsdb_cli.output.piece_file import ChunkFile
+from dsdb_cli.output.chunk_file import ChunkFile
 from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS, parse_time
 
 _NEEDED = ("_time", "_value", "_field", "_measurement")

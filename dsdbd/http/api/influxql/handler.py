@@ -15,7 +15,7 @@ from dsdbd.coordinator.reads.read_options import ReadOptions, parse_read_level
 from dsdbd.coordinator.statements import StatementContext
 from dsdbd.decoding import json_decoder
 from dsdbd.errors import DSDBError, Overloaded, ReadOnly, RequestError
-from dsdbd.http.api.influxql.curve_limit import parse_max_points, thin_series
+from dsdbd.http.api.influxql.max_points import parse_max_points, thin_series
 from dsdbd.http.api.influxql.query_tracking import audit_statement, log_statement, track
 from dsdbd.http.api.influxql.response_stream import ResponseStream, is_chunked
 from dsdbd.http.api.influxql.result_events import NOT_EXECUTED, ResultBegin, ResultEnd, ResultEvent

@@ -20,7 +20,7 @@ from dsdbd.http.server.client_disconnect import cancel_when_gone
 from dsdbd.http.server.responses import error_response, header_text, request_id
 from dsdbd.limits import SMALL_RESPONSE_CELLS
 from dsdbd.query import QueryCancelled
-from dsdbd.sql.answer import SqlError, SqlSession
+from dsdbd.sql.interface import SqlError, SqlSession
 from dsdbd.text.typed_text import visible_in_json
 
 if TYPE_CHECKING:

@@ -7,8 +7,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from dsdb_cli.importing.running_server.answers import MSGPACK, documents
-from dsdb_cli.importing.running_server.old_text import decode
+from dsdb_cli.importing.running_server.lenient_msgpack import decode
+from dsdb_cli.importing.running_server.responses import MSGPACK, documents
 from tests.helpers.examples import examples
 
 TEXTS = st.text(max_size=40) | st.just("\u2067results")

@@ -7,7 +7,7 @@ from typing import Any
 
 import msgspec
 
-from dsdb_cli.importing.running_server import old_text
+from dsdb_cli.importing.running_server import lenient_msgpack
 
 MSGPACK = "application/x-msgpack"
 _DOCUMENT_START = b"\x81\xa7results"
@@ -46,7 +46,7 @@ def _decode_msgpack(document: bytes, on_recoded: Callable[[str], None]) -> Any:
     try:
         return msgspec.msgpack.decode(document)
     except UnicodeDecodeError:
-        return old_text.decode(document, on_recoded)
+        return lenient_msgpack.decode(document, on_recoded)
 
 
 def _split_msgpack(chunks: Iterable[bytes]) -> Iterator[bytes]:

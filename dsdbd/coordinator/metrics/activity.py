@@ -8,7 +8,7 @@ from collections import deque
 from typing import TYPE_CHECKING, NamedTuple
 
 from dsdbd.cluster.membership.messages import NodeActivity, WriteRate
-from dsdbd.coordinator.figures.node_figures import memory_metrics
+from dsdbd.coordinator.metrics.node_metrics import memory_metrics
 from dsdbd.coordinator.writes.recent_points import SLICE_S, SLICES
 from dsdbd.system.clock import until_next_period_s
 from dsdbd.system.control_group import cpu_count

@@ -11,8 +11,8 @@ if TYPE_CHECKING:
 
     from dsdbd.cluster.local_node import LocalNode
     from dsdbd.cluster.metadata_catch_up import MetadataCatchUp
-    from dsdbd.sql.answer import Description, SqlResult, SqlSession
     from dsdbd.sql.engine import SqlEngine
+    from dsdbd.sql.interface import Description, SqlResult, SqlSession
 
 
 class QueryGateway:

@@ -7,8 +7,8 @@ import re
 import msgspec
 
 from dsdbd.limits import MAX_CATALOG_EXPRESSION_CHARS
-from dsdbd.sql.answer import SqlError
 from dsdbd.sql.catalog.tokens import Token
+from dsdbd.sql.interface import SqlError
 
 _WORDS_BEFORE_BRACKETS = (
     "all and any as between by case distinct else except exists filter from group having ilike in intersect is join "
