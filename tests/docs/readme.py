@@ -1,4 +1,4 @@
-"""Parser for the console blocks of README.md: commands with their expected output."""
+"""Parser for the console blocks of the quick start: commands with their expected output."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Tests of the tour in README.md: runs every command on free ports in a temporary directory and compares its output."""
+"""Tests of the quick start: runs every command on free ports in a temporary directory and compares its output."""
 
 from __future__ import annotations
 
@@ -20,12 +20,13 @@ import pytest
 from dsdbd.config import Flags, load_config
 from tests.docs.readme import REPOSITORY, Step, blocks, matches, quote_is_open, section, steps
 from tests.live.daemons import free_port
+from tests.packaging.manual.pages import block
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
 README = (REPOSITORY / "README.md").read_text(encoding="utf-8")
-TOUR = steps(section(README, "Five minutes"))
+TOUR = steps((REPOSITORY / "docs" / "getting-started" / "quick-start.md").read_text(encoding="utf-8"))
 NODE_PORTS = (8088, 8188, 8288)
 META_PORT_OFFSET = 3
 READY_TIMEOUT_S = 60.0
@@ -169,16 +170,15 @@ def test_the_tour_has_the_expected_output(tour: Tour) -> None:
 
 def test_make_has_the_targets_of_the_readme() -> None:
     makefile = (REPOSITORY / "Makefile").read_text(encoding="utf-8")
-    named = re.findall(r"^make (\w+)", "\n".join(blocks(section(README, "Start"), "sh")), re.MULTILINE)
+    named = re.findall(r"^make (\w+)", "\n".join(blocks(section(README, "Get started"), "sh")), re.MULTILINE)
     assert named == ["run", "test"]
     for target in named:
         assert re.search(rf"^{target}:", makefile, re.MULTILINE)
 
 
 def test_the_files_of_the_clustering_guide_are_valid(tmp_path: Path) -> None:
-    page = (REPOSITORY / "docs" / "getting-started" / "form-a-cluster.md").read_text(encoding="utf-8")
-    (machines,) = blocks(section(page, "Three machines"), "toml")
-    (settings,) = blocks(section(page, "Without the file"), "toml")
+    machines = block("getting-started/form-a-cluster", "[machines.influx3]")
+    settings = block("getting-started/form-a-cluster", "http-bind-address")
     cluster, single = tmp_path / "cluster.toml", tmp_path / "dsdb.conf"
     cluster.write_text(machines)
     single.write_text(settings)
@@ -203,7 +203,7 @@ def test_the_example_of_a_file_for_all_machines_is_valid(tmp_path: Path) -> None
 
 
 def test_the_figures_of_the_readme_are_in_the_benchmarks() -> None:
-    rows = section(README, "Figures").partition("| --- |")[2].splitlines()
+    rows = section(README, "Performance").partition("| --- |")[2].splitlines()
     figures = re.findall(r"\d[\d,.]*", " ".join(row.split("|", 2)[2] for row in rows[1:] if "|" in row))
     measured = re.findall(r"\d[\d,.]*", (REPOSITORY / "docs" / "benchmarks.md").read_text(encoding="utf-8"))
     assert len(figures) > 5
