@@ -116,11 +116,11 @@ def test_nothing_to_write() -> None:
     ("columns", "options", "said"),
     [
         ({"v": [1]}, {"tags": "host"}, "there is no column 'host'; there are 'v'"),
-        ({"at": [NOON], "v": [1]}, {}, "If these are the times of the rows, say time='at'"),
-        ({"time": ["noon"], "v": [1]}, {}, "column 'time' has no times but string"),
+        ({"at": [NOON], "v": [1]}, {}, "If this column holds the timestamps, pass time='at'"),
+        ({"time": ["noon"], "v": [1]}, {}, "column 'time' must contain timestamps, but has type string"),
         ({"host": ["a"], "time": [1]}, {"tags": ["host"]}, "there is no field"),
-        ({"host": ["a", "b", "a"], "v": [1, 2, 3]}, {"tags": ["host"]}, "have no time"),
-        ({"v": [[1, 2]], "w": [1]}, {}, "column 'v' has list<.*fields are numbers, texts and booleans$"),
+        ({"host": ["a", "b", "a"], "v": [1, 2, 3]}, {"tags": ["host"]}, "have no timestamps"),
+        ({"v": [[1, 2]], "w": [1]}, {}, "column 'v' has type list<.*fields must be numbers, strings or booleans$"),
     ],
 )
 def test_a_table_that_cannot_be_written(columns: dict[str, list[object]], options: dict[str, Any], said: str) -> None:

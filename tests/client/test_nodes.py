@@ -35,7 +35,7 @@ def test_the_next_node_is_asked_and_stays_the_first(failure: bytes) -> None:
 
 def test_a_change_of_unknown_outcome_is_not_repeated() -> None:
     with peers((NO_ANSWER,), ()) as (bad, other), dsdb.connect(bad.address, other.address, database="d") as db:
-        with pytest.raises(dsdb.ConnectionFailed, match="lost before an answer came"):
+        with pytest.raises(dsdb.ConnectionFailed, match="lost before a response arrived"):
             db.influxql("DROP MEASUREMENT t")
         assert other.requests == []
 
@@ -62,7 +62,7 @@ def test_an_answer_without_its_end_is_an_error(answer: bytes) -> None:
     with (
         peers((answer,)) as (peer,),
         dsdb.connect(peer.address, database="d") as db,
-        pytest.raises(dsdb.ConnectionFailed, match="broke off"),
+        pytest.raises(dsdb.ConnectionFailed, match="was interrupted"),
     ):
         db.sql("FROM t").arrow()
 

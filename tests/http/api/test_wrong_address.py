@@ -15,14 +15,14 @@ from dsdbd.http.api.wrong_address import wrong_address_message
         ({"DSDB_HTTP_BIND_ADDRESS": "10.0.0.1:8086"}, "; the API is at http://10.0.0.1:8086"),
         (
             {"DSDB_HTTP_BIND_ADDRESS": "[::1]:8088"},
-            "; the API is at http://[::1]:8088, for programs on the same machine only ([http] bind-address)",
+            "; the API is at http://[::1]:8088, for clients on the same host only ([http] bind-address)",
         ),
         (
             {"DSDB_HTTP_ENABLED": "false"},
-            "; this node has no API for clients ([http] enabled is false), use another node",
+            "; the client API is disabled on this node ([http] enabled is false), so use another node",
         ),
     ],
 )
 def test_a_client_is_told_where_the_api_is(environ: dict[str, str], told: str) -> None:
     sentence = wrong_address_message(load_config(None, {"HOME": "/x", **environ}), "influx1:8088")
-    assert sentence == "this address is for the nodes of the cluster, not for clients" + told
+    assert sentence == "this address is for traffic between cluster nodes, not for clients" + told

@@ -41,7 +41,7 @@ def test_tokens_of_2_x_and_3_and_bearer_tokens() -> None:
         assert credentials_of({}, f"{scheme} ann:a:b c") == UserPassword("ann", "a:b c")
     assert credentials_of({}, "Bearer a.b.c") == credentials_of({}, "bearer a.b.c") == BearerToken("a.b.c")
     for header in ("Token ann", "Token a.b.c", "Bearer", "Bearer ", "Bearer a b"):
-        with pytest.raises(Unauthenticated, match="unable to parse authentication credentials: send user:password"):
+        with pytest.raises(Unauthenticated, match="unable to parse authentication credentials: send a user's name"):
             credentials_of({}, header)
     for header in ("", "Digest ann:a", f"Basic {encoded('ann')}"):
         with pytest.raises(Unauthenticated, match=r"unable to parse authentication credentials$"):

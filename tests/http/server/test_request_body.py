@@ -22,5 +22,5 @@ def test_the_limit_counts_for_what_is_unpacked(pack, unpacker):
 
 @pytest.mark.parametrize("body", [b"", b"\x05", b"\xff" * 9, in_snappy(TEXT)[:-3], TEXT])
 def test_what_is_not_snappy_is_refused(body):
-    with pytest.raises(RequestError, match="not packed with snappy"):
+    with pytest.raises(RequestError, match="not valid snappy data"):
         decompress_snappy(body, 1 << 20)

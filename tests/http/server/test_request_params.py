@@ -33,7 +33,7 @@ def test_the_name_of_a_parameter_in_other_letters() -> None:
 def test_letters_that_were_sent_broken_are_refused() -> None:
     for sent in (b"q=w%EF%BF%BDrme", "q=w\ufffdrme".encode()):
         check_encoding(sent)
-    with pytest.raises(RequestError, match="not UTF-8"):
+    with pytest.raises(RequestError, match="not valid UTF-8"):
         check_encoding(b"q=w%E4rme")
 
 

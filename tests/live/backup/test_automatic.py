@@ -31,8 +31,8 @@ def test_it_takes_them_names_what_prevents_them_and_goes_on(cluster: Cluster, tm
         return node.get("/cluster/status", **ADMIN).json
 
     (missing,) = wait_until(lambda: [one for one in status()["problems"] if "backup" in one], "the problem is named")
-    reason = f"there is no directory {path}: mount its disk, or make it"
-    assert missing == f"the last backup, by {node.address}, failed: {reason}. It is tried again by itself"
+    reason = f"directory {path} does not exist: mount its disk, or create it"
+    assert missing == f"the last backup, by {node.address}, failed: {reason}. It will be retried automatically"
     assert "backup" in [check["name"] for check in node.get("/health", **ADMIN).json["checks"]]
     path.mkdir(parents=True)
     wait_until(lambda: (path / "meta.01").exists(), "an ordinary one and a quick one")

@@ -158,7 +158,7 @@ def test_the_command_of_the_shell_is_the_same_program(source: Source, tmp_path: 
     done = subprocess.run([*map(str, words)], capture_output=True, timeout=120, env=clean, check=False)
     assert done.returncode == 1
     assert done.stdout == b""
-    assert done.stderr.decode() == "backup: a retention policy is backed up with its database: name both\n"
+    assert done.stderr.decode() == "backup: a database must be specified to back up a retention policy\n"
 
 
 def test_the_files_are_parquet_that_anyone_reads(source: Source) -> None:
@@ -198,16 +198,16 @@ def test_everything_comes_back_on_a_single_node(source: Source, single: Daemon) 
     assert f"Using metastore snapshot: {source.path}/meta.01" in report
     assert "created database telegraf" in report
     assert "created user reader" in report
-    assert "verified telegraf.short: its points have the digests of the backup" in report
-    assert "verified telegraf.long: its points have the digests of the backup" in report
+    assert "verified telegraf.short: its digests match the backup" in report
+    assert "verified telegraf.long: its digests match the backup" in report
     assert report.rstrip().endswith("restore complete")
     assert answers(single) == source.second
     assert ["telegraf", "READ"] in single.rows("SHOW GRANTS FOR reader")
     # Again: nothing is made, nothing changes.
     again = must_run("restore", "-host", single.address, source.path)
-    assert "database telegraf is there already; restored points are added to those it holds" in again
+    assert "database telegraf already exists; restored points are added to its existing data" in again
     assert "created" not in again
-    assert "its points have the digests of the backup" in again
+    assert "its digests match the backup" in again
     assert answers(single) == source.second
 
 
@@ -220,10 +220,10 @@ def test_a_directory_is_looked_at_without_a_cluster(source: Source) -> None:
         rf"meta\.00  20\S+Z  everything: \d+ shards, {len(files)} files, {rows} rows, {size_bytes} bytes", listed[0]
     )
     report = must_run("restore", "-verify", "-host", "127.0.0.1:1", "-number", "0", source.path)
-    assert f"{len(files)} files, {rows} rows are as they were written" in report
+    assert f"{len(files)} files, {rows} rows are intact" in report
     part = must_run("restore", "-verify", "-database", "telegraf", "-retention", "long", source.path)
-    assert "2 rows are as they were written" in part
-    assert "holds no database" in run("restore", "-verify", "-database", "nosuch", source.path).output
+    assert "2 rows are intact" in part
+    assert "does not contain database" in run("restore", "-verify", "-database", "nosuch", source.path).output
 
 
 def test_the_earlier_backup_comes_back_under_a_new_name(source: Source, single: Daemon) -> None:
@@ -261,7 +261,7 @@ def test_newer_points_and_deletions_hold(source: Source, single: Daemon) -> None
     must_query(single, "DELETE FROM cpu WHERE host = 'one'", db="kept")
     done = run(*place)
     assert done.code == 1
-    assert re.search(r"[1-9]\d* of \d+ rows stay deleted", done.output), done.output
+    assert re.search(r"[1-9]\d* of \d+ rows remain deleted", done.output), done.output
     assert single.rows("SELECT count(idle) FROM cpu WHERE host = 'one'", db="kept") == []
     # A database that was dropped left nothing behind that could hide points.
     must_query(single, "DROP DATABASE kept")
@@ -274,7 +274,7 @@ def test_points_older_than_the_policy_keeps_them_are_counted(source: Source, sin
     must_query(single, "CREATE RETENTION POLICY long ON brief DURATION 1h REPLICATION 1")
     place = ("restore", "-host", single.address, "-database", "telegraf", "-newdb", "brief")
     report = must_run(*place, source.path)
-    assert "retention policy brief.long stays as it is; in the backup it has other durations" in report
+    assert "retention policy brief.long is left unchanged, although its durations differ from the backup" in report
     assert "2 rows were not stored: points beyond retention policy" in report
     assert single.rows("SELECT count(code) FROM long.events", db="brief") == []
     assert single.rows("SELECT count(idle) FROM short.cpu", db="brief") != []
@@ -311,7 +311,10 @@ def test_what_cannot_be_done_is_said_in_a_sentence(source: Source, single: Daemo
         (("backup", "-host", single.address, source.path), "holds backups of cluster"),
         (("backup", "-host", "127.0.0.1:1", tmp_path / "x"), "Failed to connect"),
         (("restore", "-host", single.address, tmp_path), "holds no backup"),
-        (("restore", "-host", single.address, "-database", "nosuch", source.path), 'holds no database "nosuch"'),
+        (
+            ("restore", "-host", single.address, "-database", "nosuch", source.path),
+            'does not contain database "nosuch"',
+        ),
         (("restore", "-host", single.address, "-number", "9", source.path), "there is no backup"),
     ):
         done = run(*words)
@@ -341,7 +344,7 @@ def test_files_of_before_a_time_are_left_out(source: Source, single: Daemon, tmp
     assert not any(file["path"] for shard in manifest(tmp_path / "since", 0)["shards"] for file in shard["files"])
     refused = run("restore", "-host", single.address, tmp_path / "since")
     assert refused.code == 1
-    assert "holds no points there" in refused.output
+    assert "holds no points in the selected scope" in refused.output
     # Where the directory holds the earlier files, they are part of the new backup.
     must_run("backup", "-host", source.node.address, "-since", "2100-01-01T00:00:00Z", source.path)
     assert all(file["path"] for shard in manifest(source.path, 2)["shards"] for file in shard["files"])
@@ -384,7 +387,7 @@ def test_only_administrators_back_up_and_restore(source: Source, tmp_path: Path)
         must_query(node, "CREATE USER plain WITH PASSWORD 'secret'", u="root", p="secret")
         host = ("-host", node.address)
         for user, message in (
-            ((), "give -username and -password"),
+            ((), "pass an administrator's -username and -password"),
             (("-username", "root", "-password", "wrong"), "authorization failed"),
             (("-username", "plain", "-password", "secret"), "requires admin privilege"),
         ):
@@ -465,12 +468,12 @@ def test_an_owner_that_lacks_points_and_one_that_dies(source: Source, tmp_path: 
     assert all(shard["clean"] for shard in shards)
     # Two copies, one of them at the node that is gone: what there is, and a word about it.
     report = must_run("backup", "-host", asked.address, "-database", "telegraf", "-retention", "short", tmp_path / "y")
-    assert "no majority of its owners answers" in report
+    assert "a majority of its owners is not reachable" in report
     assert {shard["clean"] for shard in manifest(tmp_path / "y", 0)["shards"]} == {True, False}
     # One node of three is left: no majority of the meta nodes, and what it has is worth more than ever.
     second.kill()
     words = ["-host", asked.address, "-database", "pair", "-stale", str(tmp_path / "z")]
     report = must_run("backup", *words)
-    assert f"metadata are taken as http://{asked.address} knows them" in report
-    assert "; metadata of one node" in must_run("restore", "-list", tmp_path / "z")
+    assert f"using the local metadata of http://{asked.address}:" in report
+    assert "; metadata may be stale" in must_run("restore", "-list", tmp_path / "z")
     assert sum(file["rows"] for one in manifest(tmp_path / "z", 0)["shards"] for file in one["files"]) == 50

@@ -106,8 +106,8 @@ def test_backup_retention_verification_and_restore(minio: Minio, cluster: Cluste
         second = must_run("backup", *host, "-database", "d", "-keep", "1", place)
     assert "2 files, 2 rows" in second and "copied now 1 files" in second and "reading them: meta.00" in second
     assert "newest 1: meta.00, meta.01" in must_run("backup", *host, "-database", "d", "-keep", "1", place)
-    assert "2 rows are as they were written" in must_run("restore", "-verify", place)
-    assert "have the digests" in must_run("restore", *host, "-database", "d", "-newdb", "back", place)
+    assert "2 rows are intact" in must_run("restore", "-verify", place)
+    assert "digests match the backup" in must_run("restore", *host, "-database", "d", "-newdb", "back", place)
     assert [name for name in open_destination(place).names() if not name.startswith("d.")] == ["meta.02"]
 
 

@@ -68,7 +68,7 @@ def test_incompatible_types_of_a_field_get_separate_columns(node: Daemon, db: ds
 @pytest.mark.parametrize("kind", [pl.String, pl.Categorical, pl.Enum(["", "a"])])
 def test_rows_without_timestamps_need_distinct_tags(node: Daemon, db: dsdb.Client, kind: pl.DataType) -> None:
     frame = pl.DataFrame({"host": pl.Series(["a", "", None], dtype=kind), "v": [1, 2, 3]})
-    with pytest.raises(ValueError, match="have no time"):
+    with pytest.raises(ValueError, match="have no timestamps"):
         db.write(frame, "untimed", tags="host")
     db.write(frame.head(2), "untimed", tags="host")
     assert sorted(row["v"] for row in db.influxql("SELECT v FROM untimed").rows()) == [1, 2]

@@ -199,11 +199,11 @@ def test_a_lost_order_to_join_founds_no_cluster(cluster: Cluster, tmp_path: Path
     settings.write_text("INFLUXD_OPTS = -join 127.0.0.1:1\n")
     daemon = cluster.add(environ={"DSDB_DEFAULTS": str(settings)}).start(wait=False)
     assert daemon.wait_exit() == 2
-    assert f"{settings}:1: INFLUXD_OPTS is not read as it was meant" in daemon.log
+    assert f"{settings}:1: INFLUXD_OPTS was not parsed as intended" in daemon.log
     settings.write_text("")
     daemon.start()
     daemon.stop()
     # A member needs no order to join any more, and must come back.
     settings.write_text("INFLUXD_OPTS = -join 127.0.0.1:1\n")
     daemon.start()
-    assert any("is not read as it was meant" in line and '"warning"' in line for line in daemon.log.splitlines())
+    assert any("was not parsed as intended" in line and '"warning"' in line for line in daemon.log.splitlines())

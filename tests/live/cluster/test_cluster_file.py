@@ -59,8 +59,8 @@ def test_one_file_forms_one_cluster(cluster: Cluster, tmp_path: Path) -> None:
     # Until a node has heard of the files of all others it names fewer.
     equal = ", ".join(sorted(machines[name].address for name in ("a", "b", "d")))
     said = (
-        f"the cluster file of {machines['c'].address} says something else than that of {equal}: "
-        "copy the right one to all machines"
+        f"the cluster file on {machines['c'].address} differs from the file on {equal}: "
+        "copy the correct file to all hosts"
     )
     for daemon in voters:
         wait_until(lambda daemon=daemon: differing(daemon) == [said], "the difference is noticed")

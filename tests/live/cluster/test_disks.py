@@ -71,7 +71,7 @@ def test_a_disk_that_is_not_mounted_is_named_and_used_once_it_is(cluster: Cluste
     disk.rename(elsewhere)
     disk.mkdir()
     assert node.wait_exit() == 1, "a node ends whose disk is gone"
-    assert f"{disk} is gone while this node runs" in node.log
+    assert f"{disk} disappeared while this node was running" in node.log
     assert list(disk.iterdir()) == []
     said = started_without_disk(node)
     assert str(disk) in said and "mount its disk" in said
@@ -238,7 +238,7 @@ def test_a_snapshot_is_recognized_after_all_nodes_crashed(cluster: Cluster) -> N
     wait_until(lambda: record(victim)["numbers"] != restored, "it starts without its peers")
     for node in others:
         node.start(wait=False)
-    wait_until(lambda: "has seen newer directories" in victim.log, "it stops")
+    wait_until(lambda: "has seen a newer state of this node's directories" in victim.log, "it stops")
     victim.kill()
     others[0].wait_ready()
     assert "older copies" in started_without_disk(victim)
@@ -263,7 +263,7 @@ def test_points_of_another_node_are_neither_taken_nor_removed(cluster: Cluster, 
     other.start(wait=False)
     assert other.wait_exit() == 12, other.log
     said = other.log.strip().splitlines()[-1]
-    assert str(other.root / name) in said and "to another place" in said
+    assert str(other.root / name) in said and "move the files elsewhere" in said
     assert before == {path: path.read_bytes() for path in (other.root / name).rglob("*") if path.is_file()}
     assert len(first.servers()["data_nodes"]) == 1
 

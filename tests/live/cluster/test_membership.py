@@ -215,9 +215,9 @@ def test_drops_that_are_refused(cluster: Cluster) -> None:
     first = cluster.add().start()
     assert "final node" in error(first.query("DROP META SERVER 1"))
     assert error(first.query("DROP DATA SERVER 2"))
-    assert "node not found: no meta node has the number 99" in error(first.query("DROP META SERVER 99"))
-    assert "node not found: no meta node has the number 2" in error(first.query("DROP META SERVER 2"))
-    assert "node not found: no node has the number 99" in error(first.query("DROP SERVER 99"))
+    assert "node not found: no meta node has the ID 99" in error(first.query("DROP META SERVER 99"))
+    assert "node not found: no meta node has the ID 2" in error(first.query("DROP META SERVER 2"))
+    assert "node not found: no node has the ID 99" in error(first.query("DROP SERVER 99"))
     second = cluster.add(join=[first.meta_address]).start()
     first.rows("CREATE DATABASE d WITH REPLICATION 1")
     for day in range(6):
@@ -269,7 +269,7 @@ def test_concurrent_drops_leave_a_majority_that_is_up(cluster: Cluster) -> None:
     with ThreadPoolExecutor(3) as pool:
         results = [str(document) for document in pool.map(leader.query, statements)]
     # All three are safe if the leader has taken the vote of the dead node between two of them.
-    rejected = sum("would stop the metadata" in result for result in results)
+    rejected = sum("would lose the metadata quorum" in result for result in results)
     dead_votes = any(node["votes"] for node in leader.status()["nodes"] if node["tcp_addr"] == dead.address)
     assert rejected == 1 or (rejected == 0 and not dead_votes), results
     leader.rows("CREATE DATABASE d")

@@ -57,7 +57,7 @@ def test_one_node_goes_on_alone_and_the_others_join_it(cluster: Cluster) -> None
     left.rows("CREATE DATABASE after")
     assert left.write("m v=9 9", db="d").status == 204
     assert left.write("m v=1 1", db="after").status == 204
-    notice = "a lost majority was ended at"
+    notice = "the cluster was recovered from a lost quorum at"
     assert notice in left.status()["notices"][0]
     assert notice in left.get("/health").json["notices"][0]
 
@@ -108,12 +108,12 @@ def test_unknown_shards_are_reported_with_the_command_that_restores_them(cluster
     first.start()
 
     def problems() -> list[str]:
-        return [one for one in left.status()["problems"] if "recovered metadata does not know" in one]
+        return [one for one in left.status()["problems"] if "missing from the recovered metadata" in one]
 
     wait_until(lambda: len(problems()) == 3, "the status lists the shards")
     for problem in problems():
         if "unwanted" not in problem:
-            assert dsdb(left, problem.partition("back with: ")[2].partition(" (or")[0]).returncode == 0
+            assert dsdb(left, problem.partition("Restore them with: ")[2].partition(" (or")[0]).returncode == 0
     wait_until(lambda: len(problems()) == 1, "two warnings clear")
     done = dsdb(left, problems()[0].rpartition(": ")[2].removesuffix(")"))
     assert "sudo dsdb import" in done.stdout

@@ -66,7 +66,7 @@ def test_no_vote_changes_where_nodes_may_not_know_how(tmp_path: Path) -> None:
     stopped(tmp_path, FORMER, "other:8088")
     with pytest.raises(IdentityError, match="older version"):
         asyncio.run(take_address(IDENTITY, NEW, tmp_path, LinkSecurity()))
-    with pytest.raises(ValueError, match="votes alone"):
+    with pytest.raises(ValueError, match="only a sole voter can be renamed"):
         rename_voter(tmp_path / "raft", NEW)
     assert voters(tmp_path) == {FORMER, "other:8088"}
     assert load_identity(tmp_path) == IDENTITY
@@ -205,13 +205,13 @@ def test_all_nodes_move_at_the_same_time(cluster: Cluster) -> None:
     shutil.copytree(nodes[1].root / "meta", copy.root / "meta")
     copy.start(wait=False)
     assert copy.wait_exit() == 12
-    assert "directories of its own" in copy.log
+    assert "give it separate directories" in copy.log
     assert nodes[1].stop() == 0
     nodes[2].kill()
     former, nodes[1].http_port = nodes[1].http_port, nodes[2].http_port
     nodes[1].start(wait=False)
     assert nodes[1].wait_exit() == 12
-    assert "cannot exchange" in nodes[1].log
+    assert "cannot swap addresses" in nodes[1].log
     nodes[1].http_port = former
 
     # A copy that is started first is the node. It serves under its former vote, which two of three nodes need.
@@ -219,10 +219,12 @@ def test_all_nodes_move_at_the_same_time(cluster: Cluster) -> None:
     shutil.copytree(nodes[1].root, copy.root)
     copy.start()
     copy.rows("CREATE DATABASE f")
-    wait_until(lambda: "is needed: only 1 of the 2" in copy.get("/health").body.decode(), "the reason is named")
+    wait_until(
+        lambda: "is needed for a quorum: only 1 of the 2" in copy.get("/health").body.decode(), "the reason is named"
+    )
     nodes[1].start(wait=False)
     assert nodes[1].wait_exit() == 12
-    assert "another one with its identity" in nodes[1].log
+    assert "a second node with the same identity" in nodes[1].log
     nodes[2].start()
     wait_known(cluster)
 

@@ -236,7 +236,9 @@ def test_a_rolling_upgrade_keeps_every_point_and_then_raises_the_feature_level(
     wait_until(lambda: "us" in stored_units(cluster.daemons[0]), "a file of the new format")
 
     late = beyond_loopback(cluster, environ, secret).start(wait=False)
-    wait_until(lambda: "install the version of the members" in late.log, "the refusal of a node of the first release")
+    wait_until(
+        lambda: "install the version that the members run" in late.log, "the refusal of a node of the first release"
+    )
     # Nor does it take over the directories of a member, whose files it would set aside as damaged.
     back = cluster.daemons[2]
     back.stop()

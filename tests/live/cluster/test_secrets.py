@@ -57,13 +57,13 @@ def test_invited_nodes_join_and_get_new_secrets(cluster: Cluster, capsys: pytest
 
     late = beyond_loopback(cluster, *line[1:]).start(wait=False)
     assert late.wait_exit() == 15
-    assert "it was used, is older than an hour, or the node has restarted since" in late.log
+    assert "it was already used, it is older than an hour, or the node has restarted" in late.log
     late.arguments, late.join = (), [first.meta_address]
     (late.root / "meta" / "cluster.secret").write_text("the secret of another cluster\n")
     (late.root / "meta" / "cluster.secret").chmod(0o600)
     late.start(wait=False)
     assert late.wait_exit() == 15
-    assert "proves itself with a foreign certificate" in late.log and "dsdb node invite" in late.log
+    assert "presented an untrusted certificate" in late.log and "dsdb node invite" in late.log
 
     first.query("CREATE DATABASE d WITH REPLICATION 2")
     before = secret_of(first)

@@ -51,7 +51,7 @@ def test_a_node_is_examined_before_while_and_after_it_runs(cluster: Cluster, exa
     port = f"port {node.http_port}"
     found = examine(config)
     assert found[port]["measured"] == "free"
-    assert "is not there yet" in found["directory data"]["measured"]
+    assert "does not exist yet" in found["directory data"]["measured"]
     assert listing(node) == {str(config)}
     node.start()
     process = node.process
@@ -89,7 +89,7 @@ def test_a_node_that_will_join_is_told_what_is_in_its_way(cluster: Cluster, exam
     with socket.create_server((node.host, node.http_port)):
         found = examine(node.write_config(), "-join", join)
     assert found[f"port {node.http_port}"]["state"] == found[f"node {join}"]["state"] == "fail"
-    assert "stop that program" in found[f"port {node.http_port}"]["advice"]
+    assert "stop that process" in found[f"port {node.http_port}"]["advice"]
 
 
 def test_a_broken_configuration_is_explained_and_the_machine_measured(tmp_path: Path, examine: Examine) -> None:

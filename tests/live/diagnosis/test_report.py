@@ -109,7 +109,7 @@ def test_no_secret_and_no_point_is_in_any_file(cluster: Cluster, tmp_path: Path)
     node.query("SHOW DATABASES")
     assert run(tmp_path / "stranger.zip", *flags, environ={"HOME": str(tmp_path)}) == 0
     found = files_of(tmp_path / "stranger.zip")
-    assert "status.json" not in found and "with 401; give -username" in found["contents.txt"]
+    assert "status.json" not in found and "with 401; pass an administrator's -username" in found["contents.txt"]
     assert [(name, form) for name, text in found.items() for form in forms if form in text] == []
 
 
@@ -165,7 +165,7 @@ def test_a_stopped_node_and_a_broken_configuration_are_reported_from_this_machin
     assert run(tmp_path / "unnamed.zip", *flags[:2], environ={"HOME": str(tmp_path)}) == 0
     found = files_of(tmp_path / "unnamed.zip")
     assert "machine.json" in found and "configuration.toml" not in found
-    assert "-config names it" in found["contents.txt"]
+    assert "specify the file with -config" in found["contents.txt"]
 
     (node.root / "dsdb.conf").write_text('[http]\nbind-address = "nowhere"\nshared-secret = 12\npasword = "Sesame"\n')
     assert run(tmp_path / "broken.zip", *flags, environ={"HOME": str(tmp_path)}) == 0
@@ -184,7 +184,7 @@ def test_no_file_is_overwritten_and_none_is_left_after_a_failure(
     path.write_text("mine")
     assert run(path) == 1
     assert path.read_text() == "mine"
-    assert "there is a file with this name already" in capsys.readouterr().err
+    assert "the file already exists" in capsys.readouterr().err
     assert run(tmp_path / "no" / "x.zip") == 1
     assert run(tmp_path / "new.zip", "-host", "no.such.name.invalid:8088") == 1
     assert "does not resolve" in capsys.readouterr().err

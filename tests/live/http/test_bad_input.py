@@ -50,7 +50,7 @@ def error_of(answer: Answer) -> str:
         ("SELECT " + "(" * 500_000, "nested more than 64 levels deep"),
         ("SELECT v" + " + 1" * 250_000 + " FROM m", "more than 200 operators deep"),
         ("SELECT " + "-" * 1_000_000 + "v FROM m", "found EOF"),
-        ("SELECT " + ",".join(f"v + {n}" for n in range(100_000)) + " FROM m", "SELECT names more than 5000 fields"),
+        ("SELECT " + ",".join(f"v + {n}" for n in range(100_000)) + " FROM m", "SELECT lists more than 5000 fields"),
         ("SELECT v FROM m WHERE h = '" + "x" * 2_000_000 + "'", "the query has 2000028 characters"),
         ("SELECT v FROM m WHERE s =~ /(a+)+$/", ""),
         ("SELECT v FROM m WHERE s =~ /(a|a)*(a|a)*(a|a)*(a|a)*b/", ""),

@@ -143,7 +143,7 @@ MISTAKES: dict[str, tuple[str, int]] = {
     "INSTALL httpfs": ("LOAD is refused", 0),
     "SET memory_limit = '9GB'": ("SET is refused", 0),
     "PRAGMA version": ("PRAGMA is refused", 0),
-    "PIVOT cpu ON host USING max(v)": ("PIVOT has to name", 0),
+    "PIVOT cpu ON host USING max(v)": ("PIVOT must list", 0),
     "SELECT * FROM read_csv('/etc/hostname')": ("read_csv is not available", 0),
     "SELECT * FROM '/etc/hostname'": ("does not exist", 15),
     "SELECT list(range) FROM range(100000000)": ("[sql] max-memory", 0),

@@ -53,7 +53,7 @@ def test_recorded_packets(cluster: Cluster, tmp_path: Path, name: str) -> None:
     wait_until(lambda: stored(daemon), "the packet is stored")
     assert stored(daemon)["uptime_value,host=web1,type=uptime"] == [56360, 56361, 56362, 56363]
     assert len(stored(daemon)) == 4
-    assert "it is not signed, and security-level is sign" in daemon.log
+    assert "the packet is not signed, but security-level is sign" in daemon.log
 
 
 @pytest.mark.debian

@@ -91,4 +91,4 @@ def test_a_bad_template_stops_the_start(cluster: Cluster) -> None:
     lines = ["enabled = true", 'templates = ["host.region"]']
     daemon = cluster.add(settings={"graphite": lines}).start(wait=False)
     assert daemon.wait_exit() == 2
-    assert '[[graphite]] templates: "host.region" has no part measurement or measurement*' in daemon.log
+    assert '[[graphite]] templates: "host.region" has no measurement or measurement* part' in daemon.log

@@ -116,7 +116,7 @@ def test_a_connection_that_begins_slowly(daemon: Daemon, port: int) -> None:
 def test_a_client_with_tls_at_a_listener_without(daemon: Daemon, port: int) -> None:
     with socket.create_connection(("127.0.0.1", port), 20) as agent, pytest.raises(OSError):
         ssl.create_default_context().wrap_socket(agent, server_hostname="127.0.0.1")
-    assert "a client begins with TLS, and tls-enabled is false" in daemon.log
+    assert "a client started a TLS handshake, but tls-enabled is false" in daemon.log
 
 
 def test_bodies_and_answers(daemon: Daemon, http: HTTPConnection) -> None:
@@ -137,7 +137,7 @@ def test_bodies_and_answers(daemon: Daemon, http: HTTPConnection) -> None:
 
 def test_refused_data_points(daemon: Daemon, http: HTTPConnection) -> None:
     bad = _POINT | {"value": "x"}
-    reason = '"x" is no number that can be stored'
+    reason = '"x" is not a finite number'
     assert put(http, b"put a 1 1")[0] == 400
     assert put(http, bad)[0] == 400
     assert stored(daemon) == {}

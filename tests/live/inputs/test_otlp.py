@@ -118,7 +118,7 @@ def test_answers_in_the_format_of_the_request(daemon: Daemon) -> None:
 
 def test_bad_requests_get_a_status(daemon: Daemon) -> None:
     broken = post(daemon, "/v1/metrics?db=d", b"\xff", PROTOBUF)
-    assert (broken.status, "the metrics cannot be read" in message(broken)) == (400, True)
+    assert (broken.status, "cannot parse the metrics" in message(broken)) == (400, True)
     other = post(daemon, "/v1/metrics?db=d", b"m v=1", {"Content-Type": "text/plain"})
     assert (other.status, "text/plain" in other.json["message"]) == (400, True)
     nowhere = post(daemon, "/v1/metrics", b"", PROTOBUF)

@@ -82,7 +82,7 @@ def test_missing_wal_is_an_error_until_it_is_confirmed(root: Path, tmp_path: Pat
     assert "was not found" in output and _rows(output) == FLUSHED
     assert _rows(run_import(None, shard, "-wal-dir", "none")) == FLUSHED
     assert _rows(run_import(None, shard, "-wal-dir", root / "wal")) == FLUSHED + 2
-    assert "not a readable WAL directory" in run_import(None, shard, "-wal-dir", root / "meta", code=1)
+    assert "not a readable DSDB WAL directory" in run_import(None, shard, "-wal-dir", root / "meta", code=1)
 
 
 def test_wal_of_another_node_is_not_used(root: Path) -> None:

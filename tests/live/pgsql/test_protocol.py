@@ -58,7 +58,7 @@ def test_the_begin_of_a_session(node: Daemon, wire: Wire) -> None:
     with Wire(node) as other:
         other.start(VERSION, b"user\0ann\0\0")
         error = fields(other.message()[1])
-        assert (error["S"], error["C"], error["H"]) == ("FATAL", "3D000", "There are: d.")
+        assert (error["S"], error["C"], error["H"]) == ("FATAL", "3D000", "Available databases: d.")
         assert other.message() == (b"", b"")
 
 

@@ -93,7 +93,7 @@ def test_nothing_is_lost_on_a_lone_node_whose_clock_jumped(tmp_path: Path) -> No
         assert node.write(lines, db="d", precision="s").status == 204
         clock.shift(400 * DAY_S)
         assert node.write(lines, db="d", precision="s").status == 204, "nothing is refused as too old"
-        assert "nothing is deleted by now()" in node.query("DELETE FROM m WHERE time < now()", db="e")["error"]
+        assert "cannot delete relative to now()" in node.query("DELETE FROM m WHERE time < now()", db="e")["error"]
         wait_until(lambda: days(node) == [], "all is too old")
         meanwhile_s = int(time.time())
         assert node.write(f"m v=2 {meanwhile_s}", db="e", precision="s").status == 204
@@ -107,6 +107,6 @@ def test_nothing_is_lost_on_a_lone_node_whose_clock_jumped(tmp_path: Path) -> No
         node.kill()
         clock.shift(-now_s)
         node.start()
-        assert "nothing is deleted by now()" in node.query("DELETE FROM m WHERE time > now() - 1h", db="d")["error"]
+        assert "cannot delete relative to now()" in node.query("DELETE FROM m WHERE time > now() - 1h", db="d")["error"]
     finally:
         cluster.close()
