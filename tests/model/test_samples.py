@@ -119,7 +119,7 @@ def test_a_batch_of_samples_survives_encoding_and_damage_is_found(points: list[P
         *([{"texts": samples.texts[1:]}] if len(samples.texts) == 1 else []),
     ]
     for change in broken:
-        with pytest.raises(CorruptData, match="do not fit together"):
+        with pytest.raises(CorruptData, match="has inconsistent columns"):
             decode_batch(encode_batch(Batch(7, Samples(**{**columns, **change}))))
 
 

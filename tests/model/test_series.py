@@ -31,5 +31,5 @@ def test_the_hash_that_places_series_never_changes() -> None:
 
 @pytest.mark.parametrize("key", [b"m,", b"m,a", b"m,=b", b"m,a=", b"\xff"])
 def test_other_bytes_are_refused(key: bytes) -> None:
-    with pytest.raises(CorruptData, match="not the key of a series"):
+    with pytest.raises(CorruptData, match="not a valid series key"):
         parse_key(key)

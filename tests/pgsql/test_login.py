@@ -41,7 +41,7 @@ def test_other_machines_have_to_use_tls_where_the_api_does() -> None:
         ("192.0.2.7", {"needs_tls": False}),
     ):
         assert connect(address, **options) == address
-    with pytest.raises(PgsqlError, match="over TLS only"):
+    with pytest.raises(PgsqlError, match="requires TLS"):
         connect("192.0.2.7")
 
 

@@ -47,9 +47,9 @@ def run(seed: int, nodes: int, count: int, root: Path) -> Report:
     """Compare ``count`` statements. The data changes after every hundred."""
     chance, tables, report = random.Random(seed), new_tables(), Report()
     # With the real thresholds, scans of tables this small ignore a pushed-down limit and always read a cached copy.
-    thresholds = choose_thresholds("real", seed) | {"scan.scan": {"_FEW_ROWS": 0}}
+    thresholds = choose_thresholds("real", seed) | {"scan.scan": {"_MAX_ROWS_FOR_FULL_EDGE_READ": 0}}
     if seed % 4 >= 2:
-        thresholds["reading.shard_set"] = {"_SMALL_CELLS": 0}
+        thresholds["reading.shard_set"] = {"_MAX_CACHED_MEASUREMENT_CELLS": 0}
     with running_system(root, nodes, thresholds, seed, []) as system, duckdb.connect() as reference:
         replicas = min(nodes, chance.choice((1, 2)))
         system.execute(system.nodes[0], f"CREATE DATABASE {DATABASE} WITH REPLICATION {replicas} NAME autogen")

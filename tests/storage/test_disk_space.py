@@ -55,7 +55,7 @@ def test_rows_can_be_deleted_from_a_full_disk(disk: Path) -> None:
     store.open(lambda text: None)
     stored = 0
     try:
-        with pytest.raises(DiskFull, match="points are refused"):
+        with pytest.raises(DiskFull, match="writes are rejected"):
             for number in range(1_000):
                 put(
                     store,

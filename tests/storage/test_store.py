@@ -347,7 +347,7 @@ def test_damage_found_during_a_scan_fails_that_scan_only(tmp_path: Path) -> None
     of_a = TagEquals("host", "a")
     pieces = whole(shard).scan(ScanRequest(measurement="m", predicate=of_a, min_ns=MIN_NS, max_ns=MAX_NS, fields=["f"]))
     assert len(next(pieces)) >= 100_000
-    with pytest.raises(ShardUnavailable, match="read again"):
+    with pytest.raises(ShardUnavailable, match="retry the query"):
         list(pieces)
     assert scan(shard) == [(series_of("b"), 1, {"f": 1.0})]
     assert len(store.problems()) == 1 and (path.parent / "corrupt" / path.name).exists()
@@ -363,7 +363,7 @@ def test_a_damaged_log_is_quarantined_and_the_rest_served(tmp_path: Path) -> Non
     damage(path, path.stat().st_size // 2)
     store = open_store(tmp_path)
     assert [row[1] for row in scan(store.shard(1))] == [0, 1, 3, 4]
-    assert len(store.problems()) == 1 and "is damaged at byte" in store.problems()[0]
+    assert len(store.problems()) == 1 and "is corrupt at byte" in store.problems()[0]
     store.close()
     assert open_and_count(tmp_path) == 4
     assert [kept.name for kept in (tmp_path / "wal" / "corrupt").iterdir()] == [path.name]

@@ -44,7 +44,7 @@ def test_a_failed_sync_stops_writes_for_good_and_reads_go_on(tmp_path: Path, mon
     put(store, 1, [("a", 1, {"i": 1})])
     with monkeypatch.context() as patch:
         patch.setattr(os, "fdatasync", failing(errno.EIO))
-        with pytest.raises(OutcomeUnknown, match="may be stored"):
+        with pytest.raises(OutcomeUnknown, match="may or may not have been stored"):
             put(store, 2, [("a", 2, {"i": 2})])
     eventually(lambda: len(fatal) == 1)
     with pytest.raises(ShardUnavailable, match="Input/output error"):
@@ -108,7 +108,7 @@ def test_a_disk_that_does_not_answer_is_reported(tmp_path: Path, monkeypatch: py
     with monkeypatch.context() as patch:
         patch.setattr(os, "fdatasync", hanging)
         stored = store.submit(KEY, make_batch(1, [("a", 1, {"i": 1})]))
-        eventually(lambda: any("has not answered for" in text for text in store.problems()))
+        eventually(lambda: any("has not responded for" in text for text in store.problems()))
         assert not stored.done()
         released.set()
         stored.result(60)
@@ -142,7 +142,7 @@ def test_a_failed_flush_is_reported_and_tried_again(
         patch.setattr(durable_files, "write_atomic", broken)
         put(store, 1, [("a", 1, {"i": 1})])
         text = str(error) or "MemoryError"
-        eventually(lambda: f"shard 1 cannot be written out: {text}" in store.problems())
+        eventually(lambda: f"cannot flush shard 1: {text}" in store.problems())
     eventually(lambda: store.stats()["head_bytes"] == 0 and store.problems() == [])
     assert len(scan(store.shard(1))) == 1
     store.close()

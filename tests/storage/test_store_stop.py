@@ -32,7 +32,7 @@ def test_a_start_after_a_clean_stop_replays_nothing(tmp_path: Path) -> None:
     told: list[str] = []
     store = Store(data_dir=tmp_path / "data", wal_dir=tmp_path / "wal")
     store.open(told.append)
-    assert "log replayed, 0 rows from 0 MB" in told and store.stats()["head_bytes"] == 0
+    assert "WAL replayed, 0 rows from 0 MB" in told and store.stats()["head_bytes"] == 0
     assert [len(scan(shard)) for shard in store.shards()] == [1_500, 1_500]
     put(store, 99, [("b", 1, {"f": 1.0})])
     # Numbers of log files go on upwards.

@@ -93,7 +93,7 @@ def test_joined_files_with_byte_order_marks_are_one_measurement() -> None:
 
 
 def test_a_body_that_breaks_off_in_the_middle_of_a_letter_is_refused() -> None:
-    with pytest.raises(RequestError, match="the points cannot be read: line 2: the text begins as UTF-16"):
+    with pytest.raises(RequestError, match="the points cannot be read: line 2: the text starts as UTF-16"):
         parse("m v=1\nm v=2".encode("utf-16")[:-1])
 
 

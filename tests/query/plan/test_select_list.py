@@ -25,5 +25,7 @@ def test_wildcards_cover_a_limited_number_of_tags() -> None:
         lambda: expand_dimensions([ast.Wildcard()], more),
         lambda: expand_fields([everything], more, frozenset()),
     ):
-        with pytest.raises(RequestError, match=f"covers {len(tags) + 1} tags, the limit is {len(tags)}; name the tags"):
+        with pytest.raises(
+            RequestError, match=f"matches {len(tags) + 1} tags, the limit is {len(tags)}; list the tags"
+        ):
             refused()

@@ -235,7 +235,7 @@ def test_codes_that_do_not_fit_their_values_are_refused(codes: list[int]) -> Non
     with pa.ipc.new_stream(sink, batch.schema) as out:
         out.write_batch(batch)
     part = msgspec.msgpack.encode({"m": (2, {"h": (["a", "b"], sink.getvalue().to_pybytes())})})
-    with pytest.raises(CorruptData, match="do not belong together"):
+    with pytest.raises(CorruptData, match="tag codes do not match the tag values"):
         SeriesListing().merge(part)
 
 

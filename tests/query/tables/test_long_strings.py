@@ -38,7 +38,7 @@ def test_error_for_too_much_text_names_the_limit(error: Exception) -> None:
     def fail() -> None:
         raise error
 
-    with pytest.raises(RequestError, match="more than 2 GiB of different strings"):
+    with pytest.raises(RequestError, match="exceeds the memory limit of 2 GiB of distinct strings"):
         within_text_limit(fail)
 
 

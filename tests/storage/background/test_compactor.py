@@ -55,7 +55,7 @@ def test_a_failed_merge_is_reported_and_tried_again(tmp_path: Path, monkeypatch:
         for number in range(2):
             put(store, number + 1, [("a", number, {"i": number})])
             eventually(lambda: store.stats()["head_bytes"] == 0)
-        eventually(lambda: any("cannot be merged: [Errno 5]" in text for text in store.problems()))
+        eventually(lambda: any("cannot compact shard 1: [Errno 5]" in text for text in store.problems()))
         put(store, 9, [("a", 9, {"i": 9})])
         assert len(scan(store.shard(1))) == 3
     eventually(lambda: store.problems() == [] and any("-" in name for name in parquet_files(tmp_path)))

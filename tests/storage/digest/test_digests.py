@@ -167,7 +167,7 @@ def test_a_damaged_segment_is_found_and_left_out(stores: tuple[Store, Store]) ->
         if turn == 0:
             assert total(again) not in (0, whole)
         elif turn == 1:
-            with pytest.raises(ShardUnavailable, match="read again"):
+            with pytest.raises(ShardUnavailable, match="retry the query"):
                 list(again.export("m"))
             assert sum(map(len, again.export("m"))) == 200
         else:

@@ -119,5 +119,5 @@ def test_a_file_that_contradicts_itself_is_refused(tmp_path: Path) -> None:
 
     write_shared_segment(path, portions_of(table, catalog), wrong_names)
     file = SharedSegment(path, 1, 1)
-    with pytest.raises(CorruptData, match="contradicts itself"):
+    with pytest.raises(CorruptData, match="corrupt column table"):
         file.number_columns(lambda columns: number_columns(columns, SeriesCatalog()))

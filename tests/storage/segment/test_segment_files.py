@@ -420,7 +420,9 @@ def test_damage_in_the_table_of_runs_is_noticed(tmp_path: Path) -> None:
     for offset in range(at.offset, at.offset + at.size_bytes, 5):
         data[offset] ^= 1
         path.write_bytes(data)
-        with pytest.raises(CorruptData, match=r"00000001\.parquet cannot be read: the table of its runs"):
+        with pytest.raises(
+            CorruptData, match=r"00000001\.parquet cannot be read: checksum mismatch in the series run table"
+        ):
             Segment(path, 1, 1).read_tags()
         data[offset] ^= 1
 
@@ -444,7 +446,7 @@ def test_an_older_format_is_refused_by_number(tmp_path: Path) -> None:
     path = tmp_path / "00000001.parquet"
     old = b'{"about": {"format": 1, "measurement": "m", "columns": [], "row_group_times": []}, "crc32": 1}'
     pq.write_table(pa.table({"a": [1]}).replace_schema_metadata({b"dsdb": old}), path)
-    with pytest.raises(CorruptData, match="its format is not 2"):
+    with pytest.raises(CorruptData, match="unsupported file format; this version reads formats 2"):
         Segment(path, 1, 1)
 
 

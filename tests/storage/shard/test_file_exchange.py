@@ -111,7 +111,7 @@ def test_a_damaged_file_or_one_of_another_measurement_is_refused(tmp_path: Path)
     put(source, 1, rows_of(0))
     replica = replica_of(target)
     ((_, path),) = copies_of(source, replica.shard.directory)
-    with pytest.raises(CorruptData, match="is of measurement 'm'"):
+    with pytest.raises(CorruptData, match="belongs to measurement 'm'"):
         replica.adopt("n", path)
     whole = path.read_bytes()
     refused = 0

@@ -45,7 +45,7 @@ class Crashing:
     @property
     def skipped(self) -> int:
         """Records that the last start did not replay."""
-        said = next(text for text in reversed(self.said) if text.startswith("log replayed"))
+        said = next(text for text in reversed(self.said) if text.startswith("WAL replayed"))
         return int(said.rpartition("; ")[2].split()[0]) if ";" in said else 0
 
     def crash(self) -> None:
@@ -113,7 +113,7 @@ def test_records_before_the_checkpoint_are_not_replayed(tmp_path: Path) -> None:
         put(crashed.store, 12, rows_at(10))
         crashed.crash()
         assert crashed.skipped == 10
-        assert "log replayed, 2 rows" in crashed.said[-1]
+        assert "WAL replayed, 2 rows" in crashed.said[-1]
         assert times_in(crashed.store) == list(range(11)) and times_in(crashed.store, KEYS[1]) == [100]
 
 
