@@ -1,4 +1,4 @@
-"""A node whose metadata are older than those of who asks says so, and does nothing by them."""
+"""A node whose metadata is older than on the requesting node says so, and does nothing by them."""
 
 from __future__ import annotations
 
@@ -86,7 +86,9 @@ def test_a_node_waits_for_the_metadata_of_the_coordinator(
         services = services_of(node, store)
         try:
             async with asyncio.timeout(60):
-                with pytest.raises(ShardUnavailable, match=r"\(index 1\) are older than those of who asks \(index 2\)"):
+                with pytest.raises(
+                    ShardUnavailable, match=r"\(index 1\) is older than on the requesting node \(index 2\)"
+                ):
                     await ask(services, NEWER)
                 assert store.shard(7) is None, "neither a point nor a deletion was stored"
                 if ask is not absorb:

@@ -42,7 +42,7 @@ USERS = {"DSDB_HTTP_AUTH_ENABLED": "true"}
             EMPTY,
             "SQL at 0.0.0.0:9071 is open",
         ),
-        ({**USERS, "DSDB_HTTP_SHARED_SECRET": "hunter2"}, WITH_ADMIN, "[http] shared-secret is short"),
+        ({**USERS, "DSDB_HTTP_SHARED_SECRET": "hunter2"}, WITH_ADMIN, "[http] shared-secret is too short"),
     ],
 )
 def test_an_open_api_is_told(environ: dict[str, str], state: MetaState, told: str) -> None:

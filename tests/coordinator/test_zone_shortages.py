@@ -33,8 +33,9 @@ def test_a_zone_is_named_where_its_replicas_lie_elsewhere(
 def test_the_sentence_says_what_to_do() -> None:
     (told,) = shortages(cluster("aabbcc", 1, 3).state, (3, 4))
     assert told == (
-        "zone b has room for replicas on 0 of its 2 data nodes, and should hold 1 of each shard of d.autogen: they lie "
-        "together in other zones; make room on data node 3, 4, or add a data node there"
+        "zone b has space for replicas on 0 of its 2 data nodes, but should hold 1 of the replicas of each shard of "
+        "d.autogen, so those replicas are concentrated in other zones; free disk space on data node 3, 4, or add a "
+        "data node to the zone"
     )
 
 

@@ -59,7 +59,7 @@ def test_a_clock_that_jumps_while_the_node_runs_gives_nothing_until_the_others_a
         assert clock.problems() == []
         wall.ahead_s = 100 * DAY_S
         assert clock.next() == NO_VERSION and not clock.is_reserved(clock.next())
-        with pytest.raises(Unavailable, match="more than a day ahead of those of all other nodes"):
+        with pytest.raises(Unavailable, match="more than a day ahead of all reachable nodes"):
             await clock.next_reserved()
         assert "more than a day ahead" in clock.problems()[0]
         assert clock.last == before, "nothing has to follow it"

@@ -86,7 +86,7 @@ def test_a_problem_names_the_directory_and_what_to_do_and_never_says_delete(situ
         assert said == ""
         return
     assert "[data] wal-dir /srv/wal" in said
-    assert "disk" in said or "put the newest one back" in said
+    assert "disk" in said or "restore the newest metadata directory" in said
     assert (f"{FLAG}=7" in said) is (situation is not Situation.FOREIGN)
     assert not any(word in said for word in ("delete", "remove it", "wipe"))
 
@@ -100,7 +100,7 @@ def test_directories_that_are_alike_share_a_sentence() -> None:
 def test_a_node_without_an_identity_is_told_whose_points_it_would_begin_beside() -> None:
     said = foreign_data_message({Kind.DATA: "/d", Kind.HH: "/h"}, {Kind.DATA: None, Kind.HH: mark()}, "/m")
     assert "[data] dir /d and [hinted-handoff] dir /h hold points" in said
-    assert f"node {NODE} of cluster {CLUSTER}" in said and "directories to another place" in said
+    assert f"node {NODE} of cluster {CLUSTER}" in said and "directories elsewhere" in said
     assert "another node" in foreign_data_message({Kind.DATA: "/d"}, {Kind.DATA: None}, "/m")
     assert "/d holds the files of InfluxDB" in foreign_data_message(
         {Kind.DATA: "/d"}, {Kind.DATA: None}, "/m", of_influxdb=True

@@ -123,9 +123,11 @@ def test_a_clock_is_never_called_more_wrong_than_it_is(sent: int, took: int, at:
 def test_the_clock_that_is_off_is_named() -> None:
     assert clock_problems({"a": 0.2, "b": -0.9}) == []
     assert clock_problems({"a": 0.2, "b": -9.0}) == ["the clock of b is 9.0s behind this node's"]
-    assert clock_problems({"a": 60.0, "b": 61.0}) == ["this node's clock is 60.0s behind that of 2 of 2 other nodes"]
+    assert clock_problems({"a": 60.0, "b": 61.0}) == [
+        "this node's clock is 60.0s behind the clocks of 2 of 2 other nodes"
+    ]
     assert clock_problems({"a": -60.0, "b": -61.0, "c": 0.0}) == [
-        "this node's clock is 60.0s ahead of that of 2 of 3 other nodes"
+        "this node's clock is 60.0s ahead of the clocks of 2 of 3 other nodes"
     ]
     assert len(clock_problems({"a": 60.0, "b": -61.0})) == 2
 

@@ -19,7 +19,7 @@ def test_a_former_address_gets_no_vote(tmp_path: Path) -> None:
     async def run() -> None:
         node = lone_node(tmp_path, state_of())
         node.peers.follow("b:1", "b:2")
-        with pytest.raises(Unavailable, match="its node has moved to b:2"):
+        with pytest.raises(Unavailable, match="the node has moved to b:2"):
             await Voters(node).promote("b:1")
 
     asyncio.run(run())

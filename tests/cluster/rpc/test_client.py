@@ -108,7 +108,7 @@ def test_what_waits_for_a_slow_peer_is_bounded(monkeypatch: pytest.MonkeyPatch) 
             peer.hanging.add("/internal/shards/1")
             writes = [asyncio.ensure_future(call(client, peer, WRITE)) for _ in range(5)]
             await until(lambda: peer.asked.get("/internal/shards/1", 0) == 2)
-            with pytest.raises(PeerUnreachable, match=r"3 requests wait for .* already") as refused:
+            with pytest.raises(PeerUnreachable, match="3 requests are already queued for ") as refused:
                 await call(client, peer, WRITE)
             assert not refused.value.sent
             with pytest.raises(PeerUnreachable, match="too busy") as late:
@@ -129,12 +129,12 @@ def test_nothing_waits_for_a_peer_that_is_down() -> None:
             peer.hanging |= {"/internal/shards/1", "/internal/read"}
             under_way = [asyncio.ensure_future(call(client, peer, path)) for path in (WRITE, WRITE, WRITE, READ)]
             await until(lambda: sum(peer.asked.values()) == 3)
-            client.set_down(peer.address, "it does not answer")
+            client.set_down(peer.address, "it is unreachable")
             broken = await asyncio.wait_for(asyncio.gather(*under_way, return_exceptions=True), DEADLINE_S)
             assert [error.sent for error in broken if isinstance(error, PeerUnreachable)] == [True, True, False, True]
             asked = sum(peer.asked.values())
             for path in (WRITE, BULK):
-                with pytest.raises(PeerUnreachable, match="is down: it does not answer") as refused:
+                with pytest.raises(PeerUnreachable, match="is down: it is unreachable") as refused:
                     await call(client, peer, path)
                 assert not refused.value.sent
             assert sum(peer.asked.values()) == asked
@@ -160,7 +160,7 @@ def test_a_peer_that_keeps_failing_is_left_alone() -> None:
                 assert failed.value.sent
             assert client.breaker_counts(peer.address) == (1, 1)
             asked = peer.asked["/internal/shards/1"]
-            with pytest.raises(PeerUnreachable, match="is not asked") as refused:
+            with pytest.raises(PeerUnreachable, match=r"the circuit breaker for .* is open") as refused:
                 await call(client, peer, WRITE)
             assert not refused.value.sent
             assert peer.asked["/internal/shards/1"] == asked
@@ -209,11 +209,11 @@ def test_a_last_resort_is_sent_although_the_circuit_is_open() -> None:
 def test_a_last_resort_reaches_a_peer_that_is_down_only_if_it_answers_a_probe() -> None:
     async def scenario() -> None:
         async with peer_and_client() as (peer, client):
-            client.set_down(peer.address, "it does not answer")
+            client.set_down(peer.address, "it is unreachable")
             assert await client.call(peer.address, "POST", BULK, timeout_s=DEADLINE_S, last_resort=True) == b"done"
             assert await download(client, peer) == b"done"
             peer.hanging.add("/cluster/pulse")
-            with pytest.raises(PeerUnreachable, match="is down: no answer") as failed:
+            with pytest.raises(PeerUnreachable, match="is down: no response") as failed:
                 await download(client, peer)
             assert not failed.value.sent
             assert peer.asked[BULK] == 2

@@ -90,7 +90,7 @@ def test_a_way_that_gets_slow_is_named_and_forgotten_in_time(delay_s: float, jit
             # A tick later, or at the next look.
             now_s += 0.2 if looker.way.is_doubtful else LOOK_S
         assert now_s - begun_s <= SEEN_S
-    assert number <= 1 + LATE_LEAST and "the way is slow" in looker.way.problem()
+    assert number <= 1 + LATE_LEAST and "high latency" in looker.way.problem()
     for number in range(longer):
         now_s += LOOK_S
         looker.look(now_s, delay_s * (1 + (jitter if number % 2 else -jitter)))
@@ -137,7 +137,7 @@ def test_a_few_losses_among_many_packets_are_usual() -> None:
     assert way.lost == (9, 1011) and way.problem() == ""
     busy.packet(0.0002, resent=60)
     way.look(100.2, [pulse.reading()], [busy.reading()])
-    assert "69 of the last 1072 had to be sent again" in way.problem()
+    assert "69 of the last 1072 packets were retransmitted" in way.problem()
 
 
 @given(st.lists(st.tuples(st.integers(1, 40), st.integers(0, 8)), min_size=1, max_size=60))
@@ -201,7 +201,7 @@ def test_one_very_slow_connection_confirms_a_suspicion() -> None:
     looker.look(now_s + LOOK_S, 0.3)
     assert looker.way.is_doubtful and looker.way.problem() == ""
     looker.look(now_s + 2 * LOOK_S, 0.3)
-    assert "the way is slow: 300 ms" in looker.way.problem()
+    assert "high latency: the round-trip time is 300 ms" in looker.way.problem()
 
 
 def test_one_very_slow_connection_is_not_reported_without_a_suspicion() -> None:

@@ -116,11 +116,11 @@ def test_a_part_of_a_backup_is_chosen_by_name() -> None:
     assert ids(Scope("db")) == [1, 2]
     assert ids(Scope("db", "other")) == [2]
     assert ids(Scope("db", "rp", 1)) == [1]
-    with pytest.raises(NotFound, match='no database "x"; it holds db, db2'):
+    with pytest.raises(NotFound, match='does not contain database "x"; available databases: db, db2'):
         ids(Scope("x"))
-    with pytest.raises(NotFound, match='no retention policy "x"'):
+    with pytest.raises(NotFound, match='does not contain retention policy "x"'):
         ids(Scope("db", "x"))
-    with pytest.raises(NotFound, match="no shard 9 there; it holds 1, 2, 3"):
+    with pytest.raises(NotFound, match="does not contain shard 9; shards in the backup: 1, 2, 3"):
         ids(Scope("db", "rp", 9))
 
 

@@ -133,7 +133,7 @@ def test_fields_of_another_type_are_found_before_anything_is_done() -> None:
     assert field_conflicts(target.state, "unknown", autogen) == []
     turned = msgspec.structs.replace(autogen, fields={"cpu": {"idle": INTEGER}, "mem": {"free": FLOAT}})
     (told,) = field_conflicts(target.state, "d", turned)
-    assert told == 'field "idle" of measurement "cpu" in d.autogen is float, in the backup integer'
+    assert told == 'field "idle" of measurement "cpu" is float in d.autogen but integer in the backup'
 
 
 def test_a_part_of_a_cluster_is_described_by_itself() -> None:
@@ -166,7 +166,7 @@ def test_missing_objects_are_named() -> None:
         contents(machine, Scope(shard=99))
     with pytest.raises(NotFound, match="shard not found in database other: 1"):
         contents(machine, Scope("other", shard=1))
-    with pytest.raises(RequestError, match="name both"):
+    with pytest.raises(RequestError, match="a database must be specified"):
         contents(machine, Scope(retention="short"))
-    with pytest.raises(RequestError, match="one database only"):
+    with pytest.raises(RequestError, match="only when restoring a single database"):
         target_name(Preparation(contents(machine).databases, [], "new"), contents(machine).databases[0])

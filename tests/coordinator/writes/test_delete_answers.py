@@ -19,7 +19,10 @@ def test_an_owner_of_each_shard_is_enough_where_the_others_have_hints() -> None:
     raise_failures(SHARDS, {}, ())
     raise_failures(SHARDS, {2: AWAY}, ())
     raise_failures(SHARDS, {1: AWAY, 3: DiskFull("full"), 7: AWAY}, ())
-    with pytest.raises(OutcomeUnknown, match=r"^deleted, but not at every owner, and not kept .*: data node 2: cannot"):
+    with pytest.raises(
+        OutcomeUnknown,
+        match=r"^the points were not deleted on every owner, and hints could not .*: data node 2: cannot",
+    ):
         raise_failures(SHARDS, {2: AWAY}, {2})
 
 
@@ -47,7 +50,7 @@ def test_a_shard_without_any_owner_that_deleted_makes_it_fail() -> None:
 def test_nothing_done_is_said_only_when_it_is_certain() -> None:
     with pytest.raises(Unavailable, match=r"^nothing was deleted: data node 1: full; data node 2: cannot reach b$"):
         raise_failures({10: (1, 2)}, {1: DiskFull("full"), 2: AWAY}, ())
-    with pytest.raises(OutcomeUnknown, match=r"^deleted in 0 of 1 shards"):
+    with pytest.raises(OutcomeUnknown, match=r"^the points were deleted in 0 of 1 shards"):
         raise_failures({10: (1,)}, {1: PeerUnreachable("no answer", sent=True)}, ())
 
 
@@ -63,5 +66,5 @@ def test_only_shards_of_the_times_are_told_and_long_conditions_are_refused() -> 
         12: ["m"],
     }
     assert {one.version for many in work.values() for one in many} == {7}
-    with pytest.raises(RequestError, match=r"the condition takes [0-9]+ bytes, a deletion may have 16384"):
+    with pytest.raises(RequestError, match=r"the delete condition is [0-9]+ bytes, which exceeds the limit of 16384"):
         add_tombstones({}, policy, [Deletion("m", TagEquals("k", "x" * 20_000), 0, 1)], 7)

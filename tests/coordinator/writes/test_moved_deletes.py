@@ -143,7 +143,7 @@ def test_without_a_leader_the_present_owner_is_unknown(tmp_path: Path) -> None:
     def act(committed: Committed, _: Others) -> None:
         committed.has_leader = False
 
-    with pytest.raises(OutcomeUnknown, match="an owner that came meanwhile may not know of it"):
+    with pytest.raises(OutcomeUnknown, match="a newly added owner may have missed the delete"):
         deleting(tmp_path, of(Shard(7, (2,)), Shard(8, (2,))), act)
 
 
@@ -151,7 +151,7 @@ def test_a_shard_that_moves_on_and_on_is_given_up_honestly(tmp_path: Path) -> No
     def act(committed: Committed, _: Others) -> None:
         committed.states = [of(Shard(7, (owner,)), Shard(8, (1,)), index=at) for at, owner in enumerate((3, 2, 3), 2)]
 
-    with pytest.raises(OutcomeUnknown, match="data node 3: shards move faster than it can be told"):
+    with pytest.raises(OutcomeUnknown, match="data node 3: shards moved again before the delete could be delivered"):
         deleting(tmp_path, of(Shard(7, (2,)), Shard(8, (1,))), act)
 
 

@@ -41,8 +41,8 @@ _PATH = re.compile(r"/\S+")
 # Parts of the product's messages. test_messages.py finds each in the source of dsdbd.
 NO_LEADER = "the meta nodes have no leader"
 COPY_BLOCKED = "cannot be copied to this node yet: "
-LINK_PROBLEMS = ("packets are lost on the way", "the way is slow", "it answers too slowly")
-WRITE_BACKLOG = ("of writes are kept for data node", "lacks points that nobody keeps for it")
+LINK_PROBLEMS = ("packet loss: ", "high latency: ", "the node is responding too slowly")
+WRITE_BACKLOG = ("of hints are queued for data node", "is missing writes for shards")
 DISK_CHECKS = ("disk", "storage")
 PARTITION_CHECK = "partition"
 _BLOCKED_COPY = re.compile(".*" + re.escape(COPY_BLOCKED))

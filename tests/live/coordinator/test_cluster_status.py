@@ -43,14 +43,17 @@ def test_status_tells_a_whole_cluster_from_a_damaged_one(cluster: Cluster) -> No
     assert document["shards"]["unavailable"] == 1
     assert any(third.address in problem for problem in document["problems"])
     lost = {int(row[0]) for row in first.rows("SHOW SHARDS") if row[-1] == str(number_of_third)}
-    named = next(one for one in document["problems"] if "no owner that answers" in one)
+    named = next(one for one in document["problems"] if "no reachable owner" in one)
     assert {int(named.rpartition(": ")[2])} == lost
     damaged = shown(first)
     assert (damaged.returncode, "status   fail" in damaged.stdout) == (1, True), damaged
 
     second.kill()
     wait_until(lambda: first.status()["leader"] is None, "no leader")
-    assert sum("the meta nodes have no leader: 1 of 3 answer" in one for one in first.status()["problems"]) == 1
+    assert (
+        sum("the meta nodes have no leader: 1 of 3 voters are reachable" in one for one in first.status()["problems"])
+        == 1
+    )
     second.start(wait=False)
     third.start()
     second.wait_ready()

@@ -105,7 +105,7 @@ def test_a_shard_whose_only_owner_is_down_makes_the_statement_fail(cluster: Clus
     victim.kill()
     answer = first.get("/query", db="d", q="DROP MEASUREMENT cpu")
     assert (answer.status, answer.json["code"]) == (504, "outcome_unknown")
-    assert "shards, no owner of the others has confirmed: data node " in answer.json["error"]
+    assert "shards, but no owner of the remaining shards confirmed: data node " in answer.json["error"]
     assert f"cannot reach {victim.address}" in answer.json["error"]
     victim.start()
     wait_until(lambda: first.query("DROP MEASUREMENT cpu", db="d") == DONE, "the owner takes part again")

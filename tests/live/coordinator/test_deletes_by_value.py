@@ -157,7 +157,7 @@ def test_rename_rejects_a_name_that_has_points_in_another_retention_policy(db: D
     db.run("CREATE RETENTION POLICY years ON $db DURATION INF REPLICATION 2")
     db.write("pump v=1 1")
     db.write("room v=2 1", rp="years")
-    assert "has points already" in db.error("ALTER MEASUREMENT pump RENAME TO room")
+    assert "already has points" in db.error("ALTER MEASUREMENT pump RENAME TO room")
     assert db.values("SELECT v FROM pump") == [1]
 
 

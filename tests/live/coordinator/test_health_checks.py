@@ -77,8 +77,8 @@ def test_a_node_that_ended(nodes: list[Daemon]) -> None:
         wait_until(lambda node=node: {"peers", "shards"} <= checks(node).keys(), "the node is missed", DEADLINE_S)
         found = checks(node)
         assert any(third.address in message for message in found["peers"])
-        assert any("no owner that answers" in message for message in found["shards"])
-        assert any("fewer copies that answer" in message for message in found["shards"])
+        assert any("no reachable owner" in message for message in found["shards"])
+        assert any("fewer reachable replicas" in message for message in found["shards"])
         wait_until(lambda node=node: ready(node, "write") == ready(node, "query") == 200, "it serves", DEADLINE_S)
     picture = first.status()
     assert picture["status"] == "fail"
@@ -123,7 +123,9 @@ def test_a_node_without_the_others(nodes: list[Daemon]) -> None:
     third.kill()
     wait_until(lambda: {"leader", "partition", "peers"} <= checks(first).keys(), "no majority", DEADLINE_S)
     found = checks(first)
-    assert found["partition"] == ["this node reaches 0 of 2 other nodes: it is cut off, or they are down"]
+    assert found["partition"] == [
+        "this node can reach only 0 of 2 other nodes: either the network is partitioned or the remaining nodes are down"
+    ]
     assert len(found["peers"]) == 2
     health = first.get("/health")
     assert (health.status, health.json["status"]) == (503, "fail")
@@ -177,7 +179,7 @@ def test_the_consequences_of_a_pause_are_notices(nodes: list[Daemon]) -> None:
     order("pause")
     assert third.stop() == 0
     assert first.write("m v=2 2", db="three").status == 204
-    hints = f"kept for data node {number}"
+    hints = f"hints are queued for data node {number}"
     wait_until(lambda: hints in str(first.get("/health").json["notices"]), "hints are a notice", DEADLINE_S)
     wait_whole(nodes[:2])
     assert hints in str(first.status()["notices"])

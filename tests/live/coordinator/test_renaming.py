@@ -43,8 +43,8 @@ def test_a_name_that_has_points_is_not_taken(cluster: Cluster) -> None:
     create([node], "d", "DURATION 1h")
     assert node.write("cpu,host=a v=1,host=2\nmem v=1", db="d").status == 204
     before = node.rows("SELECT * FROM cpu", db="d")
-    assert "has points already" in str(node.query("ALTER MEASUREMENT cpu RENAME TO mem", db="d"))
-    assert "is empty" in str(node.query('ALTER MEASUREMENT cpu RENAME TO ""', db="d"))
+    assert "already has points" in str(node.query("ALTER MEASUREMENT cpu RENAME TO mem", db="d"))
+    assert "must not be empty" in str(node.query('ALTER MEASUREMENT cpu RENAME TO ""', db="d"))
     assert "cannot be stored" in str(node.query(f"ALTER MEASUREMENT cpu RENAME TO {'x' * 70_000}", db="d"))
     assert "not found" in str(node.query("ALTER MEASUREMENT nothing RENAME TO new", db="d"))
     assert node.query("ALTER MEASUREMENT cpu RENAME TO new", db="d") == DONE

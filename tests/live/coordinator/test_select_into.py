@@ -152,8 +152,8 @@ def test_explain_names_the_owners_and_analyze_their_work(nodes: list[Daemon]) ->
     (series,) = nodes[0].query(f"EXPLAIN ANALYZE {select}", db="d")["results"][0]["series"]
     lines = [row[0] for row in series["values"]]
     assert series["columns"] == ["EXPLAIN ANALYZE"]
-    assert any("answer: 1 rows of 1 series" in line for line in lines)
-    asked = {line.split(":")[0].removesuffix(" (this one)").strip() for line in lines if "select asked" in line}
+    assert any("result: 1 rows of 1 series" in line for line in lines)
+    asked = {line.split(":")[0].removesuffix(" (local)").strip() for line in lines if "select asked" in line}
     assert asked == {f"node {owner}" for owner in shards.values()}
 
 

@@ -110,7 +110,9 @@ def test_the_only_copy_moves_on_before_its_node_is_removed(cluster: Cluster) -> 
     assert first.write("\n".join(f"m,t={number} v={number} 1" for _, _, number in points), db="d").status == 204
     must(first, "DROP DATABASE d")
     number = data_id(leaving)
-    assert "SHOW DROPPED has" in first.query(f"DROP DATA SERVER {number}")["results"][0]["error"]
+    assert (
+        "dropped data that is still retained: see " in first.query(f"DROP DATA SERVER {number}")["results"][0]["error"]
+    )
     done(first, "remove", number)
     assert must(first, "UNDROP DATABASE d") == [], "nothing is lost"
     assert sorted(must(first, "SELECT t, v FROM m"), key=lambda row: int(str(row[1]))) == points

@@ -234,7 +234,7 @@ def test_unknown_and_a_retry_is_harmless(nodes: list[Daemon]) -> None:
     try:
         answer = first.write(line, db="d", consistency="all", timeout_s=DEADLINE_S)
         assert (answer.status, code(answer)) == (504, "outcome_unknown")
-        assert "2 of 3 owners" in answer.json["error"]
+        assert "2 of 3 required owners" in answer.json["error"]
         assert first.write(line, db="d", consistency="quorum", timeout_s=DEADLINE_S).status == 204
     finally:
         os.kill(third.process.pid, signal.SIGCONT)

@@ -60,7 +60,7 @@ def test_levels_with_owners_down_claim_nothing_that_is_not_stored(cluster: Clust
     assert second.write("cpu value=2 2", db="d", consistency="quorum").status == 204
     answer = first.write("cpu value=3 3", db="d", consistency="all")
     assert (answer.status, answer.json["code"]) == (504, "outcome_unknown")
-    assert answer.json["error"].startswith("write not confirmed: 2 of 3 owners of shard ")
+    assert answer.json["error"].startswith("write not confirmed: 2 of 3 required owners of shard ")
     second.kill()
     # No leader any more, yet the shard exists and this node owns it.
     assert first.write("cpu value=4 4", db="d", consistency="one").status == 204
@@ -284,7 +284,7 @@ def test_full_disk_refuses_writes_serves_reads_and_recovers_by_itself(cluster: C
     wait_until(refused, "a write is refused", 30)
     assert node.rows("SELECT value FROM cpu", db="d", epoch="ns") == [[1, 1]]
     # It looks at its disks once a second.
-    wait_until(lambda: "kept for deletions" in node.get("/health").json["message"], "the disk is named")
+    wait_until(lambda: "reserved for deletes" in node.get("/health").json["message"], "the disk is named")
     # What frees space works as soon as another program leaves any, when points are still refused.
     os.truncate(ballast, ballast.stat().st_size - (4 << 20))
     assert refused()

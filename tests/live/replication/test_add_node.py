@@ -179,7 +179,7 @@ def test_a_node_is_added_and_another_removed_while_points_are_written(cluster: C
         number = data_id(leaving)
         staying = [node for node in (*nodes, fourth) if node is not leaving]
         writer.leave_out(leaving)
-        assert f"node {number} owns no shards any more" in done(staying[0], "drain", number)
+        assert f"node {number} no longer owns any shards" in done(staying[0], "drain", number)
         assert holdings(staying[0])[number]["state"] == "draining"
         assert all(number not in owners for owners in owned(staying[0], "d").values())
         assert f"node {number} was removed" in done(staying[0], "remove", number)
@@ -205,7 +205,7 @@ def test_a_cancelled_addition_leaves_the_shards_where_they_are(cluster: Cluster)
     second = cluster.add(join=[first.meta_address], settings=slow).start()
     cluster.wait_servers(2)
     new = data_id(second)
-    assert "begun: dsdb node list shows how far it is" in done(first, "add", new, "-detach")
+    assert "started: run dsdb node list to see the progress" in done(first, "add", new, "-detach")
     assert moves(first)
     with subprocess.Popen(
         [sys.executable, "-m", "dsdb_cli.main", "node", "add", new, "-host", first.host, "-port", str(first.http_port)],
@@ -223,9 +223,9 @@ def test_a_cancelled_addition_leaves_the_shards_where_they_are(cluster: Cluster)
             _, told = waiting.communicate(timeout=SETTLE_S)
         finally:
             waiting.kill()
-    assert (waiting.returncode, "what was ordered goes on" in told) == (130, True), told
+    assert (waiting.returncode, "the operation continues in the background" in told) == (130, True), told
     assert moves(first)
-    assert f"node {new} keeps the shards that it has" in done(second, "cancel", new)
+    assert f"node {new} keeps its current shards" in done(second, "cancel", new)
     assert moves(first) == []
     holding = holdings(first)[new]
     assert (holding["state"], holding["incoming"]) == ("up", 0)
@@ -253,7 +253,7 @@ def test_operations_that_would_lose_points_or_the_metadata_are_refused(cluster: 
     # With one of three meta nodes away, another one's vote cannot be spared.
     refused = node_command(asked, "remove", data_id(nodes[1]), "-dry-run")
     assert refused.returncode == 1
-    assert "the metadata could not change" in refused.stdout
+    assert "the metadata could not be changed" in refused.stdout
     assert before == asked.query("SHOW SHARDS")
     assert holdings(asked)[number]["state"] == "down", "not draining"
     answer = asked.get("/cluster/plan")

@@ -218,7 +218,7 @@ def test_a_node_refuses_requests_for_a_shard_that_it_does_not_own(nodes: list[Da
 def _delete_and_write_again(others: list[Daemon], turn: int) -> None:
     def delete() -> bool:
         answer = others[0].get("/query", db="turns", q=f"DELETE FROM cpu WHERE host = 'h{turn}'")
-        return answer.status == 504 and answer.json["error"].startswith("deleted, but not at every owner")
+        return answer.status == 504 and answer.json["error"].startswith("the points were not deleted on every owner")
 
     again = f'cpu,host=h{turn} v=1000i,text="again" {(turn + 7) * HOUR_NS // 40}'
     wait_until(delete, "it is deleted at two owners", 60, 0.2)

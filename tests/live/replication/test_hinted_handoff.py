@@ -31,7 +31,7 @@ def test_an_owner_that_was_down_gets_its_hints(cluster: Cluster) -> None:
         wait_until(lambda node=node: stat(node, "kept") >= 19, "the hints are stored")
         health = node.get("/health").json
         assert health["status"] == "warn"
-        told = f"writes are kept for data node {owner}"
+        told = f"hints are queued for data node {owner}"
         assert any(told in check["message"] for check in health["checks"])
         wait_until(lambda node=node: stat(node, "oldestSeconds") > 0, "the hints grow older", 60)
     # The queues are on disk: who keeps them may be killed as well.
@@ -110,7 +110,7 @@ def test_lost_hints_are_reported_until_their_owner_is_removed(cluster: Cluster) 
     for number in range(1, 30):
         assert first.write(f"cpu value={number} {number}", db="d", consistency="quorum").status == 204
     wait_until(lambda: stat(first, "lostShards") == 1, "the shard is noted")
-    lacking = f"data node {owner} lacks points that nobody keeps for it, of shards "
+    lacking = f"data node {owner} is missing writes for shards "
     assert any(check["message"].startswith(lacking) for check in first.get("/health").json["checks"])
     assert (first.root / "hh" / owner).is_dir()
     first.kill()

@@ -79,7 +79,7 @@ def test_a_node_without_its_disk_is_replaced_despite_a_crash(cluster: Cluster) -
     (left,) = [path.stat().st_size for path in parts(fresh)]
     assert FILE_CHUNK_BYTES <= left < total_bytes
     assert {move["state"] for move in moves(staying[0])} == {"waiting"}, "shown although the node is away"
-    silent = {f"data node {new} does not answer"}
+    silent = {f"data node {new} is unreachable"}
     wait_until(lambda: {move["error"] for move in moves(staying[0])} == silent, "it is said why", SETTLE_S)
     fresh.settings = {"transfer": ['retry-interval = "100ms"']}
     with Writer([*staying, fresh], weeks=3, consistency="one") as writer:
@@ -90,7 +90,7 @@ def test_a_node_without_its_disk_is_replaced_despite_a_crash(cluster: Cluster) -
     # The copy resumed: the bytes that were received before the crash were not sent again.
     copied = sum(row[9] for row in listed_moves(fresh))
     assert 0 < stat(fresh, "bytes") <= copied - left + 1_000
-    assert "did not arrive as" not in fresh.log
+    assert "checksum mismatch in" not in fresh.log
     assert parts(fresh) == []
     cluster.wait_servers(3)
     assert all(len(owners) == 2 and old not in owners for owners in owned(staying[0], "d").values())

@@ -68,7 +68,7 @@ def test_a_cluster_shrinks_from_five_nodes_to_three_under_load(cluster: Cluster)
         for node in leaving:
             number = data_id(node)
             # Its clients still use it while it is drained; they turn to others when it ends.
-            assert f"node {number} owns no shards any more" in done(staying[0], "drain", number)
+            assert f"node {number} no longer owns any shards" in done(staying[0], "drain", number)
             assert f"node {number} was removed" in done(staying[0], "remove", number)
             assert node.wait_exit(SETTLE_S) == 13
             writer.leave_out(node)

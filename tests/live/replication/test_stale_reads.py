@@ -153,7 +153,7 @@ def test_lost_disk_is_not_refilled_from_a_stale_replica_alone(cluster: Cluster) 
         node.kill()
         node.settings = {**SETTINGS, "anti-entropy": [], "transfer": ['retry-interval = "100ms"']}
         node.start()
-    wait_until(lambda: "compared with 1 of its 2 owners, 2 are needed" in lost.log, "the new replica waits", 60)
+    wait_until(lambda: "compared with 1 of its 2 owners, but 2 are required" in lost.log, "the new replica waits", 60)
     assert WARNING in count_by_influxql(lost, "m0")[1]
 
     current.start()

@@ -49,7 +49,7 @@ def test_frames_are_read_whole_however_the_stream_is_cut(bodies: list[bytes], si
 def test_a_stream_that_ends_early_is_an_error(bodies: list[bytes], data: st.DataObject) -> None:
     whole = b"".join(framed(1, body) for body in bodies)
     cut = data.draw(st.integers(0, len(whole)))
-    with pytest.raises(ShardUnavailable, match=r"^peer:1 ended in the middle of its rows$"):
+    with pytest.raises(ShardUnavailable, match=r"^the stream of rows from peer:1 ended unexpectedly$"):
         read(whole[:cut], [])
 
 
@@ -57,18 +57,18 @@ def test_an_error_frame_raises_the_error_of_the_other_node() -> None:
     data = framed(1, b"rows") + framed(3, msgspec.json.encode(ErrorBody("full", "disk_full")))
     with pytest.raises(DiskFull, match=r"^full$"):
         read(data, [3, 4])
-    with pytest.raises(ShardUnavailable, match="cannot be understood"):
+    with pytest.raises(ShardUnavailable, match="invalid repair frame"):
         read(b"\x09" + bytes(10), [])
-    with pytest.raises(ShardUnavailable, match="cannot be understood"):
+    with pytest.raises(ShardUnavailable, match="invalid repair frame"):
         read(b"\x01\xff\xff\xff\xff", [])
 
 
 def test_invalid_requests_and_answers_are_refused() -> None:
     asked = CompleteRequest(5, [1, 2], ["cpu"], 0, 9)
     assert decode_request(encode(asked), CompleteRequest) == asked
-    with pytest.raises(RequestError, match="run equal versions"):
+    with pytest.raises(RequestError, match="run the same version on all nodes"):
         decode_request(b"\xc1", CompleteRequest)
-    with pytest.raises(RequestError, match="format 2 cannot be compared"):
+    with pytest.raises(RequestError, match="cannot compare digests of format 2"):
         decode_digest_request(encode(DigestsRequest(0, 1, {}, 0, format=2)), DigestsRequest)
-    with pytest.raises(ShardUnavailable, match=r"^peer:1 answers what cannot be decoded"):
+    with pytest.raises(ShardUnavailable, match=r"^cannot decode the response from peer:1"):
         decode_response(b"", SummariesResponse, "peer:1")

@@ -60,7 +60,7 @@ def test_an_unreadable_shard_delays_no_other(store: Store, tmp_path: Path) -> No
         services = services_with(store, tmp_path)
         repair = services.repair
         try:
-            with pytest.raises(ShardUnavailable, match="shard 8 of this node cannot be read"):
+            with pytest.raises(ShardUnavailable, match="cannot read the local replica of shard 8"):
                 await repair.digest_server.totals(services.node.shards.all()[8], 0)
             body = encode(SummariesRequest(5, 2, [(number, 0) for number in SHARDS]))
             return decode_response(await repair.digest_server.summaries(body), SummariesResponse, "a")
@@ -79,11 +79,11 @@ def test_a_node_with_old_metadata_confirms_no_deletion(store: Store, tmp_path: P
         repair, deleter = services.repair, services.deleter
         try:
             for number in (10, 7):
-                with pytest.raises(Unavailable, match=r"index 5\) are older .*index 6\)"):
+                with pytest.raises(Unavailable, match=r"index 5\) is older .*index 6\)"):
                     await deleter.receive(encode_delete_hint(key(number), encoded, 6))
             await deleter.receive(encode_delete_hint(key(10), encoded, 5))  # dropped
             await deleter.receive(encode_delete_hint(key(7), encoded, 5))
-            with pytest.raises(ShardUnavailable, match=r"index 5\) are older"):
+            with pytest.raises(ShardUnavailable, match=r"index 5\) is older"):
                 await repair.read_repair.answer(encode(CompleteRequest(6, [10])))
             await repair.read_repair.answer(encode(CompleteRequest(5, [10])))
         finally:

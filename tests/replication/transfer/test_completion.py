@@ -55,7 +55,7 @@ def test_comparison_with_a_minority_is_never_enough_and_missing_owners_are_named
     assert not may_complete(shard, 2, {4}, {2, 6}, 2)
     assert may_complete(shard, 2, {4, 6}, {2}, 2)
     told = too_few_compared(shard, {4}, {2, 6}, 2)
-    assert "shard 7 was compared with 1 of its 3 owners, 2 are needed" in told
+    assert "shard 7 was compared with 1 of its 3 owners, but 2 are required" in told
     assert "2, 6" in told
 
 

@@ -122,10 +122,10 @@ def test_a_copy_is_cancelled_when_its_owner_is_found_down_even_while_it_waits(or
         async with serving(Owner(original)) as (peers, address):
 
             async def pace(_: int) -> None:
-                peers.set_down(address, "it does not answer")
+                peers.set_down(address, "it is unreachable")
                 await asyncio.Event().wait()
 
-            with pytest.raises(PeerUnreachable, match="does not answer any more"):
+            with pytest.raises(PeerUnreachable, match=f"{address} is unreachable"):
                 await file_client.fetch(peers, address, "token", 0, ENTRY, tmp_path / "copy.part", pace)
 
     asyncio.run(act())

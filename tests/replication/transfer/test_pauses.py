@@ -13,7 +13,7 @@ from tests.helpers.lone_node import state_of
 def test_a_pause_lasts_a_week_at_most() -> None:
     assert (pause_s("4h"), pause_s("7d")) == (14_400, 7 * 86_400)
     for text in ("8d", "0s", "four", ""):
-        with pytest.raises(RequestError, match=f'a pause cannot last "{text}": '):
+        with pytest.raises(RequestError, match=f'invalid pause duration "{text}": '):
             pause_s(text)
 
 

@@ -62,7 +62,7 @@ def test_a_returning_node_ends_the_warning_of_a_copy_that_compares(tmp_path: Pat
     async def act() -> None:
         store, services = await begin(tmp_path)
         transfer = services.transfer
-        transfer._running[7] = MoveProgress(7, "d", "p", 1, 0, state=COMPARING, error="a:2 does not answer any more")
+        transfer._running[7] = MoveProgress(7, "d", "p", 1, 0, state=COMPARING, error="a:2 is unreachable")
         assert len(transfer.problems()) == 1
         for callback in services.detector._on_serving:
             callback(2)

@@ -227,7 +227,7 @@ def test_writes_that_a_majority_may_have_confirmed_are_waited_for(
             looks = sum(owner == 3 for owner, *_ in moment.pulls.caught_up)
             assert moment.pending.is_pending(7)
             await asyncio.sleep(0.01)
-        assert "shard 7 is not read from this node yet" in moment.services.transfer.problems()[0]
+        assert "this node cannot serve shard 7 yet" in moment.services.transfer.problems()[0]
         moment.pulls.hang = {2}
         await moment.ended()
         assert not moment.services.transfer.problems()
@@ -265,7 +265,7 @@ def test_a_request_that_waits_too_long_is_refused_with_the_advice_to_retry(tmp_p
         moment.node.config = replace(moment.node.config, cluster=short)
         moment.takeover.prepare(TAKING, 2, SINCE)
         await moment.now_by(Shard(7, (1, 3)))
-        with pytest.raises(ShardUnavailable, match=r"node 1 has just become an owner of shard 7.*try again"):
+        with pytest.raises(ShardUnavailable, match=r"node 1 has just become an owner of shard 7.*retry later"):
             await read(moment.services)
 
     during(tmp_path, act)
