@@ -65,7 +65,8 @@ def main() -> None:
         run.measure()
         compared = run.compared()
     title = (
-        f"{arguments.scale} hosts, {arguments.hours:g} h, a row each {arguments.interval_s} s, {arguments.values} values; "
+        f"{arguments.scale} hosts, {arguments.hours:g} h, a row each {arguments.interval_s} s, "
+        f"{arguments.values} values; "
         f"{where['processors']} processors, load average {where['load_average']:.1f} before, {where['date']}"
     )
     text = f"{title}\n\n{markdown(table(plan.systems, lines(run.figures)))}\n{comparison(compared, run.failures)}"

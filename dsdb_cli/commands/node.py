@@ -266,7 +266,7 @@ class PlacementChange:
 
 
 def _require_document(client: Client, status: int, document: Any) -> Any:
-    """Return the JSON document of a successful response. Raises RequestRejected or BadResponse for any other response."""
+    """Return the JSON document of a successful response. Otherwise, raise RequestRejected or BadResponse."""
     url = client.endpoint.url
     if status == 200 and isinstance(document, Mapping):
         return document
@@ -299,7 +299,8 @@ def plan_lines(plan: Mapping[str, Any]) -> list[str]:
     if not moves:
         return surplus if plan.get("removals") else ["no shards need to move", *surplus]
     lines = [
-        f"{_transfer_count_text(len(moves))}, {size_text(int(plan['bytes']))}, about {duration_text(float(plan['seconds']))}:"
+        f"{_transfer_count_text(len(moves))}, {size_text(int(plan['bytes']))}, about "
+        f"{duration_text(float(plan['seconds']))}:"
     ]
     for move in moves:
         replaced = f", in place of data node {move['replaces']}" if move.get("replaces") else ""

@@ -36,7 +36,7 @@ class Report:
         print(shown_lines(text), file=self._out, flush=True)
 
     def print_error(self, place: str, cause: str, text: str = "", count: int = 1) -> None:
-        """Print an error about rejected input, or only count it once ``MAX_PRINTED_ERRORS`` errors have been printed."""
+        """Print an error about rejected input, or only count it after the first ``MAX_PRINTED_ERRORS`` errors."""
         self._has_type_conflict |= cause.startswith("field type conflict")
         if self._named < MAX_PRINTED_ERRORS:
             self._named += 1

@@ -52,7 +52,7 @@ class BatchWriter:
     def write(self, points: Points) -> WriteResult:
         """Write a batch, retrying while the server is overloaded or unreachable.
 
-        Retries are safe because every point has a timestamp. Raises RequestRejected if the server rejects the request as
+        Retries are safe because all points have timestamps. Raises RequestRejected if the server rejects the request as
         a whole, for example because of the database or the user.
         """
         try:

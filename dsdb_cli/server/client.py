@@ -79,7 +79,8 @@ class Client:
         version = http_response.headers.get("X-DSDB-Version") or http_response.headers.get("X-Influxdb-Version")
         if http_response.status not in (200, 204) or version is None:
             raise BadResponse(
-                f"{self.endpoint.url} responded to /ping with {http_response.status} {http_response.reason} and no version: it "
+                f"{self.endpoint.url} responded to /ping with {http_response.status} "
+                f"{http_response.reason} and no version: it "
                 "is neither DSDB nor InfluxDB 1.x. Check host and port."
             )
         return version
@@ -169,7 +170,8 @@ class Client:
         except (ValueError, AttributeError, TypeError, RecursionError) as error:
             shown = " ".join(text[:_SHOWN_CHARS].split()) or "nothing"
             raise BadResponse(
-                f"{self.endpoint.url} returned {http_response.status} {http_response.reason} with a body that is not a query "
+                f"{self.endpoint.url} returned {http_response.status} {http_response.reason} with a "
+                "body that is not a query "
                 f"result: {shown}"
             ) from error
 

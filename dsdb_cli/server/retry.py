@@ -10,7 +10,7 @@ from dsdb_cli.errors import RequestRejected, ShellError
 
 MAX_TRIES = 10
 MAX_WAIT_S = 30.0
-_Result = TypeVar("_Answer")
+_Result = TypeVar("_Result")
 
 
 def retry_wait_s(tries: int, asked_s: float | None) -> float | None:

@@ -226,7 +226,7 @@ def _steps_of(expr: Expr, now_ns: int | None, zone: tzinfo | None) -> _Steps:
 
 
 def _steps_of_any(operands: list[Expr], now_ns: int | None, zone: tzinfo | None) -> _Steps:
-    """Return the step function of operands joined with OR, applying the rule described in ``_time_range_applies_to_all``."""
+    """Return the step function of operands joined with OR, following the rule in ``_time_range_applies_to_all``."""
     factors = [[_steps_of(factor, now_ns, zone) for factor in _factors(operand)] for operand in operands]
     one_has_no_time = any(all(len(steps) == 1 for steps in own) for own in factors)
     bounds: list[_Steps] = []

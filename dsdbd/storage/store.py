@@ -468,7 +468,7 @@ class Store:
         return len(dropped)
 
     def set_aside(self, shards: Sequence[Shard]) -> Path:
-        """Quarantine shards by moving them to a new data directory below ``QUARANTINED_SHARDS_DIR``, and return that directory.
+        """Move shards to a new data directory below ``QUARANTINED_SHARDS_DIR``, and return that directory.
 
         Unflushed rows are flushed first, so each shard's directory is complete: segments, tombstones, and the names of
         its database and retention policy. After a crash, a shard may reappear with the rows that the WAL still holds.

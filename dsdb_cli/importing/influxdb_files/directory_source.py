@@ -263,7 +263,7 @@ class DirectorySource:
         return max(self._options.since_ns, now_ns - policy.duration_ns if policy.duration_ns else FIRST_NS)
 
     def _points(self, shard: ShardFiles, policy: Policy, start_position: _Position) -> Iterator[Points]:
-        """Yield the points of a shard from position ``start_position``. ``Points.read`` is the fraction of the shard read."""
+        """Yield the points of a shard from ``start_position``. ``Points.read`` is the fraction read so far."""
         first_ns, done = self._first_ns(policy, self._now_ns), start_position.lines
         place = f"{shard.database}.{shard.policy}"
         size_bytes, copied = shard.size_bytes, set()

@@ -38,7 +38,7 @@ class Layer(Protocol):
     size_bytes: int  # the total size of all blocks
 
     def fields(self) -> Iterator[tuple[bytes, list[BlockLocation]]]:
-        """Yield each key with the locations of its blocks, in key order. Raise CorruptTsmFile if the index is corrupt."""
+        """Yield each key with the locations of its blocks, in key order. Raise CorruptTsmFile for a bad index."""
         ...
 
     def keys(self) -> Iterator[tuple[bytes, int, int, int]]:

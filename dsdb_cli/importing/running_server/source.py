@@ -56,17 +56,17 @@ def policy_totals(
         (one, [span for span in spans_of(name) if not span.is_empty]) for name, one in sorted(measurements.items())
     ]
     counts = count_values(server, (database, policy.name), wanted, cuts_ns=policy.boundaries_ns)
-    for (measurement, spans), counted in zip(wanted, counts, strict=True):
-        if counted.fields or counted.error:
+    for (measurement, spans), result in zip(wanted, counts, strict=True):
+        if result.fields or result.error:
             yield Total(
                 database,
                 policy.name,
                 measurement.name,
-                dict(counted.fields),
-                counted.sum,
+                dict(result.fields),
+                result.sum,
                 tuple(spans),
-                frozenset(counted.types),
-                counted.error,
+                frozenset(result.types),
+                result.error,
             )
 
 

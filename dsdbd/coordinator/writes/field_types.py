@@ -175,7 +175,7 @@ class FieldTypes:
         requested: Callable[[Sequence[Points]], dict[str, dict[str, FieldType]]],
         finished: asyncio.Future[None] | None = None,
     ) -> RetentionPolicy:
-        """Register any new fields that ``requested`` extracts from the points, and return the updated retention policy."""
+        """Register the new fields that ``requested`` finds in the points. Return the updated retention policy."""
         commands = await run_or_offload(_column_count(points), lambda: _new_fields(policy, requested(points)))
         if commands and finished is not None:
             self._first_writes[finished] = database, {name for fields in commands for name in fields}

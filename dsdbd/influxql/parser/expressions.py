@@ -152,7 +152,7 @@ def _join(op: str, terms: Sequence[Expr]) -> Expr:
 
 
 def _comparison(cursor: Cursor, left: Expr, min_precedence: int) -> Expr:
-    """Parse the operators after ``left`` that have precedence ``min_precedence`` or higher, which excludes AND and OR."""
+    """Parse the operators after ``left`` that have precedence ``min_precedence`` or higher, except AND and OR."""
     before = cursor.operators
     while (precedence := PRECEDENCE.get(cursor.kind, 0)) >= min_precedence:
         op = cursor.kind

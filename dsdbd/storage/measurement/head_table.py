@@ -289,7 +289,7 @@ def types_of(parts: Sequence[Rows | Points]) -> dict[str, FieldType]:
 
 
 def in_portions(parts: Sequence[Rows]) -> list[Rows]:
-    """Combine consecutive batches into about ``_MAX_ROWS_PER_SORT`` rows each, unless the result would be too sparse."""
+    """Combine consecutive batches into about ``_MAX_ROWS_PER_SORT`` rows each, unless they become too sparse."""
     portions: list[Rows] = []
     waiting: list[Rows] = []
     types: dict[str, FieldType] = {}

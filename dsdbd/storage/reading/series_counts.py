@@ -17,7 +17,7 @@ from dsdbd.storage.shard.shard import Shard
 
 _SLOW_COUNT_THRESHOLD_S = 0.02
 _RECOUNT_DELAY_FACTOR = 1_000
-"""A count that takes longer than ``_SLOW_COUNT_THRESHOLD_S`` is not repeated until this multiple of its duration has passed."""
+"""A count slower than ``_SLOW_COUNT_THRESHOLD_S`` is repeated only after this multiple of its duration."""
 
 
 class SeriesCounts(NamedTuple):

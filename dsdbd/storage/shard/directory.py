@@ -354,7 +354,8 @@ class ShardDirectory:
             path.rename(quarantine_path)
             durable_files.fsync_dir(path.parent)
             message = (
-                f"{error.message}; the file is kept in quarantine as {quarantine_path}; anti-entropy repair will restore any "
+                f"{error.message}; the file is kept in quarantine as {quarantine_path}; "
+                "anti-entropy repair will restore any "
                 f"of its rows that other replicas of shard {self._key.shard_id} have"
             )
             self._report(Quarantined(message, quarantine_path, self._key.shard_id))

@@ -265,7 +265,7 @@ def _cut_torn_end(path: Path, torn_at: int, size: int, report: Callable[[str], N
 
 
 def _link_or_copy(path: Path, quarantine_path: Path, data: bytes) -> None:
-    """Preserve a corrupt file as ``quarantine_path``, preferably by hard link, because more of it may be readable later."""
+    """Preserve a corrupt file as ``quarantine_path``, preferably by hard link, in case more of it is readable later."""
     quarantine_path.unlink(missing_ok=True)
     try:
         os.link(path, quarantine_path)
@@ -302,7 +302,8 @@ def _quarantine(
         return
     message = (
         f"WAL file {path} is corrupt at byte {offsets}: its {count} valid records were kept and the original was "
-        f"quarantined as {quarantine_path}; anti-entropy repair will restore the missing rows of shards that have other "
+        f"quarantined as {quarantine_path}; "
+        "anti-entropy repair will restore the missing rows of shards that have other "
         "replicas"
     )
     report(Quarantined(message, quarantine_path))
