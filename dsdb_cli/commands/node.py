@@ -299,8 +299,10 @@ def plan_lines(plan: Mapping[str, Any]) -> list[str]:
     if not moves:
         return surplus if plan.get("removals") else ["no shards need to move", *surplus]
     lines = [
-        f"{_transfer_count_text(len(moves))}, {size_text(int(plan['bytes']))}, about "
-        f"{duration_text(float(plan['seconds']))}:"
+        (
+            f"{_transfer_count_text(len(moves))}, {size_text(int(plan['bytes']))}, about "
+            f"{duration_text(float(plan['seconds']))}:"
+        )
     ]
     for move in moves:
         replaced = f", in place of data node {move['replaces']}" if move.get("replaces") else ""

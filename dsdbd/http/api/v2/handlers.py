@@ -32,7 +32,7 @@ if TYPE_CHECKING:
     from dsdbd.coordinator.services import Services
     from dsdbd.http.auth.authorizer import Authorizer
 
-_Body = TypeVar("_Order")
+_Body = TypeVar("_Body")
 _MAX_BODY_BYTES = 64 << 10
 _DEFAULT_PAGE_SIZE = 100
 """The default number of buckets per response, as in InfluxDB 1.12."""
