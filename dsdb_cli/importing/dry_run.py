@@ -7,7 +7,7 @@ from dataclasses import replace
 from dsdb_cli.importing.definitions import without_password
 from dsdb_cli.importing.import_run import shown_location
 from dsdb_cli.importing.kinds import open_source
-from dsdb_cli.importing.lines import each_line, parse_body, times_of
+from dsdb_cli.importing.lines import each_line, parse_body
 from dsdb_cli.importing.options import SourceOptions
 from dsdb_cli.importing.reconciling.ledger import Ledger
 from dsdb_cli.importing.reconciling.outcome import Outcome, summary
@@ -16,6 +16,7 @@ from dsdb_cli.importing.saved_position import Progress
 from dsdb_cli.importing.source import Countable, Definition, InputProblem, Note, Points
 from dsdbd.errors import DSDBError
 from dsdbd.model.line_protocol.parser import parse_lines
+from dsdbd.model.point_sets import times_of
 from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS, format_rfc3339nano
 
 _SAMPLE_POINTS = 3

@@ -29,7 +29,6 @@ from dsdb_cli.importing.lines import (
     each_line,
     parse_body,
     parse_plain,
-    times_of,
     with_timestamps,
     within,
 )
@@ -49,6 +48,7 @@ from dsdb_cli.importing.tables.csv.layout import looks_like_table
 from dsdb_cli.importing.text_input import open_text
 from dsdbd.model.columns import Points as Columns
 from dsdbd.model.line_protocol.grammar import LineProblem, scan_point
+from dsdbd.model.point_sets import times_of
 from dsdbd.model.timestamps import PRECISION_NS
 
 _HEADING = re.compile(

@@ -6,12 +6,10 @@ import re
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
-import numpy as np
-
 from dsdbd.errors import DSDBError
-from dsdbd.model.columns import Int64s, Points
+from dsdbd.model.columns import Points
 from dsdbd.model.line_protocol.parser import parse_lines
-from dsdbd.model.samples import Samples
+from dsdbd.model.point_sets import times_of
 
 MAX_LINE_BYTES = 1 << 20
 """The maximum line length that the server accepts."""
@@ -39,13 +37,6 @@ def parse_plain(block: bytes, precision: str) -> Sequence[Points] | None:
     except DSDBError:
         return None
     return parsed.points if parsed.rows == block.count(b"\n") and times_of(parsed.points).all() else None
-
-
-def times_of(points: Sequence[Points]) -> Int64s:
-    """Return the timestamps of parsed points."""
-    if type(points) is Samples:
-        return points.time_ns
-    return np.concatenate([np.empty(0, np.int64), *(table.time_ns for table in points)])
 
 
 def complete_lines(text: bytes) -> tuple[bytes, bytes]:

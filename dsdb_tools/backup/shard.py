@@ -7,17 +7,12 @@ import tempfile
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from msgspec.structs import replace
-
 from dsdb_tools.backup.files.backup_files import name_file_in_errors
 from dsdbd.errors import CorruptData
 from dsdbd.storage import ShardKey, StoreSettings
-from dsdbd.storage.blocks.tombstone import decode_tombstones, encode_tombstones
-from dsdbd.storage.measurement.shared_rows import SHARED_NUMBERS
-from dsdbd.storage.path_names import escape_name
 from dsdbd.storage.segment.column_cache import ColumnCache
-from dsdbd.storage.segment.file_name import segment_name
-from dsdbd.storage.shard.directory import TOMBSTONES_FILE, ShardResources
+from dsdbd.storage.shard.directory import ShardResources
+from dsdbd.storage.shard.linked_files import link_shard_files
 from dsdbd.storage.shard.replica import Replica
 from dsdbd.storage.shard.shard import Shard
 
@@ -46,28 +41,14 @@ def open_stored(files: BackupFiles, record: ShardRecord) -> Iterator[Replica]:
 def open_shard(near: Mapping[str, Path], record: ShardRecord) -> Iterator[Replica]:
     """Open a backed-up shard, with its tombstones, for reading. ``near`` maps backup paths to local paths.
 
-    The engine works on symlinks in a temporary directory, so it cannot modify the backup. The links are renumbered,
-    because files from different nodes may have the same number. Raises CorruptData or OSError.
+    The engine works on symlinks in a temporary directory, so it cannot modify the backup.
+    Raises CorruptData or OSError.
     """
     with tempfile.TemporaryDirectory(prefix="dsdb-backup-") as scratch:
         root = Path(scratch)
-        numbers: dict[str, int] = {}
-        for file in record.files:
-            if file.path:
-                number = numbers[file.measurement] = numbers.get(file.measurement, 0) + 1
-                link = root / escape_name(file.measurement) / segment_name(number, number)
-                link.parent.mkdir(exist_ok=True)
-                link.symlink_to(near[file.path].resolve())
-        tombstones = [
-            replace(
-                tombstone,
-                files=frozenset((number, number) for number in range(1, numbers.get(tombstone.measurement, 0) + 1))
-                | ({SHARED_NUMBERS} if "" in numbers else set()),
-            )
-            for tombstone in decode_tombstones(bytes(record.tombstones))
-        ]
+        segments = [(file.measurement, near[file.path]) for file in record.files if file.path]
         with name_file_in_errors(root):
-            (root / TOMBSTONES_FILE).write_bytes(encode_tombstones(tombstones))
+            link_shard_files(root, segments, bytes(record.tombstones))
         problems: list[str] = []
         key = ShardKey(record.database, record.policy, record.id)
         shard = Shard(key, root, ShardResources(_SETTINGS, ColumnCache(_SETTINGS.read_cache_bytes), problems.append))

@@ -276,15 +276,3 @@ def are_small(columns: int, values: int, bodies: int = 1) -> bool:
     would alone.
     """
     return columns >= _MIN_COLUMNS and values <= _MAX_VALUES_PER_COLUMN * columns * min(bodies, _MAX_BODIES)
-
-
-def count_rows(points: Iterable[Points]) -> int:
-    """Return the total number of points in a sequence of tables or in ``Samples``."""
-    return points.rows if type(points) is Samples else sum([len(part) for part in points])
-
-
-def columns_of(points: Sequence[Points]) -> Iterable[tuple[str, str, FieldType]]:
-    """Return the measurement, storage key and type of each table column or sampled field."""
-    if type(points) is Samples:
-        return points.fields
-    return ((part.measurement, key, column.type) for part in points for key, column in part.fields.items())

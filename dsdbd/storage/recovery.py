@@ -14,7 +14,7 @@ import msgspec
 from dsdbd.errors import CorruptData, DSDBError
 from dsdbd.model.columns import Batch
 from dsdbd.model.encoding.batch_codec import decode_keys, decode_lazily
-from dsdbd.model.samples import count_rows
+from dsdbd.model.point_sets import count_rows
 from dsdbd.storage.blocks.tombstone import Tombstone, decode_tombstones
 from dsdbd.storage.index.known_keys import EncodedKeys, KnownKeys
 from dsdbd.storage.settings import ShardKey

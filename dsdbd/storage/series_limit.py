@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterable, Sequence
 import numpy as np
 
 from dsdbd.model.columns import Bools, Int64s, Points
-from dsdbd.model.samples import Samples
+from dsdbd.model.point_sets import series_keys
 from dsdbd.storage.index.hash_table import INDEX_BATCH_SIZE, HashTable
 from dsdbd.storage.shard.shard import Shard
 
@@ -157,8 +157,7 @@ class SeriesLimit:
         """Add the series of a stored batch to the count of its database."""
         series = self._by_shard.get(shard_id)
         if series is not None:
-            keys = points.keys if type(points) is Samples else (key for part in points for key in part.series)
-            series.add(_hashes(keys))
+            series.add(_hashes(series_keys(points)))
 
     def note_new_file(self, shard_id: int) -> None:
         """Record that a shard has received a file from another replica or from a backup."""

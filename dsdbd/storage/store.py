@@ -14,7 +14,7 @@ from dsdbd.errors import DiskFull, DSDBError, Overloaded, ShardUnavailable, Stor
 from dsdbd.limits import LATE_BATCH_NS
 from dsdbd.model.columns import Batch, Bools, Points
 from dsdbd.model.encoding.batch_codec import encode_batch
-from dsdbd.model.samples import count_rows
+from dsdbd.model.point_sets import count_rows
 from dsdbd.storage.background.compactor import Compactor
 from dsdbd.storage.background.flusher import SHUTDOWN_FLUSH_THREADS, FlushDeadline, Flusher
 from dsdbd.storage.background.tombstone_gc import TombstoneCollector

@@ -12,7 +12,8 @@ from hypothesis import strategies as st
 from dsdbd.errors import CorruptData
 from dsdbd.model.columns import Batch
 from dsdbd.model.encoding.batch_codec import decode_batch, encode_batch
-from dsdbd.model.samples import Samples, Target, count_rows
+from dsdbd.model.point_sets import count_rows
+from dsdbd.model.samples import Samples, Target
 from tests.helpers.samples import rows_of, samples_of_rows
 
 TARGETS = [

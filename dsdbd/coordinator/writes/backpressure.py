@@ -7,7 +7,7 @@ import time
 from typing import TYPE_CHECKING
 
 from dsdbd.errors import TOO_LARGE, BodyTooLarge
-from dsdbd.model.samples import Samples
+from dsdbd.model.point_sets import count_series_and_columns
 from dsdbd.system.memory_budget import Share
 
 if TYPE_CHECKING:
@@ -24,10 +24,7 @@ _SERIES_BYTES, _FIELD_BYTES = 600, 2_500
 
 def check_cardinality(memory: MemoryBudget, points: Sequence[Points]) -> None:
     """Raise BodyTooLarge if a single write could overrun the series index, which is only checked between writes."""
-    if type(points) is Samples:
-        series, fields = len(points.keys), len(points.fields)
-    else:
-        series, fields = sum(len(part.series) for part in points), sum(len(part.fields) for part in points)
+    series, fields = count_series_and_columns(points)
     share_bytes = memory.limit_bytes(Share.SERIES)
     for count, size_bytes, what in ((series, _SERIES_BYTES, "series"), (fields, _FIELD_BYTES, "fields")):
         if count * size_bytes > share_bytes:

@@ -28,7 +28,8 @@ from dsdbd.meta.commands import CreateFields
 from dsdbd.meta.state import lookups
 from dsdbd.model.field_keys import with_keys
 from dsdbd.model.field_type import FieldType, field_of, key_for, type_conflict
-from dsdbd.model.samples import SampledField, Samples, columns_of
+from dsdbd.model.point_sets import columns_of, count_parts, filter_rows
+from dsdbd.model.samples import SampledField, Samples
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -91,11 +92,11 @@ class FieldTypes:
         if is_copy:
             if self._node.metadata.state.feature_level >= 1:
                 policy = await self._register(database, policy, points, _first_types)
-                points = await run_or_offload(_column_count(points), _copies_with_keys, points, policy)
+                points = await run_or_offload(count_parts(points), _copies_with_keys, points, policy)
             await self._register(database, policy, points, _every_key)
             return points, []
         policy = await self._register(database, policy, points, _first_types, finished)
-        if await run_or_offload(_column_count(points), have_first_types, points, policy):
+        if await run_or_offload(count_parts(points), have_first_types, points, policy):
             return points, []
         await self._wait_for_first_writes(database, points, finished)
         if type(points) is Samples:
@@ -127,7 +128,7 @@ class FieldTypes:
         """Wait for earlier writes that add fields to the same measurements, whose types are not in the shards yet."""
         earlier = list(takewhile(lambda write: write[0] is not own, self._first_writes.items()))
         if earlier:
-            sent = await run_or_offload(_column_count(points), _first_types, points)
+            sent = await run_or_offload(count_parts(points), _first_types, points)
             for finished, (name, measurements) in earlier:
                 if name == database and not measurements.isdisjoint(sent):
                     await asyncio.wait([finished])
@@ -176,7 +177,7 @@ class FieldTypes:
         finished: asyncio.Future[None] | None = None,
     ) -> RetentionPolicy:
         """Register the new fields that ``requested`` finds in the points. Return the updated retention policy."""
-        commands = await run_or_offload(_column_count(points), lambda: _new_fields(policy, requested(points)))
+        commands = await run_or_offload(count_parts(points), lambda: _new_fields(policy, requested(points)))
         if commands and finished is not None:
             self._first_writes[finished] = database, {name for fields in commands for name in fields}
             finished.add_done_callback(self._first_writes.pop)
@@ -253,11 +254,6 @@ def _new_fields(
     return list(split_fields(lookups.unknown_fields(policy, requested)))
 
 
-def _column_count(points: Sequence[Points]) -> int:
-    """Return the number of tables, or the number of fields if ``points`` is a ``Samples`` object."""
-    return len(points.fields) if type(points) is Samples else len(points)
-
-
 def _first_types(points: Sequence[Points]) -> dict[str, dict[str, FieldType]]:
     """Return the first type that each field has in the points, by measurement and field name."""
     requested: dict[str, dict[str, FieldType]] = {}
@@ -268,7 +264,7 @@ def _first_types(points: Sequence[Points]) -> dict[str, dict[str, FieldType]]:
 
 async def has_mixed_types(points: Sequence[Points]) -> bool:
     """Return whether some field has values of several types in these points."""
-    return await run_or_offload(_column_count(points), _has_mixed_types, points)
+    return await run_or_offload(count_parts(points), _has_mixed_types, points)
 
 
 def _has_mixed_types(points: Sequence[Points]) -> bool:
@@ -352,17 +348,3 @@ def split_fields(
             size_bytes += cost_bytes
     if chunk:
         yield chunk
-
-
-def filter_rows(points: Sequence[Points], row_masks: Sequence[Bools]) -> tuple[list[Points], int]:
-    """Return the rows whose mask is True, and the number of rows that were removed."""
-    remaining: list[Points] = []
-    count = 0
-    for part, mask in zip(points, row_masks, strict=True):
-        good = int(np.count_nonzero(mask))
-        count += len(part) - good
-        if good == len(part):
-            remaining.append(part)
-        elif good:
-            remaining.append(part.select(np.flatnonzero(mask)))
-    return remaining, count

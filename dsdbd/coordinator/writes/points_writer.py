@@ -23,7 +23,7 @@ from dsdbd.cluster.shard_map import key_of, shard_key
 from dsdbd.coordinator.clock_agreement import clock_problem
 from dsdbd.coordinator.metadata_propagation import PropagatedShards
 from dsdbd.coordinator.writes.consistency import Consistency
-from dsdbd.coordinator.writes.field_types import DroppedPoints, filter_rows, has_mixed_types
+from dsdbd.coordinator.writes.field_types import DroppedPoints, has_mixed_types
 from dsdbd.coordinator.writes.local_writer import LocalBatch
 from dsdbd.coordinator.writes.offload import run_or_offload
 from dsdbd.coordinator.writes.recent_points import RecentPoints
@@ -34,9 +34,9 @@ from dsdbd.coordinator.writes.shard_mapper import have_first_types, is_covered, 
 from dsdbd.errors import DSDBError, NotFound, OutcomeUnknown, PartialWrite, RequestError, Unavailable, VersionBehind
 from dsdbd.meta.commands import CreateShardGroups
 from dsdbd.meta.state import lookups
-from dsdbd.model.columns import Batch, Points
+from dsdbd.model.columns import Points
 from dsdbd.model.encoding.batch_codec import decode_batch, encode_batch
-from dsdbd.model.samples import Samples, count_rows
+from dsdbd.model.point_sets import batch_of, count_rows, drop_before, has_few_columns, is_small
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -58,11 +58,6 @@ Forward = Callable[[str, str, "Sequence[Points]"], None]
 EXPIRED_REASON = "points beyond retention policy"
 _SEPARATE_RETRY_DEADLINE_S = 1.0
 """If a combined write takes longer than this to fail, its requests are not retried individually."""
-_MAX_INLINE_COLUMNS = 2_000
-"""The maximum number of columns whose types are checked on the event loop instead of in a thread."""
-_MAX_INLINE_SAMPLES = 16_384
-_MAX_INLINE_TABLES, _MAX_INLINE_ROWS = 8, 1_000
-"""Writes up to these sizes are split and encoded on the event loop, which takes less than a millisecond."""
 _MAX_INLINE_DECODE_BYTES = 32 << 10
 
 
@@ -247,7 +242,7 @@ class PointsWriter:
             if not points or (dropped and is_all_or_nothing):
                 return dropped
             version = await self.clock.next_reserved() if newest_version is None else newest_version
-            if _is_small(points):
+            if is_small(points):
                 parts = self._split(database, policy, points, version)
             else:
                 parts = await asyncio.to_thread(self._split, database, policy, points, version)
@@ -281,7 +276,7 @@ class PointsWriter:
     ) -> tuple[RetentionPolicy, Sequence[Points], list[DroppedPoints]]:
         """Create shard groups and fields. Return the updated policy, the points to store, and the dropped points."""
         dropped: list[DroppedPoints] = []
-        is_quick = bool(points) and (type(points) is Samples or _has_few_columns(points))
+        is_quick = bool(points) and has_few_columns(points)
         is_ready = is_quick and self._is_covered(points, policy, self._node.clock.now_ns())
         if not is_ready:
             if is_all_or_nothing and await has_mixed_types(points):
@@ -312,7 +307,7 @@ class PointsWriter:
         return self._node.metadata.state.feature_level >= 1
 
     def _sendable(self, points: Sequence[Points]) -> Sequence[Points]:
-        return points if self._is_upgraded or type(points) is not Samples else list(points)
+        return points if self._is_upgraded else list(points)
 
     def _policy(self, database: str, policy_name: str) -> RetentionPolicy:
         state = self._node.metadata.state
@@ -325,13 +320,7 @@ class PointsWriter:
     ) -> tuple[Sequence[Points], list[DroppedPoints]]:
         if policy.duration_ns == 0:
             return points, []
-        oldest_ns = self._node.clock.now_ns() - policy.duration_ns
-        remaining: Sequence[Points]
-        if type(points) is Samples:
-            remaining = points.without(points.time_ns < oldest_ns)
-            count = points.rows - remaining.rows
-        else:
-            remaining, count = filter_rows(points, [part.time_ns >= oldest_ns for part in points])
+        remaining, count = drop_before(points, self._node.clock.now_ns() - policy.duration_ns)
         if count and clock_problem(self._node, self._detector, self.clock):
             # The clock may be wrong, and clients discard points that are rejected as too old. Store the points;
             # retention removes them later if they have really expired.
@@ -378,7 +367,7 @@ class PointsWriter:
         store, own, is_upgraded = self._storage.opened, self._node.data_id, self._is_upgraded
         parts = []
         for shard, own_points in split_by_shard(points, policy.shard_groups, may_join=is_upgraded):
-            key, batch = shard_key(database, policy, shard.id), _batch(version, own_points)
+            key, batch = shard_key(database, policy, shard.id), batch_of(version, own_points)
             if store is not None and own in shard.owners:
                 store.number_series(key, batch.points)
             parts.append(ShardWrite(key, shard, batch, encode_batch(batch, may_pack=is_upgraded)))
@@ -474,20 +463,3 @@ class PointsWriter:
             self._live_shards = live
             self._local.opened_shards &= live.keys()
             self._propagated.retain(live.keys())
-
-
-def _has_few_columns(tables: Sequence[Points]) -> bool:
-    return len(tables) <= _MAX_INLINE_COLUMNS and sum([len(part.fields) for part in tables]) <= _MAX_INLINE_COLUMNS
-
-
-def _is_small(points: Sequence[Points]) -> bool:
-    if type(points) is Samples:
-        return len(points.time_ns) <= _MAX_INLINE_SAMPLES
-    return len(points) <= _MAX_INLINE_TABLES and count_rows(points) <= _MAX_INLINE_ROWS and _has_few_columns(points)
-
-
-def _batch(version: int, parts: Sequence[Points]) -> Batch:
-    """Build the batch for one shard. Rows that already have versions keep them."""
-    if type(parts) is Samples:
-        return Batch(version, parts)
-    return Batch(max(part.newest_version(version) for part in parts), tuple(parts))

@@ -33,7 +33,7 @@ from dsdbd.coordinator.writes.replicated_batch import ReplicatedBatch
 from dsdbd.errors import DSDBError, NotOwner, OutcomeUnknown, RequestError, ShardUnavailable, VersionBehind
 from dsdbd.meta.state import lookups
 from dsdbd.model.encoding.batch_codec import encode_batch
-from dsdbd.model.samples import count_rows
+from dsdbd.model.point_sets import count_rows
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Coroutine, Sequence

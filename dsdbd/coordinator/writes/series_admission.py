@@ -22,13 +22,13 @@ import numpy as np
 from dsdbd.cluster.health import WARN, Check
 from dsdbd.cluster.metadata_catch_up import reach_index
 from dsdbd.cluster.shard_map import key_of
-from dsdbd.coordinator.writes.field_types import DroppedPoints, filter_rows
+from dsdbd.coordinator.writes.field_types import DroppedPoints
 from dsdbd.coordinator.writes.offload import run_or_offload
 from dsdbd.coordinator.writes.shard_mapper import split_by_shard
 from dsdbd.decoding import decode_msgpack
 from dsdbd.errors import DSDBError, Overloaded, RequestError, ShardUnavailable
 from dsdbd.meta.state import lookups
-from dsdbd.model.samples import Samples, count_rows
+from dsdbd.model.point_sets import count_rows, drop_matching, series_by_measurement, times_of
 from dsdbd.system.memory_budget import Share
 
 if TYPE_CHECKING:
@@ -196,9 +196,8 @@ class SeriesAdmission:
         store = self._storage.opened
         if store is None or not store.index.release.releases or not points:
             return False
-        times = [points.time_ns] if type(points) is Samples else [part.time_ns for part in points if len(part)]
-        first_ns, last_ns = min(int(one.min()) for one in times), max(int(one.max()) for one in times)
-        groups = lookups.groups_overlapping(policy, first_ns, last_ns)
+        times = times_of(points)
+        groups = lookups.groups_overlapping(policy, int(times.min()), int(times.max()))
         return any(store.index.must_reload(shard.id) for group in groups for shard in group.shards)
 
     async def _check_shard(
@@ -325,20 +324,7 @@ def _series_by_shard(
 ) -> list[tuple[Shard, dict[str, list[bytes]]]]:
     """Return the series keys by measurement for each target shard that is owned by any of ``owners``."""
     by_shard = split_by_shard(points, policy.shard_groups, may_join=True)
-    return [(shard, _series_of(parts)) for shard, parts in by_shard if not owners.isdisjoint(shard.owners)]
-
-
-def _series_of(points: Sequence[Points]) -> dict[str, list[bytes]]:
-    series: dict[str, list[bytes]] = {}
-    if type(points) is Samples:
-        field_of_key = np.zeros(len(points.keys), np.int64)
-        field_of_key[points.key_of] = points.field_of
-        for key, field in zip(points.keys, field_of_key.tolist(), strict=True):
-            series.setdefault(points.fields[field].measurement, []).append(key)
-    else:
-        for part in points:
-            series.setdefault(part.measurement, []).extend(part.series)
-    return series
+    return [(shard, series_by_measurement(parts)) for shard, parts in by_shard if not owners.isdisjoint(shard.owners)]
 
 
 def _without(points: Sequence[Points], keys: AbstractSet[bytes], policy: RetentionPolicy | None) -> Sequence[Points]:
@@ -347,15 +333,4 @@ def _without(points: Sequence[Points], keys: AbstractSet[bytes], policy: Retenti
     def is_new(measurement: str, field: str) -> bool:
         return policy is not None and field not in (policy.schema.get(measurement) or ())
 
-    if type(points) is Samples:
-        marked = np.array([key in keys for key in points.keys], np.bool_)[points.key_of]
-        marked |= np.array([is_new(one.measurement, one.key) for one in points.fields], np.bool_)[points.field_of]
-        return points.without(marked)
-    masks = []
-    for part in points:
-        kept: Bools = np.array([key not in keys for key in part.series], np.bool_)[part.series_index]
-        for field, column in part.fields.items():
-            if is_new(part.measurement, field):
-                kept &= False if column.valid is None else ~column.valid
-        masks.append(kept)
-    return filter_rows(points, masks)[0]
+    return drop_matching(points, keys, is_new)

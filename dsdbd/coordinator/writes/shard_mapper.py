@@ -13,7 +13,8 @@ import numpy as np
 
 from dsdbd.meta.state.shard_group_times import shard_group_bounds
 from dsdbd.model.field_type import has_changed_types
-from dsdbd.model.samples import Samples, are_small, columns_of
+from dsdbd.model.point_sets import columns_of, times_of
+from dsdbd.model.samples import Samples, are_small
 from dsdbd.model.series import series_hash
 
 if TYPE_CHECKING:
@@ -39,7 +40,7 @@ _start = attrgetter("start_ns")
 
 def is_covered(points: Sequence[Points], policy: RetentionPolicy, now_ns: int) -> bool:
     """Return True if every row falls in a live shard group and no row is beyond the retention policy."""
-    times = _timestamps(points)
+    times = times_of(points)
     first_ns, last_ns = _time_range(times)
     if policy.duration_ns and first_ns < now_ns - policy.duration_ns:
         return False
@@ -70,7 +71,7 @@ def uncovered_times(points: Sequence[Points], policy: RetentionPolicy, at_most: 
     """Return the first uncovered timestamp in each shard group interval, ascending, up to ``at_most`` of them."""
     if not points:
         return []
-    times = _timestamps(points)
+    times = times_of(points)
     times = np.unique(times[group_positions(times, policy.shard_groups) < 0])
     found: list[int] = []
     at = 0
@@ -106,7 +107,7 @@ def split_by_shard(
     if not parts:
         return []
     # There may be thousands of small tables, so look up the shard groups of all rows in one vectorized call.
-    times = _timestamps(parts)
+    times = times_of(parts)
     only = _only_group(*_time_range(times), groups)
     if only is not None:
         for part in parts:
@@ -199,13 +200,6 @@ def _route_by_series(part: Points, group: ShardGroup, routed: dict[int, tuple[Sh
             selected = part.select(np.flatnonzero((np.array(shard_of_series) == number)[part.series_index]))
         shard = group.shards[number]
         routed.setdefault(shard.id, (shard, []))[1].append(selected)
-
-
-def _timestamps(points: Sequence[Points]) -> Int64s:
-    """Return the timestamps of all rows."""
-    if type(points) is Samples:
-        return points.time_ns
-    return points[0].time_ns if len(points) == 1 else np.concatenate([part.time_ns for part in points])
 
 
 def _time_range(times_ns: Int64s) -> tuple[int, int]:

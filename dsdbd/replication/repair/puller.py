@@ -22,7 +22,7 @@ from dsdbd.meta.state import lookups
 from dsdbd.model.columns import Batch
 from dsdbd.model.digest import Grid
 from dsdbd.model.encoding.batch_codec import decode_batch
-from dsdbd.model.samples import count_rows
+from dsdbd.model.point_sets import count_rows
 from dsdbd.replication.repair.comparison import PulledCells, missing_tombstones, tombstone_id, tombstone_sum, totals_of
 from dsdbd.replication.repair.messages import (
     DIGESTS_PATH,

@@ -15,7 +15,8 @@ from dsdbd.errors import FieldTypeConflict, Overloaded
 from dsdbd.model.columns import Batch, Int64s, Points
 from dsdbd.model.field_keys import with_keys
 from dsdbd.model.field_type import FieldType, has_changed_types, key_in_shard
-from dsdbd.model.samples import Samples, columns_of
+from dsdbd.model.point_sets import columns_of
+from dsdbd.model.samples import Samples
 from dsdbd.storage.blocks.tombstone import Tombstone
 from dsdbd.storage.catalog.sample_values import field_numbers, values_of
 from dsdbd.storage.catalog.series_catalog import SeriesCatalog

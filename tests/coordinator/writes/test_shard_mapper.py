@@ -14,7 +14,8 @@ from dsdbd.meta.state.persistent_map import PersistentMap
 from dsdbd.meta.state.shard_group_times import HOUR_NS
 from dsdbd.model.field_type import FieldType
 from dsdbd.model.line_protocol.parser import parse_lines
-from dsdbd.model.samples import Samples, count_rows
+from dsdbd.model.point_sets import count_rows
+from dsdbd.model.samples import Samples
 from tests.helpers.samples import rows_of
 
 ROWS = st.lists(

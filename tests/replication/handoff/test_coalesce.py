@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 
 from dsdbd.model.columns import Batch
 from dsdbd.model.encoding.batch_codec import decode_batch, encode_batch
-from dsdbd.model.samples import count_rows
+from dsdbd.model.point_sets import count_rows
 from dsdbd.replication.handoff.coalesce import MAX_CONCURRENT_REQUESTS, MAX_MERGED_RECORD_BYTES, merge_hints
 from dsdbd.storage import Record, RecordKind, ShardKey
 from tests.helpers.examples import examples
