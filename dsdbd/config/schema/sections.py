@@ -13,7 +13,6 @@ from typing import Annotated, NamedTuple
 
 import msgspec
 
-from dsdbd.config.schema.cluster import ClusterConfig
 from dsdbd.config.schema.listeners import (
     PEM,
     AdminConfig,
@@ -23,7 +22,6 @@ from dsdbd.config.schema.listeners import (
     OpentsdbConfig,
     UdpConfig,
 )
-from dsdbd.config.schema.replicas import AntiEntropyConfig, HintedHandoffConfig, TransferConfig
 from dsdbd.config.schema.setting import (
     RELOADED,
     address,
@@ -38,9 +36,292 @@ from dsdbd.config.schema.setting import (
     size,
     string,
 )
-from dsdbd.config.schema.sql import SqlConfig
 
 _LOG_LEVELS = ("debug", "info", "warning", "warn", "error", "critical")
+
+
+class ClusterConfig(msgspec.Struct, frozen=True, kw_only=True):
+    """``[cluster]``: this node's zone, inter-node encryption, and timeouts and limits for writes and queries."""
+
+    zone: Annotated[
+        str,
+        string(
+            "zone",
+            "",
+            "Rack, room or data centre of this node. A shard's replicas are placed in different zones. Empty: no zone.",
+        ),
+    ]
+    encryption: Annotated[
+        str,
+        choice(
+            "encryption",
+            "auto",
+            "When to encrypt outgoing connections to other nodes. auto: except over loopback and to nodes of "
+            "version 0.1.0, which do not support it. always: never connect unencrypted. never: do not encrypt, "
+            "but still accept encrypted connections.",
+            *("auto", "always", "never"),
+        ),
+    ]
+    encryption_certificate: Annotated[
+        Path | None,
+        file(
+            "encryption-certificate",
+            "",
+            "PEM file with this node's certificate chain, and its private key unless encryption-private-key is "
+            "set. The certificate must list the node's advertised host. Empty: derive certificates from the "
+            "cluster secret.",
+        ),
+    ]
+    encryption_private_key: Annotated[
+        Path | None, file("encryption-private-key", "", "PEM file with the private key of encryption-certificate.")
+    ]
+    encryption_authority: Annotated[
+        Path | None,
+        file(
+            "encryption-authority",
+            "",
+            "PEM file with the certificate authority that signs the nodes' certificates. Empty: use the system "
+            "trust store.",
+        ),
+    ]
+    write_timeout_s: Annotated[
+        float,
+        duration("write-timeout", "5s", "How long a write waits for the replicas that its consistency level requires."),
+    ]
+    shard_writer_timeout_s: Annotated[
+        float, duration("shard-writer-timeout", "5s", "How long a write to one remote replica may take.")
+    ]
+    shard_mapper_timeout_s: Annotated[
+        float,
+        duration("shard-mapper-timeout", "5s", "How long a query waits without receiving data from a remote shard."),
+    ]
+    max_remote_write_connections: Annotated[
+        int,
+        integer(
+            "max-remote-write-connections",
+            16,
+            "Maximum write connections to each peer. Each connection carries one request at a time; additional "
+            "requests wait.",
+            least=1,
+            most=1000,
+        ),
+    ]
+    max_concurrent_queries: Annotated[
+        int,
+        integer(
+            "max-concurrent-queries",
+            0,
+            "Maximum concurrent queries on this node; additional queries are rejected. 0: no limit.",
+            least=0,
+            most=1_000_000,
+            unit="queries",
+        ),
+        RELOADED,
+    ]
+    restore_grace_s: Annotated[
+        float,
+        duration(
+            "restore-grace",
+            "30m",
+            "How long a data node may be down before its shards are re-replicated to other nodes. 0s: never.",
+            least="0s",
+        ),
+    ]
+    query_timeout_s: Annotated[
+        float,
+        duration("query-timeout", "0s", "Cancel queries that run longer than this. 0s: no limit.", least="0s"),
+        RELOADED,
+    ]
+    log_queries_after_s: Annotated[
+        float,
+        duration("log-queries-after", "0s", "Log queries that run longer than this. 0s: disabled.", least="0s"),
+        RELOADED,
+    ]
+    max_select_point: Annotated[
+        int,
+        integer(
+            "max-select-point",
+            0,
+            "Maximum values that one SELECT may read on its coordinator, and in each request to another node. 0: "
+            "no limit.",
+            least=0,
+            most=1_000_000_000_000,
+            unit="values",
+        ),
+        RELOADED,
+    ]
+    max_select_series: Annotated[
+        int,
+        integer(
+            "max-select-series",
+            0,
+            "Maximum series that one SELECT may match per measurement and shard. 0: no limit.",
+            least=0,
+            most=1_000_000_000,
+            unit="series",
+        ),
+        RELOADED,
+    ]
+    max_select_buckets: Annotated[
+        int,
+        integer(
+            "max-select-buckets",
+            0,
+            "Maximum GROUP BY time buckets in one SELECT. A query without a lower time bound reads this many of "
+            "the latest buckets. 0: no limit.",
+            least=0,
+            most=1_000_000_000,
+            unit="buckets",
+        ),
+        RELOADED,
+    ]
+
+
+class HintedHandoffConfig(msgspec.Struct, frozen=True, kw_only=True):
+    """``[hinted-handoff]``: hints, which are writes queued for nodes that are unreachable."""
+
+    enabled: Annotated[bool, boolean("enabled", True, "Store hints for nodes that are unreachable.")]
+    dir: Annotated[
+        Path, directory("dir", "{base}/hh", "Directory for the hint queues, with one subdirectory per node.")
+    ]
+    max_size_bytes: Annotated[
+        int, size("max-size", 1_073_741_824, "Maximum size of the hint queue for each node.", least=1)
+    ]
+    max_age_s: Annotated[float, duration("max-age", "168h", "Hints older than this are deleted.", least="1s")]
+    retry_rate_limit_bytes: Annotated[
+        int,
+        size(
+            "retry-rate-limit", 0, "Maximum rate of hint delivery to each node. 0: no limit.", unit="bytes per second"
+        ),
+    ]
+    retry_interval_s: Annotated[
+        float,
+        duration(
+            "retry-interval", "1s", "Initial delay before retrying a node. It doubles after each failure.", least="10ms"
+        ),
+    ]
+    retry_max_interval_s: Annotated[
+        float, duration("retry-max-interval", "1m", "Maximum delay before retrying a node.", least="10ms")
+    ]
+    purge_interval_s: Annotated[
+        float, duration("purge-interval", "1h", "Interval between checks for expired hints.", least="1s")
+    ]
+
+
+class AntiEntropyConfig(msgspec.Struct, frozen=True, kw_only=True):
+    """``[anti-entropy]``: comparison and repair of this node's replicas."""
+
+    enabled: Annotated[
+        bool, boolean("enabled", True, "Compare replicas and fetch the points that this node is missing.")
+    ]
+    check_interval_s: Annotated[
+        float, duration("check-interval", "10s", "Interval between comparisons of a shard's replicas.", least="100ms")
+    ]
+    max_throughput_bytes: Annotated[
+        int,
+        size(
+            "max-throughput",
+            33_554_432,
+            "Maximum rate of repair traffic to this node. 0: no limit.",
+            unit="bytes per second",
+        ),
+    ]
+
+
+class TransferConfig(msgspec.Struct, frozen=True, kw_only=True):
+    """``[transfer]``: transfers of whole shards to this node, when shards move or have lost a replica."""
+
+    max_shards: Annotated[
+        int, integer("max-shards", 2, "Maximum number of concurrent shard transfers.", least=1, most=100, unit="shards")
+    ]
+    max_throughput_bytes: Annotated[
+        int,
+        size(
+            "max-throughput",
+            92_274_688,
+            "Maximum rate of shard transfer traffic to this node. 0: no limit.",
+            unit="bytes per second",
+        ),
+    ]
+    retry_interval_s: Annotated[
+        float,
+        duration(
+            "retry-interval",
+            "1s",
+            "Initial delay before retrying a failed transfer. It doubles after each failure.",
+            least="10ms",
+        ),
+    ]
+    retry_max_interval_s: Annotated[
+        float, duration("retry-max-interval", "30s", "Maximum delay before retrying a failed transfer.", least="10ms")
+    ]
+
+
+class SqlConfig(msgspec.Struct, frozen=True, kw_only=True):
+    """``[sql]``: SQL queries."""
+
+    enabled: Annotated[bool, boolean("enabled", True, "Accept SQL queries.")]
+    pgsql_bind_address: Annotated[
+        str,
+        address(
+            "pgsql-bind-address",
+            ":9071",
+            "Address for PostgreSQL clients, such as psql and Grafana. The default host is the host of [http] "
+            "bind-address, or localhost if [http] enabled is false. A port in use is only a warning. Empty: off.",
+            optional=True,
+        ),
+    ]
+    pgsql_dialect: Annotated[
+        str,
+        choice(
+            "pgsql-dialect",
+            "duckdb",
+            "SQL dialect of PostgreSQL clients. With postgresql, a statement returns PostgreSQL's result or an error. "
+            "A connection can override it with the setting dsdb.dialect.",
+            "duckdb",
+            "postgresql",
+        ),
+    ]
+    max_concurrent_queries: Annotated[
+        int,
+        integer(
+            "max-concurrent-queries",
+            4,
+            "Maximum concurrent SQL statements on this node; additional statements are queued.",
+            least=1,
+            most=64,
+            unit="queries",
+        ),
+    ]
+    max_memory_bytes: Annotated[
+        int,
+        size(
+            "max-memory",
+            1 << 30,
+            "Total memory for SQL statements, capped by the memory budget. Each statement may use an equal "
+            "share. A worker process that exceeds its share by 128 MB is killed.",
+            least=64 << 20,
+        ),
+    ]
+    max_temp_size_bytes: Annotated[
+        int,
+        size(
+            "max-temp-size",
+            10 << 30,
+            "Total temporary disk space, next to the data, for large SQL sorts and joins. Capped at half of the "
+            "free space. 0: disabled.",
+        ),
+    ]
+    functions_file: Annotated[
+        Path | None,
+        file(
+            "functions-file",
+            "",
+            "Python file with user-defined SQL functions, which run as the daemon's user. Reloading the "
+            "configuration rereads the file. Empty: none.",
+        ),
+        RELOADED,
+    ]
 
 
 class MetaConfig(msgspec.Struct, frozen=True, kw_only=True):
