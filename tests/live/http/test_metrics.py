@@ -74,7 +74,7 @@ def labels_of(page: str) -> dict[str, set[str]]:
 
 def test_the_reference_has_every_metric_with_its_labels(page: str) -> None:
     text = (REPOSITORY / "docs" / "reference" / "metrics.md").read_text(encoding="utf-8")
-    released = part(text, "Names of version 0.1.0")
+    released = part(text, "Legacy metric names")
     rows = [line.split("|") for line in text.replace(released, "").splitlines() if line.startswith("| `")]
     described = {name: named([row[2]]) for row in rows for name in named([row[1]])}
     served = set(re.findall(r"^# TYPE (\w+)", page, re.MULTILINE))
