@@ -15,7 +15,7 @@ from typing import NamedTuple
 ROOT = Path(__file__).resolve().parents[2]
 PAGE = ROOT / "docs" / "reference" / "log.md"
 COMMAND = "python -m tests.docs.log_page --write"
-TABLE_HEAD = "| component | event | level | what to do |\n| --- | --- | --- | --- |\n"
+TABLE_HEAD = "| Component | Event | Level | Action |\n| --- | --- | --- | --- |\n"
 LEVELS = {"warning": "warning", "error": "error", "exception": "error", "critical": "critical"}
 
 

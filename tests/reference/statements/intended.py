@@ -18,7 +18,7 @@ from tests.reference.servers.compare import documents, same
 from tests.reference.servers.wording import with_their_errors
 
 DOCUMENT = Path(__file__).parents[3] / "docs" / "reference" / "influxql.md"
-HEADING = "## Differences, and why"
+HEADING = "## Differences from InfluxDB"
 Check = Callable[[Answer, Answer], bool]
 
 
