@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
 def test_a_shard_that_is_dropped_meanwhile_is_left_out(address: str, tmp_path: Path) -> None:
     said = back_up(address, tmp_path / "kept")
-    assert "shard 7 was dropped meanwhile; left out" in said
+    assert "shard 7 was dropped during the backup; skipped" in said
     assert any(line.startswith("verified 1 shards: 1 files, 2 rows") for line in said)
     with pytest.raises(RequestRejected, match="shard not found: 7"):
         back_up(address, "-shard", "7", tmp_path / "other")
@@ -83,7 +83,7 @@ def test_a_full_disk_is_named_and_nothing_is_left(
     monkeypatch.setattr(os, "fsync", at_a_segment(OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))))
     assert program.run(["backup", "-host", address, "-full", str(kept)], {}) == 1
     report = capsys.readouterr().err.splitlines()
-    assert report[-2].endswith("no backup was made: what was copied is removed, earlier backups are as they were")
+    assert report[-2].endswith("no backup was made: the copied files were removed, and earlier backups are unchanged")
     assert report[-1].startswith(f"backup: there is no space for {kept}/db.autogen.00001.01/m/00000001.parquet: free")
     assert sorted(kept.rglob("*")) == before
 
@@ -107,7 +107,7 @@ def test_older_backups_are_removed_when_the_new_one_is_complete(address: str, no
         back_up(address, kept)
         node.modified_ns += 1
     said = back_up(address, "-keep", "2", kept)
-    assert "removed older backups but the newest 2: meta.00" in said
+    assert "removed older backups, keeping the newest 2: meta.00" in said
     assert sorted(path.name for path in kept.iterdir()) == [
         "db.autogen.00001.01",
         "db.autogen.00001.02",
@@ -116,7 +116,7 @@ def test_older_backups_are_removed_when_the_new_one_is_complete(address: str, no
     ]
     # Files of an older backup that the new one refers to stay.
     said = back_up(address, "-keep", "1", kept)
-    assert "removed older backups but the newest 1: meta.01, meta.02" in said
+    assert "removed older backups, keeping the newest 1: meta.01, meta.02" in said
     assert sorted(path.name for path in kept.iterdir()) == ["db.autogen.00001.02", "meta.03"]
 
 
@@ -126,7 +126,7 @@ def test_an_interrupted_backup_is_reported(
     monkeypatch.setattr(os, "fsync", at_a_segment(KeyboardInterrupt()))
     assert program.run(["backup", "-host", address, str(tmp_path / "x")], {}) == EXIT_INTERRUPTED
     report = capsys.readouterr().err.splitlines()
-    assert report[-2].endswith("no backup was made: what was copied is removed, earlier backups are as they were")
+    assert report[-2].endswith("no backup was made: the copied files were removed, and earlier backups are unchanged")
     assert report[-1] == "backup: interrupted"
     assert list((tmp_path / "x").iterdir()) == []
 
@@ -135,12 +135,12 @@ def test_a_place_that_has_lost_its_backups_is_not_written_to(address: str, tmp_p
     place = tmp_path / "mounted"
     # The stand-in node says that it is five nanoseconds after 1970.
     for _ in range(2):
-        with pytest.raises(ShellError, match="does not hold the backup of 1970-01-01T00:00:00Z: mount its disk"):
+        with pytest.raises(ShellError, match="does not contain the backup of 1970-01-01T00:00:00Z: mount the same backup disk"):
             back_up(address, "-after", "1970-01-01T00:00:00.000000005Z", place)
         assert not place.exists()
     back_up(address, place)
     back_up(address, "-after", "1970-01-01T00:00:00.000000005Z", place)
-    with pytest.raises(ShellError, match="does not hold"):
+    with pytest.raises(ShellError, match="does not contain"):
         back_up(address, "-after", "1970-01-01T00:00:00.000000006Z", place)
 
 

@@ -86,14 +86,14 @@ def test_texts_that_are_no_time_are_refused(text: str) -> None:
         ("-database db", "backup destination path required"),
         ("/a /b", "only one backup path allowed"),
         ("/a -database db", "only one backup path allowed; put -database before it"),
-        ("-shard 0 /a", "ids of shards begin with 1"),
+        ("-shard 0 /a", "shard IDs start at 1"),
         ("-shard x /a", "whole number"),
         ("-newdb x /a", "flag provided but not defined: -newdb"),
         ("-rate fast /a", 'invalid value "fast" for flag -rate: not a size'),
-        ("-rate 1k /a", "the least is 64k"),
-        ("-keep 0 /a", "the new backup itself is the first that is kept"),
-        ("-keep 2 -since 2016-02-01T00:00:00Z /a", "-since leaves files out"),
-        ("-host h:x /a", "the port is a number"),
+        ("-rate 1k /a", "the minimum is 64k"),
+        ("-keep 0 /a", "must be at least 1, because the new backup is counted"),
+        ("-keep 2 -since 2016-02-01T00:00:00Z /a", "-keep cannot be combined with -since"),
+        ("-host h:x /a", "the port must be a number"),
     ],
 )
 def test_backup_lines_that_are_refused(line: str, message: str) -> None:
@@ -111,7 +111,7 @@ def test_backup_lines_that_are_refused(line: str, message: str) -> None:
         ("-newdb other /a", "-database is required to restore under a new name"),
         ("-metadir /var/lib/dsdb/meta /a", "into a running cluster"),
         ("-datadir /var/lib/dsdb/data -database db /a", "into a running cluster"),
-        ("-number last /a", "the number of meta.NN"),
+        ("-number last /a", "the number NN of a manifest meta.NN"),
         ("-consistency most /a", "any, one, quorum, all"),
         ("/a /b", "only one backup path allowed"),
     ],
@@ -187,7 +187,7 @@ def test_a_restore_takes_one_backup_or_a_moment() -> None:
     options = parse_restore(["-at", "2015-12-24T10:21Z", "/a"], {})
     assert options is not None
     assert options.at_ns == 1_450_952_460 * 10**9
-    with pytest.raises(UsageError, match="leave one out"):
+    with pytest.raises(UsageError, match="use only one of them"):
         restore("-at 2015-12-24T10:21Z -number 1 /a")
     with pytest.raises(UsageError, match="give both"):
         backup("-every 24h /a")

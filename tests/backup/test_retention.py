@@ -70,7 +70,7 @@ def test_a_newest_backup_of_a_part_is_reported_as_such(tmp_path: Path) -> None:
     options = parse_restore([str(tmp_path)], {})
     assert options is not None
     assert choose_backup(directory, options, said.append).number == 2
-    assert said[1] == "meta.02 is a backup of shard 1 of db.rp only; the newest of everything is meta.00, -number 0"
+    assert said[1] == "meta.02 is a backup of shard 1 of db.rp only; the newest backup of the whole cluster is meta.00 (-number 0)"
     said.clear()
     options = parse_restore(["-number", "0", str(tmp_path)], {})
     assert options is not None

@@ -80,5 +80,5 @@ def test_candidates_for_the_daemons_program() -> None:
         Path("/usr/sbin/dsdbd"),
     ]
     assert daemon_candidates("dsdb", "/usr/bin/python3", None) == [Path("/usr/bin/dsdbd")]
-    with pytest.raises(ShellError, match=r"neither beside .* nor in PATH"):
+    with pytest.raises(ShellError, match=r"Cannot find the daemon .* next to .* or in PATH"):
         find_daemon(lambda _: False)

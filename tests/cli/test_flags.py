@@ -35,8 +35,8 @@ def test_go_style_flags(line: str, values: dict[str, object], rest: list[str]) -
         ("-x", "flag provided but not defined: -x"),
         ("--", ""),
         ("-t", "flag needs an argument: -t"),
-        ("-n five", 'invalid value "five" for flag -n: it takes a whole number'),
-        ("-s=maybe", 'invalid value "maybe" for flag -s: it takes a boolean'),
+        ("-n five", 'invalid value "five" for flag -n: expected a whole number'),
+        ("-s=maybe", 'invalid value "maybe" for flag -s: expected a boolean'),
     ],
 )
 def test_wrong_flags(line: str, message: str) -> None:

@@ -114,9 +114,9 @@ def test_a_file_that_cannot_be_read_is_named(tmp_path: Path) -> None:
     huge.write_bytes(b"#" * (MAX_FILE_BYTES + 1))
     expected = {
         missing: "there is no such file",
-        tmp_path: "a directory, not a file",
+        tmp_path: "is a directory",
         binary: "not UTF-8 text",
-        huge: "so not a configuration",
+        huge: "exceeds the maximum configuration size",
         tmp_path / ("x" * 300): "cannot be read: File name too long",
     }
     for path, words in expected.items():

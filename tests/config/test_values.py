@@ -136,9 +136,9 @@ def test_two_addresses_stand_side_by_side(text: str) -> None:
 
 
 def test_the_wrong_one_of_several_addresses_is_named_without_its_password() -> None:
-    with pytest.raises(ValueError, match=r'^"b:x": not a port; it is a number'):
+    with pytest.raises(ValueError, match=r'^"b:x": not a port; use a number'):
         parse_join("a:8091, b:x")
-    with pytest.raises(ValueError, match=r'^"https://joe:\[REDACTED\]@b": an address has no scheme'):
+    with pytest.raises(ValueError, match=r'^"https://joe:\[REDACTED\]@b": an address must not have a scheme'):
         parse_join("a https://joe:hunter2@b")
 
 

@@ -75,7 +75,7 @@ BAD_CONDITIONS = [
     ("time != 3", "invalid time comparison operator: !="),
     ("time =~ /x/", f"time cannot be compared with /x/: {FORMS}"),
     ("time > true", f"time cannot be compared with true: {FORMS}"),
-    ("time > host", "time cannot be compared with host: it is a column, and no time"),
+    ("time > host", "time cannot be compared with host: it is a column name, not a timestamp"),
     ("time > now() - '1h'", "time cannot be compared with now() - '1h': write 1h without quotes"),
     ("time > 9223372036854775808", f"time cannot be compared with 9223372036854775808: {FORMS}"),
     (

@@ -61,7 +61,7 @@ def test_a_committed_change_that_is_not_applied_here_has_an_unknown_outcome(
     monkeypatch.setattr(store, "_CATCH_UP_S", 0.1)
 
     async def act(metadata: Metadata, elsewhere: Elsewhere) -> None:
-        with pytest.raises(OutcomeUnknown, match="this node has not heard of it"):
+        with pytest.raises(OutcomeUnknown, match="this node has not applied it yet"):
             await metadata.propose(CreateDatabase("d"), timeout_s=0.1)
         assert "d" in elsewhere.state.databases
         assert "d" not in metadata.state.databases

@@ -37,15 +37,15 @@ def survey(answers: Mapping[str, Witness] | None = None, *, voters: str = "abc",
     [
         (survey(), ""),
         (survey({"b:1": Witness(100)}, voters="abcde"), ""),
-        (survey({"b:1": Witness(100)}), "a majority of the 3 voters is there: b:1 answer, and this node is one more"),
+        (survey({"b:1": Witness(100)}), "a majority of the 3 voters is available: b:1, plus this node"),
         (survey({"b:1": Witness(101)}, voters="abcde"), "b:1 has newer metadata than this node"),
-        (survey({"b:1": Witness(1, recovered_ns=5)}), "b:1 was recovered already: start this node"),
+        (survey({"b:1": Witness(1, recovered_ns=5)}), "b:1 has already been recovered: start this node"),
         (survey({"d:1": Witness(1, leader="b:1")}), "d:1 follows the leader b:1"),
-        (survey(voters="a"), "this node votes alone"),
+        (survey(voters="a"), "this node is the only voter"),
         # A node without a vote knows the voters from another one, or takes those for voters that do not answer.
         (survey(voters=""), ""),
         (survey({"b:1": Witness(1, voters=("b:1", "c:1", "d:1"))}, voters=""), ""),
-        (survey({"b:1": Witness(1, voters=("b:1",))}, voters=""), "a majority of the 1 voters is there"),
+        (survey({"b:1": Witness(1, voters=("b:1",))}, voters=""), "a majority of the 1 voters is available"),
     ],
 )
 def test_it_is_refused_where_it_would_be_wrong(found: Survey, reason: str) -> None:
@@ -55,9 +55,9 @@ def test_it_is_refused_where_it_would_be_wrong(found: Survey, reason: str) -> No
 
 def test_it_says_what_is_given_up() -> None:
     said = consequences(survey(), AT_NS)
-    assert "given up:       b:1, c:1, which do not answer" in said
+    assert "given up:       b:1, c:1 (unreachable)" in said
     assert "index 100, written 2023-11-14T22:13:20Z" in said
-    assert "1 of 2 have no owner that answers: 2" in said
+    assert "1 of 2 have no reachable owner: 2" in said
 
 
 def test_what_the_lost_nodes_may_have_numbered_is_left_out() -> None:
@@ -68,7 +68,7 @@ def test_what_the_lost_nodes_may_have_numbered_is_left_out() -> None:
     assert recovery.end_shard == state.max_shard_id + 1
     assert state.index == AT_NS // 1000
     assert state.max_node_id > STATE.max_node_id
-    assert "a:1 on 2023-11-14T22:13:20Z: the votes of b:1, c:1" in notices(state, AT_NS)[0]
+    assert "a:1 on 2023-11-14T22:13:20Z: the voters b:1, c:1" in notices(state, AT_NS)[0]
     assert not notices(state, 2 * AT_NS)
     # Also by a clock that was set back.
     again = recovered(survey(state=state), 1)

@@ -23,18 +23,18 @@ def test_a_node_does_not_start_on_an_unmounted_disk(tmp_path: Path) -> None:
     reject_unmounted([tmp_path / "meta", Path("/proc/meta")], fstab)
     (tmp_path / "link").symlink_to(disk)
     for directory in (disk / "meta", tmp_path / "link" / "new"):
-        with pytest.raises(StartError, match=f"{directory} belongs on the disk {disk}, .*not mounted"):
+        with pytest.raises(StartError, match=f"{directory} belongs on {disk}, .*not mounted"):
             reject_unmounted([directory], fstab)
     disk.rename(tmp_path / "gone")
-    with pytest.raises(StartError, match=f"link leads to {disk}, which is not there"):
+    with pytest.raises(StartError, match=f"link leads to {disk}, which does not exist"):
         reject_unmounted([tmp_path / "link" / "new"], fstab)
 
 
 @pytest.mark.parametrize(
     ("number", "said"),
     [
-        (errno.EACCES, "the account [^ ]+ may not use {file}; .* chown -R [^ ]+ {own}/wal {own}$"),
-        (errno.EROFS, "{file} can only be read: mount"),
+        (errno.EACCES, "the account [^ ]+ cannot access {file}; .* chown -R [^ ]+ {own}/wal {own}$"),
+        (errno.EROFS, "{file} is read-only: mount"),
         (errno.ENOSPC, "there is no space for {file}: free some"),
     ],
 )

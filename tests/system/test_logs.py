@@ -115,7 +115,7 @@ def test_level_and_repeated_set_up() -> None:
 
 @pytest.mark.parametrize(("name", "value"), [("DSDB_LOG_LEVEL", "loud"), ("DSDB_LOG_FORMAT", "xml")])
 def test_unknown_choices_are_config_errors(name: str, value: str) -> None:
-    with pytest.raises(ConfigError, match=f"{name} = '{value}': unknown value; it is one of"):
+    with pytest.raises(ConfigError, match=f"{name} = '{value}': unknown value; must be one of"):
         set_up_logging({name: value}, io.StringIO())
 
 

@@ -33,10 +33,10 @@ def test_options_that_arrived_are_not_lost(tmp_path: Path, content: str) -> None
 @pytest.mark.parametrize(
     ("line", "sentence"),
     [
-        (f"INFLUXD_OPTS={JOIN}", "INFLUXD_OPTS is not read as it was meant; write "),
-        (f'INFLUXD_OPTS = "{JOIN}"', "INFLUXD_OPTS is not read as it was meant; write "),
-        (f"INFLUXD_OPTS=“{JOIN}”", "INFLUXD_OPTS is not read as it was meant; write "),
-        (f"\ufeffINFLUXD_OPTS=“{JOIN}”", "INFLUXD_OPTS is not read as it was meant; write "),
+        (f"INFLUXD_OPTS={JOIN}", "INFLUXD_OPTS was not parsed as intended; write "),
+        (f'INFLUXD_OPTS = "{JOIN}"', "INFLUXD_OPTS was not parsed as intended; write "),
+        (f"INFLUXD_OPTS=“{JOIN}”", "INFLUXD_OPTS was not parsed as intended; write "),
+        (f"\ufeffINFLUXD_OPTS=“{JOIN}”", "INFLUXD_OPTS was not parsed as intended; write "),
         (f'INFLUXDB_OPTS="{JOIN}"', "nothing reads INFLUXDB_OPTS; write "),
         (f"influxd_opts='{JOIN}'", "nothing reads influxd_opts; write "),
         (f"–{JOIN.removeprefix('-')}", "an option without a variable; write "),
@@ -49,13 +49,13 @@ def test_an_order_to_join_that_got_lost_is_named(tmp_path: Path, line: str, sent
 def test_a_second_line_that_replaces_the_first_is_named(tmp_path: Path) -> None:
     text = f'INFLUXD_OPTS="{JOIN}"\nINFLUXD_OPTS="-hostname a"\n'
     assert lost(tmp_path / "dsdb", text, INFLUXD_OPTS="-hostname a") == [
-        "FILE:1: line 2 replaces INFLUXD_OPTS; write all options into one line"
+        "FILE:1: line 2 replaces INFLUXD_OPTS; put all options on one line"
     ]
 
 
 def test_a_lost_setting_is_named_without_its_value(tmp_path: Path) -> None:
     (sentence,) = lost(tmp_path / "dsdb", "DSDB_HTTP_SHARED_SECRET = 4711\n")
-    assert sentence.startswith("FILE:1: DSDB_HTTP_SHARED_SECRET is not read as it was meant; write ")
+    assert sentence.startswith("FILE:1: DSDB_HTTP_SHARED_SECRET was not parsed as intended; write ")
     assert "4711" not in sentence
 
 

@@ -19,7 +19,7 @@ def test_an_address_has_a_bucket_a_path_and_options() -> None:
     ("text", "advice"),
     [
         ("s3://key:hidden@home/a", "set AWS_ACCESS_KEY_ID"),
-        ("s3:///a", "write s3://bucket/path"),
+        ("s3:///a", "use s3://bucket/path"),
         ("s3://home/../a", "write the whole path"),
         ("s3://home/a?hidden=1", "there are region"),
         ("s3://home/a?scheme=ftp", "scheme=http"),

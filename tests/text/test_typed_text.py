@@ -63,8 +63,8 @@ def test_plain_bytes_are_not_copied() -> None:
     ("content", "line", "words"),
     [
         (b"a = 1\nb = 'Z\xfcrich'\n", 2, "not UTF-8 text: the byte FC, which is 'ü' in Windows-1252; save it as UTF-8"),
-        ("a\nb\nc".encode("utf-16")[:-1], 3, "begins as UTF-16 and breaks off here"),
-        ("a\nb".encode("utf-16") + b"\x00\xd8a\x00", 2, "begins as UTF-16"),
+        ("a\nb\nc".encode("utf-16")[:-1], 3, "starts as UTF-16 but is invalid or truncated here"),
+        ("a\nb".encode("utf-16") + b"\x00\xd8a\x00", 2, "starts as UTF-16"),
     ],
 )
 def test_bytes_that_are_no_text_are_named_with_their_line(content: bytes, line: int, words: str) -> None:

@@ -108,7 +108,7 @@ def test_a_lock_that_nobody_renews_is_taken_over(options: str, monkeypatch: pyte
     with first.locked():
         with second.locked():
             assert not first.is_locked()
-            with pytest.raises(ShellError, match="stood still"):
+            with pytest.raises(ShellError, match="this backup stalled"):
                 first.write("meta.00", b"")
             second.write("meta.00", b"")
         assert first.names() == ["meta.00"]
@@ -121,10 +121,10 @@ def test_backups_in_a_bucket_are_made_listed_read_and_removed(
     assert "backing up metastore to s3://backups/all/meta.00" in back_up(address, place)
     again = back_up(address, "-keep", "1", place)
     assert any("copied now 0 files" in line for line in again)
-    assert "removed older backups but the newest 1: meta.00" in again
+    assert "removed older backups, keeping the newest 1: meta.00" in again
     assert program.run(["restore", "-list", place], {}) == program.run(["restore", "-verify", place], {}) == 0
     shown = capsys.readouterr()
-    assert shown.out.startswith("meta.01 ") and "1 files, 2 rows are as they were written" in shown.err
+    assert shown.out.startswith("meta.01 ") and "1 files, 2 rows are intact" in shown.err
     assert "endpoint_override" not in "".join([*again, *shown])
 
 

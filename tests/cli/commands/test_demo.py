@@ -44,7 +44,7 @@ def test_ports() -> None:
     with pytest.raises(UsageError, match="port 9103 is in use"):
         ports({9103}, base=9000)
     for base in (0, 65_400):
-        with pytest.raises(UsageError, match="leaves no room"):
+        with pytest.raises(UsageError, match="is out of range for"):
             ports(set(), base=base)
 
 
@@ -152,7 +152,7 @@ def test_a_missing_daemon_is_reported(install: Install, shell_environment: Any) 
     for words in (["run"], ["demo"]):
         done = run([*command, *words], {**shell_environment, "PATH": "/nowhere"})
         assert done.returncode == 1
-        assert done.stderr.startswith("The daemon's program dsdbd is neither beside dsdb nor in PATH: ")
+        assert done.stderr.startswith("Cannot find the daemon dsdbd next to dsdb or in PATH: ")
         assert done.stderr.count("\n") == 1
 
 
@@ -191,7 +191,7 @@ def test_a_signal_ends_the_nodes_and_removes_the_data(
     assert len(list(temporary.iterdir())) == 1
     demo.send_signal(number)
     output, _ = demo.communicate(timeout=DEADLINE_S)
-    assert "Ending the cluster" in output
+    assert "Stopping the cluster" in output
     assert "Traceback" not in output
     assert demo.returncode == 0
     assert list(temporary.iterdir()) == []
@@ -203,7 +203,7 @@ def test_a_signal_ends_the_nodes_and_removes_the_data(
 def test_keep_keeps_the_data(install: Install, shell_environment: Any, tmp_path: Path) -> None:
     command = install("exit 1")
     done = run([*command, "demo", "-keep"], {**shell_environment, "TMPDIR": str(tmp_path)})
-    kept = re.search(r"The data stays in (.*)\.\n", done.stdout)
+    kept = re.search(r"The data is kept in (.*)\.\n", done.stdout)
     assert kept is not None
     assert (Path(kept.group(1)) / "node1" / "dsdb.conf").exists()
 
@@ -247,7 +247,7 @@ def test_a_cluster_of_three(install: Install, shell_environment: Any, tmp_path: 
             stderr=subprocess.STDOUT,
         )
     try:
-        poll(lambda: "Ctrl-C ends the cluster" in log.read_text() or demo.poll() is not None)
+        poll(lambda: "Ctrl-C stops the cluster" in log.read_text() or demo.poll() is not None)
         assert demo.poll() is None, log.read_text()
         http_ports = re.findall(r"^\d\s+127\.0\.0\.1:(\d+)", log.read_text(), re.MULTILINE)
         assert len(http_ports) == 3

@@ -109,8 +109,8 @@ def test_the_rate_is_kept(influxd: Any, dsdb: Any, database: str, tmp_path: Path
         (["-import", "-path", "nope"], "Cannot read nope: No such file or directory\n"),
         (["-import", "-path", "."], ". cannot be imported: "),
         (["-import", "-path", "other"], "other cannot be imported: "),
-        (["-import", "-path", "plain", "-precision", "rfc3339"], "The times of an import file are numbers"),
-        (["-import", "-path", "plain"], "plain:2 is a point, and no database is known"),
+        (["-import", "-path", "plain", "-precision", "rfc3339"], "Timestamps in an import file are integers"),
+        (["-import", "-path", "plain"], "plain:2 is a point, but no target database is specified"),
     ],
 )
 def test_imports_that_are_refused(influxd: Any, dsdb: Any, tmp_path: Path, flags: list[str], message: str) -> None:

@@ -25,12 +25,12 @@ def test_flags_stand_before_the_numbers_or_behind_them() -> None:
     [
         ("", "dsdb node needs a command: it has list, add"),
         ("ad 4", 'unknown command "ad"'),
-        ("add", "takes the number of one node, not 0"),
-        ("replace 4", "takes two numbers of nodes, the old one and the new one, not 1"),
-        ("list 4", "takes no numbers of nodes, not 1"),
-        ("add four", '"four" is no number of a node'),
-        ("add 0", '"0" is no number of a node'),
-        ("drain 4 -for 4h", "-for belongs to dsdb node pause, not to drain"),
+        ("add", "takes one node ID, not 0"),
+        ("replace 4", "takes two node IDs (old and new), not 1"),
+        ("list 4", "takes no node IDs, not 1"),
+        ("add four", '"four" is not a valid node ID'),
+        ("add 0", '"0" is not a valid node ID'),
+        ("drain 4 -for 4h", "-for applies only to dsdb node pause, not to drain"),
         ("drain 4 -force", "flag provided but not defined: -force"),
         ("list -format csv", "prints text or json"),
     ],
@@ -60,8 +60,8 @@ def test_a_plan_lists_the_moves_with_their_bytes() -> None:
         "  shard 4 of d.rp to data node 8: 500 B",
     ]
     surplus = {**plan, "moves": [], "removals": [{"shard": 9, "from": 4}]}
-    assert plan_lines(surplus) == ["shard 9 has more copies than its policy asks for: data node 4 gives up its own"]
-    assert plan_lines({**plan, "moves": []}) == ["nothing has to move"]
+    assert plan_lines(surplus) == ["shard 9 has more replicas than its replication factor: the replica on data node 4 will be removed"]
+    assert plan_lines({**plan, "moves": []}) == ["no shards need to move"]
     assert plan_lines({**plan, "refusals": ["shard 7 has no other copy"]}) == [
         "refused:",
         "  shard 7 has no other copy",
@@ -80,15 +80,15 @@ def test_progress_shows_the_first_error() -> None:
 def test_a_plan_names_the_leaving_nodes_and_the_meta_nodes_left() -> None:
     plan: dict[str, object] = {"moves": [], "removals": [], "bytes": 0, "seconds": 0.0, "refusals": []}
     leaves = [{"role": "data", "id": 4}, {"role": "meta", "id": 3}]
-    assert plan_lines({**plan, "notes": ["nobody can read shards 1"]}) == ["nobody can read shards 1"]
+    assert plan_lines({**plan, "notes": ["shards 1 cannot be read"]}) == ["shards 1 cannot be read"]
     assert plan_lines({**plan, "leaves": leaves, "votes_left": 2}) == [
-        "nothing has to move",
+        "no shards need to move",
         "then data node 4 and meta node 3 leave the cluster",
-        "meta nodes left: 2; the metadata cannot change while one of them is away",
+        "meta nodes left: 2; metadata changes are impossible while any of them is down",
     ]
-    assert plan_lines({**plan, "leaves": leaves, "votes_left": 4})[-1].endswith("while at most 1 of them are away")
+    assert plan_lines({**plan, "leaves": leaves, "votes_left": 4})[-1].endswith("with up to 1 of them down")
     assert plan_lines({**plan, "leaves": leaves[:1], "votes_left": 3}) == [
-        "nothing has to move",
+        "no shards need to move",
         "then data node 4 leaves the cluster",
     ]
 

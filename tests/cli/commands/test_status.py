@@ -46,10 +46,10 @@ DOCUMENT = {
 
 HEADER = "NODE     ROLES      ID              HTTP          META HTTP     TCP           "
 SCREEN = [
-    "cluster  4f1c, version 0.1.0",
-    "status   warn",
-    "leader   meta node 1 at influx1:8088, term 3, commit index 17",
-    "shards   9 in 3 groups, 1 unavailable",
+    "cluster    4f1c, version 0.1.0",
+    "status     warn",
+    "leader     meta node 1 at influx1:8088, term 3, commit index 17",
+    "shards     9 in 3 groups, 1 unavailable",
     "",
     HEADER + "STATE  LEADER  APPLIED  LAG  CONTACT  VERSION",
     (
@@ -92,13 +92,13 @@ def test_it_says_how_many_losses_the_cluster_bears() -> None:
         return lines[4 : lines.index("")]
 
     assert losses(metadata=2, reads=1, writes=0) == [
-        "losses   2 more nodes may be lost before the metadata can no longer change",
-        "         1 more node may be lost before points can no longer be read",
-        "         when one more node is lost, points can no longer be written",
+        "tolerance  metadata changes can tolerate 2 more node failures",
+        "           reads can tolerate 1 more node failure",
+        "           writes cannot tolerate another node failure",
     ]
     assert losses(metadata=-1, reads=1, writes=1) == [
-        "losses   too many nodes are lost: the metadata can no longer change",
-        "         1 more node may be lost before points can no longer be read or written",
+        "tolerance  metadata changes are unavailable because too many nodes are down",
+        "           reads and writes can tolerate 1 more node failure",
     ]
     assert losses(metadata=None, reads=None, writes=None) == []
 
@@ -114,9 +114,9 @@ def test_colours_change_nothing_but_colours() -> None:
 
 def test_a_cluster_without_a_leader_and_a_document_with_gaps() -> None:
     lines = status_lines({**DOCUMENT, "leader": None, "nodes": [{"host": "x"}], "problems": None}, colours=False)
-    assert lines[2] == "leader   none: metadata cannot change, term 3, commit index 17"
+    assert lines[2] == "leader     none: metadata changes are unavailable, term 3, commit index 17"
     assert lines[-1].split() == ["x", "-", "-", "-", "-", "-", "-", "-", "-", "-", "-"]
-    assert status_lines({"status": "fail"}, colours=False)[0] == "cluster  -, version -"
+    assert status_lines({"status": "fail"}, colours=False)[0] == "cluster    -, version -"
 
 
 def test_the_last_backup_has_a_line_where_the_cluster_takes_them() -> None:
@@ -124,5 +124,5 @@ def test_the_last_backup_has_a_line_where_the_cluster_takes_them() -> None:
         document = {**DOCUMENT, "backup": {"destination": "/backup", "node": "influx1:8088", **backup}}
         return status_lines(document, colours=False)[4]
 
-    assert line(age_s=7200, is_running=False) == "backup   2.0 h ago, to /backup"
-    assert line(age_s=None, is_running=True) == "backup   none yet, to /backup, another one is under way"
+    assert line(age_s=7200, is_running=False) == "backup     2.0 h ago, to /backup"
+    assert line(age_s=None, is_running=True) == "backup     none yet, to /backup, another backup is in progress"

@@ -170,11 +170,11 @@ def test_what_exists_stays_and_nothing_is_left_half_written(
     target = tmp_path / "old.lp"
     target.write_text("mine")
     assert export(node, target) == 1
-    assert "exists: choose another name, or give -overwrite" in capsys.readouterr().err
+    assert "exists: choose another name, or use -overwrite" in capsys.readouterr().err
     assert export(node, tmp_path, "-format", "parquet") == 1
-    assert "has files in it" in capsys.readouterr().err
+    assert "is not empty" in capsys.readouterr().err
     assert export(node, target, "-overwrite", "-database", "nowhere") == 1
-    assert 'There is no database "nowhere"' in capsys.readouterr().err
+    assert 'Database "nowhere" does not exist' in capsys.readouterr().err
     assert [path.name for path in tmp_path.iterdir()] == ["old.lp"]
     assert target.read_text() == "mine"
     assert export(node, target, "-overwrite") == 0

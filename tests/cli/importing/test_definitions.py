@@ -53,9 +53,9 @@ def test_what_is_there_stays(cluster: Daemon, client: Client) -> None:
     cluster.query("CREATE RETENTION POLICY p ON e DURATION 4w REPLICATION 1")
     cluster.query("CREATE USER u WITH PASSWORD 'x'")
     statement = 'CREATE RETENTION POLICY "p" ON "e" DURATION 8w'
-    assert define(client, statement) == Note(f"retention policy already exists, and stays as it is: {statement}")
+    assert define(client, statement) == Note(f"retention policy already exists and was left unchanged: {statement}")
     told = define(client, "CREATE USER u WITH PASSWORD 'y'")
-    assert told == Note("user already exists, and stays as it is: CREATE USER u")
+    assert told == Note("user already exists and was left unchanged: CREATE USER u")
 
 
 def test_the_database_of_a_policy_is_created(cluster: Daemon, client: Client) -> None:

@@ -107,12 +107,12 @@ def test_only_the_chosen_database_is_made(tmp_path: Path) -> None:
     assert [item for item in items if isinstance(item, Definition)] == [Definition('CREATE DATABASE "work"')]
     *skipped, mistake = open_source(str(path), SourceOptions(database="garden")).read()
     assert {item.reason for item in skipped} == {NOT_SELECTED}
-    assert mistake == InputProblem(str(path), "it has nothing of garden, only of home.autogen, work.autogen")
+    assert mistake == InputProblem(str(path), "it contains no points for garden, only for home.autogen, work.autogen")
 
 
 def test_points_without_a_database(tmp_path: Path) -> None:
     with pytest.raises(
-        SourceError, match=r"export:2 is a point, and no database is known to write it to: give -database"
+        SourceError, match=r"export:2 is a point, but no target database is specified: use -database"
     ):
         read(tmp_path / "export", "# a comment\nm v=1 1\n")
 

@@ -40,6 +40,6 @@ def test_users_need_new_passwords() -> None:
     ]
     assert all(parse(statement) for statement in statements)
     assert items[-1] == Note(
-        'Not copied: passwords. Set new passwords, as with SET PASSWORD FOR "ann" = \'…\', for: "ann", "bob"'
+        'Not copied: passwords. Set new passwords (for example, SET PASSWORD FOR "ann" = \'…\') for: "ann", "bob"'
     )
     assert list(define_queries_and_users([Database("d")], [])) == []

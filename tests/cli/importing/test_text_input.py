@@ -45,8 +45,8 @@ def test_joined_files(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, piece_byt
 def test_damaged_files_are_named(tmp_path: Path) -> None:
     path = tmp_path / "text"
     path.write_bytes(gzip.compress(TEXT.encode() * 100)[:-20])
-    with pytest.raises(SourceError, match=r"text is packed with gzip and damaged: .*Copy it once more"):
+    with pytest.raises(SourceError, match=r"text is a corrupt gzip file: .*Copy the file again"):
         read(path)
     path.write_bytes("m v=1\nm v=2".encode("utf-16") + b"\n")
-    with pytest.raises(SourceError, match=r"text:2: the text begins as UTF-16 and breaks off"):
+    with pytest.raises(SourceError, match=r"text:2: the text starts as UTF-16 but is invalid or truncated"):
         read(path)

@@ -87,5 +87,5 @@ def test_errors_of_the_request_and_of_statements() -> None:
 
 
 def test_another_shape_is_refused() -> None:
-    with pytest.raises(ValueError, match="not an object"):
+    with pytest.raises(ValueError, match="not a JSON object"):
         merge_documents([[1]])

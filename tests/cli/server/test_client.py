@@ -141,12 +141,12 @@ def test_chunked_transfer_in_many_documents(peer: Any) -> None:
 @pytest.mark.parametrize(
     ("reply", "part"),
     [
-        (answer(b"<html>gateway</html>", "502 Bad Gateway"), "answered 502 Bad Gateway with something that is not"),
-        (answer(b""), "not a result: nothing"),
-        (answer(b"[1]"), "not a result: [1]"),
-        (answer(b"[" * 100_000), "not a result: [[["),
-        (answer(b'{"results":[3]}'), "not a result"),
-        (answer(b'{"results":[{"series":[[]]}]}'), "not a result"),
+        (answer(b"<html>gateway</html>", "502 Bad Gateway"), "returned 502 Bad Gateway with a body that is not"),
+        (answer(b""), "not a query result: nothing"),
+        (answer(b"[1]"), "not a query result: [1]"),
+        (answer(b"[" * 100_000), "not a query result: [[["),
+        (answer(b'{"results":[3]}'), "not a query result"),
+        (answer(b'{"results":[{"series":[[]]}]}'), "not a query result"),
     ],
 )
 def test_answers_that_are_no_results(peer: Any, reply: bytes, part: str) -> None:
@@ -159,11 +159,11 @@ def test_answers_that_are_no_results(peer: Any, reply: bytes, part: str) -> None
 @pytest.mark.parametrize(
     ("reply", "part"),
     [
-        (b"", "closed the connection without an answer; if it expects TLS, add -ssl"),
-        (b"SSH-2.0-OpenSSH_9\r\n", "does not speak HTTP"),
-        (b"HTTP/1.1 200 OK\r\nContent-Length: 50\r\n\r\n{", "broke in the middle of an answer: the answer ended early"),
-        (answer(b"no gzip", Content_Encoding="gzip"), "broke in the middle of an answer"),
-        (answer(gzip.compress(b"{}" * 99, mtime=0)[:-9], Content_Encoding="gzip"), "the answer ended early"),
+        (b"", "closed the connection without responding; if it expects TLS, add -ssl"),
+        (b"SSH-2.0-OpenSSH_9\r\n", "did not send a valid HTTP response"),
+        (b"HTTP/1.1 200 OK\r\nContent-Length: 50\r\n\r\n{", "was lost while reading the response: the response is truncated"),
+        (answer(b"no gzip", Content_Encoding="gzip"), "was lost while reading the response"),
+        (answer(gzip.compress(b"{}" * 99, mtime=0)[:-9], Content_Encoding="gzip"), "the response is truncated"),
     ],
 )
 def test_connections_that_break(peer: Any, reply: bytes, part: str) -> None:
@@ -191,7 +191,7 @@ def test_a_server_without_tls(peer: Any) -> None:
 )
 def test_a_server_with_tls_that_is_asked_without(peer: Any, reply: bytes) -> None:
     server, client = peer([reply])
-    with pytest.raises(BadResponse, match=f"127.0.0.1:{server.port} speaks https, and was asked by http: use -ssl"):
+    with pytest.raises(BadResponse, match=f"127.0.0.1:{server.port} requires HTTPS, but the request used HTTP: use -ssl"):
         client.ping()
 
 
@@ -232,7 +232,7 @@ def test_an_untrusted_certificate_is_refused(tmp_path: Path) -> None:
 def test_a_silent_server_times_out(peer: Any) -> None:
     listener = socket.create_server(("127.0.0.1", 0))
     client = Client(Endpoint("127.0.0.1", listener.getsockname()[1]))
-    with listener, pytest.raises(ConnectionFailed, match="no answer in time"):
+    with listener, pytest.raises(ConnectionFailed, match="timed out"):
         client.query("x", timeout_s=0.1)
 
 
@@ -333,10 +333,10 @@ def test_the_exit_status_follows_the_state_of_the_cluster(peer: Any, dsdb: Any, 
 @pytest.mark.parametrize(
     ("reply", "part"),
     [
-        (answer(b'{"error":"authorization failed"}', "401 Unauthorized"), "asks for a user"),
-        (answer(b"404 page not found\n", "404 Not Found"), "none of a DSDB cluster"),
+        (answer(b'{"error":"authorization failed"}', "401 Unauthorized"), "requires authentication"),
+        (answer(b"404 page not found\n", "404 Not Found"), "not a DSDB node"),
         (answer(b'{"error":"no leader"}', "503 Service Unavailable"), "with 503: no leader."),
-        (answer(b"[]"), "with 200: not the state of a cluster."),
+        (answer(b"[]"), "with status 200: the response is not a cluster status."),
     ],
 )
 def test_a_server_without_the_state_of_a_cluster_is_reported(peer: Any, dsdb: Any, reply: bytes, part: str) -> None:

@@ -48,7 +48,7 @@ def test_an_explicit_empty_password_is_asked_for() -> None:
     ("words", "part"),
     [
         (["SHOW DATABASES"], "unknown arguments: SHOW DATABASES"),
-        (["-host", "h:1", "-port", "2"], "name two ports"),
+        (["-host", "h:1", "-port", "2"], "specify different ports"),
         (["-port", "70000"], "1 to 65535"),
         (["-host", "h:x"], "1 to 65535"),
     ],

@@ -178,7 +178,7 @@ def test_commands_that_change_settings(influxd: Any, dsdb: Any, lines: str, outp
 
 def test_help_and_gopher(influxd: Any, dsdb: Any) -> None:
     done = dsdb("-port", influxd.port, "-execute", "help\ngopher\nclear")
-    for words in ("insert into [<db>.]<rp> <point>", "d s d b", "forget the database"):
+    for words in ("insert into [<db>.]<rp> <point>", "d s d b", "clear the current database"):
         assert words in done.stdout
 
 
@@ -242,13 +242,13 @@ def test_authentication(influxd_auth: Any, dsdb: Any) -> None:
     assert run("CREATE USER todd WITH PASSWORD 'a b' WITH ALL PRIVILEGES").returncode == 0
     refused = run("SHOW DATABASES")
     assert refused.returncode == 1
-    assert refused.stdout.startswith("ERR: unable to parse authentication credentials\nGive a user name and password")
+    assert refused.stdout.startswith("ERR: unable to parse authentication credentials\nProvide a user name and password")
     assert run("SHOW DATABASES", "-username", "todd", "-password", "wrong").stdout.startswith("ERR: authorization")
     assert run("SHOW DATABASES", "-username=todd", "-password=a b").returncode == 0
     assert run("SHOW DATABASES", environ={"DSDB_USERNAME": "todd", "DSDB_PASSWORD": "a b"}).returncode == 0
     assert run("auth todd a b\nSHOW DATABASES").returncode == 0
     asked = run("auth todd")
-    assert asked.stdout == "auth needs a user name and a password here: auth <user> <password>\n"
+    assert asked.stdout == "auth requires a user name and a password in non-interactive mode: auth <user> <password>\n"
     assert asked.returncode == 1
 
 

@@ -54,7 +54,7 @@ def test_a_query_is_found_and_ended_while_a_node_is_down(
         third.kill()
         shown(terminal, f"{third.address} does not answer")
         terminal.send("k")
-        shown(terminal, f"End query {running_at(first)[0][0]} of 127.0.0.1 on {first.address}? y/n")
+        shown(terminal, f"Kill query {running_at(first)[0][0]} of 127.0.0.1 on {first.address}? y/n")
         terminal.send("n")
         shown(terminal, "q quit")
         assert running_at(first)
@@ -96,10 +96,10 @@ def test_a_node_of_the_first_release_is_named(
 ) -> None:
     old = cluster.add(environ=released_environ(tmp_path / "released"), installed=True).start()
     printed = dsdb("top", "-port", old.http_port)
-    assert "the asked node has an older version" in printed.stdout, printed
+    assert "the connected node runs an older version" in printed.stdout, printed
     new = cluster.add(join=[old.meta_address]).start()
 
     def names_old() -> bool:
-        return f"{old.address} has an older version" in dsdb("top", "-port", new.http_port).stdout
+        return f"{old.address} runs an older version" in dsdb("top", "-port", new.http_port).stdout
 
     wait_until(names_old, "the new node tells of the old one")

@@ -35,7 +35,7 @@ SLOW = Query(7, "SELECT *\nFROM cpu", "home", "anna", "10.0.0.9", 65.0)
 SHORT = Query(3, "SHOW SERIES", "", "", "10.0.0.8", 1.5, killed=True)
 CLUSTER = Cluster(
     status="warn",
-    problems=("db1:8088: the disk is nearly full", "db3:8088 does not answer: connection refused"),
+    problems=("db1:8088: the disk is nearly full", "db3:8088 is unreachable: connection refused"),
     nodes=(
         Node("db1:8088", "db1:8088", ("meta", "data"), "up", True, "1", "the disk is nearly full", activity(900, 0.1)),
         Node("db2:8088", "db2:8088", ("data",), "up", False, "1", "", activity(1000, 0.95, SHORT, SLOW)),
@@ -51,7 +51,7 @@ def texts(cluster: Cluster, view: View, width: int | None, height: int | None) -
 def test_the_screen_of_an_ordinary_terminal() -> None:
     assert texts(CLUSTER, View("03:12:45"), 80, 23) == [
         "03:12:45  warn  3 nodes  1.9k points/s  19 writes/s  1.0 queries/s  2 running",
-        "db3:8088 does not answer: connection refused",
+        "db3:8088 is unreachable: connection refused",
         "db1:8088: the disk is nearly full",
         "",
         "NODE      ROLES        STATE  POINTS/S  QUERIES/S  CPU  MEM  DISK",
@@ -95,8 +95,8 @@ def test_the_chosen_query_is_marked_and_on_the_screen() -> None:
 def test_older_versions_are_named() -> None:
     old, new = Node("old:1", state="up"), Node("new:1", state="up", activity=activity(0, 0))
     asked_new, asked_old = (texts(Cluster(nodes=nodes), View(""), 80, 23)[1] for nodes in ((old, new), (old, old)))
-    assert asked_new == "old:1 has an older version, which does not tell what it does"
-    assert asked_old == "the asked node has an older version, which does not tell what nodes do"
+    assert asked_new == "old:1 runs an older version that does not report its activity"
+    assert asked_old == "the connected node runs an older version that does not report node activity"
 
 
 @given(st.integers(1, 250), st.integers(1, 60), st.integers(0, 40))

@@ -126,7 +126,7 @@ def test_files_of_the_machine_environment_and_flags_count_more(tmp_path: Path) -
 
 
 def test_a_missing_file_is_named(tmp_path: Path) -> None:
-    with pytest.raises(ConfigError, match="there is no such file; copy that of another machine"):
+    with pytest.raises(ConfigError, match="there is no such file; copy the cluster file from another host"):
         load_config(None, HOME, Flags(cluster=str(tmp_path / "cluster.toml")))
 
 
@@ -139,26 +139,26 @@ def test_the_name_may_come_from_the_environment(tmp_path: Path) -> None:
     [
         (
             "[machines.a]\nmaster = true\n[machines.b]\nmaster = true\n",
-            "FILE:4: a and b are both master, but one machine founds the cluster; leave it at one",
+            "FILE:4: a and b are both master, but only one host can bootstrap the cluster; set master on one host only",
         ),
         (
             '{\n"a": {"master": true},\n"b": {"backend": true, "master": true}}',
-            "FILE:3: a and b are both master, but one machine founds the cluster; leave it at one",
+            "FILE:3: a and b are both master, but only one host can bootstrap the cluster; set master on one host only",
         ),
         (
             '[machines.a]\nroles = ["dat"]\n',
             (
-                'FILE:2: [machines.a] unknown role "dat"; write "meta" for a vote on the metadata, "data" for storage '
-                "of points, both, or [] for a machine that only answers queries"
+                'FILE:2: [machines.a] unknown role "dat"; use "meta" to vote on the metadata, "data" to store '
+                "points, both, or [] for a query-only node"
             ),
         ),
         ('[machines.a]\nzones = "x"\n', "FILE:2: [machines.a] zones: unknown key; did you mean zone?"),
-        ("[machines.a]\nport = 0\n", "FILE:2: [machines.a] port = 0: too small; the least is 1"),
+        ("[machines.a]\nport = 0\n", "FILE:2: [machines.a] port = 0: too small; the minimum is 1"),
         (
             '[machines."a b"]\n',
             (
-                "FILE:1: [machines.a b] not a host name or IP address; use letters, digits, dots and hyphens; or name "
-                "the machine as you like and give its address"
+                "FILE:1: [machines.a b] not a host name or IP address; use letters, digits, dots and hyphens; or keep "
+                "this name and set address in its section"
             ),
         ),
         (
@@ -168,8 +168,8 @@ def test_the_name_may_come_from_the_environment(tmp_path: Path) -> None:
                 'unit, like "10s"'
             ),
         ),
-        ('{"a": {"compute": true}}', 'FILE: no machine votes on the metadata; give roles = ["meta", "data"] to three'),
-        ("", "FILE: no machines; write [machines.NAME] for each, with the name of the machine"),
+        ('{"a": {"compute": true}}', 'FILE: no host has the meta role; set roles = ["meta", "data"] on three hosts'),
+        ("", "FILE: no hosts are listed; add a [machines.NAME] section for each host, where NAME is its host name"),
         (
             '[machines.a]\nport = 1\naddress = "h"\n[machines.b]\naddress = "h"\nport = 1\nmeta-port = 2\n',
             "FILE:5: a and b have the same address h:1; correct one",
@@ -179,18 +179,18 @@ def test_the_name_may_come_from_the_environment(tmp_path: Path) -> None:
         ("settings = 3\n[machines.a]", "FILE:1: settings: not a table; write [settings.SECTION] above its keys"),
         (
             'hostname = "x"\n[machines.a]',
-            "FILE:1: hostname: each machine has its own; write address below [machines.NAME]",
+            "FILE:1: hostname: cannot be shared by all hosts; set address under [machines.NAME] instead",
         ),
         ("[machines.a]\n[machines.A]\n", "FILE:2: a and A have the same address a:8088; correct one"),
         ('{"a": {}\n"b": {}}', "FILE:2: not valid JSON: expecting ',' delimiter (column 1)"),
-        ('{"a": {}, "a": {}}', 'FILE: not valid JSON: "a" stands twice in one table; correct it'),
+        ('{"a": {}, "a": {}}', 'FILE: not valid JSON: duplicate key "a"; correct it'),
         (
             'secret = "x"\nsecret-file = "/x"\n[machines.a]\n',
-            "FILE:1: secret and secret-file both stand here; remove one of them",
+            "FILE:1: secret and secret-file are both set; remove one of them",
         ),
         (
             "[machines.b1]\n[machines.b2]\n[machines.a1]\n",
-            'FILE: flag -hostname: "a" is not one of its machines: a1, b1, b2; start with one of these, or add it',
+            'FILE: flag -hostname: "a" is not one of the listed hosts: a1, b1, b2; use one of these names, or add the host to the file',
         ),
     ],
 )
@@ -209,8 +209,8 @@ def test_a_machine_finds_itself_by_its_names_then_by_its_addresses() -> None:
     assert find(["influx1.example.org", "influx1"]) is machines[0]
     assert find(["influx2"]) is machines[1]
     assert find(["box"], "10.0.0.3") is machines[2]
-    assert str(find(["box"])).startswith("this machine, box, is none of its machines: influx")
-    assert "is several of its machines: influx1, c;" in str(find(["box"], "10.0.0.1", "10.0.0.3"))
+    assert str(find(["box"])).startswith("this machine, box, matches none of the listed hosts: influx")
+    assert "matches several of the listed hosts: influx1, c;" in str(find(["box"], "10.0.0.1", "10.0.0.3"))
 
 
 RELEASED = f"""{HEADER}

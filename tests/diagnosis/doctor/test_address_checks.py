@@ -66,7 +66,7 @@ def test_a_name_that_does_not_resolve_is_named() -> None:
 
 def test_an_address_of_another_machine_is_named() -> None:
     # From a range for documents, which no machine has.
-    assert found("192.0.2.1:8088").measured == "not an address of this machine"
+    assert found("192.0.2.1:8088").measured == "not an address of this host"
 
 
 def test_this_process_is_not_taken_for_the_node(tmp_path: Path) -> None:

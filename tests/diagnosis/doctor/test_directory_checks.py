@@ -61,7 +61,7 @@ def test_what_another_account_may_not_use_is_named(shared_path: Path) -> None:
     (data / "made by hand").write_text("")
     assert found(data, OTHER, "directory").advice == f"run the node as root, or: chown -R dsdb: {data}"
     shared_path.chmod(0o700)
-    assert found(data, OTHER, "directory").measured == f"dsdb may not enter {shared_path}"
+    assert found(data, OTHER, "directory").measured == f"dsdb cannot access {shared_path}"
 
 
 @pytest.mark.root

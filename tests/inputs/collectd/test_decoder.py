@@ -75,9 +75,9 @@ def test_values_that_were_read_together() -> None:
     ("bad", "reason"),
     [
         (packet(type_="mine"), 'typesdb has no type "mine"'),
-        (packet(type_="load"), 'type "load" has 3 values in typesdb, and 1 came'),
+        (packet(type_="load"), 'type "load" has 3 values in typesdb, but 1 were received'),
         (packet("p", (GAUGE, math.inf)), "a value is infinite"),
-        (packet(time=2**64 - 1), "its time is after the year 2262"),
+        (packet(time=2**64 - 1), "the timestamp is after the year 2262"),
     ],
 )
 def test_values_that_cannot_be_stored_cost_only_themselves(bad: bytes, reason: str) -> None:

@@ -75,7 +75,7 @@ def test_changed_auth_file_is_read_again(auth: AuthFile, tmp_path: Path) -> None
 def test_level_without_passwords(tmp_path: Path) -> None:
     for path in (tmp_path / "none", None):
         assert AuthFile(path, NONE).passwords() == {}
-        with pytest.raises(ConfigError, match="security-level sign, and no password can be read from its auth-file"):
+        with pytest.raises(ConfigError, match="security-level sign, but no password can be read from its auth-file"):
             AuthFile(path, SIGN)
 
 

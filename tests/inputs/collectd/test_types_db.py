@@ -38,8 +38,8 @@ def test_table_that_cannot_be_read(tmp_path: Path) -> None:
     for path, reason in (
         (None, "typesdb of .* is empty"),
         (tmp_path / "none", "cannot read .*/none: No such file or directory; copy types.db"),
-        (tmp_path / "bad", "/bad is no table of collectd's types: line 1 has no type"),
-        (tmp_path / "empty", "no file in .*/empty is a table"),
+        (tmp_path / "bad", "/bad is not a valid collectd types file: line 1 is not a type definition"),
+        (tmp_path / "empty", "/empty does not contain a valid collectd types file"),
     ):
         with pytest.raises(ConfigError, match=reason):
             read_types(path)

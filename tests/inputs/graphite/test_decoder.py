@@ -51,13 +51,13 @@ def test_nan_is_left_out_without_a_word(value: str) -> None:
 @pytest.mark.parametrize(
     ("line", "reason"),
     [
-        (b"a", "a line is a name, a value and a time in seconds"),
-        (b"a 1 1 1", "a line is a name, a value and a time in seconds"),
+        (b"a", "expected a name, a value and a timestamp in seconds"),
+        (b"a 1 1 1", "expected a name, a value and a timestamp in seconds"),
         (b"a x 1", 'the value "x" is not a finite number'),
         (b"a inf 1", 'the value "inf" is not a finite number'),
-        (b"a 1 x", 'the time "x" is not in seconds since 1970'),
-        (b"a 1 nan", 'the time "nan" is not in seconds since 1970'),
-        (b"a 1 1797631609123", 'the time "1797631609123" is not in seconds since 1970'),
+        (b"a 1 x", 'the timestamp "x" is not a valid number of seconds since 1970'),
+        (b"a 1 nan", 'the timestamp "nan" is not a valid number of seconds since 1970'),
+        (b"a 1 1797631609123", 'the timestamp "1797631609123" is not a valid number of seconds since 1970'),
         (b"\xff 1 1", "the name is not UTF-8"),
         (b"a \xff 1", 'the value "\udcff" is not a finite number'),
         (b"a;time=1 1 1", 'invalid tag key: input tag "time" on measurement "a" is invalid'),

@@ -77,21 +77,21 @@ def test_influxd_makes_the_same_of_these_names(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("templates", "problem"),
     [
-        (["host.region"], '"host.region" has no part measurement or measurement*'),
-        (["a b c d"], '"a b c d" is not [filter] template [tag=value,…]'),
-        ([" "], '" " is not [filter] template [tag=value,…]'),
+        (["host.region"], '"host.region" has no measurement or measurement* part'),
+        (["a b c d"], '"a b c d" is not of the form [filter] template [tag=value,…]'),
+        ([" "], '" " is not of the form [filter] template [tag=value,…]'),
         (["a.* measurement x=1 y=2"], '"a.* measurement x=1 y=2" is not'),
         (["measurement a=b=c"], '"measurement a=b=c": "a=b=c" is not a tag; write key=value'),
         (["measurement a=b,"], '"measurement a=b,": "" is not a tag'),
         (["a*.b measurement"], 'has the filter "a*.b", whose parts must be a word or *'),
         (["a..b measurement"], 'has the filter "a..b"'),
-        (["measurement*.field*"], "has measurement* and field*"),
-        (["measurement.field.field"], "has the part field twice"),
+        (["measurement*.field*"], "has both measurement* and field*"),
+        (["measurement.field.field"], "has more than one field part"),
         (
             ["measurement", "host.measurement"],
-            '"host.measurement" is the second one with no filter; remove one of them',
+            '"host.measurement" is the second template with no filter; remove one of them',
         ),
-        (["a.* measurement", "a.* x.measurement"], 'is the second one with the filter "a.*"'),
+        (["a.* measurement", "a.* x.measurement"], 'is the second template with the filter "a.*"'),
     ],
 )
 def test_a_bad_template_is_named(templates: list[str], problem: str) -> None:

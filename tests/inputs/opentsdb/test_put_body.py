@@ -41,16 +41,16 @@ def test_points(changes: dict[str, Any], expected: str) -> None:
 @pytest.mark.parametrize(
     ("bad", "reason"),
     [
-        (1, "a data point is an object"),
-        ({}, "timestamp is no number"),
-        (POINT | {"timestamp": None}, "timestamp is no number"),
-        (POINT | {"value": True}, "value is no number"),
-        (POINT | {"value": ""}, '"" is no number that can be stored'),
+        (1, "a data point must be an object"),
+        ({}, "timestamp is not a number"),
+        (POINT | {"timestamp": None}, "timestamp is not a number"),
+        (POINT | {"value": True}, "value is not a number"),
+        (POINT | {"value": ""}, '"" is not a finite number'),
         (POINT | {"metric": ""}, "missing measurement"),
-        (POINT | {"metric": 7}, "a data point has a metric, and its tags are an object"),
-        (POINT | {"tags": ["a"]}, "a data point has a metric, and its tags are an object"),
-        (POINT | {"tags": {"a": [1]}}, "a tag has one value"),
-        (POINT | {"tags": dict.fromkeys(map(str, range(20_000)), 1)}, "20000 tags are more than a series can have"),
+        (POINT | {"metric": 7}, "a data point must have a metric, and its tags must be an object"),
+        (POINT | {"tags": ["a"]}, "a data point must have a metric, and its tags must be an object"),
+        (POINT | {"tags": {"a": [1]}}, "a tag value cannot be an array or an object"),
+        (POINT | {"tags": dict.fromkeys(map(str, range(20_000)), 1)}, "20000 tags exceed the limit for a series"),
     ],
 )
 def test_refused_data_points_cost_only_themselves(bad: object, reason: str) -> None:
@@ -73,7 +73,7 @@ def test_no_json(body: bytes) -> None:
 
 @pytest.mark.parametrize("entry", [b"{}", b"1", b'"a"', b"[]", b"{            }"])
 def test_millions_of_entries_without_a_sample(entry: bytes) -> None:
-    with pytest.raises(RequestError, match="more entries than data points"):
+    with pytest.raises(RequestError, match="too many JSON entries"):
         decode_put(b"[" + b",".join([entry] * 20_000) + b"]")
 
 

@@ -134,7 +134,7 @@ def test_kinds(metric: dict[str, Any], expected: str) -> None:
     ("metric", "reason"),
     [
         (gauge(asInt="1", timeUnixNano="0"), "a data point has no time"),
-        (gauge(asDouble="Infinity"), "the value is infinite, which no field can hold"),
+        (gauge(asDouble="Infinity"), "the value is infinite and cannot be stored"),
         (histogram(count="1", bucketCounts=["1"], explicitBounds=[1, 2]), "the histogram has 1 counts for 2 bounds"),
         ({**gauge(asInt="1"), "name": ""}, "missing measurement"),
         (gauge(asInt="1", timeUnixNano=str(2**64 - 1)), "time outside range"),
@@ -191,7 +191,7 @@ def test_attributes_nested_as_deep_as_messages_can_be() -> None:
 def test_long_attributes_of_a_resource_are_not_repeated_for_ever(scopes: list[dict[str, Any]]) -> None:
     resource = {"attributes": attributes(long="x" * 60_000)}
     body = json.dumps({"resourceMetrics": [{"resource": resource, "scopeMetrics": scopes}]}).encode()
-    with pytest.raises(BodyTooLarge, match="leave out long attributes"):
+    with pytest.raises(BodyTooLarge, match="omit long resource attributes"):
         points_of(read_json(body))
 
 
@@ -207,7 +207,7 @@ def test_json_takes_numbers_null_and_names_that_are_not_known() -> None:
 
 def test_json_with_more_objects_than_data_points_is_refused() -> None:
     points = b"{}," * 1_000_000
-    with pytest.raises(RequestError, match="more entries than data points"):
+    with pytest.raises(RequestError, match="too many JSON entries"):
         read_json(b'{"resourceMetrics":[{"scopeMetrics":[{"metrics":[{"gauge":{"dataPoints":[%s{}]}}]}]}]}' % points)
 
 

@@ -89,7 +89,7 @@ def test_a_symbol_that_is_not_there_refuses_its_series_only() -> None:
 
 @pytest.mark.parametrize("read", [RemoteWriteReader().read, RemoteWriteReader().read_2])
 def test_other_bytes_are_refused_with_a_sentence(read) -> None:
-    with pytest.raises(RequestError, match="in protobuf's format"):
+    with pytest.raises(RequestError, match="not a valid protobuf"):
         read(b"\x0a\xff\xff\xff\xff\xff")
 
 

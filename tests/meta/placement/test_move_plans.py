@@ -118,7 +118,7 @@ def test_a_drained_node_holds_nothing_and_the_others_share_it(shape, seed):
     plan = move_plans.plan_drain(machine.state, sizes, (), leaving)
     if copies > nodes:
         assert plan.moves == ()
-        assert "retention policy d.autogen would have fewer copies than now" in plan.refusals[0]
+        assert "retention policy d.autogen would lose replicas" in plan.refusals[0]
         return
     assert machine.put_back(c.SetDraining(leaving, draining=True)).ok
     assert move_plans.plan_drain(machine.state, sizes, (), leaving) == plan
@@ -325,9 +325,9 @@ def test_a_refusal_names_the_nodes_that_do_not_count_and_a_remedy():
     shards = ", ".join(str(shard) for shard, nodes in owners(machine.state).items() if {2, 3} <= {*nodes})
     (refusal,) = move_plans.plan_drain(machine.state, {}, (1,), 2).refusals
     assert refusal == (
-        "retention policy d.autogen would have fewer copies than now: 1 data node would be left (not counting data "
-        f"node 1, which does not answer, data node 4, which drains) for 3 copies of shards {shards}; start the silent "
-        "one, end a drain (dsdb node cancel 4), add a node, or lower its REPLICATION, first"
+        "retention policy d.autogen would lose replicas: 1 data node would be left (not counting data "
+        f"node 1, which is unreachable, data node 4, which is draining) for 3 replicas of shards {shards}; first start "
+        "the unreachable node, cancel a drain (dsdb node cancel 4), add a node, or lower its REPLICATION"
     )
 
 
@@ -339,8 +339,8 @@ def test_a_drain_waits_for_shards_that_are_moving():
     assert machine.put_back(c.BeginMoves((c.ShardMove(shard, free, first),))).ok
     (refusal,) = move_plans.plan_drain(machine.state, {}, (), second).refusals
     assert refusal == (
-        f"shards {shard} of d.autogen are on their way between other nodes, so that no node can take a copy of them "
-        "now: give the order again when these moves are done"
+        f"shards {shard} of d.autogen are being transferred between other nodes, so no node can receive a replica "
+        "now: retry when those transfers have finished"
     )
     complete(machine)
     plan = move_plans.plan_drain(machine.state, {}, (), second)
@@ -377,8 +377,8 @@ def test_a_plan_says_how_much_it_copies():
         ((move_plans.plan_replace, 9, 1), "there is no data node 9"),
         ((move_plans.plan_replace, 1, 9), "there is no data node 9"),
         ((move_plans.plan_replace, 1, 1), "data node 1 cannot replace itself"),
-        ((move_plans.plan_add, 2), "data node 2 does not answer: start it first"),
-        ((move_plans.plan_replace, 1, 3), "data node 3 is draining: it takes no shards"),
+        ((move_plans.plan_add, 2), "data node 2 is unreachable: start it first"),
+        ((move_plans.plan_replace, 1, 3), "data node 3 is draining and does not accept shards"),
     ],
 )
 def test_refusals_of_nodes(arguments, sentence):

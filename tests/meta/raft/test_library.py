@@ -73,7 +73,7 @@ def test_nothing_is_unpickled():
     for loads in (pysyncobj.pickle.loads, pysyncobj.journal.loads, codec.decode):
         with pytest.raises(ValueError, match="not a Raft message"):
             loads(payload)
-    with pytest.raises(RuntimeError, match="never pickles"):
+    with pytest.raises(RuntimeError, match="which DSDB does not allow"):
         pysyncobj.pickle.pickle.loads(payload)
 
 

@@ -222,7 +222,7 @@ def test_a_damaged_journal_or_a_missing_one_is_no_start(tmp_path):
             await Member(address, tmp_path, [address]).start()
         journal.unlink()
         (tmp_path / "raft.snap").write_bytes(b"x")
-        with pytest.raises(StorageCorrupt, match="journal beside it is gone"):
+        with pytest.raises(StorageCorrupt, match="journal in the same directory is missing"):
             await Member(address, tmp_path, [address]).start()
         journal.write_bytes(sound)
         with pytest.raises(StorageCorrupt, match="snapshot"):

@@ -137,7 +137,7 @@ def test_members_leave_come_back_empty_and_hand_over(processes):
                 with pytest.raises(Refused) as refusal:
                     await process.ask("poison")
                 # On a busy machine an election may come in between; then the leader is missing.
-                return "refused the command" in refusal.value.reason
+                return "rejected the command" in refusal.value.reason
 
             await eventually(refuses)
         await load.put(gone)

@@ -57,8 +57,8 @@ def test_a_failed_and_a_late_backup_are_told() -> None:
     assert last_backup(state_with(GOOD), 2 * DAY_NS) == ("/backup", "db1:8088", 86400, False)
     assert last_backup(state_with(RUNNING), 2 * DAY_NS) == ("/backup", "db1:8088", 86400, True)
     assert problems(state_with(FAILED), 2 * DAY_NS) == [
-        "the last backup, by db1:8088, failed: no space. It is tried again by itself"
+        "the last backup, by db1:8088, failed: no space. It will be retried automatically"
     ]
     assert problems(state_with(GOOD), 4 * DAY_NS) == [
-        "the last good backup to /backup is 72 hours old: start db1:8088 or another node with [backup] destination"
+        "the last successful backup to /backup is 72 hours old: start db1:8088 or another node with [backup] destination"
     ]

@@ -88,7 +88,7 @@ def test_nodes_that_know_encryption_use_it() -> None:
         async with node(LinkSecurity(SECRET)) as (port, received):
             await send(port, LinkSecurity(SECRET, mode=Mode.ALWAYS))
             assert await received.get() == MESSAGE
-            with pytest.raises(SecretRejected, match="foreign certificate"):
+            with pytest.raises(SecretRejected, match="untrusted certificate"):
                 await send(port, LinkSecurity(OTHER, mode=Mode.ALWAYS))
 
     asyncio.run(act())

@@ -194,12 +194,12 @@ def test_damage_is_named_and_the_rest_comes_in(data_directory: Path) -> None:
     log = encoders.log_write({b"n#!~#v": (INTEGER, [(9, 9)])})
     write_file(data_directory / "wal/home/autogen/1/_00004.wal", log + log[:-1])
     items = _read(data_directory)
-    lost = "its end is missing, and with it the names of all series"
+    lost = "it is truncated, and its series index is missing"
     block = "v of m,t=a from 1970-01-01T00:00:00Z to 1970-01-01T00:00:00Z"
     assert _mistakes(items) == [
         f"{shard}/000000002-000000001.tsm, byte {len(whole) - 100}: the file is damaged: {lost}",
-        f"{data_directory}/wal/home/autogen/1/_00004.wal, byte {len(log)}: the log ends within an entry",
-        f"{shard}/000000001-000000001.tsm, byte 5: a block is damaged: its checksum is wrong. It had {block}",
+        f"{data_directory}/wal/home/autogen/1/_00004.wal, byte {len(log)}: the log ends in the middle of an entry",
+        f"{shard}/000000001-000000001.tsm, byte 5: a block is corrupt: its checksum is wrong. It contained {block}",
     ]
     assert _lines(items)[0] == b"m,t=a v=50 100"
     assert _lines(items)[-1] == b"n v=9i 9"
@@ -213,7 +213,7 @@ def test_without_metadata_the_points_come_in(data_directory: Path) -> None:
     assert items[1] == Definition('CREATE DATABASE "home" WITH DURATION INF NAME "autogen"')
     assert len(_lines(items)) == 2002
     write_file(data_directory / "meta/meta.db", _metadata()[:-30])
-    assert "its end is missing" in _mistakes(_read(data_directory))[0]
+    assert "it is truncated" in _mistakes(_read(data_directory))[0]
 
 
 def _archive(files: dict[str, bytes], modified_s: int = 0) -> bytes:
@@ -321,20 +321,20 @@ def test_of_a_damaged_archive_the_first_files_come_in(tmp_path: Path) -> None:
     items = _read(tmp_path)
     assert len(_lines(items)) == 11
     [mistake] = _mistakes(items)
-    assert "20260101T000000Z.s1.tar.gz: the archive is damaged, and what follows in it is lost" in mistake
+    assert "20260101T000000Z.s1.tar.gz: the archive is corrupt, and the rest of its contents cannot be read" in mistake
 
 
 def test_the_increments_of_an_old_backup_belong_together(tmp_path: Path) -> None:
     head = (0x59590101).to_bytes(8)
     write_file(tmp_path / "meta.00", head + len(_metadata()).to_bytes(8) + _metadata() + b"{}")
     items = _read(tmp_path)
-    assert items[0] == Note(f"{tmp_path} has no points: without -portable or -database, influxd backup copies none.")
+    assert items[0] == Note(f"{tmp_path} has no points: influxd backup copies points only with -portable or -database.")
     write_file(tmp_path / "home.autogen.00001.00", _archive({"000000001-000000001.tsm": _tsm(0, 10)}))
     write_file(tmp_path / "home.autogen.00001.01", _archive({"000000002-000000001.tsm": _tsm(100, 10)}))
     assert len(_lines(_read(tmp_path))) == 22
     whole = _archive({"000000002-000000001.tsm": _tsm(100, 10), "000000003-000000001.tsm": _tsm(200, 10)})
     write_file(tmp_path / "home.autogen.00001.01", whole[: whole.index(b"home/autogen/1/000000003")])
-    assert "00001.01: the archive is damaged" in _mistakes(_read(tmp_path))[0], "it is cut between two files"
+    assert "00001.01: the archive is corrupt" in _mistakes(_read(tmp_path))[0], "it is cut between two files"
 
 
 def test_a_part_is_not_taken_for_the_whole(data_directory: Path, tmp_path_factory: pytest.TempPathFactory) -> None:
@@ -346,7 +346,7 @@ def test_a_part_is_not_taken_for_the_whole(data_directory: Path, tmp_path_factor
         (data_directory / "wal", data_directory),
         (backup / "20260101T000000Z.s1.tar.gz", backup),
     ):
-        with pytest.raises(SourceError, match=f"import the whole of it, {whole}"):
+        with pytest.raises(SourceError, match=f"import the whole directory, {whole}"):
             recognise(Input(str(part), part))
 
 

@@ -67,7 +67,7 @@ def test_a_repeated_difference_cannot_claim_any_number_of_points() -> None:
 
 
 def test_another_number_of_integers_than_times_is_damage() -> None:
-    with pytest.raises(CorruptBlock, match="more times than values"):
+    with pytest.raises(CorruptBlock, match="timestamp count differs from its value count"):
         decode_integers([integers_block([1, 2, 3])], np.array([2]))
 
 

@@ -55,16 +55,16 @@ def test_strings_of_many_blocks_are_decoded_together(blocks: list[list[bytes]]) 
 
 def test_a_block_that_ends_too_early_is_damage() -> None:
     values = [math.sin(n) for n in range(50)]
-    with pytest.raises(CorruptBlock, match="end too early"):
+    with pytest.raises(CorruptBlock, match="values are truncated"):
         decode_floats([floats_block(values)[:200], floats_block(values)], np.array([50, 50]))
-    with pytest.raises(CorruptBlock, match="more times than values"):
+    with pytest.raises(CorruptBlock, match="timestamp count differs from its value count"):
         decode_booleans([booleans_block([True] * 9)], np.array([10]))
-    with pytest.raises(CorruptBlock, match="other lengths"):
+    with pytest.raises(CorruptBlock, match="string lengths do not match"):
         decode_strings([strings_block([b"a", b"b"])], np.array([1]))
 
 
 def test_packed_text_cannot_claim_any_size() -> None:
-    with pytest.raises(CorruptBlock, match="cannot hold"):
+    with pytest.raises(CorruptBlock, match="cannot expand to"):
         decompress_snappy(varint(1 << 40) + b"abc")
     assert decompress_snappy(snappy(bytes(1 << 20))) == bytes(1 << 20)
 

@@ -127,7 +127,7 @@ def test_a_whole_server(own_influxd: Influxd, dsdb: Any, cluster: Daemon) -> Non
 
     done = dsdb("import", f"http://{influxd.address}", "-host", cluster.address)
     assert done.returncode == 0, done.stderr
-    assert f"Set new passwords, as with SET PASSWORD FOR \"{database}\" = '…'" in done.stderr
+    assert f"Set new passwords (for example, SET PASSWORD FOR \"{database}\" = '…'" in done.stderr
     assert re.search(rf"{database}\.ever\.m +15,000 +15,000 +24995000 +24995000\n", done.stdout)
     assert re.search(rf"{database}\.year\.forecast +3 +3 +3 +3\n", done.stdout)
     assert re.search(r"5,008 points written, 0 rejected. The source and the cluster have the same values", done.stderr)
@@ -145,7 +145,7 @@ def test_a_whole_server(own_influxd: Influxd, dsdb: Any, cluster: Daemon) -> Non
     assert [name for name, _ in cluster.rows("SHOW CONTINUOUS QUERIES")] == ["cq"]
 
     again = dsdb("import", f"http://{cluster.address}", "-host", cluster.address)
-    assert (again.returncode, "is the cluster itself" in again.stderr) == (2, True)
+    assert (again.returncode, "is the destination cluster itself" in again.stderr) == (2, True)
 
 
 @pytest.mark.parametrize("stop", [signal.SIGINT, signal.SIGTERM])
@@ -214,7 +214,7 @@ def test_a_connection_that_breaks(influxd: Influxd, database: str, dsdb: Any, cl
         proxy.shutdown()
     assert proxy.cuts == 0
     assert done.returncode == 0, done.stderr
-    assert "broke in the middle of an answer" in done.stderr and "Retrying" in done.stderr
+    assert "was lost while reading the response" in done.stderr and "Retrying" in done.stderr
     assert "50,000 points written, 0 rejected." in done.stderr
     assert re.search(rf"{database}\.autogen\.m +50,000 +50,000 ", done.stdout)
 

@@ -95,7 +95,7 @@ def test_what_has_two_meanings_is_refused_with_the_option_that_decides_it(
         ("time,v\n46053.5,1\n", "day numbers"),
         ("time,v\n", "no time in any row"),
         ("time,v\n2026-01-01,x\n", 'such as "x", so it cannot be float'),
-        ("time,v\n31/01/2026,1\n01/31/2026,2\n", "day and month change places"),
+        ("time,v\n31/01/2026,1\n01/31/2026,2\n", "the order of day and month is inconsistent"),
     ],
 )
 def test_what_cannot_be_read_is_refused_with_its_cause(tmp_path: Path, text: str, cause: str) -> None:

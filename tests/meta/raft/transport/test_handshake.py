@@ -121,7 +121,7 @@ def test_frames_are_refused_when_repeated_reordered_or_changed():
     for order in ([0, 0], [1, 0], [1]):
         out, back = FrameAuthenticator(b"k" * 32), FrameAuthenticator(b"k" * 32)
         bodies = [out.wrap(b"one"), out.wrap(b"two")]
-        with pytest.raises(ValueError, match="changed, repeated or lost"):
+        with pytest.raises(ValueError, match="modified, replayed or lost"):
             for number in order:
                 back.unwrap(bodies[number])
     with pytest.raises(ValueError, match="changed"):
@@ -137,7 +137,7 @@ def test_frames_come_out_as_they_went_in(bodies, step):
 
 
 def test_an_oversized_frame_is_refused_by_its_prefix_alone():
-    with pytest.raises(ValueError, match="over the limit"):
+    with pytest.raises(ValueError, match="exceeds the limit"):
         list(FrameReader(4096).feed(struct.pack("<I", 2**31 - 1)))
 
 
@@ -301,7 +301,7 @@ async def body_wrong_address(tmp_path: Path) -> None:
     other = await Member(b, tmp_path / "b", [wrong]).start()
     try:
         await eventually(lambda: founder.refused and other.refused)
-        assert f"the node there calls itself {a}" in other.refused[0][1]
+        assert f"the node at that address identifies itself as {a}" in other.refused[0][1]
         assert f"{b} dialed {wrong}" in founder.refused[0][1]
     finally:
         await other.stop()
