@@ -155,7 +155,7 @@ def test_a_peer_that_keeps_failing_is_left_alone() -> None:
         async with peer_and_client() as (peer, client):
             peer.hanging.add("/internal/shards/1")
             for _ in range(FAILURES_TO_OPEN):
-                with pytest.raises(PeerUnreachable, match="no answer") as failed:
+                with pytest.raises(PeerUnreachable, match="no response") as failed:
                     await call(client, peer, WRITE, timeout_s=0.05)
                 assert failed.value.sent
             assert client.breaker_counts(peer.address) == (1, 1)
@@ -178,7 +178,7 @@ def test_a_peer_whose_reads_failed_is_asked_again_once_it_answers() -> None:
         async with peer_and_client() as (peer, client):
             peer.hanging.add("/internal/read")
             for _ in range(FAILURES_TO_OPEN):
-                with pytest.raises(PeerUnreachable, match="no answer"):
+                with pytest.raises(PeerUnreachable, match="no response"):
                     await call(client, peer, READ, timeout_s=0.05)
             assert client.recently_unreachable(peer.address)
             peer.hanging.clear()
@@ -195,7 +195,7 @@ def test_a_last_resort_is_sent_although_the_circuit_is_open() -> None:
         async with peer_and_client() as (peer, client):
             peer.hanging |= {READ, BULK}
             for path in (READ, BULK) * FAILURES_TO_OPEN:
-                with pytest.raises(PeerUnreachable, match="no answer"):
+                with pytest.raises(PeerUnreachable, match="no response"):
                     await call(client, peer, path, timeout_s=0.05)
             assert client.breaker_counts(peer.address) == (2, 2)
             peer.hanging.clear()
@@ -234,7 +234,7 @@ def test_a_restart_of_the_peer_opens_no_circuit(path: str) -> None:
 
         try:
             async with await asyncio.start_server(lambda _, writer: writer.close(), "127.0.0.1", port):
-                await fail("no answer")
+                await fail("no response")
             await fail("connection refused")
             assert client.breaker_counts(f"127.0.0.1:{port}") == (0, 0)
         finally:
