@@ -103,7 +103,7 @@ def test_every_command_and_flag_of_node_is_described() -> None:
 
 
 def test_every_command_of_the_shell_is_described() -> None:
-    listed = re.findall(r"^        ([a-z]+(?: size| into)?)\b", HELP.split("Everything else")[0], re.MULTILINE)
+    listed = re.findall(r"^  ([a-z]+(?: size| into)?)\b", HELP.split("Any other input")[0], re.MULTILINE)
     described = " ".join(named(first_cells(part(page("docs/reference/cli.md"), "Commands inside the shell"))))
     assert len(listed) > 10, HELP
     assert [command for command in listed if not re.search(rf"\b{command}\b", described)] == []
