@@ -5,7 +5,7 @@
   its digests are compared with the owner's digests before the manifest completes the backup.
 - ``restore`` checks all files first, and creates missing databases, retention policies and users. It sends the rows
   through the normal write path with their original versions, so a restore is idempotent. Finally it compares digests.
-- ``moment`` combines two backups for a point-in-time restore.
+- ``point_in_time`` combines two backups for a point-in-time restore.
 - ``shard`` opens the copied files with the storage engine, so that the format has only one reader.
 - ``files`` stores the files in a directory or an S3 bucket.
 - ``directory`` keeps manifests and files consistent. A manifest contains its own digest, is written last, and is

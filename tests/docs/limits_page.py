@@ -21,8 +21,6 @@ These limits cannot be changed. For the limits that you can set, see the [config
 | --- | --- | --- |
 """
 _UNITS = ((1 << 30, "GiB"), (1 << 20, "MiB"), (1 << 10, "KiB"))
-_UNIT_OVERRIDES = {"MAX_SQL_ROWS_HELD": "_BYTES", "MAX_CATALOG_EXPRESSION": "_CHARS"}
-"""The unit suffixes of the limits whose names do not include their unit."""
 
 
 def rows(source: str) -> list[tuple[str, str]]:
@@ -38,7 +36,6 @@ def rows(source: str) -> list[tuple[str, str]]:
 
 def shown(name: str, value: float) -> str:
     """Format a limit with its unit, which is derived from its name."""
-    name = _UNIT_OVERRIDES.get(name, name)
     if "BYTES" in name:
         for size, unit in _UNITS:
             if value % size == 0:

@@ -17,7 +17,7 @@ from dsdbd.limits import MAX_SHOWN_QUERY_CHARS, MAX_SLOW_QUERIES
 from dsdbd.text.redaction import redact
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    pass
 
 SLOW_S = 0.1
 """Only queries that take longer than this are recorded."""
@@ -29,11 +29,13 @@ class FinishedQuery(Protocol):
     """The attributes of a query that the slow query history records."""
 
     qid: int
-    text: Callable[[], str]
     database: str
     started_s: float
     user: str
     address: str
+
+    def text(self) -> str:
+        """Return the text of the query."""
 
 
 class _HeapEntry(NamedTuple):

@@ -9,7 +9,7 @@
 - ``file_exchange`` exports segment files to other replicas and imports theirs.
 
 Queries read shards through ``dsdbd.storage.reading``. ``Replica`` is the interface for replication: digests, versioned
-rows (``snapshot``) and files.
+rows and files.
 
 ``directory`` manages the shard on disk: one segment directory per measurement, ``shard.json`` and ``tombstones.json``.
 Readers pin the segments that they use, and a replaced file is deleted when its last reader finishes.
