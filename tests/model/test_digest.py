@@ -1,4 +1,4 @@
-"""Hashes of values and their sums: they depend on all that makes a value, and on nothing else."""
+"""Value hashes and their sums depend on every component of a value and on nothing else."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ texts = st.lists(st.binary(max_size=40), max_size=30)
 
 
 def mix(value: int) -> int:
-    """The finaliser of splitmix64, one number at a time."""
+    """Apply the splitmix64 finalizer to a single integer."""
     value ^= value >> 30
     value = value * 0xBF58476D1CE4E5B9 & MASK
     value ^= value >> 27
@@ -79,7 +79,7 @@ VERSIONS = np.array([1, 1 << 40, 3, 1 << 62, 5, 7 << 10])
 
 
 def test_each_part_of_a_value_counts() -> None:
-    """Values that differ in one thing only, or have two things exchanged, have different hashes."""
+    """Changing one component of a value, or swapping two components, changes its hash."""
     seen: set[int] = set()
     count = 0
     for (name, column), key, time_ns, version in itertools.product(COLUMNS.items(), KEYS, TIMES, VERSIONS):

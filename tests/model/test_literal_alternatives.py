@@ -1,4 +1,4 @@
-"""Patterns that only list strings are recognized exactly: RE2 is the reference."""
+"""Regular expressions that only list literal strings are recognized correctly, with RE2 as the reference."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Samples are the same points as tables, however they are chosen, sent and stored."""
+"""Samples hold the same points as tables after selection, splitting and encoding."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ values = st.fixed_dictionaries(
     },
 )
 Point = tuple[int, int, dict[str, Any]]
-"""Number of the series, time, values."""
+"""The series ID, the timestamp and the field values."""
 written = st.lists(st.tuples(st.integers(0, 5), st.integers(0, 9), values.filter(bool)))
 
 
@@ -141,7 +141,7 @@ def test_samples_of_targets_are_points_with_one_number(rows: list[tuple[int, int
 
 
 def test_samples_of_the_first_format_are_read() -> None:
-    """Written by the first version that knew samples, with one float each."""
+    """The bytes were written by the first version that supported samples, which had one float per sample."""
     encoded = (
         b"\x93\x04\x07\x91\x93\xa0\x93\xc4\ncpu,host=a\xc4\ncpu,host=b\xc4\nmem,host=a\xc4{\x95\x92\x92\xa3cpu\xa5value"
         b"\x92\xa3mem\xa4free\xc4\x0c\0\0\0\0\0\0\0\0\1\0\0\0\xc4\x10\0\0\0\0\2\0\0\0\1\0\0\0\0\0\0\0"

@@ -152,7 +152,7 @@ class Operations:
         return self._write(self._workload.large_batch(self._policy(), self._reference.points))
 
     def stream(self) -> str:
-        """Write to one series point by point while a dashboard polls it, so that its rows lie in many small blocks."""
+        """Write to one series point by point while querying it, so that its rows end up in many small blocks."""
         batches = self._workload.stream(self._policy(), self._reference.points)
         key = batches[0][0][0]
         for batch in batches:

@@ -1,4 +1,4 @@
-"""Who may connect."""
+"""Connection and login rules of the PostgreSQL listener."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from dsdbd.pgsql.sqlstate import PgsqlError
 
 
 class Anybody:
-    """While no login is required."""
+    """A stub authenticator with authentication disabled."""
 
     enabled = False
 

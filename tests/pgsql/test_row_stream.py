@@ -1,4 +1,4 @@
-"""The memory that open cursors share."""
+"""The memory budget shared by open cursors."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Errors as clients tell them apart."""
+"""Mapping of errors to the SQLSTATE codes that PostgreSQL clients expect."""
 
 from __future__ import annotations
 

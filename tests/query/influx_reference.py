@@ -1,4 +1,4 @@
-"""Fills Debian's influxd with the rows of a test, and compares its JSON answers with ours."""
+"""Loads test rows into Debian's influxd and compares its JSON responses with DSDB's."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ def line_of(row: Row) -> str:
 
 @contextmanager
 def filled_influxd(directory: Path, rows: Sequence[Row]) -> Iterator[Influxd]:
-    """A server with the rows in its database ``d``."""
+    """Start an influxd server with the rows in database ``d``."""
     with influxd(directory) as server:
         server.query("CREATE DATABASE d")
         server.write("d", "\n".join(line_of(row) for row in rows))
@@ -30,7 +30,7 @@ def filled_influxd(directory: Path, rows: Sequence[Row]) -> Iterator[Influxd]:
 
 
 def same(ours: object, theirs: object) -> bool:
-    """Whether two values are equal except for the last digits of floats, which depend on the order of additions."""
+    """Return True if two values are equal, ignoring float rounding that depends on summation order."""
     if isinstance(ours, float) or isinstance(theirs, float):
         if not isinstance(ours, int | float) or not isinstance(theirs, int | float):
             return False

@@ -65,7 +65,7 @@ def column_of(values: list[Value | None], kind: FieldType) -> Column:
 
 
 class MemoryShard:
-    """A shard of rows in a dict; ``deal`` distributes the rows of a scan over pieces."""
+    """An in-memory shard backed by a dict. ``deal`` distributes the rows of a scan over chunks."""
 
     def __init__(
         self,
@@ -133,7 +133,7 @@ class MemoryShard:
             yield ScanChunk(shared, index[rows][starts], starts, times[rows], some)
 
     def pieces(self, size: int) -> list[Int64s]:
-        """The rows of each piece, in order; none without rows."""
+        """Return the row indices of each non-empty chunk, in order."""
         if self.deal is None:
             return [np.arange(size)]
         piece = np.array([self.deal[row % len(self.deal)] for row in range(size)])
@@ -146,7 +146,7 @@ def parse_one(text: str) -> Statement:
 
 
 def run_query(text: str, nodes: Sequence[Sequence[ShardReader]], now_ns: int) -> list[SeriesRows]:
-    """The answer over shards on several nodes; plans, schemas and partial results are encoded and decoded."""
+    """Run a query over shards on several nodes, serializing plans, schemas and partial results."""
     return run_statement(parse_one(text), nodes, now_ns)
 
 
@@ -163,7 +163,7 @@ def run_statement(statement: Statement, nodes: Sequence[Sequence[ShardReader]], 
 
 
 def json_answer(text: str, nodes: Sequence[Sequence[ShardReader]], now_ns: int) -> str:
-    """The response body of a request with this statement."""
+    """Return the JSON response body for a statement."""
     try:
         result = StatementResult(0, run_query(text, nodes, now_ns))
     except QueryParseError as error:
@@ -174,7 +174,7 @@ def json_answer(text: str, nodes: Sequence[Sequence[ShardReader]], now_ns: int) 
 
 
 def encode_results_csv(results: Iterable[StatementResult], *, epoch: str | None = None) -> Iterator[bytes]:
-    """Pieces of the CSV text of whole results."""
+    """Yield the CSV encoding of complete results in chunks."""
     writer = CsvWriter(epoch)
     for result in results:
         yield from writer.series(result.statement_id, result.series)

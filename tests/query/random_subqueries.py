@@ -1,4 +1,4 @@
-"""Random statements with subqueries over the points of ``random_rows``, whose times are unique."""
+"""Random statements with subqueries over the points of ``random_rows``, which have unique timestamps."""
 
 from __future__ import annotations
 
@@ -13,11 +13,10 @@ _RANGE = "time >= {low}s and time < {high}s"
 
 
 class RandomStatements:
-    """Statements from a seed.
+    """Generates statements from a seed.
 
-    Statements that InfluxDB answers in a way of its own, as the documentation of InfluxQL says, are left out: buckets
-    that begin before the time range, values of fill() in a subquery with tags, several calls in one, and rows that are
-    not ordered by time.
+    It avoids the documented differences from InfluxDB: buckets that start before the time range, fill() values or
+    multiple calls in a subquery that groups by tags, and rows that are not ordered by time.
     """
 
     def __init__(self, seed: int) -> None:
@@ -49,7 +48,7 @@ class RandomStatements:
         return f"select {', '.join(f'{call} as c{n}' for n, call in enumerate(calls))} from ({inner}){where}{by}"
 
     def _inner(self, depth: int, *, raw: bool) -> tuple[str, list[str], str]:
-        """A subquery with its numeric columns and GROUP BY tags; ``raw``: the outer statement reads points."""
+        """Return a subquery, its numeric columns and its GROUP BY tags. ``raw`` is True for a raw outer query."""
         pick = self._random.choice
         if depth < 1 and self._random.random() < 0.2:
             inner, columns, tags = self._inner(depth + 1, raw=False)

@@ -27,7 +27,7 @@ ROWS = [
 
 
 def random_rows(seed: int, count: int = 600) -> list[Row]:
-    """Random points with unique times, so that their order is defined."""
+    """Return random points with unique timestamps, so that their order is well defined."""
     rng = random.Random(seed)
     times = rng.sample(range(0, 3600 * S, S // 8), count)
     rows = []

@@ -23,7 +23,7 @@ from dsdbd.query import (
 )
 
 PIECE_ROWS = 3
-"""Answers of subqueries are read in pieces of so few rows, so that every query has several."""
+"""The chunk size for subquery results, small enough that every query reads several chunks."""
 
 
 def blocks_of(nested: NestedPlan, nodes: Sequence[Sequence[ShardReader]]) -> list[SeriesBlock]:
@@ -41,7 +41,7 @@ def blocks_of(nested: NestedPlan, nodes: Sequence[Sequence[ShardReader]]) -> lis
 
 
 def partials(plan: SelectPlan, nodes: Sequence[Sequence[ShardReader]]) -> list[PartialResult]:
-    """The partial results of all nodes, each asked for one time range after the other."""
+    """Return the partial results of all nodes, querying one time range at a time."""
     return [
         decode_partial(plan, encode_partial(run_partial(asked, ("d", "autogen"), shards, lambda: False)))
         for asked in (decode_plan(encode_plan(part.for_owners())) for part in plan.by_time())

@@ -1,4 +1,4 @@
-"""Compares answers with those of Debian's InfluxDB 1.x, statement by statement, as JSON text."""
+"""Compares the JSON response for each statement with the response from Debian's InfluxDB 1.x."""
 
 from __future__ import annotations
 

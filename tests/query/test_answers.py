@@ -1,4 +1,4 @@
-"""Intended differences from InfluxDB 1.x, refused statements, limits and cancellation."""
+"""Intended differences from InfluxDB 1.x, rejected statements, limits and cancellation."""
 
 from __future__ import annotations
 
@@ -33,16 +33,16 @@ def error(statement: str, now_ns: int = NOW) -> str:
 @pytest.mark.parametrize(
     ("statement", "expected"),
     [
-        # 1.x stops after one row when OFFSET stands without LIMIT.
+        # InfluxDB 1.x stops after one row if OFFSET is used without LIMIT.
         ("select v from cpu offset 5", [["1970-01-01T00:00:26Z", 0.75], ["1970-01-01T00:00:41Z", 8.125]]),
-        # 1.x puts the number itself into string and boolean columns of raw points.
+        # InfluxDB 1.x fills string and boolean columns of raw points with the number.
         (
             "select v, s, b from cpu where time >= 26s fill(3)",
             [["1970-01-01T00:00:26Z", 0.75, "z z", False], ["1970-01-01T00:00:41Z", 8.125, "", False]],
         ),
-        # 1.x leaves negative whole numbers negative.
+        # InfluxDB 1.x returns negative integers unchanged.
         ("select abs(i) from cpu where i < 0", [["1970-01-01T00:00:26Z", 3]]),
-        # 1.x shifts the missing lower bound by one bucket, which overflows, and finds nothing.
+        # InfluxDB 1.x shifts the missing lower bound by one bucket, which overflows, and returns no rows.
         (
             "select difference(sum(v)) from cpu where time < 30s group by time(10s)",
             [["1970-01-01T00:00:10Z", 0], ["1970-01-01T00:00:20Z", -5.75]],

@@ -1,4 +1,4 @@
-"""Streams read by a cached layout give the same columns as Arrow's own reader."""
+"""Streams decoded with a cached layout have the same columns as streams decoded by Arrow's reader."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ def some_points(draw: st.DrawFn) -> Points:
 
 
 def cells(column: Column) -> list[object]:
-    """The values, None for missing ones."""
+    """Return the column's values, with None for nulls."""
     found: list[object] = column.to_arrow().to_pylist()
     return found
 
@@ -103,6 +103,6 @@ def test_a_truncated_stream_does_not_use_the_cached_layout(size: int) -> None:
     assert layout_of(whole) is not None
     cut = whole[:size]
     assert layout_of(cut) is None
-    if size != -9:  # A library reads a stream without its end marker.
+    if size != -9:  # Arrow accepts a stream without an end marker.
         with pytest.raises(CorruptData):
             decode_batch(msgspec.msgpack.encode([2, 9, [["m", [b"m"], cut]]]))

@@ -1,4 +1,4 @@
-"""Batches are decoded as encoded; encoded points are valid Arrow IPC streams."""
+"""Batches survive an encoding round trip, and encoded points are valid Arrow IPC streams."""
 
 from __future__ import annotations
 
@@ -110,7 +110,7 @@ def test_versions_of_rows_travel_with_them_and_change_nothing_where_there_are_no
     for some in (own.take(rows), own.select(rows)):
         assert some.versions is not None and some.versions.tolist() == [(1 << 62) + 1, 5]
     assert plain.take(rows).versions is None and plain.newest_version(7) == 7
-    # A node that cannot read versions must refuse such a batch.
+    # A node that does not support row versions must reject such a batch.
     assert (encode_batch(Batch(1, (plain,)))[1], encoded[1]) == (2, 3)
 
 

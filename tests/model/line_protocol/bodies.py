@@ -1,4 +1,4 @@
-"""Random bodies of line protocol, good and broken."""
+"""Generates random valid and malformed line protocol bodies."""
 
 from __future__ import annotations
 
@@ -53,14 +53,14 @@ def mixed_line(source: random.Random, row: int, hard: bool) -> str:
 
 
 def sparse_line(source: random.Random, hard: bool) -> str:
-    """A few of many fields; series and times repeat."""
+    """Return a line with a few of 40 fields. Series and timestamps repeat across lines."""
     names = source.sample(range(40), source.randrange(1, 4))
     fields = ",".join(f"f{name}={number(source) if name % 3 else text(source, hard)}" for name in names)
     return f"m,t={source.randrange(3)} {fields} {source.randrange(5)}"
 
 
 def topic_line(source: random.Random) -> str:
-    """One number of one of many measurements; the readers give such points as samples."""
+    """Return a line with one numeric field in one of many measurements, which the parsers return as samples."""
     topic, room = source.randrange(20), source.randrange(3)
     field = "value" if source.random() < 0.98 else "v"
     return f"topic{topic},room=r{room} {field}={number(source)} {source.randrange(5)}"
@@ -82,7 +82,7 @@ def body_of(kind: str, seed: int, rows: int) -> str:
 
 
 def mutate(body: str, changes: list[tuple[float, str, str]]) -> str:
-    """Change single characters; each change has a place between 0 and 1, a kind and a character."""
+    """Mutate single characters. Each change is a relative position from 0 to 1, an operation and a character."""
     for fraction, change, character in changes:
         at = min(int(fraction * len(body)), len(body) - 2)
         if change == "drop":

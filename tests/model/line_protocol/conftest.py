@@ -1,4 +1,4 @@
-"""Both readers of line protocol have to pass the tests of their contract."""
+"""Fixture that runs the line protocol tests against both the compiled parser and the Python parser."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from dsdbd.model.line_protocol import line_reader, parser
 
 @pytest.fixture(scope="module", params=["compiled", "python"])
 def reader(request: pytest.FixtureRequest) -> Iterator[str]:
-    """Runs the tests of a module with each reader; the compiled one is skipped where it was not built."""
+    """Run a module's tests with each parser, skipping the compiled parser if it is not built."""
     if request.param == "compiled" and not parser.IS_COMPILED:
         pytest.skip("the compiled reader is not built; `make setup` builds it where there is a C++ compiler")
     with pytest.MonkeyPatch.context() as patch:

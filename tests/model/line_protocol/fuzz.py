@@ -1,4 +1,4 @@
-"""Holds both readers of line protocol to the same answer, with random bodies, for some minutes.
+"""Fuzz the compiled and Python line protocol parsers with random bodies and check that they agree.
 
 python -m tests.model.line_protocol.fuzz [--minutes 5] [--seed 1]
 """
@@ -17,7 +17,7 @@ from tests.model.line_protocol.reference import parse, rows_of
 
 
 def random_body(source: random.Random) -> bytes:
-    """A good body with a few changes, random text, or random bytes put into a good body."""
+    """Return a mutated valid body, random characters, or a valid body with random bytes substituted."""
     kind = source.randrange(4)
     if kind == 0:
         return "".join(source.choices(ALPHABET, k=source.randrange(80))).encode()
@@ -37,7 +37,7 @@ def random_body(source: random.Random) -> bytes:
 
 
 def answer(body: bytes, precision: str) -> tuple[object, ...]:
-    """Everything that a reader says of a body, in a form that can be compared."""
+    """Return the parser's complete result for a body in a comparable form."""
     try:
         result = parse(body, precision)
     except RequestError as error:
@@ -46,7 +46,7 @@ def answer(body: bytes, precision: str) -> tuple[object, ...]:
 
 
 def main() -> None:
-    """Print the first body on which the readers disagree, or how many bodies were read."""
+    """Print the first body on which the parsers disagree, or the number of bodies parsed."""
     options = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     options.add_argument("--minutes", type=float, default=5)
     options.add_argument("--seed", type=int, default=1)

@@ -1,4 +1,4 @@
-"""A reader that takes one byte after the other, to compare the real ones with."""
+"""A byte-by-byte reference parser that the production line protocol parsers are compared with."""
 
 from __future__ import annotations
 
@@ -15,11 +15,11 @@ NOW_NS = 1_700_000_000_123_456_789
 TYPES = {float: FieldType.FLOAT, int: FieldType.INTEGER, str: FieldType.STRING, bool: FieldType.BOOLEAN}
 
 Row = tuple[bytes, int, dict[str, str]]
-"""Series, time and values, as ``shown`` shows them."""
+"""The series key, the timestamp and the field values as formatted by ``shown``."""
 
 
 class Outcome(NamedTuple):
-    """Rows by measurement in the order of their lines, errors, and conflicts (both: line and reason)."""
+    """Rows by measurement in line order, plus errors and conflicts as (line number, reason) pairs."""
 
     rows: dict[str, list[Row]]
     errors: list[tuple[int, str]]
@@ -27,7 +27,7 @@ class Outcome(NamedTuple):
 
 
 def reference_lines(body: bytes) -> list[tuple[int, bytes]]:
-    """Numbered lines, found one byte after the other."""
+    """Split a body into numbered lines, scanning one byte at a time."""
     lines = []
     at, number = 0, 1
     while at < len(body):
@@ -97,7 +97,7 @@ def reference(body: bytes, precision: str) -> Outcome:
 
 
 def shown(values: dict[str, object]) -> dict[str, str]:
-    """Values so that 0.0, -0.0, 0 and False differ."""
+    """Return the values as strings, so that 0.0, -0.0, 0 and False compare unequal."""
     return {key: repr(value) for key, value in sorted(values.items())}
 
 
@@ -106,7 +106,7 @@ def parse(body: bytes, precision: str = "ns") -> Parsed:
 
 
 def rows_of(result: Parsed) -> dict[str, list[Row]]:
-    """Rows by measurement, in the order in which they are stored."""
+    """Return the rows by measurement, in storage order."""
     rows: dict[str, list[Row]] = {}
     for points in result.points:
         assert sorted(set(points.series_index.tolist())) == list(range(len(points.series))), "series without rows"
@@ -122,7 +122,7 @@ def rows_of(result: Parsed) -> dict[str, list[Row]]:
 
 
 def newest(rows: list[Row]) -> dict[tuple[bytes, int], dict[str, str]]:
-    """What queries find of rows that were stored one after the other."""
+    """Return the points that a query would see after the rows are written in order."""
     found: dict[tuple[bytes, int], dict[str, str]] = {}
     for key, time_ns, values in rows:
         found.setdefault((key, time_ns), {}).update(values)
@@ -130,10 +130,10 @@ def newest(rows: list[Row]) -> dict[tuple[bytes, int], dict[str, str]]:
 
 
 def check(body: bytes, precision: str = "ns") -> Parsed:
-    """Compare the parser's answer with that of the reference."""
+    """Parse a body and compare the result with the reference parser's result."""
     result = parse(body, precision)
     if body.startswith(b"#") and b"\r" in body and b"\n" not in body:
-        return result  # lines of an old Mac, which the reference does not know
+        return result  # the reference parser does not support CR-only line endings
     expected = reference(body, precision)
     rows = rows_of(result)
     assert list(rows) == list(expected.rows)

@@ -1,4 +1,4 @@
-"""The parser gives the same answers and the same points as a real InfluxDB 1.x."""
+"""The parser reports the same errors and produces the same points as a real InfluxDB 1.x."""
 
 from __future__ import annotations
 
@@ -144,7 +144,7 @@ m a\=b=1
 m a,=1
 m v=1i,w=2i,x="3i",y=t -1
 """
-"""One body a line: the answers have to be equal, and where points are stored, the points as well."""
+"""One request body per line. The errors and the stored points must match InfluxDB's."""
 
 BLANKS = [b"m  v=1  1  ", b"m\tn v=1", b"m v=1\t", b"m v=1 \t1", b" \tm v=1", b"m  ", b"m,a=b  ", b"m\0 v=1"]
 
@@ -166,13 +166,13 @@ def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Influxd]:
 
 
 def write(server: Influxd, database: str, body: bytes) -> str:
-    """The error text of a write; empty when everything was stored."""
+    """Write a body and return the error message, or an empty string on success."""
     answer = server.try_write(database, body)
     return "" if answer.status == 204 else str(answer.json["error"])
 
 
 def our_answer(body: bytes, now_ns: int) -> tuple[str, list]:
-    """The answer to the write, and the stored cells as influxd lists them."""
+    """Return DSDB's error message for a write, and the parsed values in the format of ``stored_cells``."""
     parsed = parse_lines(body, precision="ns", default_time_ns=now_ns)
     text = "\n".join(error.message for error in parsed.errors)
     if parsed.conflicts:

@@ -1,4 +1,4 @@
-"""Whole bodies against a reference that reads one byte after the other: same points, same errors, same order."""
+"""Parsing a whole body yields the same points and errors, in the same order, as the reference parser."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Line protocol: accepted lines, their points, and the errors of refused ones."""
+"""Line protocol: the points parsed from valid lines, and the errors reported for invalid lines."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def parse(body: bytes, precision: str = "ns") -> Parsed:
 
 
 def rows_of(parsed: Parsed) -> list[tuple]:
-    """(series, time, {field: value}) in arrival order per measurement."""
+    """Return (series, timestamp, {field: value}) tuples, in input order within each measurement."""
     result = []
     for points in parsed.points:
         columns = {key: column.to_arrow().to_pylist() for key, column in points.fields.items()}
@@ -178,7 +178,7 @@ def test_the_name_time_is_reserved() -> None:
 def test_sizes_are_bounded() -> None:
     longest = "m,t=" + "x" * (limits.MAX_KEY_BYTES - 4)
     assert parse(f"{longest}x v=1".encode()).errors[0].reason == "max key length exceeded: 65536 > 65535"
-    # The name of the field and four bytes between count as well.
+    # The field name and a four-byte separator count towards the key length.
     assert parse(f"{longest} v=1".encode()).errors[0].reason == "max key length exceeded: 65540 > 65535"
     assert parse(f"{longest[:-5]} v=1".encode()).rows == 1
     assert parse(f"{longest[:-5]} vw=1".encode()).error_count == 1
@@ -218,7 +218,7 @@ def test_bad_integers(text: str) -> None:
 @pytest.mark.timeout(30)
 @pytest.mark.parametrize("text", ["0" * 500_000 + "x", "." + "0" * 500_000 + "x", "1e" + "0" * 500_000 + "x"])
 def test_a_number_costs_no_more_than_its_length(text: str) -> None:
-    """A pattern that tries every division of the digits would take hours."""
+    """A backtracking regular expression would take hours on this input."""
     parsed = parse(f"m v={text}\nm v=1".encode())
     assert parsed.rows == 1 and parsed.errors[0].reason == "invalid number"
 
@@ -248,14 +248,14 @@ def lines(draw: st.DrawFn) -> tuple[str, tuple]:
         f",{escape(name, ', =')}={escape(value, ', =')}" for name, value in draw(st.permutations(list(tags.items())))
     )
     text = ",".join(f"{escape(name, ', =')}={field_text(value)}" for name, value in fields.items())
-    # The protocol unescapes a quote in a field key as well; the generator writes it bare, which is the same.
+    # A quote in a field key may also be escaped; the generator writes the equivalent unescaped form.
     return f"{key} {text} {time_ns}", (Series(measurement, tuple(sorted(tags.items()))), time_ns, fields)
 
 
 @settings(deadline=None, max_examples=examples(200))
 @given(st.lists(lines(), max_size=5))
 def test_what_is_written_is_read(written: list[tuple[str, tuple]]) -> None:
-    # One body per line: rows of one body may contradict each other's field types.
+    # Parse each line separately, because the lines may have conflicting field types.
     for text, expected in written:
         assert rows_of(parse(text.encode())) == [expected]
     body = "\n".join(text for text, _ in written).encode()

@@ -30,7 +30,7 @@ def text_of(points: Points, step: int) -> bytes:
 
 
 def shown(value: object) -> object:
-    """A value so that its type and every bit of a float count."""
+    """Return a form of the value that compares by type and, for floats, bit by bit."""
     return struct.pack("<d", value) if isinstance(value, float) else (type(value), value)
 
 
@@ -52,8 +52,9 @@ def check(body: bytes, step: int = 3) -> None:
     assert rows(again) == rows(first)
 
 
-# Of every special character and some others, escaped or not, in the way of clients. A backslash stands before a letter:
-# where it stands before an escaped character, the end of a line depends on the lines behind it, as in InfluxDB 1.x.
+# Strings of special and ordinary characters, escaped as clients escape them. A literal backslash only precedes a
+# letter: before an escaped character, it would make the end of the line depend on the following lines, as in InfluxDB
+# 1.x.
 def texts(pieces: list[str], least: int = 0) -> st.SearchStrategy[str]:
     return st.lists(st.sampled_from(pieces), min_size=least, max_size=6).map("".join)
 

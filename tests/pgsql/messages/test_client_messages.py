@@ -1,4 +1,4 @@
-"""The messages of clients, also broken ones."""
+"""Parsing of valid and malformed PostgreSQL client messages."""
 
 from __future__ import annotations
 
@@ -89,7 +89,7 @@ def test_a_browser_is_no_client() -> None:
 
 @pytest.mark.parametrize("parse", PARSERS, ids=lambda parse: parse.__name__)
 def test_broken_messages_are_refused(parse: Callable[[bytes], object]) -> None:
-    """Good messages with changed, missing and additional bytes."""
+    """Mutate valid messages by changing, removing and inserting bytes."""
     chance = random.Random(7)
     for _ in range(3_000):
         content = bytearray(chance.choice(GOOD))

@@ -1,4 +1,4 @@
-"""What the texts of clients ask for."""
+"""Splitting and classification of the statements that PostgreSQL clients send."""
 
 from __future__ import annotations
 
@@ -169,7 +169,7 @@ def test_any_text_is_divided_or_refused(text: str) -> None:
 
 
 def test_long_texts_are_divided_in_a_moment() -> None:
-    """Where each word was looked at, or a part read again for each of its words, this would take minutes."""
+    """This would take minutes if the parser examined every token or rescanned the input for each token."""
     assert len(parse("select " + "a, " * 300_000)) == 1
     assert parse("begin " + "not " * 5_000) == [Begin()]
     for text in ("$a$ $b$ " * 100_000 + "$c$", "/* " * 300_000):

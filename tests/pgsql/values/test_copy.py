@@ -1,4 +1,4 @@
-"""Lines of COPY, as PostgreSQL 15 writes them."""
+"""COPY output matches the output of PostgreSQL 15."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Columns as PostgreSQL's clients get them, in both formats."""
+"""Text and binary encoding of column values for PostgreSQL clients."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
 RECORDED = [json.loads(line) for line in (Path(__file__).parent / "values.jsonl").read_text().splitlines()]
-"""An expression of DuckDB, and what PostgreSQL 15 sends for the same value to a client in Berlin: text, binary."""
+"""DuckDB expressions with the text and binary values that PostgreSQL 15 sends in the Europe/Berlin time zone."""
 
 
 @pytest.fixture(scope="module")
@@ -46,7 +46,7 @@ def test_values_are_those_of_postgresql(
 ) -> None:
     query = f"SELECT x FROM (SELECT 1 AS n, {expression} AS x UNION ALL SELECT 2, NULL) ORDER BY n"
     values = connection.sql(query).to_arrow_table().column("x").combine_chunks()
-    # With other values before it, in places that are not the first of their buffers.
+    # Also encode the values at different positions in their buffers.
     for column in (values, pa.concat_arrays([values, values])[1:3].take(pa.array([1, 0]))):
         assert to_text(column, "Europe/Berlin").to_pylist() == [text.encode(), None]
         assert to_binary(column).to_pylist() == [bytes.fromhex(binary), None]
@@ -134,10 +134,10 @@ def values(draw: st.DrawFn) -> tuple[Any, Any]:
 @given(values(), st.booleans())
 def test_parameters_are_those_of_the_client(example: tuple[Any, Any], binary: bool) -> None:
     expected, value = example
-    # As text, the library doubles the backslashes of bytes when it does not know the server.
+    # In text format, psycopg doubles the backslashes in bytes values if it has no connection.
     binary |= expected == pa.binary()
     dumper = Transformer().get_dumper(value, PyFormat.BINARY if binary else PyFormat.TEXT)
     data = bytes(dumper.dump(value) or b"")
-    # Without a number the client leaves the type to the server.
+    # If the OID is 0, the client lets the server infer the type.
     kind = type_of_oid(dumper.oid) if dumper.oid else postgres_type(expected)
     assert decode(data, kind, is_binary=dumper.format == Format.BINARY, context=Context()) == value

@@ -1,4 +1,4 @@
-"""Bucket starts found by estimated positions equal those found by dividing every time."""
+"""Bucket starts found by position estimates match the starts computed from every timestamp."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ def small(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 class TestAnyTimes:
-    """Without lower limits, so that small examples take this way."""
+    """Tests with the size thresholds disabled, so that small examples use position estimates."""
 
     @given(
         st.lists(st.lists(st.integers(-60, 60), min_size=1, max_size=30).map(sorted), min_size=1, max_size=5),

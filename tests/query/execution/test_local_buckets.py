@@ -38,7 +38,7 @@ def nanoseconds(moment: str) -> int:
 
 
 def random_times(rng: random.Random, change_ns: int, interval_ns: int) -> list[int]:
-    """Return sorted times before, across or after a transition. Many are on or next to a possible boundary."""
+    """Return sorted timestamps before, across or after a transition, many on or next to a bucket boundary."""
     center_ns = change_ns + rng.randint(-5, 5) * interval_ns // 2
     width_ns = interval_ns * rng.choice((1, 2, 6, 80)) // 2
     times = []

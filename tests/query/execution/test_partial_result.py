@@ -1,4 +1,4 @@
-"""Any split of points over shards and nodes gives the answer of plain Python over all points."""
+"""Query results match a plain Python computation for any distribution of points over shards and nodes."""
 
 from __future__ import annotations
 
@@ -56,7 +56,7 @@ rows = st.builds(
 
 @st.composite
 def clusters(draw: st.DrawFn) -> tuple[list[Row], list[list[MemoryShard]]]:
-    """Points, each series and time once, and the same points dealt out to shards on up to three nodes."""
+    """Generate points with unique series and timestamps, and distribute them over shards on up to three nodes."""
     unique = {(row.tags, row.time_ns): row for row in draw(st.lists(rows, max_size=40))}
     points = list(unique.values())
     places = draw(st.lists(st.integers(0, 5), min_size=len(points), max_size=len(points)))
@@ -75,7 +75,7 @@ def value_of(row: Row, field: str) -> Value | None:
 
 
 def expected(function: str, points: list[tuple[int, float]]) -> float | None:
-    """The aggregate of (time, value) in plain Python."""
+    """Compute the aggregate of (timestamp, value) pairs in plain Python."""
     points = sorted(points)
     values = [value for _, value in points]
     match function:
@@ -146,7 +146,7 @@ def test_aggregates_by_time_equal_plain_python(
     wanted: dict[tuple[str, ...], list[tuple[int, float | None]]] = {}
     for key, buckets in groups.items():
         lines = [(start, expected(function, values)) for start, values in sorted(buckets.items())]
-        # A percentile without a point leaves its bucket out; a deviation of one point is null.
+        # A bucket with no point at the percentile is omitted; the standard deviation of a single point is null.
         lines = [line for line in lines if line[1] is not None or function == "stddev"]
         if lines:
             wanted[key] = lines

@@ -1,4 +1,4 @@
-"""Rows of a subquery as a shard, and the scope between a statement and its subqueries."""
+"""Subquery results read as a shard, and the clauses that subqueries inherit from the outer statement."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ HOSTS = ("", "a", "b")
 
 
 def block_of(rows: list[tuple[int, int, int]], *, ascending: bool) -> SeriesBlock:
-    """Rows of (host, time, value) as an answer grouped by host."""
+    """Build a result grouped by host from (host, timestamp, value) rows."""
     tags = [(("host", host),) if host else () for host in HOSTS]
     groups, number = group_series(SeriesSet.of("cpu", [Series("cpu", one) for one in tags]), ["host"])
     ordered = sorted(rows, key=lambda row: (row[0], row[1]))
@@ -153,16 +153,16 @@ def values(statement: str) -> list[list[object]]:
 @pytest.mark.parametrize(
     ("statement", "expected"),
     [
-        # LIMIT in a subquery counts rows of each series of it; 1.x begins anew wherever the series changes.
+        # LIMIT in a subquery applies per subquery series; InfluxDB 1.x restarts it whenever the series changes.
         ("select sum(v) from (select v from cpu group by host limit 1)", [["1970-01-01T00:00:00Z", 4]]),
-        # SLIMIT in a subquery counts its series; 1.x counts those of the outermost statement.
+        # SLIMIT in a subquery counts the subquery's series; InfluxDB 1.x counts the outermost statement's series.
         ("select sum(s) from (select sum(v) as s from cpu group by host slimit 1)", [["1970-01-01T00:00:00Z", 14.125]]),
-        # Windows that begin before the time range count; in 1.x the answer is empty.
+        # Windows that start before the time range are included; InfluxDB 1.x returns an empty result.
         (
             "select count(c) from (select count(v) as c from cpu group by time(10s)) where time >= 1s and time < 30s",
             [["1970-01-01T00:00:01Z", 3]],
         ),
-        # fill() gives each series its own windows; 1.x begins anew wherever the series changes.
+        # fill() produces one set of windows per series; InfluxDB 1.x restarts whenever the series changes.
         (
             (
                 "select count(c) from (select count(v) as c from cpu group by time(10s), host fill(0)) "
@@ -170,14 +170,14 @@ def values(statement: str) -> list[list[object]]:
             ),
             [["1970-01-01T00:00:00Z", 10]],
         ),
-        # Rows of points are ordered by time; in 1.x those of selectors are ordered by the tags of the subquery.
+        # Raw rows are ordered by time; InfluxDB 1.x orders selector rows by the subquery's tags.
         (
             "select m from (select max(v) as m from cpu group by region)",
             [["1970-01-01T00:00:11Z", 4], ["1970-01-01T00:00:41Z", 8.125]],
         ),
-        # A tag that is a column of a subquery and a tag of another source is one column of *; in 1.x it comes twice.
+        # A name that is a subquery column and a tag of another source appears once in *; InfluxDB 1.x returns it twice.
         ("select * from (select v, host from cpu), mem where v > 7", [["1970-01-01T00:00:41Z", "a", None, 8.125]]),
-        # A missing boolean is neither equal nor unequal, as in stored points; 1.x takes it for false.
+        # A null boolean is neither equal nor unequal, as for stored points; InfluxDB 1.x treats it as false.
         (
             "select s from (select s, b from cpu) where s =~ /x|y/ and b != true",
             [["1970-01-01T00:00:01.000000001Z", "y"]],

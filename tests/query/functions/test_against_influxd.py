@@ -1,4 +1,4 @@
-"""Compares functions of many points, forecasts, averages and time zones with Debian's InfluxDB 1.x."""
+"""Compares multi-point functions, forecasts, moving averages and time zones with Debian's InfluxDB 1.x."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ STATEMENTS = [
     if line and not line.startswith("#")
 ]
 SPRING_AND_AUTUMN_S = (1_540_504_800, 1_541_120_400, 1_553_810_400, 1_554_386_400)
-"""Days around changes of clocks: Berlin and New York in 2018, Berlin and Lord Howe Island in 2019."""
+"""Days around daylight saving transitions: Berlin and New York in 2018, Berlin and Lord Howe Island in 2019."""
 CLOCK_ROWS = [
     Row("dst", (("host", "ab"[place % 2]),), (start_s + place * 1500) * S, (("v", float(place % 7)),))
     for start_s in SPRING_AND_AUTUMN_S
@@ -31,7 +31,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.debian, needs_influxd]
 
 
 def cluster() -> list[list[MemoryShard]]:
-    """The points on two nodes, dealt out to shards of several times."""
+    """Distribute the points over two nodes, in shards with different time ranges."""
     cuts_ns = (12 * S, 1800 * S, 1_550_000_000 * S)
     bounds = list(zip((-(2**63), *cuts_ns), (*cuts_ns, 2**63 - 1), strict=True))
     shards = [

@@ -1,4 +1,4 @@
-"""The compiled search for the parameters of a forecast finds the same as the one in Python, to the last digit."""
+"""The compiled and Python searches for forecast parameters return bit-identical results."""
 
 from __future__ import annotations
 

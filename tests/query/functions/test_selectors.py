@@ -55,7 +55,7 @@ def test_top_returns_the_greatest_values_and_the_earliest_of_equal_ones(
 def test_top_with_a_tag_returns_one_point_per_tag_value(chosen: list[tuple[int, str, int]], count: int) -> None:
     best = [min((p for p in chosen if p[1] == host), key=lambda p: (-p[2], p[0])) for host in {p[1] for p in chosen}]
     wanted = sorted(sorted(best, key=lambda p: (-p[2], p[0], p[1]))[:count], key=lambda p: p[0])
-    # Rows go by time, and those of one time as they were chosen.
+    # Rows are ordered by timestamp, then by rank.
     assert rows_of(f"select top(n, host, {count}) from m", shards(chosen)) == [[t, v, h] for t, h, v in wanted]
 
 
@@ -90,7 +90,7 @@ def area(line: list[tuple[int, float]]) -> float:
 def test_the_areas_of_windows_sum_up_to_the_area_of_all(chosen: list[tuple[int, str, int]], width: int) -> None:
     line: dict[int, float] = {}
     for time, host, value in sorted(chosen):
-        line[time] = float(value)  # of one time the last series counts
+        line[time] = float(value)  # for duplicate timestamps, the last series wins
         del host
     nodes = shards(chosen)
     whole = area(sorted(line.items()))
@@ -98,13 +98,14 @@ def test_the_areas_of_windows_sum_up_to_the_area_of_all(chosen: list[tuple[int, 
     if max(line) > 0:
         assert math.isclose(float(str(found[0][1])), whole, rel_tol=1e-9, abs_tol=1e-9)
     parts = rows_of(f"select integral(x, 1ns) from m where time >= 0 and time < 100 group by time({width}ns)", nodes)
-    # A last point that begins a window has no row, and what lies before it since the last edge goes with it.
+    # If the last point is at the start of a window, it produces no row and the area since the previous boundary is
+    # lost.
     if max(line) % width:
         assert math.isclose(math.fsum(float(str(row[1])) for row in parts), whole, rel_tol=1e-9, abs_tol=1e-6)
 
 
 def test_limit_applies_after_top() -> None:
-    # 1.x takes the first points of each series as LIMIT says, and the top of those.
+    # InfluxDB 1.x applies LIMIT to each series first, and then selects the top points.
     answer = json.loads(json_answer("select top(v, 2) from cpu limit 2", NODES, 60 * S))
     assert answer["results"][0]["series"][0]["values"] == [["1970-01-01T00:00:11Z", 4], ["1970-01-01T00:00:41Z", 8.125]]
 
@@ -139,7 +140,7 @@ def test_powers_are_those_of_the_library_to_the_last_digits(base: float) -> None
 
 
 def test_a_forecast_divides_by_zero_as_floats_do() -> None:
-    # The factors of the season are 0: what is divided by them is infinite or no number, and nothing fails.
+    # The seasonal factors are 0, so dividing by them yields infinity or NaN instead of raising an exception.
     found = _forecast([0.3, 0.3, 0.3, 0.3, 0.0, 0.0, 0.0, 0.0], 1.0, 5)
     assert found[0] == 1.0
     assert not any(map(math.isfinite, found[1:]))
@@ -166,7 +167,8 @@ def test_cancelled_forecast_stops_during_the_fit() -> None:
 )
 def test_minimise_is_independent_of_the_bound(start: list[float], target: list[float], steps: int) -> None:
     def whole(point: list[float], bound: float) -> float:
-        # As a fit it changes the point, is infinite here and there, and has steps on which corners are alike.
+        # Like the real error function, this mutates the point, is sometimes infinite, and has plateaus where vertices
+        # tie.
         found = math.inf if point[0] > 40 else sum((p - t) ** 2 for p, t in zip(point, target, strict=False)) // steps
         if not found >= bound or bound_is_ignored:
             point[-1] = round(point[-1], 1)

@@ -10,7 +10,7 @@ SECOND = 10**9
 
 
 def shard(*rows):
-    """A shard with (host, seconds, value) of one measurement."""
+    """Return a shard with one measurement, built from (host, seconds, value) rows."""
     return MemoryShard([Row("m", (("host", host),), at * SECOND, (("v", value),)) for host, at, value in rows])
 
 
@@ -22,12 +22,12 @@ def values(text, *nodes):
 @pytest.mark.parametrize(
     ("points", "mode"),
     [
-        ([(1, 9.0), (2, 3.0), (3, 5.0)], 3.0),  # each once: the least
-        ([(1, 9.0), (2, 9.0), (3, 3.0), (4, 5.0)], 9.0),  # the most frequent one, whatever its size
-        ([(1, 5), (2, 5), (3, 8), (4, 8)], 5),  # 8 begins after the last 5
-        ([(1, 8), (2, 5), (3, 8), (4, 5)], 8),  # 8 begins before the last 5
+        ([(1, 9.0), (2, 3.0), (3, 5.0)], 3.0),  # all values are unique: the smallest wins
+        ([(1, 9.0), (2, 9.0), (3, 3.0), (4, 5.0)], 9.0),  # the most frequent value wins
+        ([(1, 5), (2, 5), (3, 8), (4, 8)], 5),  # 8 first occurs after the last 5
+        ([(1, 8), (2, 5), (3, 8), (4, 5)], 8),  # 8 first occurs before the last 5
         ([(1, 5), (2, 5), (3, 4), (4, 4), (0, 7), (9, 7)], 7),
-        ([(1, 4), (5, 4), (2, 5), (3, 5), (4, 7), (6, 7)], 5),  # 5 takes the place of 4; 7 begins after the last 5
+        ([(1, 4), (5, 4), (2, 5), (3, 5), (4, 7), (6, 7)], 5),  # 5 replaces 4; 7 first occurs after the last 5
         ([(1, "b"), (2, "a")], "a"),
         ([(1, True), (2, False)], True),
         ([(1, True), (2, False), (3, False)], False),

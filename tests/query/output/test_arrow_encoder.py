@@ -1,4 +1,4 @@
-"""Arrow streams: the same rows as every other format, with their types."""
+"""Arrow responses contain the same rows as the other formats and preserve column types."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 
 def streams_of(body: bytes) -> Iterator[Any]:
-    """Every stream of an answer as a table."""
+    """Yield each Arrow stream in a response as a table."""
     source = io.BytesIO(body)
     while source.tell() < len(body):
         yield pa.ipc.open_stream(source).read_all()

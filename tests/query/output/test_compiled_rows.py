@@ -1,4 +1,4 @@
-"""The compiled writer of rows writes byte for byte the text of the one in Python, and both that of Go."""
+"""The compiled and Python JSON row encoders produce identical bytes, formatted as Go formats them."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ _TEXTS = st.text(st.characters(exclude_categories=["Cs"], exclude_characters="\0
 
 
 def encode_rows(data: tuple[Column, ...], time_column: int | None, unit_ns: int | None) -> bytes:
-    """The rows without the brackets around them."""
+    """Encode the rows as JSON, without the enclosing brackets."""
     rows = SeriesRows("", None, ("x",) * len(data), data, time_column)
     return both(rows, unit_ns).partition(b'"values":[')[2][:-2]
 

@@ -1,4 +1,4 @@
-"""An answer written in parts equals the answer written at once, wherever it is split."""
+"""A response encoded in parts equals the response encoded in one call, wherever it is split."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ def rows_of(name: str, tags: dict[str, str] | None, start: int, count: int) -> S
 
 
 def block_of(parts: Sequence[SeriesRows]) -> SeriesBlock:
-    """Series with rows, of one tag key, as a block."""
+    """Combine non-empty series with a single tag key into a block."""
     texts = sorted({rows.tags["h"] for rows in parts if rows.tags})
     names = sorted({rows.name for rows in parts})
     name_codes = np.array([names.index(rows.name) for rows in parts], dtype=np.int32)
@@ -65,7 +65,7 @@ def block_of(parts: Sequence[SeriesRows]) -> SeriesBlock:
 
 @st.composite
 def answers(draw: st.DrawFn) -> tuple[list[SeriesRows], list[ResultPart]]:
-    """Series, and the same divided into parts at any rows, some parts as blocks."""
+    """Generate a list of series, and the same rows split at arbitrary positions into parts, some as blocks."""
     grouped = draw(st.booleans())
     sizes = draw(st.lists(st.integers(1, 30), max_size=6))
     whole = [

@@ -1,4 +1,4 @@
-"""Answers as JSON, indented JSON, chunks and CSV."""
+"""Encoding of query results as JSON, pretty-printed JSON, chunked JSON and CSV."""
 
 from __future__ import annotations
 

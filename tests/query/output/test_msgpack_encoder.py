@@ -1,4 +1,4 @@
-"""MessagePack answers contain the same rows as JSON answers, and have a size limit."""
+"""MessagePack responses contain the same rows as JSON responses and have a size limit."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Thinned series keep their peaks, however the rows are divided into parts."""
+"""Downsampled series retain their extremes, regardless of how the rows are split into parts."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from dsdbd.query.tables.groups import GroupSet
 from dsdbd.query.tables.series_rows import slice_columns
 
 Cells = list[list[Any]]
-"""Rows of a series: the time, then a value or None for each column."""
+"""The rows of a series: the timestamp, then a value or None for each column."""
 VALUES: dict[FieldType, st.SearchStrategy[Any]] = {
     FieldType.FLOAT: st.sampled_from([float("-inf"), -1.5, 0.0, 2.25, float("inf")]) | st.floats(-9, 9),
     FieldType.INTEGER: st.sampled_from([-(1 << 63), (1 << 63) - 1]) | st.integers(-9, 9),
@@ -40,7 +40,7 @@ def column_of(kind: FieldType, values: list[Any]) -> Column:
 
 
 def block_of(kinds: list[FieldType], series: list[Cells]) -> SeriesBlock:
-    """Series with rows, each with a tag of its own."""
+    """Build a block from non-empty series, each with a distinct tag value."""
     columns = list(zip(*(row for rows in series for row in rows), strict=True))
     data = [column_of(kind, list(values)) for kind, values in zip([FieldType.INTEGER, *kinds], columns, strict=True)]
     count = len(series)
@@ -61,7 +61,7 @@ def answers(draw: st.DrawFn) -> tuple[list[FieldType], list[Cells]]:
     low, high = draw(TIMES)
     row = st.tuples(st.integers(low, high), *(st.none() | VALUES[kind] for kind in kinds)).map(list)
     series = draw(st.lists(st.lists(row, min_size=1, max_size=60), min_size=1, max_size=4))
-    # With more than sixteen times as many rows as stay, a series is thinned before its end.
+    # A series with more than 16 times the row limit is downsampled before all its rows have arrived.
     series = [rows * draw(st.sampled_from([1, 1, 5])) for rows in series]
     order = draw(st.sampled_from(["ascending", "descending", "none"]))
     if order != "none":
@@ -71,7 +71,7 @@ def answers(draw: st.DrawFn) -> tuple[list[FieldType], list[Cells]]:
 
 @st.composite
 def divided(draw: st.DrawFn, block: SeriesBlock) -> list[ResultPart]:
-    """The block, divided into parts at any rows."""
+    """Split the block into parts at arbitrary rows."""
     cuts = sorted(draw(st.sets(st.integers(1, max(len(block) - 1, 1)), max_size=12)) | {0, len(block)})
     parts = []
     for start, stop in pairwise(cuts):
@@ -93,7 +93,7 @@ def thinned(parts: list[ResultPart], most: int) -> tuple[list[Cells], bool]:
 
 
 def needed(kinds: list[FieldType], rows: Cells, most: int) -> Cells:
-    """The rows that stay, found one by one."""
+    """Return the rows that downsampling must retain, computed row by row."""
     if len(rows) <= most:
         return rows
     used = [number for number in range(len(kinds)) if any(row[number + 1] is not None for row in rows)]
@@ -142,7 +142,7 @@ def test_extremes_of_each_bucket_stay(
 
 @pytest.mark.parametrize("step", [1, -1])
 def test_a_long_series_is_held_in_bounded_memory(step: int) -> None:
-    """Its parts are as large as those of a real answer, and one value is a peak."""
+    """The parts have a realistic size, and one value is an outlier."""
     size, parts, most = 20_000, 30, 100
     times = np.arange(size * parts, dtype=np.int64)[::step] * 10**9
     values = np.sin(times / 10**14)

@@ -1,4 +1,4 @@
-"""A paged query answers like an unpaged one, and reads no more rows than necessary."""
+"""A paged query returns the same result as an unpaged query and reads no more rows than necessary."""
 
 from __future__ import annotations
 
@@ -58,7 +58,7 @@ class CountedRowsShard(MemoryShard):
 
 
 def limit_piece(piece: ScanChunk, edge: Edge, fields: Sequence[str]) -> ScanChunk:
-    """The rows of a piece that the edge hint requests; only rows with a value count."""
+    """Return the rows of a chunk that the edge hint requests, counting only rows that have a value."""
     selected: list[int] = []
     starts = []
     columns = [piece.fields[name] for name in fields if name in piece.fields]
@@ -87,7 +87,7 @@ class PagedAnswer:
 
 
 def select(text: str, nodes: Sequence[Sequence[MemoryShard]], goal: int = 0) -> PagedAnswer:
-    """The answer through the steps of ``paginate``, with encoded partial results; with goal 0 in one fetch."""
+    """Run a query through ``paginate`` with encoded partial results, or in a single fetch if ``goal`` is 0."""
     statement = parse_one(text)
     assert isinstance(statement, Select)
     schemas = {SOURCE: merge_schemas([decode_schema(encode_schema(shard_schema(shards))) for shards in nodes])}

@@ -1,4 +1,4 @@
-"""Plans of deletions: measurements, tags and times, and the conditions that are refused."""
+"""Delete planning: the selected measurements, tags and time ranges, and the rejected conditions."""
 
 from __future__ import annotations
 

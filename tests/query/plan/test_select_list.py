@@ -1,4 +1,4 @@
-"""Wildcards cover the tags of a measurement, up to a stated limit."""
+"""Wildcards expand to the tags of a measurement, up to a limit."""
 
 from __future__ import annotations
 

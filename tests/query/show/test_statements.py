@@ -1,4 +1,4 @@
-"""SHOW statements over indexed shards equal answers computed per series."""
+"""SHOW statements over indexed shards return the same results as a per-series computation."""
 
 from __future__ import annotations
 
@@ -62,7 +62,7 @@ class IndexedShard:
 
 
 def rows(text: str, nodes: Sequence[Sequence[bytes]]) -> dict[str, list[tuple[str | int, ...]]]:
-    """The answer over two shards per node, which share a third of their series."""
+    """Run a statement over two shards per node, which share a third of their series."""
     shards = [[IndexedShard(keys[: len(keys) * 2 // 3], 1), IndexedShard(keys[len(keys) // 3 :], 2)] for keys in nodes]
     found: dict[str, list[tuple[str | int, ...]]] = {}
     for block in run_query(text, shards, 0):
@@ -114,7 +114,7 @@ def test_answers_equal_those_computed_per_series(nodes: list[list[Series]], valu
         values[name] = pairs[cut]
         tag_keys[name] = sorted({(key,) for one in of_name for key, _ in one.tags})
         counts[name] = [(len(of_name),)]
-        # A value that two keys have counts once; that of a series without the tag of the condition not at all.
+        # A value shared by two keys is counted once. Series without the tag in the condition are not counted.
         all_keys[name] = [(len({text for _, text in pairs}),)] if pairs and value else []
     assert rows(f"show tag values with key != b {limited}", keys) == {n: v for n, v in values.items() if v}
     assert rows(f"show tag keys where a = '{value}'", keys) == {n: v for n, v in tag_keys.items() if v}
@@ -122,7 +122,7 @@ def test_answers_equal_those_computed_per_series(nodes: list[list[Series]], valu
     assert rows(f"show tag values exact cardinality with key != b where a = '{value}'", keys) == {
         n: v for n, v in all_keys.items() if v
     }
-    # Measurements are asked for a value that one of their series has; an absent tag is none.
+    # A measurement matches only if one of its series has the tag value; an absent tag does not match.
     assert rows(f"show measurements where a = '{value}'", keys) == (
         {"measurements": [(name,) for name in names]} if names and value else {}
     )
@@ -134,7 +134,7 @@ def test_answers_equal_those_computed_per_series(nodes: list[list[Series]], valu
 
 
 def grouped(statement: str, nodes: list[list[bytes]]) -> dict[tuple[str, ...], int]:
-    """Counts by measurement and values of tags."""
+    """Return the counts by measurement and tag values."""
     parts = [show_partial(parse_one(statement), [IndexedShard(keys)], 0, lambda: False).encode() for keys in nodes]
     found = list(show_finish(parse_one(statement), parts))
     places = [(one.name, *(one.tags or {}).values()) for one in found]

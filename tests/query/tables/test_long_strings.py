@@ -1,4 +1,4 @@
-"""String columns above Arrow's 2 GiB, with a smaller limit."""
+"""String columns that exceed Arrow's 2 GiB limit, tested with a lowered limit."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ def test_long_strings_are_concatenated_as_dictionaries(monkeypatch: pytest.Monke
     assert is_dictionary(joined) and not is_dictionary(plain)
     assert joined.values.dictionary.to_pylist() == ["a", "b" * 50, "c"]
     assert joined.to_arrow().to_pylist() == plain.to_arrow().to_pylist() == ["a", "b" * 50, "a", None, "b" * 50, "c"]
-    # A part that is in positions already stays so.
+    # A dictionary-encoded part can be concatenated again.
     assert concat([joined, strings("d" * 200)]).to_arrow().to_pylist()[-2:] == ["c", "d" * 200]
 
 
