@@ -50,13 +50,13 @@ def hash_of(text: bytes) -> int:
 
 
 @given(texts, st.integers(0, 5), st.sampled_from([pa.binary(), pa.large_binary()]))
-def test_texts_are_hashed_as_one_at_a_time(found: list[bytes], skipped: int, kind: Any) -> None:
+def test_vectorized_string_hashes_match_scalar_hashes(found: list[bytes], skipped: int, kind: Any) -> None:
     array = pa.array(found, kind).slice(min(skipped, len(found)))
     assert string_hashes(array).tolist() == [hash_of(text) for text in found[skipped:]]
     assert series_hashes(found).tolist() == [hash_of(text) for text in found]
 
 
-def test_texts_in_many_steps_and_of_any_length(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_string_hashes_are_independent_of_batch_size(monkeypatch: pytest.MonkeyPatch) -> None:
     found = [b"x" * length for length in range(0, 400, 7)] + [b""] * 9 + [bytes(range(256)) * 30]
     expected = [hash_of(text) for text in found]
     assert string_hashes(pa.array(found)).tolist() == expected
@@ -78,7 +78,7 @@ TIMES = np.array([5, -5, 0, 1 << 62, -(1 << 62), 7])
 VERSIONS = np.array([1, 1 << 40, 3, 1 << 62, 5, 7 << 10])
 
 
-def test_each_part_of_a_value_counts() -> None:
+def test_hash_depends_on_every_component_of_a_value() -> None:
     """Changing one component of a value, or swapping two components, changes its hash."""
     seen: set[int] = set()
     count = 0
@@ -103,7 +103,7 @@ def test_each_part_of_a_value_counts() -> None:
     assert swapped != row_sums(KEYS[:1], np.array([4]), np.array([3]), {"f": Column(FieldType.FLOAT, np.ones(1))})
 
 
-def test_a_row_is_the_sum_of_its_values_in_whatever_steps(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_row_hash_is_sum_of_value_hashes_for_any_batch_size(monkeypatch: pytest.MonkeyPatch) -> None:
     whole = row_sums(KEYS, TIMES, VERSIONS, COLUMNS)
     valid = np.array([True, False, True, True, False, True])
     each = sum(row_sums(KEYS, TIMES, VERSIONS, {name: column}) for name, column in COLUMNS.items())
@@ -123,7 +123,7 @@ def test_a_row_is_the_sum_of_its_values_in_whatever_steps(monkeypatch: pytest.Mo
     st.integers(1, 1 << 62),
     st.lists(st.tuples(st.integers(-(1 << 63), (1 << 63) - 1), st.binary(max_size=3)), min_size=1, max_size=40),
 )
-def test_every_row_has_one_cell_and_its_times_are_known(start: int, width: int, rows: list) -> None:
+def test_each_row_maps_to_a_cell_that_covers_its_timestamp(start: int, width: int, rows: list) -> None:
     ranges = TimeRanges(start, start + width)
     times, keys = np.array([at for at, _ in rows], np.int64), series_hashes([key for _, key in rows])
     cells = ranges.cells(keys, times)
@@ -138,7 +138,7 @@ def test_every_row_has_one_cell_and_its_times_are_known(start: int, width: int, 
     assert all(one[1] + 1 == other[0] for one, other in itertools.pairwise(used))
 
 
-def test_cells_add_up_in_any_order_and_totals_know_their_measurement() -> None:
+def test_cell_sums_are_order_independent_and_totals_include_measurement() -> None:
     random = np.random.default_rng(7)
     places, sums = random.integers(0, CELLS, 500), random.integers(0, 1 << 63, 500).astype(np.uint64) * np.uint64(2)
     expected = [0] * CELLS
@@ -160,7 +160,7 @@ def test_cells_add_up_in_any_order_and_totals_know_their_measurement() -> None:
 
 @pytest.mark.skipif(digest.add_value_hashes is digest.add_hashes, reason="the compiled sums are not built")
 @given(st.lists(st.tuples(*[st.integers(0, 2**64 - 1)] * 3, st.booleans()), max_size=9), st.integers(0, 2**64 - 1))
-def test_compiled_sums_are_those_in_python(rows: list[tuple[int, int, int, bool]], seed: int) -> None:
+def test_compiled_sums_match_python(rows: list[tuple[int, int, int, bool]], seed: int) -> None:
     columns = [np.array([row[place] for row in rows], dtype=np.uint64) for place in range(3)]
     valid = np.array([row[3] for row in rows], dtype=np.uint8)
     for mask in (None, valid):

@@ -32,13 +32,13 @@ PIECES = [
 ]
 
 
-def test_patterns_of_grafana():
+def test_grafana_patterns_are_recognized():
     assert literal_alternatives("^web007$") == ("web007",)
     assert literal_alternatives(r"^(a\.example|b\-1|\/var)$") == ("a.example", "b-1", "/var")
     assert [literal_alternatives(one) for one in ("^a|b$", "^(a|)$", "^$", "^a", "(?i)^a$", "^a$\n")] == [None] * 6
 
 
-def test_listed_strings_are_exactly_those_that_match():
+def test_extracted_literals_are_exactly_the_matching_strings():
     rng, recognized = random.Random(1), 0
     for _ in range(5_000):
         body = "".join(rng.choices(PIECES, k=rng.randint(1, 4)))

@@ -49,7 +49,7 @@ def expected(points: list[Point]) -> list[tuple[bytes, int, dict[str, Any]]]:
 
 
 @given(written)
-def test_samples_are_the_points_of_each_measurement(points: list[Point]) -> None:
+def test_samples_iterate_as_points_per_measurement(points: list[Point]) -> None:
     samples = samples_of(points)
     assert rows_of(list(samples)) == expected(points)
     assert (len(samples), count_rows(samples), bool(samples)) == (len(list(samples)), len(points), bool(points))
@@ -64,7 +64,7 @@ def test_samples_are_the_points_of_each_measurement(points: list[Point]) -> None
 
 
 @given(written)
-def test_tables_become_samples_again(points: list[Point]) -> None:
+def test_tables_convert_back_to_samples(points: list[Point]) -> None:
     samples = samples_of(points)
     if samples:
         again = Samples.of_tables(list(samples))
@@ -73,7 +73,7 @@ def test_tables_become_samples_again(points: list[Point]) -> None:
 
 
 @given(written, st.integers(1, 4))
-def test_parts_have_their_own_points_series_fields_and_texts(points: list[Point], parts: int) -> None:
+def test_split_parts_contain_only_their_series_fields_and_strings(points: list[Point], parts: int) -> None:
     samples = samples_of(points)
     part_of_point = np.array([time_ns % parts for _, time_ns, _ in points], np.int64)
     found = dict(samples.divide(part_of_point[np.cumsum(samples.begins) - 1]))
@@ -86,7 +86,7 @@ def test_parts_have_their_own_points_series_fields_and_texts(points: list[Point]
 
 
 @given(written, st.data())
-def test_some_points_have_their_series_fields_and_texts_only(points: list[Point], data: st.DataObject) -> None:
+def test_selection_drops_unused_series_fields_and_strings(points: list[Point], data: st.DataObject) -> None:
     chosen = data.draw(st.lists(st.sampled_from(range(len(points))), unique=True) if points else st.just([]))
     samples = samples_of(points)
     bounds = [*np.flatnonzero(samples.begins).tolist(), len(samples.words)]
@@ -102,7 +102,7 @@ def test_some_points_have_their_series_fields_and_texts_only(points: list[Point]
 
 
 @given(written.filter(bool), st.data())
-def test_a_batch_of_samples_survives_encoding_and_damage_is_found(points: list[Point], data: st.DataObject) -> None:
+def test_sample_batch_round_trips_and_corruption_is_detected(points: list[Point], data: st.DataObject) -> None:
     samples = samples_of(points)
     encoded = encode_batch(Batch(7, samples))
     decoded = decode_batch(encoded)
@@ -128,7 +128,7 @@ floats = st.lists(st.tuples(st.integers(0, len(TARGETS) - 1), st.integers(0, 9),
 
 
 @given(floats)
-def test_samples_of_targets_are_points_with_one_number(rows: list[tuple[int, int, float]]) -> None:
+def test_target_samples_are_single_value_points(rows: list[tuple[int, int, float]]) -> None:
     index, times, numbers = zip(*rows, strict=True) if rows else ((), (), ())
     samples = Samples.of(TARGETS, np.array(index, np.int32), np.array(times, np.int64), np.array(numbers, np.float64))
     found = sorted(
@@ -140,7 +140,7 @@ def test_samples_of_targets_are_points_with_one_number(rows: list[tuple[int, int
     assert len(samples.keys) == len({TARGETS[place] for place in index}) and samples.rows == len(rows)
 
 
-def test_samples_of_the_first_format_are_read() -> None:
+def test_legacy_sample_format_is_decoded() -> None:
     """The bytes were written by the first version that supported samples, which had one float per sample."""
     encoded = (
         b"\x93\x04\x07\x91\x93\xa0\x93\xc4\ncpu,host=a\xc4\ncpu,host=b\xc4\nmem,host=a\xc4{\x95\x92\x92\xa3cpu\xa5value"

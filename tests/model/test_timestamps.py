@@ -48,7 +48,7 @@ def test_parse(text: str, time_ns: int) -> None:
         "0000-01-01",
     ],
 )
-def test_not_a_time(text: str) -> None:
+def test_invalid_timestamps_are_rejected(text: str) -> None:
     with pytest.raises(ValueError, match="invalid timestamp string"):
         parse_time(text)
 

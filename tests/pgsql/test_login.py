@@ -26,7 +26,7 @@ class Anybody:
         return True
 
 
-def test_other_machines_have_to_use_tls_where_the_api_does() -> None:
+def test_remote_clients_must_use_tls_when_required() -> None:
     def connect(address: str, *, encrypted: bool = False, needs_tls: bool = True) -> str:
         link = ClientLink(lambda _: asyncio.sleep(0))
         link.address, link.is_encrypted = address, encrypted

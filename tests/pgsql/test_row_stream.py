@@ -10,7 +10,7 @@ from dsdbd.errors import Overloaded
 from dsdbd.pgsql.row_stream import RowMemory, RowStream, single_batch_result, text_batch
 
 
-def test_the_session_with_the_most_unread_rows_loses_a_cursor() -> None:
+def test_cursor_of_session_with_most_unread_rows_is_evicted() -> None:
     memory = RowMemory(10_000)
 
     async def cursor(session: str, size_bytes: int) -> RowStream:

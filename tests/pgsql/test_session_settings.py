@@ -15,7 +15,7 @@ STARTUP = {
 }
 
 
-def test_what_a_client_asks_for_at_the_begin() -> None:
+def test_startup_parameters_are_applied() -> None:
     settings = SessionSettings(STARTUP, "ann", is_admin=False)
     reported = settings.take_reports()
     assert reported["TimeZone"] == settings.time_zone == "Europe/Berlin"
@@ -24,7 +24,7 @@ def test_what_a_client_asks_for_at_the_begin() -> None:
     assert settings.statement_timeout_s == 5
 
 
-def test_changes_are_undone() -> None:
+def test_reset_restores_startup_values() -> None:
     settings = SessionSettings(STARTUP, "ann", is_admin=False)
     settings.set("timezone", "UTC")
     settings.set("my.setting", "1")
@@ -76,7 +76,7 @@ def test_values_are_shown_as_postgresql_shows_them(name: str, value: str, shown:
         pytest.param("my.setting", "x" * 100_000, id="too large"),
     ],
 )
-def test_values_that_cannot_be_had(name: str, value: str) -> None:
+def test_unsupported_values_are_rejected(name: str, value: str) -> None:
     with pytest.raises(PgsqlError):
         SessionSettings({}, "", is_admin=True).set(name, value)
 

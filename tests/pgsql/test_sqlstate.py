@@ -28,7 +28,7 @@ from dsdbd.sql.worker.duckdb_errors import to_sql_error
         ("SELECT now() > 1", "42804"),
     ],
 )
-def test_errors_of_duckdb(text: str, state: str) -> None:
+def test_duckdb_errors_map_to_sqlstate(text: str, state: str) -> None:
     with duckdb.connect() as connection, pytest.raises(duckdb.Error) as caught:
         connection.sql(text).fetchall()
     assert pgsql_error(to_sql_error(str(caught.value), text)).state == state
@@ -44,11 +44,11 @@ def test_errors_of_duckdb(text: str, state: str) -> None:
         (DSDBError("x"), "XX000"),
     ],
 )
-def test_errors_of_the_cluster(error: DSDBError, state: str) -> None:
+def test_cluster_errors_map_to_sqlstate(error: DSDBError, state: str) -> None:
     assert pgsql_error(error).state == state
 
 
-def test_what_duckdb_proposes_is_a_hint() -> None:
+def test_duckdb_suggestion_becomes_hint() -> None:
     with duckdb.connect() as connection, pytest.raises(duckdb.Error) as caught:
         connection.sql("SELECT hots FROM (SELECT 1 AS host)")
     error = pgsql_error(to_sql_error(str(caught.value), ""))
@@ -58,6 +58,6 @@ def test_what_duckdb_proposes_is_a_hint() -> None:
     )
 
 
-def test_the_place_is_that_in_the_whole_text() -> None:
+def test_error_position_is_relative_to_whole_query_string() -> None:
     error = to_sql_error("Parser Error: no\n\nLINE 1: SELEC\n        ^", "SELEC")
     assert pgsql_error(error, 10).position == 11

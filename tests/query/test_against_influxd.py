@@ -56,7 +56,7 @@ def cluster(rows: list[Row]) -> list[list[MemoryShard]]:
 
 
 @pytest.mark.parametrize("statement", STATEMENTS)
-def test_answers_like_influxd(reference: Influxd, statement: str) -> None:
+def test_results_match_influxd(reference: Influxd, statement: str) -> None:
     ours, theirs = (
         json_answer(statement, cluster(ROWS), time.time_ns()),
         reference.query(statement, db="d").body.decode(),
@@ -65,7 +65,7 @@ def test_answers_like_influxd(reference: Influxd, statement: str) -> None:
 
 
 @pytest.mark.parametrize("statement", RANDOM_STATEMENTS)
-def test_answers_like_influxd_on_random_points(random_reference: Influxd, statement: str) -> None:
+def test_results_match_influxd_on_random_points(random_reference: Influxd, statement: str) -> None:
     ours = json_answer(statement, cluster(random_rows(1)), time.time_ns())
     theirs = random_reference.query(statement, db="d").body.decode()
     assert same_json(ours, theirs), f"\nours:   {ours[:3000]}\ntheirs: {theirs[:3000]}"

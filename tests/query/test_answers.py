@@ -53,13 +53,13 @@ def test_intended_differences(statement: str, expected: list[list[object]]) -> N
     assert values(statement) == expected
 
 
-def test_too_many_buckets_are_refused_before_anything_is_read() -> None:
+def test_too_many_buckets_are_rejected_before_reading() -> None:
     text = error("select mean(v) from cpu where time > 0 and time < 3650d group by time(1ns)")
     assert str(MAX_QUERY_BUCKETS) in text
     assert "longer" in text
 
 
-def test_buckets_of_all_groups_together_are_bounded() -> None:
+def test_total_buckets_across_groups_are_limited() -> None:
     width = 3 * 10**6
     text = error(
         f"select mean(v) from cpu where time >= 0 and time < {MAX_QUERY_BUCKETS * width * 3 // 4} "

@@ -72,7 +72,7 @@ def test_batches_are_decoded_with_and_without_a_cached_layout(points: Points) ->
             assert cells(back.fields[name]) == cells(column)
 
 
-def test_streams_of_numbers_have_a_layout_and_others_none() -> None:
+def test_only_nonempty_numeric_streams_have_a_layout() -> None:
     times, index = np.arange(9), np.zeros(9, np.int32)
     half = np.arange(9) % 2 == 0
     numbers = {"i": Column(FieldType.INTEGER, times, half), "b": Column(FieldType.BOOLEAN, half)}
@@ -85,7 +85,7 @@ def test_streams_of_numbers_have_a_layout_and_others_none() -> None:
     assert layout_of(encode_points(Points("m", (b"m",), index[:0], times[:0], {}))) is None
 
 
-def test_a_compressed_stream_and_one_of_two_batches_are_read_by_the_library() -> None:
+def test_compressed_and_multi_batch_streams_have_no_layout() -> None:
     batch = pa.RecordBatch.from_arrays(
         [pa.array([0] * 99, pa.int32()), pa.array(range(99), pa.int64())], names=["series", "time"]
     )

@@ -28,7 +28,7 @@ def points(rows: int) -> Points:
     return Points("m", (b"m",), np.zeros(rows, np.int32), np.arange(rows), fields)
 
 
-def test_encoded_points_are_the_bytes_of_a_stream_writer() -> None:
+def test_encoded_points_match_arrow_stream_writer() -> None:
     for rows in (0, 1, 7, 100):
         encoded = encode_points(points(rows))
         with pa.ipc.open_stream(encoded) as reader:
@@ -43,14 +43,14 @@ def test_encoded_points_are_the_bytes_of_a_stream_writer() -> None:
         assert table["f:b"].to_pylist() == [None if row % 2 else row for row in range(rows)]
 
 
-def test_points_of_equal_names_and_other_types_have_a_schema_of_their_own() -> None:
+def test_same_field_name_with_different_type_gets_separate_schema() -> None:
     for kind, values in ((FieldType.FLOAT, np.ones(1)), (FieldType.INTEGER, np.ones(1, np.int64))):
         one = Points("m", (b"m",), np.zeros(1, np.int32), np.zeros(1, np.int64), {"v": Column(kind, values)})
         with pa.ipc.open_stream(encode_points(one)) as reader:
             assert Column.from_arrow(reader.read_all()["f:v"]).type is kind
 
 
-def test_points_of_numbers_only_are_the_same_bytes_each_time() -> None:
+def test_numeric_points_encode_deterministically() -> None:
     for rows in (1, 2, 7, 100):
         for values in (np.arange(rows) / 4, np.arange(2 * rows)[::2] * -1.5):
             fields = {"a": Column(FieldType.FLOAT, values), "b": Column(FieldType.INTEGER, np.arange(rows)[::-1])}
@@ -71,7 +71,7 @@ def test_points_of_numbers_only_are_the_same_bytes_each_time() -> None:
 @given(
     st.lists(st.lists(st.text("aü日\0f:", min_size=1, max_size=3), min_size=1, max_size=3, unique=True), max_size=20)
 )
-def test_names_of_the_same_length_share_what_is_in_front_of_the_values(batches: list[list[str]]) -> None:
+def test_field_names_of_equal_length_round_trip(batches: list[list[str]]) -> None:
     deceptive = "\5\0\0\0f:aaa\0"
     for names in ([deceptive, "aaa"], ["x" * len(deceptive), "bbb"], *batches):
         columns = {name: Column(FieldType.FLOAT, np.array([number / 2])) for number, name in enumerate(names)}
@@ -95,7 +95,7 @@ def test_columns_with_and_without_missing_values_are_distinguished() -> None:
             assert pa.ipc.open_stream(encode_points(points)).read_all()["f:v"].to_pylist() == expected
 
 
-def test_versions_of_rows_travel_with_them_and_change_nothing_where_there_are_none() -> None:
+def test_row_versions_round_trip_and_are_optional() -> None:
     versions = np.array([5, 3, (1 << 62) + 1, -4], np.int64)
     plain = points(4)
     own = structs.replace(plain, versions=versions)
@@ -114,7 +114,7 @@ def test_versions_of_rows_travel_with_them_and_change_nothing_where_there_are_no
     assert (encode_batch(Batch(1, (plain,)))[1], encoded[1]) == (2, 3)
 
 
-def test_a_field_named_version_is_no_version() -> None:
+def test_field_named_version_is_distinct_from_row_version() -> None:
     column = Column(FieldType.INTEGER, np.arange(2))
     one = Points("m", (b"m",), np.zeros(2, np.int32), np.arange(2), {"version": column}, np.array([8, 9]))
     (back,) = decode_batch(encode_batch(Batch(9, (one,)))).points
@@ -142,7 +142,7 @@ def test_keys_are_counted_without_decoding(count: int) -> None:
 
 
 @pytest.mark.parametrize("keys", [7, {"a": 1}, [1, 2], ["text"], None])
-def test_invalid_key_lists_are_refused(keys: object) -> None:
+def test_invalid_key_lists_are_rejected(keys: object) -> None:
     encoded = encode_batch(Batch(7, (Points("m", (), np.empty(0, np.int32), np.empty(0, np.int64), {}),)))
     content = msgspec.msgpack.decode(encoded)
     content[2][0][1] = keys
@@ -152,7 +152,7 @@ def test_invalid_key_lists_are_refused(keys: object) -> None:
         decode_lazily(msgspec.msgpack.encode(content), lambda _, block, __: decode_keys(block))
 
 
-def test_a_batch_of_many_small_tables_is_packed() -> None:
+def test_batch_of_many_small_tables_is_compressed() -> None:
     tables = tuple(structs.replace(points(3), measurement=f"m{number}") for number in range(30))
     plain, packed = encode_batch(Batch(7, tables)), encode_batch(Batch(7, tables), may_pack=True)
     assert len(packed) < len(plain) / 5
@@ -163,7 +163,7 @@ def test_a_batch_of_many_small_tables_is_packed() -> None:
     assert encode_batch(few, may_pack=True) == encode_batch(few)
 
 
-def test_samples_are_packed_from_a_few_kilobytes_on() -> None:
+def test_samples_are_compressed_above_size_threshold() -> None:
     def batch(count: int) -> Batch:
         lines = [
             b'm%d,datacenter=eu-central-1,host=h%d v=1,w=2i,text="a" 5' % (number, number) for number in range(count)
@@ -178,7 +178,7 @@ def test_samples_are_packed_from_a_few_kilobytes_on() -> None:
 
 
 @given(st.data())
-def test_a_damaged_packed_batch_is_found(data: st.DataObject) -> None:
+def test_corrupt_compressed_batch_is_detected(data: st.DataObject) -> None:
     batch = Batch(7, tuple(structs.replace(points(1), measurement=f"m{number}") for number in range(9)))
     packed = encode_batch(batch, may_pack=True)
     with pytest.raises(CorruptData):

@@ -209,7 +209,7 @@ def both(server: Influxd, database: str, body: bytes) -> tuple[tuple[str, list],
     return our_answer(body, 4_000_000_000_000_000_000), theirs
 
 
-def test_same_answer_and_same_points(server: Influxd) -> None:
+def test_errors_and_points_match_influxd(server: Influxd) -> None:
     bodies = [line.encode() for line in SAME.split("\n") if line]
     bodies += BLANKS
     bodies += [b'm s="a\nb" 1', b"m v=1 1\n\n#c\nm v=2 2", b'm v="a\\\nb" 1']
@@ -222,7 +222,7 @@ def test_same_answer_and_same_points(server: Influxd) -> None:
     assert not wrong, "\n".join(wrong)
 
 
-def test_every_intended_difference_still_is_one(server: Influxd) -> None:
+def test_intended_differences_still_differ(server: Influxd) -> None:
     for number, (body, reason) in enumerate(DIFFERENT.items()):
         ours, theirs = both(server, f"different{number}", body)
         assert ours != theirs, f"{body!r}: {reason}"

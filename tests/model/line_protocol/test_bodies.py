@@ -25,7 +25,7 @@ CHANGES = st.lists(
 
 @settings(deadline=None, max_examples=examples(300))
 @given(st.sampled_from(KINDS), st.integers(0, 1 << 32), CHANGES, st.integers(1, 60), PRECISIONS)
-def test_any_body_reads_as_its_lines_do(
+def test_mutated_bodies_match_reference(
     kind: str, seed: int, changes: list[tuple[float, str, str]], rows: int, precision: str
 ) -> None:
     check(mutate(body_of(kind, seed, rows), changes).encode(), precision)
@@ -33,7 +33,7 @@ def test_any_body_reads_as_its_lines_do(
 
 @settings(deadline=None, max_examples=examples(500))
 @given(st.text('m,a=b1"\\ \n#\r', max_size=60))
-def test_few_characters_in_any_order(text: str) -> None:
+def test_random_special_characters_match_reference(text: str) -> None:
     check(text.encode())
 
 
@@ -158,7 +158,7 @@ def test_values_of_any_characters(values: list[str]) -> None:
         b"\0",
     ],
 )
-def test_one_odd_line(odd: bytes) -> None:
+def test_unusual_line_matches_reference_at_any_position(odd: bytes) -> None:
     good = [b"cpu,host=h%d user=%d.5,idle=%d 1" % (row % 3, row, row) for row in range(6)]
     check(odd)
     check(b"\n".join([*good[:3], odd, *good[3:]]))
@@ -166,18 +166,18 @@ def test_one_odd_line(odd: bytes) -> None:
     check(b"\n".join([*good, odd]))
 
 
-def test_values_of_another_type_have_a_column_of_their_own() -> None:
+def test_conflicting_value_types_get_separate_columns() -> None:
     lines = [b"cpu,host=h%d user=%d%b %d" % (row % 9, row, b"i" if row % 3 else b".5", row) for row in range(60)]
     assert {key for part in check(b"\n".join(lines)).points for key in part.fields} == {"user", "user\rinteger"}
     assert {key for part in check(b"\n".join(lines[1:])).points for key in part.fields} == {"user", "user\rfloat"}
     check(b"disk free=1.5,new=1i 1\ndisk new=2.5 2\ndisk free=3i 3\ndisk new=3i 4\ndisk new=t,free=t 5")
 
 
-def test_of_a_field_given_twice_the_later_value_counts_whatever_its_type() -> None:
+def test_last_duplicate_field_wins_regardless_of_type() -> None:
     check(b"disk free=1,free=2i 1\nm q=1 1\nm time=1 1\nm q=2i,a=1,q=3 2\nm q=4,a=1,q=t,q=5i 3")
 
 
-def test_rows_with_quite_different_fields_stay_apart() -> None:
+def test_rows_with_dissimilar_fields_use_separate_tables() -> None:
     sparse = check(b"\n".join(b"m,t=%d f%d=%d 1" % (row % 3, row, row) for row in range(100)))
     assert len(sparse.points) == 100
     assert check(b"\n".join(b"m,t=%d f%d=%d 1" % (row % 3, row % 3, row) for row in range(99))).points[0].series == [
@@ -189,7 +189,7 @@ def test_rows_with_quite_different_fields_stay_apart() -> None:
     assert 30 <= len(check(b"\n".join(shared)).points) <= 300
 
 
-def test_sizes_are_checked_in_long_bodies_as_well() -> None:
+def test_size_limits_are_enforced_in_long_bodies() -> None:
     text = "x" * (limits.MAX_STRING_BYTES + 1)
     body = [f'log,host=h{row} message="m",level="x" {row}' for row in range(30)]
     body[9] = f'log,host=h9 message="{text}",level="x" 9'
@@ -217,14 +217,14 @@ def test_strings_with_newlines_in_a_long_body() -> None:
     assert numbers == [4 * (row + 1) + row // 500 + 1 for row in range(499, 2_000, 500)]
 
 
-def test_many_bad_lines_are_counted_and_a_few_are_named() -> None:
+def test_all_bad_lines_are_counted_but_few_are_reported() -> None:
     result = check(b"bad\n" * 500 + b"m v=1 1\n" + b"m time=1i 1\n" * 500)
     assert (result.rows, result.error_count, result.conflict_count) == (1, 500, 500)
     assert len(result.errors) == len(result.conflicts) == limits.MAX_REPORTED_LINES
 
 
 @pytest.mark.slow
-def test_a_body_with_too_many_different_fields_is_refused() -> None:
+def test_body_with_too_many_distinct_fields_is_rejected() -> None:
     most = limits.MAX_FIELD_SETS_PER_WRITE
     body = b"\n".join(b"m%d f%d=1" % (row % 2, row // 2) for row in range(most))
     assert parse(body + b"\nm0 f0=2\nm1 f0=2").rows == most + 2
@@ -237,7 +237,7 @@ def test_a_body_with_too_many_different_fields_is_refused() -> None:
 
 
 @pytest.mark.slow
-def test_a_body_with_too_many_different_tag_keys_is_refused() -> None:
+def test_body_with_too_many_distinct_tag_keys_is_rejected() -> None:
     most = limits.MAX_FIELD_SETS_PER_WRITE
     body = b"\n".join(b"m,k%d=x v=1" % row for row in range(most))
     assert parse(body + b"\nm v=1\nm,k7=y v=1\nn,k7=y v=1\nm,k=x v=bad").rows == most + 3
@@ -249,7 +249,7 @@ def test_a_body_with_too_many_different_tag_keys_is_refused() -> None:
         parse(b"\n".join(b"m,%s v=1" % tag for tag in tags))
 
 
-def test_threads_read_at_the_same_time() -> None:
+def test_concurrent_parsing_is_thread_safe() -> None:
     bodies = [body_of("hard", seed, 240).encode() for seed in range(6)]
     expected = [rows_of(parse(body)) for body in bodies]
     failures: list[int] = []

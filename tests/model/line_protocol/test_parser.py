@@ -63,7 +63,7 @@ def test_false(text: str) -> None:
     assert one(f"m v={text}".encode())[2] == {"v": False}
 
 
-def test_all_escapes_of_the_guide() -> None:
+def test_escape_example_from_influxdb_guide() -> None:
     body = (
         rb'"measurement\ with\ quotes",tag\ key\ with\ spaces=tag\,value\,with"commas" '
         rb'field_key\\\\="string field value, only \" need be quoted"'
@@ -74,30 +74,30 @@ def test_all_escapes_of_the_guide() -> None:
 
 
 @pytest.mark.parametrize("saved", ["utf-8-sig", "utf-16", "utf-16-le", "utf-16-be"])
-def test_a_body_is_the_same_however_it_was_saved(saved: str) -> None:
+def test_utf8_bom_and_utf16_bodies_parse_identically(saved: str) -> None:
     text = "# Zürich\r\nair,city=Zürich t=4.5 1\r\nair,city=Zürich t=4.1 2\r\n"
     assert rows_of(parse(text.encode(saved))) == [
         (Series("air", (("city", "Zürich"),)), time, {"t": value}) for time, value in ((1, 4.5), (2, 4.1))
     ]
 
 
-def test_line_ends_of_an_old_mac() -> None:
+def test_carriage_return_line_endings() -> None:
     parsed = parse(b'# 5" of rain\rm s="a\rb" 1\rm s="c" 2\r')
     assert [row[2]["s"] for row in rows_of(parsed)] == ["a\rb", "c"]
     assert parse(b"#\r" + b'"\\' * 300_000).error_count == 1
 
 
-def test_joined_files_with_byte_order_marks_are_one_measurement() -> None:
+def test_byte_order_marks_in_concatenated_files_are_ignored() -> None:
     parsed = parse("\ufeffair t=1 1\n\ufeffair t=2 2\n".encode())
     assert [points.measurement for points in parsed.points] == ["air"]
 
 
-def test_a_body_that_breaks_off_in_the_middle_of_a_letter_is_refused() -> None:
+def test_truncated_utf16_body_is_rejected() -> None:
     with pytest.raises(RequestError, match="the points cannot be read: line 2: the text starts as UTF-16"):
         parse("m v=1\nm v=2".encode("utf-16")[:-1])
 
 
-def test_an_invisible_character_in_a_refused_line_is_named() -> None:
+def test_error_identifies_invisible_character() -> None:
     (error,) = parse("m\u00a0v=1".encode()).errors
     assert error.message == "unable to parse 'm<U+00A0 NO-BREAK SPACE>v=1': missing fields"
 
@@ -112,7 +112,7 @@ def test_line_numbers_count_newlines_inside_strings() -> None:
     assert [error.line_number for error in parsed.errors] == [3]
 
 
-def test_a_quote_in_a_comment_or_tag_hides_nothing() -> None:
+def test_quote_in_comment_or_tag_does_not_start_a_string() -> None:
     parsed = parse(b'# it"s a=" comment\n  \t# another\nm,a=b"c v=1 1\nm v=2 2\n')
     assert [row[2] for row in rows_of(parsed)] == [{"v": 1.0}, {"v": 2.0}]
 
@@ -126,16 +126,16 @@ def test_blank_lines_and_windows_line_ends() -> None:
 @pytest.mark.parametrize(
     "line", [b"m\rn v=1", b"m v\rw=1", b"m v=1\r 1", b"m v=t\r,w=1", b'm v\r="a" 1', b"m v=1 1\r1"]
 )
-def test_a_carriage_return_elsewhere_is_refused(line: bytes) -> None:
+def test_carriage_return_outside_string_is_rejected(line: bytes) -> None:
     assert parse(line).error_count == 1
     assert parse(b"m v=1,w=1 1\n" + line).error_count == 1
 
 
-def test_a_carriage_return_inside_a_string_stays() -> None:
+def test_carriage_return_inside_string_is_preserved() -> None:
     assert one(b'm s="a\r\nb"')[2] == {"s": "a\r\nb"}
 
 
-def test_tags_are_sorted_and_times_may_be_negative() -> None:
+def test_tags_are_sorted_and_timestamps_may_be_negative() -> None:
     assert one(b"m,b=2,a=1 v=1 -5") == (Series("m", (("a", "1"), ("b", "2"))), -5, {"v": 1.0})
 
 
@@ -155,13 +155,13 @@ def test_time_outside_range_by_precision() -> None:
     assert error.reason == "time outside range -9223372036854775806 - 9223372036854775806"
 
 
-def test_values_of_another_type_than_the_first_one_have_a_column_of_their_own() -> None:
+def test_values_differing_from_first_type_get_separate_column() -> None:
     parsed = parse(b"m v=1i,w=1 1\nm v=2.5,w=1 2\nm v=3i,w=2 3\n")
     assert [row[2] for row in rows_of(parsed)] == [{"v": 1, "w": 1.0}, {"v\rfloat": 2.5, "w": 1.0}, {"v": 3, "w": 2.0}]
     assert [field_of(key) for key in parsed.points[0].fields] == ["v", "w", "v"]
 
 
-def test_of_a_field_given_twice_the_later_value_counts() -> None:
+def test_last_duplicate_field_wins() -> None:
     parsed = parse(b"m v=1,v=2i 1\nm v=1,v=2 2\n")
     assert sorted(row[1:] for row in rows_of(parsed)) == [(1, {"v\rinteger": 2}), (2, {"v": 2.0})]
 
@@ -196,7 +196,7 @@ def test_errors_are_bounded_and_counted() -> None:
     assert parsed.errors[0].message == "unable to parse 'bad': missing fields"
 
 
-def test_invalid_utf8_names_the_byte() -> None:
+def test_invalid_utf8_error_reports_byte_offset() -> None:
     parsed = parse(b"m\xff v=1\nm v=1")
     assert parsed.rows == 1 and parsed.errors[0].reason == "invalid UTF-8 at byte 1"
 
@@ -204,7 +204,7 @@ def test_invalid_utf8_names_the_byte() -> None:
 @pytest.mark.parametrize(
     "text", ["1_0", "inf", "-inf", "nan", "+1", "0x1", "1e", "--1", "١", "1١", "1e400", "1\t", "-", "."]
 )
-def test_what_python_reads_as_a_number_and_the_protocol_does_not(text: str) -> None:
+def test_invalid_float_syntax_is_rejected(text: str) -> None:
     parsed = parse(f"m v=1 1\nm v={text} 1\n".encode())
     assert parsed.rows == 1 and parsed.error_count == 1
 
@@ -217,7 +217,7 @@ def test_bad_integers(text: str) -> None:
 
 @pytest.mark.timeout(30)
 @pytest.mark.parametrize("text", ["0" * 500_000 + "x", "." + "0" * 500_000 + "x", "1e" + "0" * 500_000 + "x"])
-def test_a_number_costs_no_more_than_its_length(text: str) -> None:
+def test_number_parsing_takes_linear_time(text: str) -> None:
     """A backtracking regular expression would take hours on this input."""
     parsed = parse(f"m v={text}\nm v=1".encode())
     assert parsed.rows == 1 and parsed.errors[0].reason == "invalid number"
@@ -254,7 +254,7 @@ def lines(draw: st.DrawFn) -> tuple[str, tuple]:
 
 @settings(deadline=None, max_examples=examples(200))
 @given(st.lists(lines(), max_size=5))
-def test_what_is_written_is_read(written: list[tuple[str, tuple]]) -> None:
+def test_generated_lines_round_trip(written: list[tuple[str, tuple]]) -> None:
     # Parse each line separately, because the lines may have conflicting field types.
     for text, expected in written:
         assert rows_of(parse(text.encode())) == [expected]
@@ -288,7 +288,7 @@ def test_the_fast_path_agrees_with_the_grammar(tail: str) -> None:
 
 @settings(deadline=None, max_examples=examples(500))
 @given(st.one_of(st.binary(max_size=60), st.lists(alphabet, max_size=4).map(lambda parts: "\n".join(parts).encode())))
-def test_no_body_makes_the_parser_raise_but_broken_utf_16(body: bytes) -> None:
+def test_parser_raises_only_for_invalid_utf16(body: bytes) -> None:
     try:
         parsed = parse(body)
     except RequestError:

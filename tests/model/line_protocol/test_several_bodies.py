@@ -76,7 +76,7 @@ def test_cached_series_equal_those_of_the_reference(max_bytes: int, monkeypatch:
 
 
 @compiled_only
-def test_series_stay_cached_until_their_memory_is_needed(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_series_remain_cached_until_evicted(monkeypatch: pytest.MonkeyPatch) -> None:
     def key() -> bytes:
         return read_compiled([(b"m,b=2,a=1 v=1", 0)], 1, []).points[0].series[0]
 

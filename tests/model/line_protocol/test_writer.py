@@ -85,7 +85,7 @@ def test_written_lines_parse_to_the_same_points(written: list[str], step: int) -
     check("\n".join(written).encode(), step)
 
 
-def test_a_whole_block_comes_back() -> None:
+def test_large_block_round_trips() -> None:
     source = [
         f'cpu,host=h{row % 7},region=eu\\ west usage={row / 7},idle={row}i,ok={row % 2 == 0},s="x {row}" {row * 10}'
         for row in range(500)
@@ -102,13 +102,13 @@ def test_lines_are_written_as_clients_write_them() -> None:
 
 
 @pytest.mark.parametrize("value", [float("nan"), float("inf")])
-def test_values_that_line_protocol_cannot_express_are_left_out(value: float) -> None:
+def test_nan_and_infinity_are_omitted(value: float) -> None:
     number = Column(FieldType.FLOAT, np.array([value, value]))
     text = Column(FieldType.STRING, pa.array([None, "x"]), np.array([False, True]))
     points = Points("m", [b"m"], np.zeros(2, np.int32), np.array([1, 2], np.int64), {"v": number, "s": text})
     assert text_of(points, 2) == b'm s="x" 2\n'
 
 
-def test_no_rows_give_no_lines() -> None:
+def test_empty_row_range_produces_no_output() -> None:
     (points,) = parsed(b"m v=1 1").points
     assert joined(format_lines(points, 1, 1)) == b""

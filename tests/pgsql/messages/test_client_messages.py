@@ -55,7 +55,7 @@ def test_messages_are_read() -> None:
 
 @settings(max_examples=examples(100))
 @given(st.lists(st.tuples(st.sampled_from([b"Q", b"P", b"S"]), st.binary(max_size=20))), st.integers(1, 9))
-def test_messages_arrive_in_any_pieces(messages: list[tuple[bytes, bytes]], size: int) -> None:
+def test_messages_are_reassembled_from_arbitrary_fragments(messages: list[tuple[bytes, bytes]], size: int) -> None:
     reader, found = MessageReader(), []
     data = b"".join(message(letter, content) for letter, content in messages)
     for start in range(0, len(data), size):
@@ -66,7 +66,7 @@ def test_messages_arrive_in_any_pieces(messages: list[tuple[bytes, bytes]], size
     assert not len(reader)
 
 
-def test_a_long_message_is_refused_before_it_arrives() -> None:
+def test_oversized_message_is_rejected_from_its_header() -> None:
     reader = MessageReader()
     reader.feed(b"Q" + struct.pack(">I", MAX_LOGIN_BYTES + 1))
     with pytest.raises(ProtocolViolation):
@@ -80,7 +80,7 @@ def test_a_long_message_is_refused_before_it_arrives() -> None:
         reader.take()
 
 
-def test_a_browser_is_no_client() -> None:
+def test_http_request_is_a_protocol_violation() -> None:
     reader = MessageReader()
     reader.feed(b"GET / HTTP/1.1\r\nHost: localhost:9071\r\n\r\n")
     with pytest.raises(ProtocolViolation):
@@ -88,7 +88,7 @@ def test_a_browser_is_no_client() -> None:
 
 
 @pytest.mark.parametrize("parse", PARSERS, ids=lambda parse: parse.__name__)
-def test_broken_messages_are_refused(parse: Callable[[bytes], object]) -> None:
+def test_malformed_messages_are_rejected(parse: Callable[[bytes], object]) -> None:
     """Mutate valid messages by changing, removing and inserting bytes."""
     chance = random.Random(7)
     for _ in range(3_000):

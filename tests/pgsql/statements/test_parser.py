@@ -129,7 +129,7 @@ def test_statements(text: str, expected: list[Command]) -> None:
         ("copy t to stdout (delimiter 'ab')", "COPY delimiter cannot be 'ab'", 0),
     ],
 )
-def test_errors_have_their_place(text: str, message: str, position: int) -> None:
+def test_errors_report_their_position(text: str, message: str, position: int) -> None:
     with pytest.raises(PgsqlError) as caught:
         parse(text)
     assert (caught.value.message, caught.value.position) == (message, position)
@@ -158,7 +158,7 @@ WORDS = [
 
 @settings(max_examples=examples(200))
 @given(st.lists(st.sampled_from(WORDS) | st.text(max_size=3)).map(" ".join))
-def test_any_text_is_divided_or_refused(text: str) -> None:
+def test_arbitrary_input_is_split_or_rejected(text: str) -> None:
     try:
         found = parse(text)
     except PgsqlError as error:
@@ -168,7 +168,7 @@ def test_any_text_is_divided_or_refused(text: str) -> None:
         assert all(text[one.offset :].startswith(one.text) for one in questions)
 
 
-def test_long_texts_are_divided_in_a_moment() -> None:
+def test_long_input_is_split_in_linear_time() -> None:
     """This would take minutes if the parser examined every token or rescanned the input for each token."""
     assert len(parse("select " + "a, " * 300_000)) == 1
     assert parse("begin " + "not " * 5_000) == [Begin()]

@@ -33,7 +33,7 @@ def test_lines(form: CopyFormat, expected: str) -> None:
     assert "|".join(line.decode().removesuffix("\n") for line in lines) == expected
 
 
-def test_columns_and_their_names() -> None:
+def test_multiple_columns_and_header_line() -> None:
     columns = [pa.array([1, None]), pa.array(["x", "y"])]
     form = CopyFormat("csv", ",", "", quoted=frozenset("b"))
     assert encode_copy(columns, ["a", "b"], form, "UTC").to_pylist() == [b'1,"x"\n', b',"y"\n']
@@ -42,6 +42,6 @@ def test_columns_and_their_names() -> None:
 
 @settings(max_examples=examples(100))
 @given(st.lists(st.text("ab,\"'\n\\. ", min_size=1, max_size=4), min_size=2, max_size=2))
-def test_python_reads_the_csv(row: list[str]) -> None:
+def test_csv_output_round_trips_through_python_csv(row: list[str]) -> None:
     lines = encode_copy([pa.array([text]) for text in row], ["a", "b"], CopyFormat("csv", ",", ""), "UTC")
     assert list(csv.reader(io.StringIO(lines[0].as_py().decode(), newline=""))) == [row]

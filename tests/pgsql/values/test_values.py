@@ -41,7 +41,7 @@ def connection() -> Iterator[duckdb.DuckDBPyConnection]:
 
 
 @pytest.mark.parametrize(("expression", "text", "binary"), RECORDED, ids=[one[0] for one in RECORDED])
-def test_values_are_those_of_postgresql(
+def test_encoded_values_match_postgresql(
     connection: duckdb.DuckDBPyConnection, expression: str, text: str, binary: str
 ) -> None:
     query = f"SELECT x FROM (SELECT 1 AS n, {expression} AS x UNION ALL SELECT 2, NULL) ORDER BY n"
@@ -62,7 +62,7 @@ def test_values_are_those_of_postgresql(
         ("'a'::ENUM ('a', 'b')", b"a"),
     ],
 )
-def test_values_that_postgresql_does_not_have(
+def test_duckdb_only_types_are_encoded_as_text(
     connection: duckdb.DuckDBPyConnection, expression: str, expected: bytes
 ) -> None:
     values = connection.sql(f"SELECT {expression} AS x").to_arrow_table().column("x").combine_chunks()
@@ -98,7 +98,7 @@ def batches(draw: st.DrawFn) -> pa.RecordBatch:
 
 @settings(max_examples=examples(200))
 @given(batches(), st.booleans())
-def test_a_client_reads_the_rows_that_were_sent(batch: pa.RecordBatch, binary: bool) -> None:
+def test_psycopg_decodes_encoded_rows(batch: pa.RecordBatch, binary: bool) -> None:
     reader = MessageReader()
     for part in slices(batch, 64):
         reader.feed(bytes(encode_rows(part.columns, [binary] * batch.num_columns, "UTC")))
@@ -132,7 +132,7 @@ def values(draw: st.DrawFn) -> tuple[Any, Any]:
 
 @settings(max_examples=examples(200))
 @given(values(), st.booleans())
-def test_parameters_are_those_of_the_client(example: tuple[Any, Any], binary: bool) -> None:
+def test_psycopg_parameters_are_decoded(example: tuple[Any, Any], binary: bool) -> None:
     expected, value = example
     # In text format, psycopg doubles the backslashes in bytes values if it has no connection.
     binary |= expected == pa.binary()

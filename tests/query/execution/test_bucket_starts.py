@@ -46,25 +46,23 @@ class TestAnyTimes:
         st.integers(1, 25),
         st.integers(-9, 9),
     )
-    def test_bucket_starts_equal_those_found_by_division(
-        self, runs: list[list[int]], interval: int, offset: int
-    ) -> None:
+    def test_bucket_starts_match_integer_division(self, runs: list[list[int]], interval: int, offset: int) -> None:
         assert found_in(runs, interval, offset) == by_division(runs, interval, offset)
 
     @given(st.lists(st.tuples(st.integers(-500, 500), st.integers(1, 60)), min_size=1, max_size=5), st.integers(1, 90))
-    def test_regular_times_are_found_in_long_runs(self, runs: list[tuple[int, int]], interval: int) -> None:
+    def test_regular_timestamps_in_long_runs(self, runs: list[tuple[int, int]], interval: int) -> None:
         times = [[first + 10 * row for row in range(rows)] for first, rows in runs]
         assert found_in(times, interval, 0) == by_division(times, interval, 0)
 
     @given(st.lists(st.sampled_from([-(1 << 63), -(1 << 63) + 1, -1, 0, 1, (1 << 63) - 1]), min_size=1, max_size=5))
-    def test_extreme_times_do_not_overflow(self, times: list[int]) -> None:
+    def test_extreme_timestamps_do_not_overflow(self, times: list[int]) -> None:
         interval = 1 << 61
         with np.errstate(over="ignore"):
             found = found_in([sorted(times)], interval, 0)
         assert found is None or found == by_division([sorted(times)], interval, 0)
 
 
-def test_few_rows_are_divided(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_estimation_is_skipped_for_few_rows_or_small_buckets(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.undo()
     assert found_in([list(range(100))], 50, 0) is None
     assert found_in([list(range(10_000))], 2, 0) is None

@@ -95,7 +95,7 @@ def test_boundaries_assign_each_time_to_its_bucket(zone: str, moment: str) -> No
 
 
 @pytest.mark.parametrize("time_ns", [MIN_TIME_NS + 3 * DAY_NS, MAX_TIME_NS - 3 * DAY_NS, MAX_TIME_NS])
-def test_times_near_the_limits(time_ns: int) -> None:
+def test_timestamps_near_the_limits(time_ns: int) -> None:
     times = [time_ns - minutes * MINUTE_NS for minutes in reversed(range(2100))]
     assert_split_equals_per_row([times], DAY_NS, 0, "America/New_York")
 

@@ -185,7 +185,9 @@ def test_raw_points_equal_plain_python(
 
 @settings(max_examples=examples(60), deadline=None)
 @given(clusters(), st.sampled_from(CALLS))
-def test_every_split_gives_one_answer(cluster: tuple[list[Row], list[list[MemoryShard]]], call: str) -> None:
+def test_result_is_independent_of_point_distribution(
+    cluster: tuple[list[Row], list[list[MemoryShard]]], call: str
+) -> None:
     points, nodes = cluster
     text = f"select {call}"
     whole = cells(run_query(text, [[MemoryShard(points)]], 0))

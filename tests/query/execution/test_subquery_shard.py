@@ -69,7 +69,7 @@ def nested_of(*, ascending: bool) -> NestedPlan:
     st.booleans(),
     st.integers(1, 9),
 )
-def test_every_row_is_read_once_and_each_series_has_each_time_once(
+def test_rows_are_read_once_with_unique_timestamps_per_series(
     rows: list[tuple[int, int, int]], ascending: bool, most_rows: int
 ) -> None:
     seen: list[tuple[str, int, int]] = []
@@ -188,7 +188,7 @@ def test_documented_differences_from_influxdb(statement: str, expected: list[lis
     assert values(statement) == expected
 
 
-def test_subqueries_are_read_at_any_depth_up_to_a_bound() -> None:
+def test_subquery_nesting_is_supported_up_to_limit() -> None:
     def deep(levels: int) -> str:
         return "select v from (" * levels + "select v from cpu" + ")" * levels
 

@@ -51,7 +51,7 @@ def reference(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Influxd]:
 
 
 @pytest.mark.parametrize("statement", STATEMENTS)
-def test_functions_answer_like_influxd(reference: Influxd, statement: str) -> None:
+def test_function_results_match_influxd(reference: Influxd, statement: str) -> None:
     ours = json_answer(statement, NODES, time.time_ns())
     theirs = reference.query(statement, db="d").body.decode()
     assert same_json(ours, theirs), f"\nours:   {ours[:3000]}\ntheirs: {theirs[:3000]}"

@@ -18,7 +18,7 @@ values = st.lists(st.floats(-50, 50) | st.integers(-3, 3).map(float) | st.just(m
 @pytest.mark.skipif(holt_winters.minimise_error is holt_winters.search, reason="the compiled search is not built")
 @settings(max_examples=examples(60), deadline=None)
 @given(values, st.lists(st.floats(-2, 2), min_size=6, max_size=11), st.integers(1, 60))
-def test_both_searches_find_the_same(series: list[float], start: list[float], steps: int) -> None:
+def test_compiled_search_matches_python(series: list[float], start: list[float], steps: int) -> None:
     series = [0.5, *series]
     found = [
         one(list(series), list(start), EPSILON, steps, lambda: None)

@@ -40,7 +40,7 @@ def rows_of(statement: str, nodes: list[list[MemoryShard]]) -> list[list[object]
 
 @settings(max_examples=examples(60), deadline=None)
 @given(points, st.integers(1, 8), st.booleans())
-def test_top_returns_the_greatest_values_and_the_earliest_of_equal_ones(
+def test_top_and_bottom_break_ties_by_earliest_timestamp(
     chosen: list[tuple[int, str, int]], count: int, greatest: bool
 ) -> None:
     sign = -1 if greatest else 1
@@ -71,7 +71,7 @@ def test_sample_has_the_requested_size_and_is_independent_of_shards(
     assert cells(run_query(statement, [[shard for node in shards(chosen) for shard in node]], now_ns))[()] == found
 
 
-def test_every_point_is_as_likely_to_be_sampled_as_any_other() -> None:
+def test_sample_is_uniform() -> None:
     rows = [Row("m", (("host", "abcde"[place % 5]),), place // 5, (("n", place),)) for place in range(20)]
     seen: Counter[object] = Counter()
     for now_ns in range(400):
@@ -87,7 +87,7 @@ def area(line: list[tuple[int, float]]) -> float:
 
 @settings(max_examples=examples(60), deadline=None)
 @given(points, st.integers(2, 30))
-def test_the_areas_of_windows_sum_up_to_the_area_of_all(chosen: list[tuple[int, str, int]], width: int) -> None:
+def test_window_integrals_add_up_to_total_integral(chosen: list[tuple[int, str, int]], width: int) -> None:
     line: dict[int, float] = {}
     for time, host, value in sorted(chosen):
         line[time] = float(value)  # for duplicate timestamps, the last series wins
@@ -121,7 +121,7 @@ def test_limit_applies_after_top() -> None:
         ("select chande_momentum_oscillator(v, 1) from cpu", "period must be greater than 1 without a warmup type"),
     ],
 )
-def test_refused_statements(statement: str, part: str) -> None:
+def test_rejected_statements(statement: str, part: str) -> None:
     assert part in json.loads(json_answer(statement, NODES, 60 * S))["results"][0]["error"]
 
 
@@ -132,14 +132,14 @@ def test_minimum_of_the_rosenbrock_function_is_found() -> None:
 
 
 @pytest.mark.parametrize("base", [0.3, 0.7, 0.999, 1e-9, 0.0, 1.0])
-def test_powers_are_those_of_the_library_to_the_last_digits(base: float) -> None:
+def test_powers_match_builtin_exponentiation(base: float) -> None:
     for count in (1, 2, 63, 64, 65, 300):
         found = _powers(base, count)
         assert len(found) == count
         assert all(math.isclose(one, base**place, rel_tol=1e-13, abs_tol=1e-300) for place, one in enumerate(found, 1))
 
 
-def test_a_forecast_divides_by_zero_as_floats_do() -> None:
+def test_forecast_division_by_zero_yields_non_finite_values() -> None:
     # The seasonal factors are 0, so dividing by them yields infinity or NaN instead of raising an exception.
     found = _forecast([0.3, 0.3, 0.3, 0.3, 0.0, 0.0, 0.0, 0.0], 1.0, 5)
     assert found[0] == 1.0

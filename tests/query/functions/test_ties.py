@@ -53,7 +53,7 @@ def test_mode_of_each_bucket():
         ("top(v, host, 2)", [[4, "c"], [3, "a"]]),
     ],
 )
-def test_selected_points_of_one_time_are_sorted_by_value(call, answer):
+def test_selected_points_with_equal_timestamps_are_sorted_by_value(call, answer):
     rows = [("a", 5, 3), ("b", 5, 2), ("c", 5, 4), ("d", 5, 1)]
     text = f"select {call}{'' if 'host' in call else ', host'} from m"
     assert values(text, shard(*rows)) == answer

@@ -27,7 +27,7 @@ numbers = st.integers(LEAST, GREATEST) | st.sampled_from([LEAST, -1, 0, 1, GREAT
 
 @settings(max_examples=examples(200))
 @given(st.lists(numbers, min_size=1, max_size=12), st.integers(0, 12), st.integers(0, 12))
-def test_a_mean_is_exact_however_the_points_are_spread(found, first, second):
+def test_mean_is_exact_for_any_point_distribution(found, first, second):
     first, second = sorted((min(first, len(found)), min(second, len(found))))
     nodes = [shard(found[:first]), shard(found[first:second], first), shard(found[second:], second)]
     (mean,) = values("select mean(v) from m", *nodes)

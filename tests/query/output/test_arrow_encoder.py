@@ -37,7 +37,7 @@ def encoded(*statements: list[ResultPart]) -> bytes:
 
 
 @given(answers())
-def test_rows_are_those_of_the_series_wherever_an_answer_is_split(drawn: Drawn) -> None:
+def test_rows_are_independent_of_result_splitting(drawn: Drawn) -> None:
     whole, parts = drawn
     expected = [
         {"name": rows.name, **(rows.tags or {}), "a,b": time / 8, "s": f'"{time}]}}' if time % 3 else None}
@@ -48,7 +48,7 @@ def test_rows_are_those_of_the_series_wherever_an_answer_is_split(drawn: Drawn) 
     assert table.drop_columns(["time"] if expected else []).to_pylist() == expected
 
 
-def test_a_column_says_what_it_is_and_keeps_its_type() -> None:
+def test_columns_have_role_metadata_and_preserve_types() -> None:
     data = (
         Column(FieldType.INTEGER, np.array([1, -(2**63)])),
         Column(FieldType.STRING, pa.array(["x", "y"])),
@@ -75,7 +75,7 @@ def test_a_column_says_what_it_is_and_keeps_its_type() -> None:
     assert table.column(5).to_pylist() == [2**53 + 1, None]
 
 
-def test_a_statement_has_a_stream_of_its_own_and_one_more_where_columns_change() -> None:
+def test_new_stream_starts_per_statement_and_on_schema_change() -> None:
     one, two = rows_of("m", None, 0, 2), rows_of("m", {"h": "x"}, 0, 3)
     tables = list(streams_of(encoded([ResultPart([one, two])], [], [ResultPart([one])])))
     assert [(table.schema.metadata[b"dsdb.statement_id"], table.num_rows) for table in tables] == [

@@ -45,14 +45,14 @@ _INTS = st.integers(-(1 << 63), (1 << 63) - 1)
 
 @given(st.lists(_FLOATS, max_size=20))
 @example([0.0, -0.0, 1e15, 1e15 - 1, 999999999999999.9, 1e-4, 9.999e-5, 1e21, 1e20, 5e-324, 0.1, 3.0])
-def test_floats_have_the_text_of_go(values: list[float]) -> None:
+def test_float_format_matches_go(values: list[float]) -> None:
     column = Column(FieldType.FLOAT, np.array(values, dtype=np.float64))
     assert encode_rows((column,), None, None).decode() == ",".join(f"[{format_float(value)}]" for value in values)
 
 
 @given(st.lists(st.one_of(_TEXTS, st.none()), max_size=8))
 @example(["<&>", "\u2028\u2029", '"\\', "\x08\x0c\x1f\x7f", "é\U0001f600", None, ""])
-def test_strings_have_the_escapes_of_go(texts: list[str | None]) -> None:
+def test_string_escapes_match_go(texts: list[str | None]) -> None:
     valid = np.array([text is not None for text in texts], dtype=np.bool_)
     column = Column(FieldType.STRING, pa.array(texts, pa.string()), None if valid.all() else valid)
     wanted = ",".join(f"[{'null' if text is None else json_string(text)}]" for text in texts)
@@ -61,7 +61,7 @@ def test_strings_have_the_escapes_of_go(texts: list[str | None]) -> None:
 
 @given(st.lists(_INTS, min_size=1, max_size=8))
 @example([-(1 << 63), (1 << 63) - 1, -1, 0, 1_500_000_000_000_000_000, 1_500_000_000_120_000_000])
-def test_times_are_those_of_go(times: list[int]) -> None:
+def test_timestamp_format_matches_go(times: list[int]) -> None:
     column = Column(FieldType.INTEGER, np.array(times, dtype=np.int64))
     assert encode_rows((column,), 0, None).decode() == ",".join(f'["{format_rfc3339nano(time)}"]' for time in times)
 
@@ -70,13 +70,13 @@ def test_times_are_those_of_go(times: list[int]) -> None:
     st.lists(_INTS | st.integers(0, 200_000).map(lambda second: second * 10**9), min_size=17, max_size=40),
     st.integers(1, 4),
 )
-def test_many_times_are_those_of_go(times: list[int], again: int) -> None:
+def test_timestamp_format_matches_go_for_long_columns(times: list[int], again: int) -> None:
     column = Column(FieldType.INTEGER, np.array(times * again, dtype=np.int64))
     wanted = ",".join(f'["{format_rfc3339nano(time)}"]' for time in times * again)
     assert encode_rows((column,), 0, None).decode() == wanted
 
 
-def test_times_of_whole_seconds_have_no_fraction() -> None:
+def test_whole_second_timestamps_have_no_fraction() -> None:
     times = [second * 10**9 for second in range(-90_000, 90_000, 7_201)]
     column = Column(FieldType.INTEGER, np.array(times, dtype=np.int64))
     assert encode_rows((column,), 0, None).decode() == ",".join(f'["{format_rfc3339nano(time)}"]' for time in times)
@@ -126,7 +126,7 @@ def test_many_names_and_tag_values_are_quoted_like_single_ones(count: int, disti
 
 
 @pytest.mark.parametrize("most_bytes", [1, 100, 5_000])
-def test_pieces_join_to_the_whole(monkeypatch: pytest.MonkeyPatch, most_bytes: int) -> None:
+def test_chunks_concatenate_to_complete_output(monkeypatch: pytest.MonkeyPatch, most_bytes: int) -> None:
     times = np.arange(300) * 10**9
     texts = dictionary_column(pa.array(["a", "b" * 40], pa.string()), (times // 10**9 % 3 - 1).astype(np.int32))
     starts = np.array([0, 7, 150])
@@ -140,6 +140,6 @@ def test_pieces_join_to_the_whole(monkeypatch: pytest.MonkeyPatch, most_bytes: i
     assert b"".join(pieces) == whole and len(pieces) > 1
 
 
-def test_no_rows_are_an_empty_list() -> None:
+def test_empty_series_has_no_values_key() -> None:
     nothing = SeriesRows("cpu", None, ("time",), (Column(FieldType.INTEGER, np.empty(0, dtype=np.int64)),))
     assert b"".join(json_encoder.encode_series(nothing, 1)) == b'{"name":"cpu","columns":["time"]}'

@@ -101,7 +101,7 @@ MESSAGES = (("warning", "old"),)
 
 
 @given(st.lists(answers(), min_size=1, max_size=3), EPOCHS, st.booleans())
-def test_a_json_document(statements: list[Drawn], epoch: str | None, pretty: bool) -> None:
+def test_streamed_json_matches_single_call_encoding(statements: list[Drawn], epoch: str | None, pretty: bool) -> None:
     results = [
         StatementResult(number, whole, error="bad" if number == 1 else None, messages=MESSAGES if number else ())
         for number, (whole, _) in enumerate(statements)
@@ -121,7 +121,7 @@ def test_a_json_document(statements: list[Drawn], epoch: str | None, pretty: boo
 
 
 @given(st.lists(answers(), min_size=1, max_size=3), EPOCHS)
-def test_a_csv_document(statements: list[Drawn], epoch: str | None) -> None:
+def test_streamed_csv_matches_single_call_encoding(statements: list[Drawn], epoch: str | None) -> None:
     document = CsvDocument(epoch=epoch)
     pieces = []
     for number, (_, parts) in enumerate(statements):
@@ -169,7 +169,7 @@ def test_rows_after_a_mark_are_discarded(document: JsonDocument | CsvDocument) -
         assert text.count(b"\n") == 3
 
 
-def test_a_series_with_many_rows_says_partial() -> None:
+def test_long_series_is_marked_partial() -> None:
     sizes = [3, 10_001, 5, 10_000, 12_000, 1]
     block = block_of([rows_of("m", {"h": str(place)}, 0, size) for place, size in enumerate(sizes)])
     shown = rows_of("keys", None, 0, 10_500)
@@ -188,13 +188,13 @@ def test_a_series_with_many_rows_says_partial() -> None:
     assert [one.get("partial", False) for one in series] == [False, True, False, False, True, False, False]
 
 
-def test_no_statement_is_a_document_too() -> None:
+def test_json_document_without_statements() -> None:
     assert JsonDocument(epoch=None).close() == b"".join(encode_results_json([]))
 
 
 @pytest.mark.parametrize("timezone", ["", "Europe/Berlin"], ids=["compiled encoder", "NumPy encoder"])
 @pytest.mark.parametrize("kind", ["rows", "block", "interleaved"])
-def test_a_json_document_can_be_closed_after_any_text(kind, timezone):
+def test_json_document_can_be_closed_after_any_chunk(kind, timezone):
     sizes = (ENCODE_ROWS, 1, ENCODE_ROWS + 7, 3, 9)
     series = [rows_of("m", {"h": f"v{number}"}, 0, size) for number, size in enumerate(sizes)]
     block = replace(block_of(series), timezone=timezone)

@@ -63,7 +63,7 @@ def body(rows: list[SeriesRows], *, pretty: bool = False, epoch: str | None = No
 @pytest.mark.slow
 @pytest.mark.debian
 @needs_influxd
-def test_text_equals_that_of_influxd(tmp_path: Path) -> None:
+def test_encoded_output_matches_influxd(tmp_path: Path) -> None:
     shards = [[MemoryShard(ODD + ROWS)]]
     with filled_influxd(tmp_path, ODD + ROWS) as server:
 
@@ -99,7 +99,7 @@ DECIMALS = st.integers(-(10**16), 10**16).flatmap(lambda n: st.integers(0, 8).ma
 @given(st.lists(DECIMALS | st.floats(allow_nan=False, allow_infinity=False), min_size=1))
 @example([-0.0, 0.0])
 @example([12.5, 0.1, 1e-7, 100.0])
-def test_floats_parse_back_and_only_extreme_ones_have_exponents(values: list[float]) -> None:
+def test_floats_round_trip_and_use_exponents_only_when_extreme(values: list[float]) -> None:
     for value, text in zip(values, lines(float_parts(np.array(values)), len(values)), strict=True):
         assert float(text) == value
         assert math.copysign(1, float(text)) == math.copysign(1, value)
@@ -127,14 +127,14 @@ def test_digits_are_the_shortest_or_unknown(values: list[float]) -> None:
 
 
 @given(st.lists(st.integers(-(2**63), 2**63 - 1), min_size=1))
-def test_times_are_those_of_the_time_module(times: list[int]) -> None:
+def test_vectorized_timestamp_format_matches_scalar_format(times: list[int]) -> None:
     array = np.array(times, dtype=np.int64)
     assert lines(rfc3339_parts(array), len(times)) == [format_rfc3339nano(t) for t in times]
     assert lines(integer_parts(array), len(times)) == [str(t) for t in times]
 
 
 @given(st.lists(st.none() | st.text(), min_size=1, max_size=20), st.booleans())
-def test_json_parses_back(texts: list[str | None], pretty: bool) -> None:
+def test_json_strings_round_trip(texts: list[str | None], pretty: bool) -> None:
     texts = [None if text is None else text.encode("utf-8", "ignore").decode() for text in texts]
     column = column_of(list(texts), FieldType.STRING)
     rows = SeriesRows("m", {"t": "v"}, ("a",), (column,), None)
@@ -192,7 +192,7 @@ def test_chunks_contain_every_row_once_and_mark_partial(lengths: list[int], size
 
 @example(b"\x81\xa1\x80")  # a name that is not UTF-8
 @given(st.binary(max_size=60))
-def test_foreign_bytes_are_refused(data: bytes) -> None:
+def test_arbitrary_bytes_raise_only_corrupt_data(data: bytes) -> None:
     for decode in (decode_plan, decode_parts, decode_schema):
         try:
             decode(data)

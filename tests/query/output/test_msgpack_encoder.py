@@ -106,7 +106,7 @@ def test_rows_of_a_failed_statement_are_discarded() -> None:
     assert (first["statement_id"], last["statement_id"]) == (0, 2)
 
 
-def test_an_answer_that_grows_too_large_is_refused() -> None:
+def test_oversized_response_is_rejected() -> None:
     document = MsgpackDocument(epoch=None, most_bytes=10_000)
     document.begin(0)
     part = ResultPart([series([(1, 1.5, 2, True, "x" * 100)] * 50)])

@@ -122,7 +122,7 @@ def needed(kinds: list[FieldType], rows: Cells, most: int) -> Cells:
 
 
 @given(answers(), st.integers(4, 30), st.data())
-def test_extremes_of_each_bucket_stay(
+def test_extremes_of_each_bucket_are_retained(
     answer: tuple[list[FieldType], list[Cells]], most: int, data: st.DataObject
 ) -> None:
     kinds, series = answer
@@ -162,7 +162,7 @@ def test_a_long_series_is_held_in_bounded_memory(step: int) -> None:
     assert rows.data[0].values[[0, -1]].tolist() == times[[0, -1]].tolist()
 
 
-def test_short_series_and_tables_stay_as_they_are() -> None:
+def test_short_series_and_tables_are_unchanged() -> None:
     block = block_of([FieldType.INTEGER, FieldType.STRING], [[[n, n, "a"] for n in range(9)]] * 3)
     table = SeriesRows("", None, ("name",), (Column(FieldType.STRING, pa.array(["d"] * 90)),), time_column=None)
     thinner = SeriesDownsampler(9)

@@ -201,7 +201,7 @@ SERIES_LIMITS = st.sampled_from(("", "", "slimit 1", "slimit 2 soffset 1", "soff
     SERIES_LIMITS,
     st.sampled_from((1, 2, 5, 20)),
 )
-def test_paged_raw_points_equal_the_unpaged_answer(
+def test_paged_raw_points_match_unpaged_result(
     nodes: list[list[CountedRowsShard]],
     fields: str,
     source: str,
@@ -232,7 +232,7 @@ def test_paged_raw_points_equal_the_unpaged_answer(
     st.sampled_from(("limit 1", "limit 2 offset 1", "limit 5", "limit 30")),
     st.sampled_from((1, 4)),
 )
-def test_paged_buckets_equal_the_unpaged_answer(
+def test_paged_buckets_match_unpaged_result(
     nodes: list[list[CountedRowsShard]],
     call: str,
     source: str,
@@ -294,7 +294,7 @@ def test_a_last_value_reads_one_row_of_each_series() -> None:
     assert fetch_counted("select last(x) from m group by host", grid(20, 50), 1000)[1] == 20
 
 
-def test_small_answers_need_one_fetch() -> None:
+def test_small_results_need_one_fetch() -> None:
     for text in ("select * from m", "select x from m group by host limit 3", "select x from m where x > 3"):
         assert fetch_counted(text, grid(5, 20), 100)[0].fetches == 1
 
@@ -317,7 +317,7 @@ def test_gap_after_a_dense_range_is_crossed_in_few_steps() -> None:
     assert sum(map(len, found.rows.values())) == 41 and found.fetches < 200
 
 
-def test_slices_grow_where_few_rows_match() -> None:
+def test_slices_grow_when_few_rows_match() -> None:
     rows = [Row("m", (), time, (("x", time % 1000),)) for time in range(20_000)]
     found, _ = fetch_counted("select x from m where x = 7 limit 30", rows, 500)
     assert found.fetches < 12

@@ -91,7 +91,7 @@ def test_a_tag_that_was_a_field_matches_only_series_that_have_it(verb: str) -> N
 
 
 @pytest.mark.parametrize("condition", ["w = 10", "w::field = 'a'", "w = true"])
-def test_a_name_that_is_both_is_the_field_if_a_tag_cannot_be_meant(condition: str) -> None:
+def test_ambiguous_name_resolves_to_field_if_tag_is_impossible(condition: str) -> None:
     (found,) = plan(f"DELETE FROM net WHERE {condition}")
     assert found.condition.fields == ("w",)
 

@@ -97,7 +97,7 @@ series_lists = st.builds(
 
 @settings(deadline=None, max_examples=examples(40))
 @given(st.lists(series_lists, min_size=1, max_size=3), st.sampled_from(["", "x", "y", "zz"]), st.integers(0, 5))
-def test_answers_equal_those_computed_per_series(nodes: list[list[Series]], value: str, limit: int) -> None:
+def test_results_match_per_series_computation(nodes: list[list[Series]], value: str, limit: int) -> None:
     keys = [[one.key() for one in many] for many in nodes]
     chosen = {one for many in nodes for one in many if one.tag("a") == value}
     cut = slice(limit, limit + 7)
@@ -147,7 +147,7 @@ def grouped(statement: str, nodes: list[list[bytes]]) -> dict[tuple[str, ...], i
     st.lists(series_lists, min_size=1, max_size=3),
     st.sampled_from(["", "where a = 'x'", "where a = b", "where a != b"]),
 )
-def test_grouped_counts_equal_those_computed_per_series(nodes: list[list[Series]], where: str) -> None:
+def test_grouped_counts_match_per_series_computation(nodes: list[list[Series]], where: str) -> None:
     keys = [[one.key() for one in many] for many in nodes]
     holds = {
         "": lambda one: True,
@@ -173,7 +173,7 @@ def test_grouped_counts_equal_those_computed_per_series(nodes: list[list[Series]
 
 @settings(deadline=None, max_examples=examples(30))
 @given(st.lists(series_lists, min_size=1, max_size=3))
-def test_answers_contain_every_series_once(nodes: list[list[Series]]) -> None:
+def test_results_contain_every_series_once(nodes: list[list[Series]]) -> None:
     keys = [[one.key() for one in many] for many in nodes]
     everything = {one for many in nodes for one in many}
     assert rows("show series", keys).get("", []) == sorted((one.key().decode(),) for one in everything)
@@ -196,7 +196,7 @@ def test_limit_reduces_partial_results() -> None:
 
 
 @pytest.mark.parametrize("statement", ["show series", "show series exact cardinality", "show tag values with key = h"])
-def test_cancelled_statements_end(statement: str) -> None:
+def test_cancelled_statements_raise_query_cancelled(statement: str) -> None:
     shard = IndexedShard([b"m,h=1"])
     with pytest.raises(QueryCancelled):
         show_partial(parse_one(statement), [shard], 0, lambda: True)
@@ -204,7 +204,7 @@ def test_cancelled_statements_end(statement: str) -> None:
 
 @settings(max_examples=examples(100))
 @given(st.binary(max_size=60))
-def test_foreign_bytes_are_refused(data: bytes) -> None:
+def test_arbitrary_bytes_raise_only_corrupt_data(data: bytes) -> None:
     for found in (NameListing(), SeriesListing()):
         try:
             found.merge(data)
@@ -216,7 +216,7 @@ def test_foreign_bytes_are_refused(data: bytes) -> None:
 
 @settings(deadline=None, max_examples=examples(200))
 @given(st.integers(0, 10**6), st.integers(0, 255), st.booleans())
-def test_changed_bytes_are_refused_or_answered(at: int, byte: int, series: bool) -> None:
+def test_mutated_partial_result_is_rejected_or_decoded(at: int, byte: int, series: bool) -> None:
     statement = parse_one("show series exact cardinality" if series else "show series")
     shard = IndexedShard([b"m,h=%d" % number for number in range(4_200)])
     part = bytearray(show_partial(statement, [shard], 0, lambda: False).encode())
@@ -229,7 +229,7 @@ def test_changed_bytes_are_refused_or_answered(at: int, byte: int, series: bool)
 
 
 @pytest.mark.parametrize("codes", [[0, 2], [0], [0, -2]])
-def test_codes_that_do_not_fit_their_values_are_refused(codes: list[int]) -> None:
+def test_inconsistent_tag_codes_are_rejected(codes: list[int]) -> None:
     sink = pa.BufferOutputStream()
     batch = pa.record_batch({"v": pa.array(codes, pa.int32())})
     with pa.ipc.new_stream(sink, batch.schema) as out:
@@ -239,7 +239,7 @@ def test_codes_that_do_not_fit_their_values_are_refused(codes: list[int]) -> Non
         SeriesListing().merge(part)
 
 
-def test_many_series_without_a_tag_are_refused() -> None:
+def test_multiple_series_without_tags_are_rejected() -> None:
     with pytest.raises(CorruptData, match="without any tag"):
         SeriesListing().merge(msgspec.msgpack.encode({"m": (2, {})}))
 

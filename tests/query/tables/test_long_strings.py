@@ -34,7 +34,7 @@ def test_long_strings_are_concatenated_as_dictionaries(monkeypatch: pytest.Monke
     "error",
     [pa.ArrowInvalid("offset overflow while concatenating arrays"), pa.ArrowCapacityError("more than 2147483646")],
 )
-def test_error_for_too_much_text_names_the_limit(error: Exception) -> None:
+def test_string_overflow_error_reports_limit(error: Exception) -> None:
     def fail() -> None:
         raise error
 
