@@ -12,6 +12,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.live.preloaded import run_module
 from tests.reference.servers import influxd as reference
 from tests.reference.servers.influxd import Influxd
 
@@ -60,6 +61,9 @@ def dsdb(shell_environment: dict[str, str], tmp_path: Path) -> Run:
     def run(
         *words: object, stdin: str = "", environ: Mapping[str, str] | None = None
     ) -> subprocess.CompletedProcess[str]:
+        if words[:1] in (("import",), ("export",)) and not stdin and not environ:
+            # Loading Arrow takes longer than most imports and exports in these tests.
+            return run_module("tests.cli.preloaded_cli", [*map(str, words)], shell_environment, tmp_path, RUN_TIMEOUT_S)
         command: Sequence[str] = [sys.executable, "-m", "dsdb_cli.main", *map(str, words)]
         return subprocess.run(
             command,

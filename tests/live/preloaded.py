@@ -22,6 +22,7 @@ import signal
 import socket
 import subprocess
 import sys
+import tempfile
 import threading
 import time
 from dataclasses import dataclass
@@ -150,6 +151,22 @@ def start_module(
     return _fork(_preloaded_with(module, 0), [module, *arguments], os.environ, output.fileno(), error_output)
 
 
+def run_module(
+    module: str, arguments: Sequence[str], environ: Mapping[str, str], directory: Path, timeout_s: float
+) -> subprocess.CompletedProcess[str]:
+    """Run ``module.main()`` in a new process without standard input, and capture its output like ``subprocess.run``."""
+    with tempfile.TemporaryFile("w+") as output, tempfile.TemporaryFile("w+") as errors:
+        command = [module, *arguments]
+        process = _fork(_preloaded_with(module, 0), command, environ, output.fileno(), errors.fileno(), directory)
+        try:
+            code = process.wait(timeout_s)
+        finally:
+            process.kill()
+        output.seek(0)
+        errors.seek(0)
+        return subprocess.CompletedProcess(command, code, output.read(), errors.read())
+
+
 @contextlib.contextmanager
 def module_starter(
     module: str, environ: Mapping[str, str]
@@ -165,9 +182,16 @@ def module_starter(
 
 
 def _fork(
-    preloaded: _Preloaded, command: Sequence[str], environ: Mapping[str, str], output: int, errors: int
+    preloaded: _Preloaded,
+    command: Sequence[str],
+    environ: Mapping[str, str],
+    output: int,
+    errors: int,
+    directory: Path | None = None,
 ) -> ForkedProcess:
-    request = json.dumps({"command": command, "environ": dict(environ), "directory": str(Path.cwd())}).encode()
+    request = json.dumps(
+        {"command": command, "environ": dict(environ), "directory": str(directory or Path.cwd())}
+    ).encode()
     assert len(request) < _MAX_REQUEST_BYTES
     ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
     with theirs:
