@@ -130,6 +130,10 @@ class ClusterStatus:
         leader = next((meta for meta in state.meta_nodes if meta.tcp_addr == leader_addr), None)
         if node.is_member and (leader is None or not node.metadata.has_leader()):
             problems.append(self._checks.no_leader())
+        tolerated = {
+            "metadata": _set_votes(responses, rows.values(), node.peers.current),
+            **shards.failures_tolerated(),
+        }
         failed = leader is None or not node.metadata.has_leader() or bool(shards.unavailable)
         return {
             "cluster_id": node.cluster_id,
@@ -140,13 +144,11 @@ class ClusterStatus:
             "leader": None if leader is None else {"meta_id": leader.id, "tcp_addr": leader.tcp_addr},
             **_progress([response for response in responses if isinstance(response, StatusResponse)]),
             "nodes": sorted(rows.values(), key=lambda row: row["meta_id"] or row["data_id"] or row["query_id"]),
-            "losses_borne": {
-                "metadata": _set_votes(responses, rows.values(), node.peers.current),
-                **shards.failures_tolerated(),
-            },
+            "failures_tolerated": tolerated,
+            "losses_borne": tolerated,  # the name in 0.2.0
             "shards": _shard_summary(shards),
             "moves": _moves(state, rows.values()),
-            "handoff_bytes": sum(row["kept_bytes"] or 0 for row in rows.values()),
+            "handoff_bytes": sum(row["hint_bytes"] or 0 for row in rows.values()),
             "backup": None if (last := backups.last_backup(state, now_ns)) is None else last._asdict(),
         }
 
@@ -249,7 +251,8 @@ def _reachable_node_fields(response: StatusResponse, newest: int, *, is_self: bo
         "applied_index": response.applied_index,
         "lag": newest - response.applied_index,
         "message": "; ".join(response.problems),
-        "kept_bytes": response.kept_bytes,
+        "hint_bytes": response.kept_bytes,
+        "kept_bytes": response.kept_bytes,  # the name in 0.2.0
         "copied_bytes": response.copied_bytes,
         "encrypts": response.encrypts,
         # The node has just responded, even if the failure detector has not probed it yet.
@@ -305,7 +308,8 @@ def _row(tcp_addr: str) -> dict[str, Any]:
         "lag": None,
         "version": "",
         "last_contact_s": None,
-        "kept_bytes": None,
+        "hint_bytes": None,
+        "kept_bytes": None,  # the name in 0.2.0
         "copied_bytes": None,
         "waiting_bytes": None,
         "clock_ahead_s": None,

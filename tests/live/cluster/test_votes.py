@@ -31,7 +31,9 @@ def test_a_lost_voter_is_replaced_and_the_role_follows_the_setting(cluster: Clus
     cluster.wait_servers(4)
     three = {daemon.address for daemon in cluster.daemons[:3]}
     assert voters(fourth) == three
-    assert fourth.status()["losses_borne"]["metadata"] == 1
+    status = fourth.status()
+    assert status["failures_tolerated"]["metadata"] == status["losses_borne"]["metadata"] == 1
+    assert all(node["hint_bytes"] == node["kept_bytes"] for node in status["nodes"])
     fourth.rows("CREATE DATABASE d")
 
     lost = next(daemon for daemon in cluster.daemons[:3] if not daemon.is_leader())
