@@ -74,4 +74,21 @@ nav:
       - development/README.md
       - development/architecture.md
       - development/fault-campaign.md
-      - adr/README.md
+      - Decision records:
+          - adr/README.md
+          - adr/0001-one-listener-per-address.md
+          - adr/0002-pysyncobj-wrapped-and-pinned.md
+          - adr/0003-founding-rule.md
+          - adr/0004-signed-http-between-nodes.md
+          - adr/0005-series-hash-and-placement.md
+          - adr/0006-state-machine-snapshot-format.md
+          - adr/0007-automatic-policy-autogen.md
+          - adr/0008-cluster-secret.md
+          - adr/0009-copies-are-sets-of-versioned-values.md
+          - adr/0010-moves-are-metadata.md
+          - adr/0011-recovered-metadata.md
+          - adr/0012-certificates-from-the-secret.md
+          - adr/0013-parquet-segments.md
+          - adr/0014-wide-and-narrow-layouts.md
+          - adr/0015-duckdb-in-worker-processes.md
+          - adr/0016-native-extensions.md

@@ -112,7 +112,7 @@ groups:
           description: >-
             {{ $value | humanizePercentage }} of [hinted-handoff] max-size is used. Writes that do not fit are left to
             anti-entropy repair, which is slower. Bring {{ $labels.peer }} back online.
-          runbook: docs/concepts/replication.md#hints
+          runbook: docs/concepts/replication.md#hinted-handoff
 
       - alert: DSDBHintsExpire
         # If all hints are for paused nodes, the alert waits until they are about to expire.
@@ -130,7 +130,7 @@ groups:
           description: >-
             The oldest hint has reached {{ $value | humanizePercentage }} of [hinted-handoff] max-age, after which it is
             deleted. Bring the target node back online or replace it.
-          runbook: docs/concepts/replication.md#hints
+          runbook: docs/concepts/replication.md#hinted-handoff
 
       - alert: DSDBDiskFull
         expr: min by (job, instance) (dsdb_disk_free_bytes - dsdb_disk_reserve_bytes) < 0
