@@ -1,11 +1,11 @@
-"""Configuration of all tests: number of examples of property tests, and distribution of tests to workers.
+"""Shared test configuration: the number of property test examples, and the distribution of tests to workers.
 
-``--hypothesis-profile=quick``, as in ``make test``, tries a fifth of the examples of ``full``, the same every time, so
-that a run fails for what was changed; ``full`` tries others in every run, and is for the search.
+``--hypothesis-profile=quick``, used by ``make test``, runs a fifth as many examples as ``full`` and is deterministic,
+so a failure is caused by the change under test. ``full`` tries new examples in every run, to search for bugs.
 
-All workers must collect the same tests, so the name of a test must not depend on the time of day, as it would with a
-parameter that is a gzip body with a timestamp. Every second worker's clock is behind during collection, so that such a
-name fails every run with two workers, not one in a hundred. Hashes and random numbers differ between processes anyway.
+All workers must collect the same tests, so a test ID must not depend on the current time, as it would if a parameter
+were a gzip body with a timestamp. Every second worker's clock runs behind during collection, so such an ID fails every
+run with two workers instead of one run in a hundred. Hashes and random numbers already differ between processes.
 """
 
 from __future__ import annotations
@@ -19,11 +19,11 @@ from hypothesis import settings
 from xdist.remote import Producer
 from xdist.scheduler import LoadScopeScheduling
 
-# Tests start hundreds of daemons, and without compiled modules a start takes four times as long.
+# Tests start hundreds of daemons, and startup takes four times as long without cached bytecode.
 os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
 sys.dont_write_bytecode = False
 
-# A deadline for an example would depend on the load of the machine.
+# A per-example deadline would depend on the load on the host.
 settings.register_profile("full", max_examples=100, deadline=None)
 settings.register_profile("quick", max_examples=20, deadline=None, derandomize=True)
 settings.load_profile("full")
@@ -36,14 +36,15 @@ _TOGETHER = (
     "tests/packaging/",
     "tests/reference/",
 )
-"""Folders whose modules share a server, a browser, or a part of the machine that only one test can have.
+"""Directories whose modules share a server, a browser, or a host resource that only one test can use at a time.
 
-A folder within another one stands before it."""
+A subdirectory must be listed before its parent.
+"""
 
 _BEHIND_S = 3
 _behind_s = _BEHIND_S * (int(os.environ.get("PYTEST_XDIST_WORKER", "gw0").removeprefix("gw")) % 2)
 _time, _time_ns = time.time, time.time_ns
-if _behind_s:  # modules that bind these names during collection have the right time afterwards
+if _behind_s:  # modules that import these names during collection see the correct time afterwards
     time.time = lambda: _time() - _behind_s
     time.time_ns = lambda: _time_ns() - _behind_s * 1_000_000_000
 
@@ -56,7 +57,7 @@ def pytest_collection_finish() -> None:
 
 
 class _ByModule(LoadScopeScheduling):
-    """Gives a worker whole modules, in alphabetical order, and all of a folder in ``_TOGETHER``."""
+    """Assigns whole modules to workers in alphabetical order, and each ``_TOGETHER`` directory to one worker."""
 
     def _split_scope(self, nodeid: str) -> str:
         folder = next((folder for folder in _TOGETHER if nodeid.startswith(folder)), "")
@@ -65,6 +66,6 @@ class _ByModule(LoadScopeScheduling):
 
 @pytest.hookimpl(optionalhook=True)
 def pytest_xdist_make_scheduler(config: pytest.Config, log: Producer) -> _ByModule:
-    """Distribute tests so that fixtures of a module, which may be slow to set up, are made once."""
+    """Distribute tests so that module-scoped fixtures, which may be slow, are set up only once."""
     config.option.loadscopereorder = False
     return _ByModule(config, log)

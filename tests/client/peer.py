@@ -1,4 +1,4 @@
-"""A node that answers with prepared bytes."""
+"""A fake node that sends prepared responses."""
 
 from __future__ import annotations
 
@@ -15,10 +15,10 @@ CHUNKED = b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n"
 
 
 class Peer:
-    """Gives each request the next of ``answers``, and closes the connection after one that is empty or unfinished.
+    """Responds to each request with the next of ``answers``, and disconnects after an empty or incomplete one.
 
-    Without an answer it waits for the client to leave. ``requests`` are bodies, ``connections`` were accepted, and
-    ``left`` is set when a client closes its connection.
+    When no responses are left, it waits for the client to disconnect. ``requests`` holds the request bodies,
+    ``connections`` counts accepted connections, and ``left`` is set when a client closes its connection.
     """
 
     def __init__(self, *answers: bytes) -> None:
@@ -61,7 +61,7 @@ class Peer:
 
 @contextlib.contextmanager
 def peers(*answers: tuple[bytes, ...]) -> Iterator[list[Peer]]:
-    """A peer for each list of answers."""
+    """Start one peer for each sequence of responses."""
     made = [Peer(*its) for its in answers]
     try:
         yield made
@@ -71,10 +71,10 @@ def peers(*answers: tuple[bytes, ...]) -> Iterator[list[Peer]]:
 
 
 def whole(body: bytes, status: str = "200 OK") -> bytes:
-    """An answer of known size."""
+    """Return a response with a Content-Length header."""
     return f"HTTP/1.1 {status}\r\nContent-Length: {len(body)}\r\n\r\n".encode() + body
 
 
 def chunk(body: bytes) -> bytes:
-    """A part of an answer that begins with CHUNKED; an empty one ends it."""
+    """Return one chunk of a response that starts with CHUNKED; an empty chunk ends the response."""
     return b"%x\r\n%s\r\n" % (len(body), body)

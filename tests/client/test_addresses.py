@@ -1,4 +1,4 @@
-"""Addresses of nodes as people write them."""
+"""Parsing of node addresses as users type them."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What a terminal and a notebook show of rows."""
+"""Rendering of results in a terminal and in a notebook."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ HOUR = datetime.timedelta(hours=1)
 
 
 def curves(picture: str) -> dict[str, int]:
-    """The number of places of each curve in a picture."""
+    """Return the number of points in each line of a chart."""
     names = re.findall(r"<tspan[^>]*>([^<]*)</tspan>", picture)
     return dict(zip(names, (path.count("L") + 1 for path in re.findall(r'd="(M[^"]*h0)"', picture)), strict=True))
 

@@ -1,4 +1,4 @@
-"""The rows of a table come back from the daemon's own reader of line protocol."""
+"""Table rows round-trip through the client's encoder and the daemon's line protocol parser."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ VALUES = {
 
 @st.composite
 def tables(draw: st.DrawFn) -> tuple[pa.Table, list[str]]:
-    """A table with the column ``time``, and which other columns are tags."""
+    """Draw a table with a ``time`` column, and the names of its tag columns."""
     rows = draw(st.integers(1, 5))
 
     def column(kind: str) -> pa.Array:
@@ -49,12 +49,12 @@ def tables(draw: st.DrawFn) -> tuple[pa.Table, list[str]]:
 
 
 def is_plain(text: str) -> bool:
-    """Whether line protocol can have the text as a name or as the value of a tag."""
+    """Return True if line protocol can represent the string as a name or tag value."""
     return not set(text) & set("\r\n") and not text.endswith("\\") and not any(f"\\{mark}" in text for mark in " ,=")
 
 
 def expected(row: dict[str, Any], tags: list[str]) -> tuple[dict[str, str], dict[str, object]] | None:
-    """Tags and fields that are to be stored; None for a row that is refused."""
+    """Return the tags and fields that should be stored, or None if the row should be rejected."""
     keys = {name: row[name] for name in tags if row[name]}
     fields = {name: value for name, value in row.items() if name not in (*tags, "time") and value is not None}
     if not all(map(is_plain, keys.values())) or any(

@@ -1,4 +1,4 @@
-"""What the client does when a node is away, cannot serve, or breaks off: with prepared answers."""
+"""Client behaviour when a node is down, unavailable or disconnects, tested with prepared responses."""
 
 from __future__ import annotations
 

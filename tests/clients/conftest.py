@@ -1,4 +1,4 @@
-"""Fixtures for the tests with third-party clients: daemons with and without users."""
+"""Fixtures for third-party client tests: daemons with and without authentication."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ ROOT, PASSWORD = "root", "secret root"
 
 @pytest.fixture(scope="session")
 def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Daemon]:
-    """A daemon without users."""
+    """A daemon without authentication."""
     settings = {"http": ["log-enabled = false"]}
     daemon = Daemon(tmp_path_factory.mktemp("clients"), pgsql_port=free_port(), settings=settings).start()
     try:

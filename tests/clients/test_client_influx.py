@@ -1,4 +1,4 @@
-"""Tests with the shell `influx` of InfluxDB 1.6, from Debian."""
+"""Tests with Debian's `influx` shell from InfluxDB 1.6."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Tests with JavaScript libraries: for InfluxDB 1.x and 2.x, and OpenTelemetry; skipped where npm cannot get them."""
+"""Tests with the JavaScript libraries for InfluxDB 1.x, 2.x and OpenTelemetry; skipped if npm cannot install them."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ def library(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 def run(library: Path, script: str, *arguments: str) -> Any:
-    """What a script beside this file prints."""
+    """Run a script from this directory and return its parsed JSON output."""
     shutil.copy(Path(__file__).with_name(script), library)
     done = subprocess.run(
         ["node", script, *arguments], cwd=library, capture_output=True, text=True, timeout=60, check=False

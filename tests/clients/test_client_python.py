@@ -34,7 +34,7 @@ def client_of(daemon: Daemon, **options: Any) -> InfluxDBClient:
 
 @pytest.fixture(params=["json", "msgpack"])
 def client(request: pytest.FixtureRequest, server: Daemon) -> Iterator[InfluxDBClient]:
-    """A client for each answer format; without the header the library requests MessagePack."""
+    """A client for each response format; without an Accept header, the library requests MessagePack."""
     headers = {"Accept": "application/json"} if request.param == "json" else None
     client = client_of(server, headers=headers)
     client.create_database("py")

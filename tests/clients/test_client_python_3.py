@@ -1,4 +1,4 @@
-"""Tests with the Python library for InfluxDB 3, which writes to DSDB; its queries need SQL over gRPC."""
+"""Write tests with the Python library for InfluxDB 3. Its queries are not tested, because they need SQL over gRPC."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Tests with the Ruby library for InfluxDB 1.x, which fluentd uses, too; from Debian."""
+"""Tests with Debian's Ruby library for InfluxDB 1.x, which fluentd also uses."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Tests with clients of PostgreSQL: each connects, lists the tables and runs the query of a chart."""
+"""Tests with PostgreSQL clients: each connects, lists the tables and runs a chart query."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ START = datetime(2026, 1, 1, tzinfo=UTC)
 COLUMNS = {"time": "timestamptz", "host": "text", "up": "bool", "v": "float8"}
 CHART = "SELECT date_trunc('minute', time), host, avg(v) FROM cpu WHERE time >= {} GROUP BY 1, 2 ORDER BY 1, 2"
 ROWS = [(START.replace(minute=minute), f"h{host}", 60 * minute + 30 + host) for minute in (1, 2) for host in (0, 1)]
-"""Of the chart from the first minute on; each host has a value every two seconds."""
+"""The expected chart rows, starting at minute 1; each host has a value every two seconds."""
 
 
 @pytest.fixture(scope="module")
@@ -52,7 +52,7 @@ def test_psql(address: str) -> None:
     assert psql("\\dt") == "public|cpu|table|dsdb\n"
     assert "host|text" in psql("\\d cpu")
     assert "sql|" in psql("\\l")
-    # What it asks for these is its own affair; it ends with an error where an answer is none.
+    # The catalog queries behind these commands are internal to psql, which exits with an error if one fails.
     rest = psql(*(f"\\{word}" for word in ("d+", "dn", "du", "df", "dT", "di", "dv", "dx", "dp", "db", "dC int4")))
     assert "public|dsdb" in rest
     assert psql("SET TimeZone = 'Asia/Tokyo'", CHART.format("'2026-01-01 00:01:00Z'") + " LIMIT 1") == (
@@ -82,7 +82,7 @@ def test_asyncpg(address: str, server: Daemon) -> None:
             rows = await pool.fetch(CHART.format("$1"), ROWS[0][0])
             async with pool.acquire() as connection, connection.transaction():
                 count = len([row async for row in connection.cursor("SELECT v FROM cpu", prefetch=50)])
-            # The library keeps prepared statements; one about all columns is prepared again when there is a new field.
+            # asyncpg caches prepared statements; a SELECT * statement is prepared again when a field is added.
             for field, value in (("first", 1), ("second", 2)):
                 server.write(f"later {field}={value} 1", db="sql")
                 assert (await pool.fetchrow("SELECT * FROM later"))[field] == value
@@ -131,7 +131,7 @@ def test_jdbc(address: str) -> None:
     if not shutil.which("javac") or not _JDBC.exists():
         pytest.skip("the Debian packages default-jdk-headless and libpostgresql-jdbc-java are not installed")
     program = str(Path(__file__).with_name("JdbcClient.java"))
-    # Only the first stage of the compiler of machine code: the program ends at once.
+    # Use only the first JIT compiler tier, because the program is short-lived.
     command = ["java", "-XX:TieredStopAtLevel=1", "-cp", str(_JDBC), program, f"jdbc:postgresql://{address}"]
     environ = {**os.environ, "TZ": "Europe/Berlin"}
     done = subprocess.run(

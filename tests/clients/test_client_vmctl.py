@@ -1,4 +1,4 @@
-"""Tests with vmctl of VictoriaMetrics, from Debian: it reads a whole database with the Go library for InfluxDB 1.x."""
+"""Tests with Debian's vmctl (VictoriaMetrics), which reads a whole database with the Go library for InfluxDB 1.x."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ NOW_S = 1_767_225_600
 
 @pytest.fixture
 def victoria(tmp_path: Path) -> Iterator[str]:
-    """The address of an empty VictoriaMetrics."""
+    """The address of an empty VictoriaMetrics server."""
     address = f"127.0.0.1:{free_port()}"
     command = ["victoria-metrics", f"-storageDataPath={tmp_path}/vm", f"-httpListenAddr={address}"]
     command += ["-retentionPeriod=100y", "-search.latencyOffset=0s"]
@@ -58,7 +58,7 @@ def test_a_database_is_copied_whole(server: Daemon, victoria: str) -> None:
     assert server.write("\n".join(lines), db="moving", precision="s").status == 204
     command = ["vmctl", "influx", "-s", "--vm-disable-progress-bar", "--influx-database", "moving"]
     command += ["--influx-addr", server.url("").rstrip("/"), "--vm-addr", f"http://{victoria}"]
-    # vmctl draws bars, for which it needs a terminal.
+    # vmctl needs a terminal for its progress bars.
     done = subprocess.run(
         ["script", "-qec", shlex.join(command), "/dev/null"], capture_output=True, text=True, timeout=60, check=False
     )

@@ -1,4 +1,4 @@
-"""Tests that known clients repeat a write after a temporary error, and drop the batch after a permanent one."""
+"""Tests that known clients retry a write after a temporary error, and drop the batch after a permanent one."""
 
 from __future__ import annotations
 
@@ -20,11 +20,11 @@ WORDS = [
     "user is required to write to database",
     '"u" user is not authorized to write to database "d"',
 ]
-"""Error texts of other nodes, which may be part of the answer to the client."""
+"""Error messages from other nodes, which may be included in the response to the client."""
 
 
 def failed(*reasons: errors.DSDBError, confirmed: int = 0) -> errors.DSDBError:
-    """The error of a write whose replicas failed for these reasons."""
+    """Return the error for a write whose replicas failed for the given reasons."""
     count = AckCount(owners=len(reasons) + confirmed, required=len(reasons) + confirmed)
     for _ in range(confirmed):
         count.confirm()

@@ -1,10 +1,10 @@
-"""Retry rules of known clients and agents: whether they repeat or drop a refused write, by its status and text.
+"""Retry rules of known clients and agents: whether they retry or drop a rejected write, by status and message.
 
-The rules are taken from the source of Telegraf 1.x (outputs influxdb and influxdb_v2), influxdb-java 2.x (batches with
-a retry buffer), the clients of InfluxDB 2.x (those for Python, Java, Go and C# use only the status, that for JavaScript
-also the text), Vector (sink influxdb), Home Assistant, influxdb-python and node-influx (a separate error for 5xx, by
-which programs decide). Missing, because their reaction does not depend on the answer: fluent-plugin-influxdb, which
-repeats every refused write, and write_http of collectd, which repeats none.
+The rules come from the source of Telegraf 1.x (outputs influxdb and influxdb_v2), influxdb-java 2.x (batches with a
+retry buffer), the InfluxDB 2.x clients (Python, Java, Go and C# use only the status; JavaScript also uses the message),
+Vector (sink influxdb), Home Assistant, influxdb-python and node-influx (these two raise a separate error for 5xx, which
+applications use to decide). Two clients are omitted because they ignore the response: fluent-plugin-influxdb retries
+every rejected write, and collectd's write_http never retries.
 """
 
 from __future__ import annotations
@@ -17,14 +17,14 @@ if TYPE_CHECKING:
 
 
 class Reaction(enum.Enum):
-    """Reaction of a client to a refused batch."""
+    """A client's reaction to a rejected batch."""
 
     REPEATS = "repeats"
     DROPS = "drops"
 
 
 def _telegraf(status: int, text: str) -> Reaction:
-    # It creates a missing database and repeats the write; with skip_database_creation it drops the batch.
+    # Telegraf creates a missing database and retries; with skip_database_creation it drops the batch.
     words = (
         "database not found",
         "retention policy not found",
@@ -37,7 +37,7 @@ def _telegraf(status: int, text: str) -> Reaction:
 
 
 def _telegraf_v2(status: int, _text: str) -> Reaction:
-    # After a 413 it sends the batch in two halves; after 401 and 403 it waits for a correct token.
+    # After a 413, Telegraf splits the batch in two; after 401 and 403 it waits for a valid token.
     return Reaction.REPEATS if status >= 500 or status in (401, 403, 413, 429) else Reaction.DROPS
 
 
@@ -57,7 +57,7 @@ def _influxdb_java(_status: int, text: str) -> Reaction:
 
 
 def _influxdb_js(status: int, text: str) -> Reaction:
-    # It takes a write with this text for stored.
+    # The client treats a write that fails with this message as stored.
     return Reaction.DROPS if status < 429 or "hinted handoff queue not empty" in text else Reaction.REPEATS
 
 
@@ -94,9 +94,9 @@ REPEATS_PERMANENT_ERRORS = {
     "Telegraf, influxdb_v2": frozenset((401, 403, 413)),
     "Home Assistant": frozenset((401, 403, 404, 413)),
 }
-"""Statuses after which these clients may repeat even a permanently refused write, some of them without end."""
+"""Statuses after which these clients may retry even a permanently rejected write, in some cases indefinitely."""
 
 
 def clients_that(reaction: Reaction, status: int, text: str) -> set[str]:
-    """Names of the clients with this reaction to an answer."""
+    """Return the names of the clients that have the given reaction to a response."""
     return {name for name, rule in RULES.items() if rule(status, text) is reaction}

@@ -1,4 +1,4 @@
-"""Drives a real Chromium through its DevTools protocol, as a person uses a page: clicks, keys, a look at the screen."""
+"""Drives a real Chromium through the DevTools protocol, as a user would: clicks, key presses and visible text."""
 
 from __future__ import annotations
 
@@ -40,17 +40,17 @@ _FLAGS = (
 )
 _TIMEOUT_S = 60.0
 _LEFT = ("navigated or closed", "context was destroyed", "Cannot find context")
-"""What Chromium says to a command when the tab goes to another page meanwhile."""
+"""Chromium's error messages for a command that is interrupted by navigation."""
 _KEYS = {"Enter": 13, "Escape": 27, "Tab": 9, "ArrowUp": 38, "ArrowDown": 40, "ArrowLeft": 37, "ArrowRight": 39}
 _MODIFIERS = {"Alt": 1, "Control": 2, "Shift": 8}
 
 
 class PageLeft(AssertionError):
-    """The tab went to another page before a command had ended."""
+    """The tab navigated to another page before a command finished."""
 
 
 class Browser:
-    """A Chromium process with an empty profile. ``new_page`` opens tabs that know nothing of each other."""
+    """A Chromium process with an empty profile. ``new_page`` opens tabs that are isolated from each other."""
 
     def __init__(self) -> None:
         assert PROGRAM is not None, "there is no chromium"
@@ -68,7 +68,7 @@ class Browser:
         self.run(self._connect())
 
     def run(self, work: Coroutine[Any, Any, Any]) -> Any:
-        """Wait for a coroutine that the browser's thread carries out."""
+        """Run a coroutine on the browser's thread and return its result."""
         return asyncio.run_coroutine_threadsafe(work, self._loop).result(_TIMEOUT_S + 5)
 
     async def _connect(self) -> None:
@@ -82,7 +82,7 @@ class Browser:
         self._reader = asyncio.create_task(self._read())
 
     async def _disconnect(self) -> None:
-        await self._reader  # ends with the process
+        await self._reader  # finishes when the process exits
         await self._socket.close()
         await self._session.close()
 
@@ -97,7 +97,7 @@ class Browser:
                 self._events[event["sessionId"]](event["method"], event["params"])
 
     async def call(self, method: str, session: str | None = None, **params: Any) -> Any:
-        """Send a command of the DevTools protocol, and return its result."""
+        """Send a DevTools protocol command and return its result."""
         self._last += 1
         number = self._last
         answer = self._answers[number] = self._loop.create_future()
@@ -111,15 +111,15 @@ class Browser:
         return event["result"]
 
     def new_page(self, width: int = 1280, height: int = 800) -> Page:
-        """Open a tab with cookies and storage of its own."""
+        """Open a tab with separate cookies and storage."""
         return Page(self, width, height)
 
     def listen(self, session: str, on_event: Callable[[str, dict[str, Any]], None]) -> None:
-        """Hand the events of a tab to ``on_event``."""
+        """Pass a tab's events to ``on_event``."""
         self._events[session] = on_event
 
     def close(self) -> None:
-        """End the process and remove its profile."""
+        """Kill the process and remove its profile."""
         self._process.kill()
         self._process.wait()
         self.run(self._disconnect())
@@ -130,9 +130,9 @@ class Browser:
 
 
 class Page:
-    """A tab. ``problems`` are exceptions, errors on its console, and violations of the content security policy.
+    """A browser tab. ``problems`` collects exceptions, console errors and content security policy violations.
 
-    Requests that are refused or not answered are none: the page has to tell the person, which tests look for.
+    Failed network requests are not collected: the web UI must report them to the user, and tests check that it does.
     """
 
     def __init__(self, browser: Browser, width: int, height: int) -> None:
@@ -144,7 +144,7 @@ class Page:
         browser.listen(self._session, self._on_event)
         for domain in ("Page", "Runtime", "Log"):
             self.command(f"{domain}.enable")
-        # A page that is not in front repeats nothing, and a new tab may come to the front late.
+        # The web UI does not poll in a background tab, and a new tab may get the focus late.
         self.command("Emulation.setFocusEmulationEnabled", enabled=True)
         self.resize(width, height)
 
@@ -152,7 +152,7 @@ class Page:
         return self._browser.run(self._browser.call(method, **params))
 
     def command(self, method: str, **params: Any) -> Any:
-        """Send a command of the DevTools protocol for this tab."""
+        """Send a DevTools protocol command to this tab."""
         return self._browser.run(self._browser.call(method, self._session, **params))
 
     def _on_event(self, method: str, params: dict[str, Any]) -> None:
@@ -167,7 +167,7 @@ class Page:
             self.problems.append(" ".join(str(one.get("value", one)) for one in params["args"]))
 
     def resize(self, width: int, height: int, *, dark: bool = False) -> None:
-        """Change the size of the window, in pixels, and the colours that the person prefers."""
+        """Set the window size in pixels and the preferred colour scheme."""
         self.command(
             "Emulation.setDeviceMetricsOverride", width=width, height=height, deviceScaleFactor=1, mobile=width < 600
         )
@@ -175,12 +175,12 @@ class Page:
         self.command("Emulation.setEmulatedMedia", features=[scheme])
 
     def open(self, url: str) -> None:
-        """Go to an address, and wait for the page to load."""
+        """Navigate to a URL and wait for the page to load."""
         self.command("Page.navigate", url=url)
         self.until("document.readyState === 'complete'", f"{url} is loaded")
 
     def js(self, expression: str) -> Any:
-        """The value of an expression; of a promise, the value it ends with."""
+        """Evaluate an expression and return its value, awaiting it if it is a promise."""
         answer = self.command("Runtime.evaluate", expression=expression, awaitPromise=True, returnByValue=True)
         assert "exceptionDetails" not in answer, answer["exceptionDetails"]
         return answer["result"].get("value")
@@ -200,11 +200,11 @@ class Page:
             time.sleep(0.02)
 
     def text(self) -> str:
-        """What a person can read."""
+        """Return the visible text of the page."""
         return str(self.js("document.body.innerText"))
 
     def wait_text(self, text: str) -> None:
-        """Wait until a text can be read."""
+        """Wait until ``text`` is visible."""
         self.until(f"document.body.innerText.includes({json.dumps(text)})", f'"{text}" can be read')
 
     def _place(self, selector: str) -> tuple[float, float]:
@@ -218,7 +218,7 @@ class Page:
         return x, y
 
     def click(self, selector: str) -> None:
-        """Click in the middle of an element, as soon as it can be seen."""
+        """Click the centre of an element as soon as it is visible."""
         x, y = self._place(selector)
         for kind in ("mousePressed", "mouseReleased"):
             self.mouse(kind, x, y)
@@ -234,7 +234,7 @@ class Page:
         self.click("[data-found]")
 
     def choose(self, selector: str, value: str) -> None:
-        """Choose a value of a list."""
+        """Select a value in a drop-down list."""
         found = f"document.querySelector({json.dumps(selector)})"
         self.until(found, f"{selector} is there")
         self.js(f"{found}.value = {json.dumps(value)}; {found}.dispatchEvent(new Event('change'))")
@@ -245,11 +245,11 @@ class Page:
         self.command("Input.dispatchMouseEvent", type=kind, x=x, y=y, button="left", clickCount=pressed, buttons=1)
 
     def write(self, text: str) -> None:
-        """Type a text into the element that has the focus."""
+        """Type ``text`` into the focused element."""
         self.command("Input.insertText", text=text)
 
     def press(self, keys: str) -> None:
-        """Press a key, alone or with others: ``Enter``, ``Control+Enter``, ``/``."""
+        """Press a key or key combination, such as ``Enter``, ``Control+Enter`` or ``/``."""
         *held, key = keys.split("+") if len(keys) > 1 else [keys]
         modifiers = sum(_MODIFIERS[one] for one in held)
         code = _KEYS.get(key, ord(key.upper()) if len(key) == 1 else 0)
@@ -259,10 +259,10 @@ class Page:
         self.command("Input.dispatchKeyEvent", type="keyUp", **options)
 
     def picture(self, form: str = "png") -> bytes:
-        """A screenshot as ``png`` or ``webp``."""
+        """Return a screenshot in ``png`` or ``webp`` format."""
         quality = {} if form == "png" else {"quality": 80}
         return base64.b64decode(self.command("Page.captureScreenshot", format=form, **quality)["data"])
 
     def close(self) -> None:
-        """Close the tab, and forget what it stored."""
+        """Close the tab and discard its cookies and storage."""
         self._of_browser("Target.disposeBrowserContext", browserContextId=self._context)

@@ -1,4 +1,4 @@
-"""A service with buckets on this machine, for tests of what is stored there."""
+"""A local mock S3 service for tests that use object storage."""
 
 from __future__ import annotations
 
@@ -25,13 +25,13 @@ ENVIRONMENT = {
     "AWS_CONFIG_FILE": "/dev/null",
     "AWS_SHARED_CREDENTIALS_FILE": "/dev/null",
 }
-"""So that the library asks nobody but this service."""
+"""Environment variables that keep the S3 library from contacting anything but the mock service."""
 _STARTED = re.compile(r"Running on http://(127\.0\.0\.1:\d+)")
 
 
 @contextlib.contextmanager
 def bucket_service() -> Iterator[str]:
-    """Start the service with an empty bucket ``backups``; yields the options that an address needs to reach it."""
+    """Start the service with an empty ``backups`` bucket, and yield the URL query string needed to reach it."""
     pytest.importorskip("moto.server")
     words = [sys.executable, "-m", "moto.server", "-H", "127.0.0.1", "-p", "0"]
     with tempfile.TemporaryDirectory() as directory, pytest.MonkeyPatch.context() as patch:

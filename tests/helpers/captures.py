@@ -1,4 +1,4 @@
-"""Recorded packets and bodies, which stand in the repository as text."""
+"""Recorded packets and request bodies, stored in the repository as base64."""
 
 from __future__ import annotations
 
@@ -7,5 +7,5 @@ from pathlib import Path
 
 
 def read_capture(path: Path) -> bytes:
-    """What was recorded in a ``.b64`` file."""
+    """Return the decoded contents of a ``.b64`` file."""
     return base64.b64decode(path.read_text())

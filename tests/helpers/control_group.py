@@ -38,7 +38,7 @@ class ControlGroup:
 
     @property
     def prefix(self) -> list[str]:
-        """The words to put before a command, so that it runs in this cgroup."""
+        """The command prefix that runs a command in this cgroup."""
         return ["sh", "-c", 'echo $$ > "$0" && exec "$@"', str(self.path / "cgroup.procs")]
 
     def anonymous_bytes(self) -> int:

@@ -1,4 +1,4 @@
-"""Number of examples of a property test by the chosen profile (tests/conftest.py), which a plain number ignores."""
+"""Scales the number of property test examples to the active Hypothesis profile (see tests/conftest.py)."""
 
 from __future__ import annotations
 
@@ -6,5 +6,5 @@ from hypothesis import settings
 
 
 def examples(full: int) -> int:
-    """``full`` examples in the profile ``full``, proportionally fewer in the others, at least one."""
+    """Return ``full`` in the ``full`` profile, and proportionally fewer (at least one) in other profiles."""
     return max(1, full * settings.default.max_examples // 100)

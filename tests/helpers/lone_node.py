@@ -25,11 +25,11 @@ from dsdbd.system.tls.link_security import LinkSecurity
 
 CLUSTER, UUID = "c" * 32, "1" * 32
 END_NS = 10_000
-"""End of the only shard group."""
+"""The end time of the only shard group."""
 
 
 def state_of(*shards: Shard, index: int = 1, data_nodes: tuple[DataNode, ...] = ()) -> MetaState:
-    """Make metadata with these shards in database ``d``, policy ``p``, and these nodes beside data node 1."""
+    """Build metadata with these shards in ``d.p``, and with ``data_nodes`` in addition to data node 1."""
     group = ShardGroup(1, 0, END_NS, shards)
     policy = RetentionPolicy("p", 0, END_NS, 3, (group,))
     return MetaState(
@@ -41,7 +41,10 @@ def state_of(*shards: Shard, index: int = 1, data_nodes: tuple[DataNode, ...] = 
 
 
 def lone_node(directory: Path, state: MetaState, **handoff: Any) -> LocalNode:
-    """Make data node 1 without services; ``handoff``: settings of hinted handoff. Needs a running event loop."""
+    """Create data node 1 without services. Needs a running event loop.
+
+    ``handoff`` overrides hinted handoff settings.
+    """
     config = load_config(None, {}, base=str(directory))
     config = replace(config, hinted_handoff=replace(config.hinted_handoff, **handoff))
     clock = SystemClock()
@@ -63,7 +66,7 @@ def lone_node(directory: Path, state: MetaState, **handoff: Any) -> LocalNode:
 
 
 def services_of(node: LocalNode, store: Store | None = None) -> Services:
-    """Make the node's services as the daemon does, with an open store."""
+    """Create the node's services as the daemon does, with an open store."""
     services = create_services(node, DiskMarks(node.config, frozenset()))
     services.storage.opened = store
     return services

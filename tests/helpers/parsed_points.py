@@ -1,4 +1,4 @@
-"""What a decoder of another protocol made of its input, as text."""
+"""Formats the output of input protocol decoders as line protocol."""
 
 from __future__ import annotations
 
@@ -7,5 +7,5 @@ from dsdbd.model.line_protocol.writer import format_lines
 
 
 def lines_of(parsed: Parsed) -> list[str]:
-    """The points as sorted lines of line protocol."""
+    """Return the points as sorted lines of line protocol."""
     return sorted(line.rstrip("\n") for part in parsed.points for line in format_lines(part, 0, len(part)).to_pylist())

@@ -1,4 +1,4 @@
-"""Samples made of rows, and the rows of tables, for tests of what handles samples."""
+"""Conversions from rows to samples and from tables to rows, for tests of code that handles samples."""
 
 from __future__ import annotations
 
@@ -14,12 +14,12 @@ from dsdbd.model.field_type import FieldType
 from dsdbd.model.samples import SampledField, Samples
 
 SeriesRow = tuple[bytes, int, dict[str, Any]]
-"""Series key, time, values."""
+"""A series key, a timestamp and field values."""
 TYPES = {float: FieldType.FLOAT, int: FieldType.INTEGER, str: FieldType.STRING, bool: FieldType.BOOLEAN}
 
 
 def samples_of_rows(rows: Iterable[SeriesRow]) -> Samples:
-    """Each value of each row as a sample."""
+    """Return one sample for each value in each row."""
     keys: dict[bytes, int] = {}
     fields: dict[SampledField, int] = {}
     texts: list[str] = []
@@ -48,7 +48,7 @@ def samples_of_rows(rows: Iterable[SeriesRow]) -> Samples:
 
 
 def rows_of(tables: Iterable[Points]) -> list[SeriesRow]:
-    """Series, time and values of each point, by series and time; those of equal ones in their order."""
+    """Return each point's series, timestamp and values, stably sorted by series and timestamp."""
     found = []
     for points in tables:
         columns = {key: column.to_arrow().to_pylist() for key, column in points.fields.items()}

@@ -1,4 +1,4 @@
-"""Clients at the node-to-node address learn the address of the API."""
+"""Clients that connect to the node-to-node address are given the address of the API."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Privileges of every kind of statement."""
+"""The privileges required by each statement type."""
 
 from __future__ import annotations
 
@@ -91,7 +91,7 @@ def allowed(user: str | None, text: str) -> bool:
 @pytest.mark.parametrize(("names", "text"), [(names, text) for names, texts in ALLOWED.items() for text in texts])
 def test_privileges(names: str, text: str) -> None:
     assert " ".join(name for name in USERS if allowed(name, text)) == (names or "admin")
-    # Until the first administrator exists nobody does anything but make him.
+    # Until the first administrator exists, the only allowed statement is the one that creates an administrator.
     assert allowed(None, text) is (not names)
 
 

@@ -1,4 +1,4 @@
-"""Changes that a browser sends for a page of another site."""
+"""Protection against cross-site browser requests that modify data."""
 
 from __future__ import annotations
 

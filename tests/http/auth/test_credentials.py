@@ -1,4 +1,4 @@
-"""Credentials of a request: user and password, or a token."""
+"""Request credentials: a user name and password, or a token."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Results of password checks are cached, and guesses delay no other client."""
+"""Password check results are cached, and password guessing does not delay other clients."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ def test_a_password_is_hashed_once(monkeypatch: pytest.MonkeyPatch) -> None:
             assert not await logins.check(wrong, stored)
             assert not await logins.check(UserPassword("nobody", "right"), None)
         assert len(calls) == 3
-        # Another hash is another password, or another user of the same name.
+        # A different hash means a changed password, or a new user with the same name.
         assert logins.known(right, hash_password("right")) is None
         assert logins.known(right, None) is None
 
@@ -51,7 +51,7 @@ def test_guesses_delay_no_other_client(monkeypatch: pytest.MonkeyPatch) -> None:
             for n in range(50)
         ]
         await asyncio.sleep(0)
-        # Another address, and from the same one another user: a proxy may stand in front of both.
+        # Try another address, then another user at the same address, as happens behind a proxy.
         assert await logins.check(UserPassword("ann", "right"), "right", "192.0.2.2")
         assert await logins.check(UserPassword("ben", "right"), "right", "192.0.2.1")
         assert sum(not guess.done() for guess in guesses) > 0

@@ -27,7 +27,7 @@ TABLE = {
     "ALTER RETENTION POLICY autogen ON d DURATION 1h": "admin",
     "DROP DATABASE d": "admin",
     "DROP SHARD 1": "admin",
-    "KILL QUERY 1": "nobody reader writer owner admin",  # their own
+    "KILL QUERY 1": "nobody reader writer owner admin",  # only their own queries
     "SHOW SUBSCRIPTIONS": "admin",
     "SHOW STATS": "admin",
     "SHOW USERS": "admin",
@@ -58,5 +58,5 @@ def test_who_may_run_a_statement(machine: Machine, text: str) -> None:
     (statement,) = parse(text)
     allowed = [role for role in ROLES if not why_forbidden(machine.state, role, statement, "d")]
     assert " ".join(allowed) == TABLE[text]
-    # Without an administrator nothing runs but the statement that makes one.
+    # Until an administrator exists, the only allowed statement is the one that creates an administrator.
     assert why_forbidden(machine.state, None, statement, "d")

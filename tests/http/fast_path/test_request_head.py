@@ -1,4 +1,4 @@
-"""Heads of ordinary requests, and the end of their bodies."""
+"""Fast path parsing of request headers and body lengths."""
 
 from __future__ import annotations
 

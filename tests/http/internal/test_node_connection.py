@@ -1,4 +1,4 @@
-"""Writes and probes of other nodes: answered without aiohttp where their head proves the sender, else left to it."""
+"""Writes and probes from other nodes bypass aiohttp if their headers authenticate the sender."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ PATH = "/internal/shards/7?index=1"
 
 
 class Ordinary(asyncio.Protocol):
-    """Stands for the ordinary server: answers whatever it gets with its number of bytes."""
+    """A stand-in for the aiohttp server that responds to any input with the body ``ordinary``."""
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self.transport = transport
@@ -98,7 +98,7 @@ def test_another_body_than_the_signed_one_is_refused(tmp_path: Path) -> None:
             head = "\r\n".join([*lines, "Content-Length: 3", "", ""]).encode()
             reader, writer = await asyncio.open_connection(host, int(port))
             for body, status in ((b"abd", SecretRejected.http_status), (b"abc", 200)):
-                # In pieces, and with the next request behind it.
+                # Send the request in two fragments, and reuse the connection for the next request.
                 writer.write(head + body[:1])
                 await writer.drain()
                 await asyncio.sleep(0.01)

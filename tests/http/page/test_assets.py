@@ -1,4 +1,4 @@
-"""The files of the page as they are sent."""
+"""The static assets of the web UI."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Lines of the access log."""
+"""Access log lines."""
 
 from __future__ import annotations
 

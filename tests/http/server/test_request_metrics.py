@@ -1,4 +1,4 @@
-"""Tests of the metrics of HTTP requests."""
+"""Tests of HTTP request metrics."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The words in the parameters of a request."""
+"""Normalization and validation of request parameters."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Requests are counted under the names of InfluxDB 1.x, and by sender."""
+"""Requests are counted under the InfluxDB 1.x statistic names, and by sender."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Silent connections are closed when there are too many."""
+"""Idle connections are closed when there are too many."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Which services answer where their addresses overlap."""
+"""Which services are reachable when their bind addresses overlap."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Runs `dsdb backup` and `dsdb restore` in the process of the test."""
+"""Runs `dsdb backup` and `dsdb restore` in the test process."""
 
 from __future__ import annotations
 
@@ -15,14 +15,14 @@ if TYPE_CHECKING:
 
 @dataclass
 class Run:
-    """What a run of the program gave."""
+    """The exit code and output of a command."""
 
     code: int
     output: str
 
 
 def run(*words: str | Path) -> Run:
-    """Run ``dsdb backup`` or ``dsdb restore``, in this process: starting another one takes longer than most backups."""
+    """Run ``dsdb backup`` or ``dsdb restore`` in-process; starting a process takes longer than most backups."""
     output = io.StringIO()
     with contextlib.redirect_stderr(output), contextlib.redirect_stdout(output):
         code = program.run([str(word) for word in words], {})

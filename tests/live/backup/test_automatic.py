@@ -1,4 +1,4 @@
-"""A cluster takes its backups by itself."""
+"""Automatic backups."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ ADMIN = {"u": "root", "p": "secret"}
 
 
 def test_it_takes_them_names_what_prevents_them_and_goes_on(cluster: Cluster, tmp_path: Path) -> None:
-    """Clients must log in here, the backup need not."""
+    """Automatic backups need no credentials, even though authentication is enabled."""
     path = tmp_path / "disk" / "backups"
     wanted = [f'destination = "{path}"', 'quick-interval = "1s"']
     node = cluster.add(settings={"http": ["auth-enabled = true"], "backup": wanted}).start()

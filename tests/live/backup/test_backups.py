@@ -50,7 +50,7 @@ def answers(node: Daemon, database: str = "telegraf") -> dict[str, Any]:
 
 
 def lines(first_hour: int, hours: int, note: str = "a") -> str:
-    """Ten minutes apart, of three hosts, all types; over several shard groups."""
+    """Return points of all field types for three hosts, ten minutes apart, spanning several shard groups."""
     made = []
     for minute in range(0, hours * 60, 10):
         time_ns = (START_S + first_hour * HOUR_S + minute * 60) * 10**9
@@ -73,7 +73,7 @@ def must_query(node: Daemon, statement: str, **parameters: str) -> None:
 
 @dataclass
 class Source:
-    """The cluster that was backed up twice into ``path``; ``first`` and ``second`` are what it answered then."""
+    """A cluster that was backed up twice to ``path``; ``first`` and ``second`` are its query results at each backup."""
 
     cluster: Cluster
     path: Path
@@ -98,7 +98,7 @@ def source(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Source]:
         must_query(node, "CREATE USER reader WITH PASSWORD 'x'")
         must_query(node, "GRANT READ ON telegraf TO reader")
         must_write(node, lines(0, 8))
-        # Points that were overwritten, in part and later, and others that were deleted.
+        # Partially overwrite some points, and delete others.
         must_write(node, f'cpu,host=one idle=-1 {START_S * 10**9}\ncpu,host=two label="b" {START_S * 10**9}')
         must_query(node, "DELETE FROM cpu WHERE host = 'three'", db="telegraf")
         must_write(node, f"cpu,host=three idle=33 {START_S * 10**9 + 5}")
@@ -203,7 +203,7 @@ def test_everything_comes_back_on_a_single_node(source: Source, single: Daemon) 
     assert report.rstrip().endswith("restore complete")
     assert answers(single) == source.second
     assert ["telegraf", "READ"] in single.rows("SHOW GRANTS FOR reader")
-    # Again: nothing is made, nothing changes.
+    # A second restore creates and changes nothing.
     again = must_run("restore", "-host", single.address, source.path)
     assert "database telegraf already exists; restored points are added to its existing data" in again
     assert "created" not in again
@@ -263,7 +263,7 @@ def test_newer_points_and_deletions_hold(source: Source, single: Daemon) -> None
     assert done.code == 1
     assert re.search(r"[1-9]\d* of \d+ rows remain deleted", done.output), done.output
     assert single.rows("SELECT count(idle) FROM cpu WHERE host = 'one'", db="kept") == []
-    # A database that was dropped left nothing behind that could hide points.
+    # A dropped database leaves no tombstones that could hide restored points.
     must_query(single, "DROP DATABASE kept")
     must_run(*place)
     assert answers(single, "kept") == source.second
@@ -299,7 +299,7 @@ def test_a_damaged_file_is_named_before_anything_is_restored(source: Source, sin
     assert f"{damaged} is damaged" in done.output
     assert "nothing was restored" in done.output
     assert ["damaged"] not in single.rows("SHOW DATABASES")
-    # The next backup finds it, too, and copies the file anew.
+    # The next backup also detects the corruption, and copies the file again.
     report = must_run("backup", "-host", source.node.address, copy)
     assert "is damaged" in report
     must_run("restore", "-host", single.address, "-database", "telegraf", "-newdb", "mended", copy)
@@ -345,7 +345,7 @@ def test_files_of_before_a_time_are_left_out(source: Source, single: Daemon, tmp
     refused = run("restore", "-host", single.address, tmp_path / "since")
     assert refused.code == 1
     assert "holds no points in the selected scope" in refused.output
-    # Where the directory holds the earlier files, they are part of the new backup.
+    # If the directory already holds the earlier files, they become part of the new backup.
     must_run("backup", "-host", source.node.address, "-since", "2100-01-01T00:00:00Z", source.path)
     assert all(file["path"] for shard in manifest(source.path, 2)["shards"] for file in shard["files"])
     must_run("restore", "-host", single.address, "-database", "telegraf", "-newdb", "since", source.path)
@@ -398,7 +398,7 @@ def test_only_administrators_back_up_and_restore(source: Source, tmp_path: Path)
         assert not (tmp_path / "x").exists()
         must_run("restore", *host, "-username", "root", "-password", "secret", source.path)
         must_run("backup", *host, "-username", "root", "-password", "secret", tmp_path / "x")
-        # Users came back with the privileges they had.
+        # Users are restored with their privileges.
         text = "SELECT count(idle) FROM cpu"
         assert "error" not in node.query(text, db="telegraf", u="reader", p="x")["results"][0]
         assert "not authorized" in json.dumps(node.query("DROP SERIES FROM cpu", db="telegraf", u="reader", p="x"))
@@ -407,7 +407,7 @@ def test_only_administrators_back_up_and_restore(source: Source, tmp_path: Path)
 
 
 def interrupted(program_class: type[Backup] | type[Restore], words: list[str], at: str, do: Callable[[], None]) -> None:
-    """Run a backup or a restore, and do something at the first line of its report that begins with ``at``."""
+    """Run a backup or restore, and call ``do`` at the first report line that starts with ``at``."""
     options = parse_backup(words, {}) if program_class is Backup else parse_restore(words, {})
     done: list[str] = []
 
@@ -447,13 +447,13 @@ def test_a_backup_that_was_broken_off_leaves_nothing(source: Source, tmp_path: P
 
 
 def test_an_owner_that_lacks_points_and_one_that_dies(source: Source, tmp_path: Path) -> None:
-    """The backup holds all that was acknowledged, whichever owner it copies, and although that one dies on the way."""
+    """The backup holds all acknowledged points, whichever owner it copies, even if that owner fails during the copy."""
     first, second, asked = source.cluster.daemons
     must_query(asked, "CREATE DATABASE pair WITH REPLICATION 3")
     second.kill()
     text = "\n".join(f"m,host=h{n} v={n} {START_S * 10**9}" for n in range(50))
     assert asked.write(text, db="pair", consistency="quorum").status == 204
-    # What was kept for the node that was away is lost, so that only a comparison can bring it the points.
+    # Discard the hints for the node that was down, so that only anti-entropy repair can restore its points.
     for node in (first, asked):
         node.kill()
         shutil.rmtree(node.root / "hh")
@@ -466,11 +466,11 @@ def test_an_owner_that_lacks_points_and_one_that_dies(source: Source, tmp_path: 
     shards = manifest(tmp_path / "x", 0)["shards"]
     assert sum(file["rows"] for shard in shards for file in shard["files"]) == 50
     assert all(shard["clean"] for shard in shards)
-    # Two copies, one of them at the node that is gone: what there is, and a word about it.
+    # With one of two replicas down, the backup copies the other replica and warns.
     report = must_run("backup", "-host", asked.address, "-database", "telegraf", "-retention", "short", tmp_path / "y")
     assert "a majority of its owners is not reachable" in report
     assert {shard["clean"] for shard in manifest(tmp_path / "y", 0)["shards"]} == {True, False}
-    # One node of three is left: no majority of the meta nodes, and what it has is worth more than ever.
+    # With one of three nodes left there is no metadata quorum, but a backup must still be possible.
     second.kill()
     words = ["-host", asked.address, "-database", "pair", "-stale", str(tmp_path / "z")]
     report = must_run("backup", *words)

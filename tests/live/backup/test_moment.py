@@ -1,4 +1,4 @@
-"""A restore to a moment between two backups."""
+"""Point-in-time restore to a time between two backups."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ pytestmark = pytest.mark.slow
 
 
 def now() -> str:
-    time.sleep(0.005)  # versions are of the microsecond; what follows is newer
+    time.sleep(0.005)  # versions have microsecond resolution; later writes must be newer
     text = datetime.now(UTC).isoformat(timespec="microseconds").replace("+00:00", "Z")
     time.sleep(0.005)
     return text

@@ -1,4 +1,4 @@
-"""The Python client with a real node: rows go in as tables and come back as tables."""
+"""Tests of the Python client against a real node, writing and reading tables."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ LOGIN = {"u": "ann", "p": PASSWORD}
 
 @pytest.fixture(scope="module")
 def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Daemon]:
-    """A node that asks for a user and takes small bodies only."""
+    """A node that requires authentication and accepts only small request bodies."""
     settings = {"http": ["auth-enabled = true", 'max-body-size = "200k"']}
     daemon = Daemon(tmp_path_factory.mktemp("client"), settings=settings).start()
     try:
@@ -40,7 +40,7 @@ def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Daemon]:
 
 @pytest.fixture(scope="module")
 def db(node: Daemon) -> Iterator[dsdb.Client]:
-    """Its client, which first tries a node that is down. The database is the only one, so it needs no name."""
+    """A client that first tries a node that is down. It uses the only database without specifying it."""
     with dsdb.connect(f"127.0.0.1:{free_port()}", node.address, user="ann", password=PASSWORD) as client:
         yield client
 

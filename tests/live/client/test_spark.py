@@ -1,4 +1,4 @@
-"""A running Spark reads a measurement from the nodes that own it, and writes another one."""
+"""A real Spark session reads a measurement from its owners and writes another measurement."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ pytestmark = [
     pytest.mark.skipif(shutil.which("java") is None, reason="java is not installed"),
 ]
 SETTINGS = {
-    # Java compiles once, and quickly.
+    # Use only the fast JIT compiler tier.
     "spark.driver.extraJavaOptions": "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC",
     "spark.sql.codegen.wholeStage": "false",
     "spark.sql.session.timeZone": "Asia/Tokyo",
@@ -28,7 +28,7 @@ SETTINGS = {
     "spark.ui.enabled": "false",
 }
 NEW_YEAR_S = 1_767_193_200
-"""2026 begins in Tokyo."""
+"""The start of 2026 in Tokyo."""
 HOUR_S, HOURS = 3600, 24 * 14
 
 

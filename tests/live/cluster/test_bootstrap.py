@@ -1,4 +1,4 @@
-"""Three nodes in every order, with every kind of join list: one cluster, one table of servers, ids from one counter."""
+"""Three nodes form one cluster with sequential IDs, for every start order and every kind of join list."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def no_traceback(daemons: Sequence[Daemon]) -> None:
 
 
 def one_cluster(cluster: Cluster, count: int = 3) -> dict[str, list[list[object]]]:
-    """The servers that every node lists, after checking that all belong to one cluster with one counter of ids."""
+    """Check that all nodes form one cluster with sequential IDs, and return the list of servers."""
     for daemon in cluster.daemons:
         daemon.wait_ready()
     cluster.wait_servers(count)
@@ -43,13 +43,13 @@ def one_cluster(cluster: Cluster, count: int = 3) -> dict[str, list[list[object]
 def start_in_order(daemons: Sequence[Daemon], order: Sequence[int], gap_s: float) -> None:
     for position, number in enumerate(order):
         if position:
-            # The gap is what is tested, not a wait for something.
+            # The delay is part of the scenario; it does not wait for a condition.
             time.sleep(gap_s)
         daemons[number].start(wait=False)
 
 
 def lists(kind: str, daemons: Sequence[Daemon]) -> None:
-    """Give every daemon its join list."""
+    """Set each daemon's join list."""
     addresses = [daemon.meta_address for daemon in daemons]
     for number, daemon in enumerate(daemons):
         match kind:
@@ -116,7 +116,7 @@ def test_the_node_port_may_be_named_instead_of_the_meta_port(cluster: Cluster) -
 
 
 def test_killed_while_forming(cluster: Cluster) -> None:
-    """kill -9 at a moment of the formation, different in every round, and the same command again."""
+    """Kill two nodes at a different point of the bootstrap in each round, then restart them unchanged."""
     for moment_s in (0.1, 0.3, 0.6, 1.2):
         daemons = [cluster.add() for _ in range(3)]
         lists("identical", daemons)
@@ -137,7 +137,7 @@ def test_killed_while_forming(cluster: Cluster) -> None:
 
 
 def test_a_joining_node_that_does_not_know_the_leader_is_admitted(cluster: Cluster) -> None:
-    """A node that crashed while joining knows the voters of that time; a node that joined later may lead now."""
+    """A node that crashed while joining knows only the voters of that time; a newer node may be the leader now."""
     nodes = cluster.grow(2)
     leader = cluster.leader()
     (follower,) = (daemon for daemon in nodes if daemon is not leader)
@@ -188,7 +188,7 @@ def test_while_waiting_it_answers_and_says_for_whom(cluster: Cluster) -> None:
     answer = daemon.write("cpu value=1", db="d")
     assert answer.status == 503, answer
     assert answer.json["error"]
-    # Several rounds of asking have passed; the reason is in the log once.
+    # After several join attempts, the reason has been logged only once.
     time.sleep(3)
     assert daemon.log.count(f"waiting for {dead}") == 1, daemon.log
     no_traceback([daemon])
@@ -203,7 +203,7 @@ def test_a_lost_order_to_join_founds_no_cluster(cluster: Cluster, tmp_path: Path
     settings.write_text("")
     daemon.start()
     daemon.stop()
-    # A member needs no order to join any more, and must come back.
+    # A member no longer needs -join, and must still start.
     settings.write_text("INFLUXD_OPTS = -join 127.0.0.1:1\n")
     daemon.start()
     assert any("was not parsed as intended" in line and '"warning"' in line for line in daemon.log.splitlines())

@@ -1,4 +1,4 @@
-"""Machines that all start with one file: one cluster, whatever their order, with the roles that the file says."""
+"""Hosts that share a cluster file form one cluster with the specified roles, in any start order."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ SECRET = "0123456789abcdef"
 
 
 def write_file(path: Path, machines: Mapping[str, Daemon], roles: Mapping[str, str]) -> None:
-    """Write a file, and have those of the machines start with it that have no other."""
+    """Write a cluster file, and use it for each daemon that has no arguments yet."""
     text = f'secret = "{SECRET}"\n'
     for name, daemon in machines.items():
         text += f'[machines.{name}]\naddress = "127.0.0.1"\nport = {daemon.http_port}\nmeta-port = {daemon.meta_port}\n'
@@ -51,12 +51,12 @@ def test_one_file_forms_one_cluster(cluster: Cluster, tmp_path: Path) -> None:
     assert len({daemon.status()["cluster_id"] for daemon in machines.values()}) == 1
     assert {(daemon.root / "meta" / "cluster.secret").read_text().strip() for daemon in machines.values()} == {SECRET}
 
-    # A file that means something else is named by every node until it is mended.
+    # Every node reports a cluster file with different settings until the file is corrected.
     def differing(daemon: Daemon) -> list[str]:
         checks = daemon.get("/health").json["checks"]
         return [check["message"] for check in checks if check["name"] == "machines"]
 
-    # Until a node has heard of the files of all others it names fewer.
+    # The message lists fewer nodes until a node has heard from all its peers.
     equal = ", ".join(sorted(machines[name].address for name in ("a", "b", "d")))
     said = (
         f"the cluster file on {machines['c'].address} differs from the file on {equal}: "
@@ -70,7 +70,7 @@ def test_one_file_forms_one_cluster(cluster: Cluster, tmp_path: Path) -> None:
     for daemon in voters:
         wait_until(lambda daemon=daemon: not differing(daemon), "the files mean the same")
 
-    # The machine without a role takes writes for the others, and answers queries.
+    # The node without a role coordinates writes and serves queries.
     only_answers = machines["d"]
     only_answers.query("CREATE DATABASE d")
     assert only_answers.write("m v=1 1", db="d", consistency="all").status == 204
@@ -81,13 +81,13 @@ def test_one_file_forms_one_cluster(cluster: Cluster, tmp_path: Path) -> None:
     (row,) = [row for row in voters[0].status()["nodes"] if row["roles"] == ["query"]]
     assert (row["query_id"], row["state"]) == (registered[0], "up")
 
-    # It leaves like any other node, and may come back as a new one.
+    # It is removed like any other node, and may rejoin as a new node.
     order = json.dumps({"op": "remove", "node": registered[0]}).encode()
     assert request("POST", voters[0].url("/cluster/apply"), order).json["done"]
     assert only_answers.wait_exit() == 13
     assert "query_nodes" not in voters[0].servers()
 
-    # One that is added to the file later joins the cluster that runs.
+    # A host that is added to the file later joins the running cluster.
     machines["e"] = cluster.add()
     write_file(path, machines, {"e": "['data']"})
     machines["e"].start()
@@ -98,7 +98,7 @@ def test_machines_that_ran_alone_before_form_one_cluster(cluster: Cluster, tmp_p
     machines = {name: cluster.add() for name in ("a", "b", "c")}
     for daemon in machines.values():
         daemon.start()
-    # What people stored at one of them stays; the others have nothing to lose.
+    # The user data on one node is kept; the other nodes have no data to lose.
     kept = machines["b"]
     kept.rows("CREATE DATABASE d")
     assert kept.write("m v=1 1", db="d").status == 204

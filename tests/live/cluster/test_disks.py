@@ -1,4 +1,4 @@
-"""A node tells its own directories from empty, foreign and older ones, and says when points are lost."""
+"""A node distinguishes its own directories from empty, foreign and outdated ones, and reports lost points."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def fill(daemon: Daemon, count: int, *, begin: int = 0, database: str = "d") -> 
 
 
 def count(daemon: Daemon, database: str = "d") -> Any:
-    """The number of points, None for an answer without rows, or the error."""
+    """Return the number of points, None for an empty result, or the error message."""
     document = daemon.query(COUNT, db=database)
     result = document if "error" in document else document["results"][0]
     if "error" in result:
@@ -43,7 +43,7 @@ def checks(daemon: Daemon) -> dict[str, dict[str, str]]:
 
 
 def started_without_disk(daemon: Daemon) -> str:
-    """Start a node that misses a directory; what its health says about it."""
+    """Start a node with a missing directory, and return the message of its failing health check."""
     daemon.start(wait=False)
 
     def named() -> str | None:
@@ -79,7 +79,7 @@ def test_a_disk_that_is_not_mounted_is_named_and_used_once_it_is(cluster: Cluste
     assert node.write("m v=1i 99", db="d").status == 503
     assert node.get("/ready").status == 503
     assert list(disk.iterdir()) == [], "nothing is written to a directory that is not this node's"
-    # As mounting does: the directory is another one all at once.
+    # Replace the whole directory in one step, as a mount does.
     disk.rmdir()
     elsewhere.rename(disk)
     node.wait_ready()
@@ -92,7 +92,7 @@ def test_a_lost_disk_is_filled_by_the_others_and_only_copies_are_named(cluster: 
     lost = nodes[2]
     nodes[0].rows("CREATE DATABASE d WITH REPLICATION 3")
     fill(nodes[0], 20)
-    # Each of them has its only copy somewhere: of nine, the lost node has some.
+    # Each of these nine databases has one replica, so the lost node owns some of them.
     for number in range(9):
         nodes[0].rows(f"CREATE DATABASE alone{number} WITH REPLICATION 1")
         fill(nodes[0], 1, database=f"alone{number}")
@@ -115,7 +115,7 @@ def test_a_lost_disk_is_filled_by_the_others_and_only_copies_are_named(cluster: 
     for other in nodes[:2]:
         other.kill()
     assert wait_until(lambda: count(lost) == 20, "from its own files, alone")
-    # The flag was about that loss only.
+    # The flag applies only to that one loss.
     for other in nodes[:2]:
         other.start(wait=False)
     assert lost.stop() == 0
@@ -174,7 +174,7 @@ def test_an_older_copy_of_a_directory_counts_only_when_the_newest_is_lost(cluste
 
 
 def test_a_member_that_went_back_in_time_as_a_whole_hides_nothing(cluster: Cluster) -> None:
-    """As after an older snapshot of a virtual machine was put back: each directory looks right beside the others."""
+    """After a virtual machine snapshot is restored, the node's directories are consistent with each other."""
     nodes = cluster.grow(3)
     victim = next(node for node in nodes if not node.is_leader())
     other = next(node for node in nodes if node is not victim)
@@ -189,7 +189,7 @@ def test_a_member_that_went_back_in_time_as_a_whole_hides_nothing(cluster: Clust
     shutil.copytree(victim.root, victim.root / "older", ignore=shutil.ignore_patterns("older", "log"))
     wait_until(lambda: all("peers" in checks(node) for node in others), "the others miss it")
     victim.start()
-    # What they have not heard yet they cannot remember.
+    # The peers can only detect the rollback if they have seen this startup.
     wait_until(lambda: not any("peers" in checks(node) for node in others), "the others have heard it")
     for name in ("d", *alone):
         fill(other, 10, begin=10, database=name)
@@ -275,7 +275,7 @@ def test_the_directories_of_the_first_release_are_taken_over_once(cluster: Clust
     fill(node, 10)
     assert node.stop() == 0
     node.environ = {}
-    # With the new version comes a restart, and with that a disk that is not mounted any more.
+    # The upgrade involves a reboot, after which a disk is no longer mounted.
     (node.root / "data").rename(node.root / "elsewhere")
     assert str(node.root / "data") in started_without_disk(node)
     assert node.stop() == 0

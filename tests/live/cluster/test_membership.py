@@ -1,4 +1,4 @@
-"""Nodes that join through anybody, are killed in the middle of it, are dropped, and come back."""
+"""Nodes join through any member, are killed while joining, are dropped, and rejoin."""
 
 from __future__ import annotations
 
@@ -80,7 +80,7 @@ def test_a_joiner_killed_in_the_middle_joins_with_one_pair_of_ids(cluster: Clust
     wait_until(lambda: (joiner.root / "meta" / "node.json").exists(), "it begins to join", pause_s=0.002)
     time.sleep(moment_s)
     joiner.kill()
-    # The others are not held up by a newcomer that died.
+    # A node that died while joining does not block the cluster.
     cluster.daemons[0].rows("CREATE DATABASE meanwhile")
     joiner.start()
     cluster.wait_servers(4)
@@ -89,7 +89,7 @@ def test_a_joiner_killed_in_the_middle_joins_with_one_pair_of_ids(cluster: Clust
 
 
 def test_a_dead_joiner_does_not_hold_up_another(cluster: Cluster) -> None:
-    # With two members a majority remains even if the newcomer gets its vote before it is killed.
+    # With two members, a majority remains even if the joining node becomes a voter before it is killed.
     first = cluster.grow(2)[0]
     dead = cluster.add(join=[first.meta_address])
     dead.start(wait=False)
@@ -97,13 +97,13 @@ def test_a_dead_joiner_does_not_hold_up_another(cluster: Cluster) -> None:
     dead.kill()
     began_s = time.monotonic()
     other = cluster.add(join=[first.meta_address]).start()
-    # The leader gives up on a newcomer that does not connect after 25 s; nobody queues behind that.
+    # The leader waits 25 s for a joining node to connect; other joins must not queue behind that wait.
     assert time.monotonic() - began_s < 20
     assert other.get("/ready").status == 200
 
 
 def test_a_joiner_waits_for_its_cluster_beside_a_node_without_one(cluster: Cluster) -> None:
-    """A listed node that has no cluster yet is no foreign cluster: the half-joined node goes on waiting."""
+    """A listed node that has no cluster yet is not a foreign cluster, so the half-joined node keeps waiting."""
     founder = cluster.add().start()
     waits = cluster.add(join=[f"127.0.0.1:{free_port()}"])
     waits.start(wait=False)
@@ -144,7 +144,7 @@ def test_dropping_both_roles_of_a_follower_ends_it_for_good(cluster: Cluster) ->
     leader.rows(f"DROP DATA SERVER {ids[1]}")
     assert gone.wait_exit() == 13
     assert "removed from the cluster" in gone.log.strip().splitlines()[-1]
-    # Not with -join still set, not once and not twice.
+    # It cannot rejoin, even with -join still set and after repeated restarts.
     gone.process = None
     gone.join = [leader.meta_address]
     for _ in range(2):
@@ -165,7 +165,7 @@ def test_a_node_dropped_while_it_was_down_learns_it_when_it_comes_back(cluster: 
     gone, other = (daemon for daemon in cluster.daemons if daemon is not leader)
     ids = meta_id(cluster, gone), data_id(cluster, gone)
     gone.kill()
-    # Through the other follower: the answer comes when that one shows it, too.
+    # Use the other follower, which responds only after it has applied the change itself.
     other.rows(f"DROP META SERVER {ids[0]}")
     assert ids[0] not in numbers(other)
     other.rows(f"DROP DATA SERVER {ids[1]}")
@@ -182,7 +182,7 @@ def test_the_leader_can_be_dropped(cluster: Cluster) -> None:
     leader.rows(f"DROP META SERVER {meta_id(cluster, leader)}")
     new = wait_until(lambda: next((d for d in others if d.is_leader()), None), "a new leader")
     assert len(new.servers()["meta_nodes"]) == 2
-    # It goes on as a data node: it serves, changes metadata through the others, and restarts as such.
+    # It continues as a data node: it serves requests, forwards metadata changes, and restarts in that role.
     wait_until(lambda: "meta role removed" in leader.log, "the dropped leader goes on as a data node")
     leader.rows("CREATE DATABASE after")
     assert leader.write("cpu value=1 1", db="after", consistency="all").status == 204
@@ -204,7 +204,7 @@ def test_a_node_that_loses_its_data_role_goes_on_as_a_meta_node(cluster: Cluster
     assert node.write("cpu value=1 1", db="d", consistency="all").status == 204
     assert node.rows("SELECT * FROM cpu", db="d") == [["1970-01-01T00:00:00.000000001Z", 1]]
     assert node.stop() == 0
-    # The role may be switched off in the configuration now.
+    # The role can now be disabled in the configuration.
     node.settings = META_ONLY
     node.start()
     wait_until(lambda: node.rows("SELECT * FROM cpu", db="d"), "it answers queries")
@@ -249,7 +249,7 @@ def test_dropping_a_vote_that_is_needed_is_refused(cluster: Cluster) -> None:
     assert "FORCE" in said
     assert "FORCE" in error(leader.query(f"DROP META SERVER {meta_id(cluster, leader)}"))
     assert len(leader.servers()["meta_nodes"]) == 3
-    # The dead one may go; then the two that live are enough for one to go, too.
+    # The dead voter can be dropped; after that, one of the two live voters can also be dropped.
     leader.rows(f"DROP META SERVER {lost}")
     leader.rows(f"DROP META SERVER {needed}")
     assert [row[2] for row in leader.servers()["meta_nodes"]] == [leader.address]
@@ -258,7 +258,7 @@ def test_dropping_a_vote_that_is_needed_is_refused(cluster: Cluster) -> None:
 
 
 def test_concurrent_drops_leave_a_majority_that_is_up(cluster: Cluster) -> None:
-    """Each of the three removals is allowed by itself, but together they would leave one of two voters down."""
+    """Each of the three removals is allowed individually, but together they would leave one of two voters down."""
     cluster.grow(5)
     leader = cluster.leader()
     wait_until(lambda: sum(node["votes"] for node in leader.status()["nodes"]) == 5, "five voters")
@@ -268,7 +268,7 @@ def test_concurrent_drops_leave_a_majority_that_is_up(cluster: Cluster) -> None:
     leader.wait_down(dead)
     with ThreadPoolExecutor(3) as pool:
         results = [str(document) for document in pool.map(leader.query, statements)]
-    # All three are safe if the leader has taken the vote of the dead node between two of them.
+    # All three are safe if the leader demoted the dead node between two of them.
     rejected = sum("would lose the metadata quorum" in result for result in results)
     dead_votes = any(node["votes"] for node in leader.status()["nodes"] if node["tcp_addr"] == dead.address)
     assert rejected == 1 or (rejected == 0 and not dead_votes), results
@@ -307,7 +307,7 @@ def test_nodes_with_one_role(cluster: Cluster, mixed: list[Daemon]) -> None:
     )
     for daemon in mixed:
         assert daemon.stop() == 0
-    # The data node starts from its copy of the metadata while no meta node runs, and serves what it has.
+    # With no meta node running, the data node starts from its cached metadata and serves its local data.
     data.start(wait=False)
     wait_until(lambda: answers(data, "/ready", **{"for": "query"}), "it is ready for queries")
     assert len(data.rows("SELECT * FROM cpu", db="d")) == 3

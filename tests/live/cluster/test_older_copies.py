@@ -1,4 +1,4 @@
-"""After -accept-lost-data, no last replica is given up, and deleted points stay deleted."""
+"""After -accept-lost-data, the last replica of a shard is never discarded, and deleted points remain deleted."""
 
 from __future__ import annotations
 
@@ -77,7 +77,7 @@ def snapshot(daemon: Daemon, names: Sequence[str] = ("data", "wal")) -> None:
 
 
 def roll_back(daemon: Daemon) -> None:
-    """Put the snapshot of a stopped node back, and accept the loss at its next start."""
+    """Restore a stopped node's snapshot, and accept the loss at its next startup."""
     for copy in (daemon.root / "snapshot").iterdir():
         shutil.rmtree(daemon.root / copy.name)
         copy.rename(daemon.root / copy.name)
@@ -90,7 +90,7 @@ def accept_loss(daemon: Daemon) -> None:
 
 
 def rows_set_aside(daemon: Daemon, database: str) -> int:
-    """Return the number of rows of a database in the node's set-aside directories, without the node's WAL."""
+    """Return the number of rows of a database in the node's quarantined directories, excluding its WAL."""
     rows = 0
     for number, directory in enumerate((daemon.root / "data" / ".set-aside").glob("*/data")):
         store = Store(data_dir=directory, wal_dir=daemon.root / f"empty-wal{number}")

@@ -1,4 +1,4 @@
-"""`dsdbd recover`: one node that is left goes on alone, and no second cluster comes of the former voters."""
+"""`dsdbd recover`: the surviving node continues alone, and the previous voters do not form a second cluster."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ pytestmark = pytest.mark.slow
 
 
 def recover(daemon: Daemon, *flags: str) -> tuple[int, str]:
-    """Exit code and output of the command on the machine of a node."""
+    """Run `dsdbd recover` with a node's configuration, and return the exit code and output."""
     path = daemon.root / "recover.log"
     with path.open("wb") as output:
         process = start_dsdbd(["recover", "-config", str(daemon.root / "dsdb.conf"), *flags], os.environ, output)
@@ -61,17 +61,17 @@ def test_one_node_goes_on_alone_and_the_others_join_it(cluster: Cluster) -> None
     assert notice in left.status()["notices"][0]
     assert notice in left.get("/health").json["notices"][0]
 
-    # Former voters that do not reach it are a majority by their own logs.
+    # Previous voters that cannot reach the survivor still have a majority according to their Raft logs.
     left.stop()
     for daemon in (second, third):
         daemon.start(wait=False)
     second.wait_ready()
     second.rows("CREATE DATABASE of_former_voters")
-    # In a shard that the recovered metadata do not know.
+    # Write to a shard that is missing from the recovered metadata.
     assert second.write("m v=8 99999999999999999", db="d", consistency="quorum").status == 204
     third.kill()
     left.start()
-    # The one learns of the recovery while it runs, the other one before it votes.
+    # One node learns of the recovery while running, and the other before it votes.
     third.start()
     for daemon in (second, third):
         wait_until(lambda daemon=daemon: ["after"] in daemon.rows("SHOW DATABASES"), "it has the recovered metadata")

@@ -1,4 +1,4 @@
-"""Nodes get another name, address or port at a restart: alone, one after the other, and all at the same time."""
+"""Nodes change their name, address or port at a restart: individually, in sequence, and all at the same time."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ IDENTITY = Identity("u" * 32, "c" * 32, FORMER, Phase.MEMBER, (FORMER,), 1, 2)
 
 
 def stopped(meta_dir: Path, *voters: str) -> None:
-    """What a node leaves that founded a cluster and had others join."""
+    """Create the metadata directory of a stopped node that bootstrapped a cluster with these voters."""
     (meta_dir / "raft").mkdir(parents=True)
     journal = Journal(meta_dir / "raft" / "raft.journal", first_members=voters)
     journal.setCurrentTerm(3, voters[0])
@@ -73,7 +73,7 @@ def test_no_vote_changes_where_nodes_may_not_know_how(tmp_path: Path) -> None:
 
 
 def test_a_vote_of_another_node_is_not_taken(tmp_path: Path) -> None:
-    """What a node that was removed may find in its journal: the others' configuration, without itself."""
+    """The journal of a removed node may hold a Raft configuration that does not include the node itself."""
     stopped(tmp_path, "other:8088")
     with pytest.raises(IdentityError):
         asyncio.run(take_address(IDENTITY, NEW, tmp_path, LinkSecurity()))
@@ -98,14 +98,14 @@ def test_a_name_that_leads_to_loopback_is_named(host: str, named: bool) -> None:
 
 
 def move(daemon: Daemon) -> None:
-    """Stop a node and start it at other ports."""
+    """Stop a node and restart it on different ports."""
     assert daemon.stop() == 0
     daemon.http_port, daemon.meta_port = free_port(), free_port()
     daemon.start()
 
 
 def wait_known(cluster: Cluster) -> None:
-    """Wait until registrations and votes have the addresses of all nodes."""
+    """Wait until the registrations and the Raft configuration have every node's current address."""
 
     def agreed() -> bool:
         tables = [daemon.servers().values() for daemon in cluster.running()]
@@ -151,7 +151,7 @@ def test_each_of_two_votes_moves(cluster: Cluster) -> None:
     wait_known(cluster)
     other = second if leader is first else first
     move(other)
-    # Killed between its two votes, if it is still there, it goes on to get the second one.
+    # If the node is killed after giving up its old vote, it resumes and becomes a voter at the new address.
     wait_until(
         lambda: (found := load_identity(other.root / "meta")) is not None and found.tcp_addr == other.address,
         "it gives up its former vote",
@@ -200,7 +200,7 @@ def test_all_nodes_move_at_the_same_time(cluster: Cluster) -> None:
     wait_known(cluster)
     nodes[0].rows("CREATE DATABASE e")
 
-    # A copy of a directory beside the original, and the address of another member, are refused.
+    # A copied directory is rejected while the original node runs, and so is another member's address.
     copy = cluster.add()
     shutil.copytree(nodes[1].root / "meta", copy.root / "meta")
     copy.start(wait=False)
@@ -214,7 +214,7 @@ def test_all_nodes_move_at_the_same_time(cluster: Cluster) -> None:
     assert "cannot swap addresses" in nodes[1].log
     nodes[1].http_port = former
 
-    # A copy that is started first is the node. It serves under its former vote, which two of three nodes need.
+    # A copy that starts first becomes the node. It keeps the old voter address, which is needed for a quorum.
     shutil.rmtree(copy.root)
     shutil.copytree(nodes[1].root, copy.root)
     copy.start()

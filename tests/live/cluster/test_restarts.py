@@ -1,4 +1,4 @@
-"""Restarts, kills, signals: ids and acknowledged points stay, a majority suffices, a stop is quick in any phase."""
+"""Restarts, kills and signals: IDs and acknowledged points survive, a majority suffices, and shutdown is fast."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 pytestmark = pytest.mark.slow
 STOP_S = 8.0
-"""A few seconds; more on a machine that is busy with other tests."""
+"""The shutdown time limit, with a margin for a host that is busy with other tests."""
 
 
 def three_with_lists(cluster: Cluster) -> list[Daemon]:
@@ -139,7 +139,7 @@ def test_without_a_quorum(cluster: Cluster) -> None:
     assert answer.json["code"] == "no_leader", answer.body
     for daemon in dead:
         assert daemon.address in answer.json["error"], answer.body
-    # Stored shards: this node is an owner, so reading and writing go on at the level it can reach alone.
+    # This node owns the existing shards, so reads and writes continue at consistency level one.
     assert survivor.rows("SELECT count(value) FROM cpu", db="d") == [["1970-01-01T00:00:00Z", 20]]
     assert survivor.write("cpu,n=0 value=5 100", db="d", consistency="one").status == 204
     assert survivor.rows("SELECT count(value) FROM cpu", db="d") == [["1970-01-01T00:00:00Z", 21]]
@@ -193,7 +193,7 @@ def test_sigterm_while_waiting(cluster: Cluster) -> None:
 def test_sigterm_while_joining(cluster: Cluster) -> None:
     first, second, third = cluster.grow(3)
     third.kill()
-    # One of two followers is gone; with the other one stopped nobody can be admitted.
+    # One of the two followers is down; with the other one paused, no node can be admitted.
     follower = second if first.is_leader() else first
     leader = first if follower is second else second
     assert follower.process is not None
@@ -226,7 +226,7 @@ def test_sigterm_at_any_moment_of_a_start(cluster: Cluster, installed: bool, del
     assert daemon.process is not None
     daemon.process.send_signal(signal.SIGTERM)
     code = daemon.process.wait(STOP_S)
-    # Before the daemon has set its handler the signal ends it as it ends any process.
+    # Until the daemon has installed its handler, the signal terminates it like any other process.
     assert code in (0, -signal.SIGTERM), daemon.log
     assert "Traceback" not in daemon.log, daemon.log
     daemon.process = None

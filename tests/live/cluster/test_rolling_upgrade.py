@@ -28,7 +28,7 @@ BY_TIME_AND_TAG = ("time = {}", "id = '{}'")
 
 
 def beyond_loopback(cluster: Cluster, environ: Mapping[str, str], secret: Path, **settings: Sequence[str]) -> Daemon:
-    """A node that others could reach: it has a secret, and encrypts what it sends to nodes that can read it."""
+    """Add a node that listens beyond loopback, so it has a secret and encrypts if its peer supports that."""
     daemon = cluster.add(
         join=[one.meta_address for one in cluster.daemons[:1]],
         settings={"": ['hostname = "127.0.0.1"'], "meta": [f'cluster-secret-file = "{secret}"'], **settings},
@@ -42,10 +42,10 @@ def is_raised(daemon: Daemon) -> bool:
 
 
 def stored_units(daemon: Daemon) -> list[str]:
-    """Of each row in the daemon's files the unit of its time, by which the formats of segments differ."""
+    """Return the timestamp unit of each row in the daemon's segments; the unit identifies the segment format."""
     units: list[str] = []
     for path in (daemon.root / "data" / "d").rglob("*.parquet"):
-        # One that was merged meanwhile is counted the next time.
+        # Rows of a segment that was just compacted are counted by the next call.
         with contextlib.suppress(FileNotFoundError):
             about = pq.ParquetFile(path)
             units += [about.schema_arrow.field("time").type.unit] * about.metadata.num_rows
@@ -80,7 +80,7 @@ class Traffic:
             thread.join()
 
     def _ask(self, ask: Callable[[Daemon], Any]) -> Any:
-        """The answer of the next node; None while it is away. The pause leaves the machine to the nodes that start."""
+        """Send a request to the next node; return None if it is down. The delay leaves CPU time to starting nodes."""
         self._ended.wait(0.05)
         self._turn += 1
         try:
@@ -219,7 +219,7 @@ def test_a_rolling_upgrade_keeps_every_point_and_then_raises_the_feature_level(
             for reader in cluster.daemons:
                 assert reader.rows("SELECT count(v) FROM m", db="d") == [["1970-01-01T00:00:00Z", written]]
             if upgraded < 2:
-                # A node of the first release may be given any of the files.
+                # Any of the files may be transferred to a node that runs the first release.
                 wait_until(
                     lambda daemon=daemon, count=written: len(stored_units(daemon)) >= count, "files hold the points"
                 )
@@ -239,7 +239,7 @@ def test_a_rolling_upgrade_keeps_every_point_and_then_raises_the_feature_level(
     wait_until(
         lambda: "install the version that the members run" in late.log, "the refusal of a node of the first release"
     )
-    # Nor does it take over the directories of a member, whose files it would set aside as damaged.
+    # The first release also rejects a member's directories, whose files it would quarantine as corrupt.
     back = cluster.daemons[2]
     back.stop()
     files = sorted((back.root / "data").rglob("*.parquet"))
@@ -270,13 +270,13 @@ def test_statements_about_times_are_answered_while_nodes_have_several_versions(
 
     average = "SELECT moving_average(max(v), 4) FROM m WHERE time >= 5h AND time < 5h3m GROUP BY time(1m)"
     assert values(upgraded, average) == [298.5, 299.5, 300.5]
-    assert values(other, average) == [300.5]  # as in its own version
+    assert values(other, average) == [300.5]  # the old version's behaviour
     steps = "SELECT sum(d) FROM (SELECT difference(v) AS d FROM m) WHERE time >= 5h AND time < 7h GROUP BY time(1h)"
     assert values(upgraded, steps) == [59, 60]
     either = "time = 7m OR time >= 3h AND time < 3h2m OR time = 9h"
     assert values(upgraded, f"SELECT v FROM m WHERE {either}") == [7, 180, 181, 540]
     assert values(upgraded, f"SELECT count(v) FROM m WHERE {either}") == [4]
-    # In SQL the rows come from nodes of this version alone.
+    # SQL reads rows only from upgraded nodes.
     rows = "SELECT count(DISTINCT v) FROM m"
     assert upgraded.get("/sql", q=rows, db="copied").json["rows"] == [[600]]
     assert upgraded.get("/sql", q=rows, db="d").json["error"].endswith("upgrade it first")

@@ -30,7 +30,7 @@ OLD, NEW = b"the first secret of the cluster", b"the second secret of the cluste
 
 
 def beyond_loopback(cluster: Cluster, *arguments: str, **options: object) -> Daemon:
-    """A node that others could reach: it needs a secret, and encrypts."""
+    """Add a node that listens beyond loopback, so it needs a secret and encrypts."""
     daemon = cluster.add(settings={"": ['hostname = "127.0.0.1"']}, arguments=arguments, **options)
     daemon.environ = {"DSDB_META_HTTP_BIND_ADDRESS": f":{daemon.meta_port}"}
     return daemon

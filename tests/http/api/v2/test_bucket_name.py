@@ -1,4 +1,4 @@
-"""Names of buckets, and the parameters of the write API of InfluxDB 2.x."""
+"""Bucket names and the parameters of the InfluxDB 2.x write API."""
 
 from __future__ import annotations
 

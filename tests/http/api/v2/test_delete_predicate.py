@@ -1,4 +1,4 @@
-"""A deletion of InfluxDB 2.x becomes the DELETE that was meant, or is refused."""
+"""An InfluxDB 2.x delete request is translated into the equivalent DELETE statement, or rejected."""
 
 from __future__ import annotations
 

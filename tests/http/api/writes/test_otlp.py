@@ -1,4 +1,4 @@
-"""How a sender of OpenTelemetry learns whether to send its metrics again."""
+"""OTLP error responses, which tell a sender whether to retry."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The write API of InfluxDB 3: its parameters, guessed units, and refused lines."""
+"""The InfluxDB 3 write API: parameters, automatic precision and rejected lines."""
 
 from __future__ import annotations
 
