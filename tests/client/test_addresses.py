@@ -22,7 +22,7 @@ def test_addresses(text: str, meant: Address) -> None:
 
 
 @pytest.mark.parametrize("text", ["", "ftp://node1", "node1:port", "ann:se/cret@node1", "node one", "http://?q=1"])
-def test_what_is_no_address(text: str) -> None:
+def test_invalid_address_is_rejected_without_leaking_password(text: str) -> None:
     with pytest.raises(ValueError, match="invalid node address") as refused:
         read_address(text)
     assert "cret" not in str(refused.value)

@@ -19,7 +19,7 @@ def curves(picture: str) -> dict[str, int]:
     return dict(zip(names, (path.count("L") + 1 for path in re.findall(r'd="(M[^"]*h0)"', picture)), strict=True))
 
 
-def test_a_table_in_a_terminal() -> None:
+def test_terminal_table_format() -> None:
     rows = [
         {"time": NOON + number * HOUR, "v": number / 3, "note": "a\n" * 30 if number else None} for number in range(12)
     ]
@@ -30,7 +30,7 @@ def test_a_table_in_a_terminal() -> None:
     assert text_of(pa.table({})) == "0 rows"
 
 
-def test_a_curve_for_each_text_or_each_number() -> None:
+def test_chart_has_one_line_per_string_value_or_numeric_column() -> None:
     times = [NOON + number * HOUR for number in range(4)]
     table = pa.table({"time": times, "kind": ["air"] * 4, "low": [1, 2, None, 4], "high": [2.5, float("nan"), 3, 5]})
     assert curves(html_of(table)) == {"low": 3, "high": 3}
@@ -40,7 +40,7 @@ def test_a_curve_for_each_text_or_each_number() -> None:
     }
 
 
-def test_a_long_curve_keeps_its_peaks() -> None:
+def test_downsampled_chart_keeps_peaks() -> None:
     values = [0.0] * 100_000
     values[77_777] = 9.0
     table = pa.table({"time": pa.array(range(100_000), pa.timestamp("ns", "UTC")), "v": values})
@@ -59,5 +59,5 @@ def test_a_long_curve_keeps_its_peaks() -> None:
         pa.table({"time": [NOON, NOON + HOUR], "v": pa.array([None, None], pa.float64())}),
     ],
 )
-def test_rows_without_a_curve(table: pa.Table) -> None:
+def test_unplottable_tables_have_no_chart(table: pa.Table) -> None:
     assert "<svg" not in html_of(table)

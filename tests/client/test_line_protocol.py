@@ -65,7 +65,7 @@ def expected(row: dict[str, Any], tags: list[str]) -> tuple[dict[str, str], dict
 
 
 @given(tables(), NAMES)
-def test_rows_come_back(given_table: tuple[pa.Table, list[str]], measurement: str) -> None:
+def test_rows_round_trip(given_table: tuple[pa.Table, list[str]], measurement: str) -> None:
     table, tags = given_table
     layout = Layout(measurement, tags, "time", NOW_NS)
     names = [measurement, *table.column_names]
@@ -90,7 +90,7 @@ def test_rows_come_back(given_table: tuple[pa.Table, list[str]], measurement: st
         assert point.time == table["time"][number].value
 
 
-def test_types_of_data_frames() -> None:
+def test_data_frame_column_types() -> None:
     frame = pl.DataFrame(
         {
             "day": [NOON.date()],
@@ -108,7 +108,7 @@ def test_types_of_data_frames() -> None:
     assert line == 'air,city=Bern kind="wet",small=-1i,short=0.1,price=1.5 1767225600\n'
 
 
-def test_nothing_to_write() -> None:
+def test_empty_write_sends_no_request() -> None:
     dsdb.connect("nowhere").write([], "m")
 
 
@@ -123,11 +123,11 @@ def test_nothing_to_write() -> None:
         ({"v": [[1, 2]], "w": [1]}, {}, "column 'v' has type list<.*fields must be numbers, strings or booleans$"),
     ],
 )
-def test_a_table_that_cannot_be_written(columns: dict[str, list[object]], options: dict[str, Any], said: str) -> None:
+def test_unwritable_table_is_rejected(columns: dict[str, list[object]], options: dict[str, Any], said: str) -> None:
     with pytest.raises((TypeError, ValueError), match=said):
         dsdb.connect("nowhere", database="d").write(pa.table(columns), "m", **options)
 
 
-def test_what_is_no_table() -> None:
+def test_non_table_input_is_rejected() -> None:
     with pytest.raises(TypeError, match="no rows: str"):
         dsdb.connect("nowhere", database="d").write("m v=1", "m")

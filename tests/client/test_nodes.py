@@ -27,20 +27,20 @@ ROWS = whole(stream())
 
 
 @pytest.mark.parametrize("failure", [NO_ANSWER, BUSY])
-def test_the_next_node_is_asked_and_stays_the_first(failure: bytes) -> None:
+def test_client_fails_over_and_keeps_using_next_node(failure: bytes) -> None:
     with peers((failure,), (ROWS, ROWS)) as (bad, good), dsdb.connect(bad.address, good.address, database="d") as db:
         assert [db.sql("FROM t").arrow() for _ in range(2)] == [TABLE, TABLE]
         assert (len(bad.requests), good.connections) == (1, 1)
 
 
-def test_a_change_of_unknown_outcome_is_not_repeated() -> None:
+def test_change_with_unknown_outcome_is_not_retried() -> None:
     with peers((NO_ANSWER,), ()) as (bad, other), dsdb.connect(bad.address, other.address, database="d") as db:
         with pytest.raises(dsdb.ConnectionFailed, match="lost before a response arrived"):
             db.influxql("DROP MEASUREMENT t")
         assert other.requests == []
 
 
-def test_a_write_is_repeated_until_it_is_stored() -> None:
+def test_write_is_retried_until_stored() -> None:
     with peers((BUSY, NO_ANSWER, STORED)) as (peer,), dsdb.connect(peer.address, database="d") as db:
         db.write({"v": 1}, "m")
         assert len(peer.requests) == 3
@@ -58,7 +58,7 @@ def test_a_write_is_repeated_until_it_is_stored() -> None:
     ],
     ids=["within", "before the end of HTTP", "without the end of Arrow", "within a batch", "small"],
 )
-def test_an_answer_without_its_end_is_an_error(answer: bytes) -> None:
+def test_truncated_response_is_an_error(answer: bytes) -> None:
     with (
         peers((answer,)) as (peer,),
         dsdb.connect(peer.address, database="d") as db,
@@ -67,7 +67,7 @@ def test_an_answer_without_its_end_is_an_error(answer: bytes) -> None:
         db.sql("FROM t").arrow()
 
 
-def test_a_cancelled_call_and_a_dropped_result_close_their_connections() -> None:
+def test_cancelled_call_and_discarded_result_close_connections() -> None:
     async def ask(address: str) -> None:
         async with dsdb.connect_async(address, database="d") as db:
             with pytest.raises(TimeoutError):
@@ -81,7 +81,7 @@ def test_a_cancelled_call_and_a_dropped_result_close_their_connections() -> None
         assert big.left.wait(20)
 
 
-def test_no_node_answers() -> None:
+def test_unreachable_node_raises_connection_failed() -> None:
     with peers(()) as (peer,):
         peer.close()
         with pytest.raises(dsdb.ConnectionFailed, match=f"{peer.address} does not answer: Connection refused"):

@@ -46,7 +46,7 @@ def ask(daemon: Daemon, text: str, *, method: str = "GET", **parameters: str) ->
 
 
 @pytest.mark.parametrize("method", ["GET", "POST"])
-def test_connection_test_of_the_data_source(dashboard: Daemon, method: str) -> None:
+def test_data_source_connection_test(dashboard: Daemon, method: str) -> None:
     assert ask(dashboard, 'SHOW RETENTION POLICIES on "grafana"', method=method)[0]["values"][0][0] == "autogen"
     assert ask(dashboard, "SHOW MEASUREMENTS LIMIT 1", method=method)[0]["values"] == [["cpu"]]
     assert ask(dashboard, 'SHOW TAG KEYS FROM "nosuch"', method=method) == []
@@ -74,7 +74,7 @@ def test_variables_and_query_editor(dashboard: Daemon, text: str, values: list[l
 
 @pytest.mark.parametrize("method", ["GET", "POST"])
 @pytest.mark.parametrize("fill", ["null", "none", "0", "previous", "linear"])
-def test_a_panel_of_one_series(dashboard: Daemon, method: str, fill: str) -> None:
+def test_single_series_panel(dashboard: Daemon, method: str, fill: str) -> None:
     text = (
         'SELECT mean("value") FROM "cpu" WHERE ("host" =~ /^a$/) AND time >= now() - 1h and time <= now() '
         f"GROUP BY time(10s) fill({fill})"
@@ -85,7 +85,7 @@ def test_a_panel_of_one_series(dashboard: Daemon, method: str, fill: str) -> Non
     assert series["columns"] == ["time", "mean"]
 
 
-def test_a_panel_grouped_by_tags(dashboard: Daemon) -> None:
+def test_panel_grouped_by_tags(dashboard: Daemon) -> None:
     start, end = (NOW_S - 600) * 1000, NOW_S * 1000
     text = (
         'SELECT max("value") AS "top", mean("idle") / 2 FROM "autogen"."cpu" '

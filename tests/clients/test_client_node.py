@@ -66,7 +66,7 @@ def test_create_write_query_drop(library: Path, server: Daemon) -> None:
     }
 
 
-def test_the_library_for_2_x_makes_a_bucket_writes_and_deletes(library: Path, guarded: Daemon) -> None:
+def test_v2_library_creates_bucket_writes_and_deletes(library: Path, guarded: Daemon) -> None:
     found = run(library, "node_client_2.js", guarded.url("").rstrip("/"), f"{ROOT}:{PASSWORD}")
     assert "InfluxQL" in found.pop("flux")
     assert found == {
@@ -78,7 +78,7 @@ def test_the_library_for_2_x_makes_a_bucket_writes_and_deletes(library: Path, gu
     }
 
 
-def test_metrics_of_opentelemetry(library: Path, server: Daemon) -> None:
+def test_opentelemetry_metrics(library: Path, server: Daemon) -> None:
     server.query("CREATE DATABASE otlp")
     url = f"http://{server.address}/otlp/{{}}/v1/metrics"
     assert run(library, "otlp_client.js", url.format("otlp")) == ""

@@ -73,7 +73,7 @@ def test_written_points_are_returned(client: InfluxDBClient) -> None:
     ]
 
 
-def test_times_as_text(client: InfluxDBClient) -> None:
+def test_timestamps_as_strings(client: InfluxDBClient) -> None:
     client.write_points(points(1))
     (row,) = client.query("SELECT load FROM cpu").get_points()
     assert row["time"] in ("2017-07-14T02:40:00Z", "2017-07-14T02:40:00.000000Z")
@@ -97,7 +97,7 @@ def test_several_statements(client: InfluxDBClient) -> None:
     assert list(second.get_points()) == [{"name": "cpu"}]
 
 
-def test_policies_and_show_statements(client: InfluxDBClient) -> None:
+def test_retention_policies_and_show_statements(client: InfluxDBClient) -> None:
     client.create_retention_policy("week", "7d", "1", default=True)
     client.alter_retention_policy("week", duration="14d")
     assert {row["name"]: row["duration"] for row in client.get_list_retention_policies()} == {
@@ -147,7 +147,7 @@ def test_users(guarded: Daemon) -> None:
         client.close()
 
 
-def test_the_library_for_2_x_writes(guarded: Daemon) -> None:
+def test_v2_library_writes(guarded: Daemon) -> None:
     guarded.query("CREATE DATABASE two", u=ROOT, p=PASSWORD)
     with InfluxDBClient2(guarded.url(""), token=f"{ROOT}:{PASSWORD}", org="-", timeout=30_000) as client:
         assert client.ping()
@@ -171,7 +171,7 @@ def test_the_library_for_2_x_writes(guarded: Daemon) -> None:
     assert rows == [[1, "a", 1.5], [2, "a", 2.5], [3, "b", 3.5]]
 
 
-def test_the_library_for_2_x_writes_batches(server: Daemon) -> None:
+def test_v2_library_writes_batches(server: Daemon) -> None:
     server.query("CREATE DATABASE batches")
     with (
         InfluxDBClient2(server.url(""), token="any:thing", org="-", enable_gzip=True) as client,
@@ -182,7 +182,7 @@ def test_the_library_for_2_x_writes_batches(server: Daemon) -> None:
     assert server.rows("SELECT count(v) FROM m", db="batches", epoch="ns") == [[0, 2_500]]
 
 
-def test_the_library_for_2_x_makes_its_bucket_and_deletes_points(guarded: Daemon) -> None:
+def test_v2_library_manages_buckets_and_deletes_points(guarded: Daemon) -> None:
     with InfluxDBClient2(guarded.url(""), token=f"{ROOT}:{PASSWORD}", org="my org") as client:
         buckets = client.buckets_api()
         assert buckets.find_bucket_by_name("shed/week") is None

@@ -37,7 +37,7 @@ def test_create_and_write(guarded: Daemon, options: dict[str, bool]) -> None:
     guarded.query("DROP DATABASE three", **LOGIN)
 
 
-def test_refused_lines(guarded: Daemon) -> None:
+def test_rejected_lines_are_reported(guarded: Daemon) -> None:
     guarded.query("CREATE DATABASE three", **LOGIN)
     lines = ["m v=1 1", "m v= 2", "m v=3 3"]
     with client_of(guarded, use_v2_api=False, accept_partial=False) as client, pytest.raises(InfluxDBPartialWriteError):

@@ -52,7 +52,7 @@ def answers(address: str) -> bool:
         return False
 
 
-def test_a_database_is_copied_whole(server: Daemon, victoria: str) -> None:
+def test_vmctl_copies_whole_database(server: Daemon, victoria: str) -> None:
     server.query("CREATE DATABASE moving")
     lines = [f"cpu,host=h{number % 3} load={number},up={number}i {NOW_S + number}" for number in range(300)]
     assert server.write("\n".join(lines), db="moving", precision="s").status == 204

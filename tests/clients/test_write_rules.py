@@ -34,7 +34,7 @@ def failed(*reasons: errors.DSDBError, confirmed: int = 0) -> errors.DSDBError:
 
 
 @pytest.mark.parametrize("reason", ["no route to host", *WORDS])
-def test_every_client_repeats_a_write_that_may_succeed_later(reason: str) -> None:
+def test_all_clients_retry_after_temporary_error(reason: str) -> None:
     refusals = [
         errors.Unavailable(reason),
         errors.NoLeader(reason),
@@ -57,7 +57,7 @@ def test_every_client_repeats_a_write_that_may_succeed_later(reason: str) -> Non
         assert clients_that(Reaction.REPEATS, outcome.http_status, outcome.message) == RULES.keys(), outcome.message
 
 
-def test_clients_drop_a_batch_after_a_permanent_error() -> None:
+def test_clients_drop_batch_after_permanent_error() -> None:
     for reason in WORDS:
         outcome = client_error(errors.RequestError(reason))
         assert (outcome.http_status, outcome.message) == (400, reason)

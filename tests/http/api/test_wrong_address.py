@@ -23,6 +23,6 @@ from dsdbd.http.api.wrong_address import wrong_address_message
         ),
     ],
 )
-def test_a_client_is_told_where_the_api_is(environ: dict[str, str], told: str) -> None:
+def test_wrong_address_message_includes_api_address(environ: dict[str, str], told: str) -> None:
     sentence = wrong_address_message(load_config(None, {"HOME": "/x", **environ}), "influx1:8088")
     assert sentence == "this address is for traffic between cluster nodes, not for clients" + told

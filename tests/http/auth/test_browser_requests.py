@@ -37,19 +37,19 @@ def allowed(headers: dict[str, str], method: str = "POST", local: LocalAddress =
         MOZILLA,
     ],
 )
-def test_programs_and_pages_of_this_host_change_things(headers: dict[str, str]) -> None:
+def test_non_browser_clients_and_same_site_pages_may_make_changes(headers: dict[str, str]) -> None:
     assert allowed(headers, "GET")
     assert allowed(headers, "POST")
     assert allowed(headers, "POST", adds=True)
 
 
 @pytest.mark.parametrize("headers", [SCRIPT, SHOWN, FORM, {"Sec-Fetch-Site": "cross-site"}, SCRIPT | BASIC])
-def test_a_page_of_another_site_changes_nothing_without_users(headers: dict[str, str]) -> None:
+def test_cross_site_changes_are_rejected_without_authentication(headers: dict[str, str]) -> None:
     assert not allowed(headers, "GET")
     assert not allowed(headers, "POST")
 
 
-def test_where_browsers_say_less_pages_are_known_by_what_they_show() -> None:
+def test_cross_site_requests_are_detected_without_sec_fetch_headers() -> None:
     assert not allowed(IMAGE, "GET")
     assert not allowed(SCRIPT_TAG, "GET")
     assert not allowed(SCRIPT_TAG | BASIC, "GET", login_required=True)
@@ -58,7 +58,7 @@ def test_where_browsers_say_less_pages_are_known_by_what_they_show() -> None:
     assert not allowed({**MOZILLA, "Origin": "null"})
 
 
-def test_a_page_with_a_password_is_a_client_and_what_it_only_shows_is_not() -> None:
+def test_cross_site_changes_require_explicit_credentials() -> None:
     assert allowed(SCRIPT | BASIC, login_required=True)
     assert not allowed(SHOWN | BASIC, login_required=True)
     assert not allowed(FORM | BASIC, login_required=True)
@@ -66,7 +66,7 @@ def test_a_page_with_a_password_is_a_client_and_what_it_only_shows_is_not() -> N
     assert not allowed(FORM, has_credentials=True)
 
 
-def test_the_own_page_is_recognized_when_a_proxy_rewrites_the_host() -> None:
+def test_web_ui_is_recognized_when_proxy_rewrites_host() -> None:
     proxied = {**MOZILLA, "Host": "127.0.0.1:8088", "Origin": "http://db.lan"}
     assert not allowed(proxied, local=LOOPBACK)
     assert allowed(proxied | {PAGE_HEADER: "1"}, local=LOOPBACK)
@@ -74,7 +74,7 @@ def test_the_own_page_is_recognized_when_a_proxy_rewrites_the_host() -> None:
     assert not allowed(rebound, local=LOOPBACK)
 
 
-def test_scripts_write_points_where_browsers_ask_first() -> None:
+def test_cross_site_writes_are_allowed_if_preflighted() -> None:
     assert not allowed(SCRIPT, adds=True)
     assert not allowed(SHOWN | {"Content-Type": "text/plain;charset=UTF-8"}, adds=True)
     assert not allowed(FORM | {"Content-Type": "text/plain"}, adds=True)
@@ -83,7 +83,7 @@ def test_scripts_write_points_where_browsers_ask_first() -> None:
     assert allowed({**MOZILLA, "Origin": "http://page.example"}, adds=True)
 
 
-def test_a_name_that_was_made_to_lead_to_loopback_is_another_site() -> None:
+def test_dns_rebinding_to_loopback_is_treated_as_cross_site() -> None:
     page = {**MOZILLA, "Host": "page.example:8088", "Origin": "http://page.example:8088"}
     assert not allowed(page, local=LOOPBACK)
     assert not allowed(page, local=LOOPBACK, adds=True)
@@ -109,5 +109,5 @@ def test_a_name_that_was_made_to_lead_to_loopback_is_another_site() -> None:
         ("SET PASSWORD FOR a = 'b'", True),
     ],
 )
-def test_what_changes_something(text: str, expected: bool) -> None:
+def test_modifying_statements_are_detected(text: str, expected: bool) -> None:
     assert changes(parse(text)) is expected

@@ -27,7 +27,7 @@ def test_basic_credentials_may_have_any_characters(name: str, password: str) -> 
 
 
 @given(st.text(max_size=40))
-def test_any_header_gives_credentials_or_an_error(header: str) -> None:
+def test_any_header_yields_credentials_or_error(header: str) -> None:
     try:
         given_ = credentials_of({}, header)
     except Unauthenticated as error:
@@ -36,7 +36,7 @@ def test_any_header_gives_credentials_or_an_error(header: str) -> None:
         assert isinstance(given_, UserPassword | BearerToken)
 
 
-def test_tokens_of_2_x_and_3_and_bearer_tokens() -> None:
+def test_v2_v3_and_bearer_tokens() -> None:
     for scheme in ("Token", "Bearer", "token", "BEARER"):
         assert credentials_of({}, f"{scheme} ann:a:b c") == UserPassword("ann", "a:b c")
     assert credentials_of({}, "Bearer a.b.c") == credentials_of({}, "bearer a.b.c") == BearerToken("a.b.c")

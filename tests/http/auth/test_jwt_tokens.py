@@ -16,13 +16,13 @@ SECRET = "a secret that is long enough for every hash that there is: " + "x" * 3
 
 
 @given(st.text(max_size=60) | st.text("ab.=-_", max_size=60))
-def test_text_that_is_no_token_is_refused(text: str) -> None:
+def test_malformed_token_is_rejected(text: str) -> None:
     with pytest.raises(Unauthenticated):
         user_of_token(text, SECRET, 1e9)
 
 
 @pytest.mark.parametrize("method", ["HS256", "HS384", "HS512"])
-def test_a_token_is_valid_until_it_expires(method: str) -> None:
+def test_token_is_valid_until_expiry(method: str) -> None:
     token = jwt.encode({"username": "ann", "exp": 1_000, "nbf": 500, "iat": 400}, SECRET, algorithm=method)
     assert user_of_token(token, SECRET, 999.5) == user_of_token(token, SECRET, 500) == "ann"
     for now_s, reason in ((1_001, "Token is expired"), (450, "Token is not valid yet")):
@@ -36,6 +36,6 @@ def test_a_token_is_valid_until_it_expires(method: str) -> None:
             user_of_token(changed, SECRET, 600)
 
 
-def test_times_are_in_seconds() -> None:
+def test_expiry_is_in_seconds() -> None:
     token = jwt.encode({"username": "ann", "exp": int(time.time()) + 60}, SECRET)
     assert user_of_token(token, SECRET, time.time()) == "ann"

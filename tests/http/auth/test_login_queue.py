@@ -8,7 +8,7 @@ from dsdbd.http.auth.login_queue import LoginQueue, network_of
 from dsdbd.limits import MAX_LOGINS_WAITING, MAX_PASSWORDS_WAITING
 
 
-def test_networks_and_names_take_turns() -> None:
+def test_networks_and_users_are_served_round_robin() -> None:
     queue: LoginQueue[str] = LoginQueue()
     for number in range(3):
         assert queue.add(("a", "ann"), f"a{number}")
@@ -21,7 +21,7 @@ def test_networks_and_names_take_turns() -> None:
     assert queue.ready_s() is None
 
 
-def test_wrong_passwords_double_the_pause() -> None:
+def test_wrong_passwords_double_the_backoff() -> None:
     queue: LoginQueue[int] = LoginQueue()
     guesser, now_s, pauses = ("a", "ann"), 100.0, []
     for number in range(8):
@@ -40,7 +40,7 @@ def test_wrong_passwords_double_the_pause() -> None:
     assert queue.take(now_s) == (guesser, 1)
 
 
-def test_a_network_leaves_places_for_others() -> None:
+def test_one_network_cannot_fill_the_queue() -> None:
     queue: LoginQueue[int] = LoginQueue()
     taken = {}
     for network in "abc":
@@ -61,5 +61,5 @@ def test_a_network_leaves_places_for_others() -> None:
         ("", ""),
     ],
 )
-def test_network_of_an_address(address: str, network: str) -> None:
+def test_addresses_are_grouped_by_network(address: str, network: str) -> None:
     assert network_of(address) == network

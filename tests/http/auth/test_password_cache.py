@@ -14,7 +14,7 @@ from dsdbd.http.auth.password_cache import PasswordCache
 from dsdbd.limits import MAX_PASSWORDS_WAITING
 
 
-def test_a_password_is_hashed_once(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_password_is_hashed_once(monkeypatch: pytest.MonkeyPatch) -> None:
     calls = []
     verify = logins_module.verify_password
 
@@ -41,7 +41,7 @@ def test_a_password_is_hashed_once(monkeypatch: pytest.MonkeyPatch) -> None:
     asyncio.run(ask())
 
 
-def test_guesses_delay_no_other_client(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_password_guessing_does_not_delay_other_clients(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(logins_module, "verify_password", lambda password, stored: password == stored)
 
     async def ask() -> None:
@@ -63,7 +63,7 @@ def test_guesses_delay_no_other_client(monkeypatch: pytest.MonkeyPatch) -> None:
     asyncio.run(ask())
 
 
-def test_unknown_names_delay_no_user(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_unknown_user_names_do_not_delay_valid_logins(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(logins_module, "verify_password", lambda password, stored: password == stored)
 
     async def ask() -> None:
@@ -80,7 +80,7 @@ def test_unknown_names_delay_no_user(monkeypatch: pytest.MonkeyPatch) -> None:
     asyncio.run(ask())
 
 
-def test_the_cache_is_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_cache_is_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(logins_module, "MAX_CACHED_PASSWORD_CHECKS", 2)
     monkeypatch.setattr(logins_module, "verify_password", lambda password, stored: password == stored)
 

@@ -54,7 +54,7 @@ def machine() -> Machine:
 
 
 @pytest.mark.parametrize("text", TABLE)
-def test_who_may_run_a_statement(machine: Machine, text: str) -> None:
+def test_roles_allowed_to_run_statement(machine: Machine, text: str) -> None:
     (statement,) = parse(text)
     allowed = [role for role in ROLES if not why_forbidden(machine.state, role, statement, "d")]
     assert " ".join(allowed) == TABLE[text]

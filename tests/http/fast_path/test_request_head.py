@@ -22,7 +22,7 @@ def head(line: str, *lines: str) -> bytes:
     return ("\r\n".join((line, *lines)) + "\r\n\r\n").encode()
 
 
-def test_an_ordinary_write() -> None:
+def test_plain_write_request() -> None:
     found, size = parse_head(
         head(
             "POST /write?db=a%20b&rp=r&precision=ms&consistency=ALL&db=later HTTP/1.1",
@@ -43,7 +43,7 @@ def test_an_ordinary_write() -> None:
     assert size == 188
 
 
-def test_samples_of_prometheus() -> None:
+def test_prometheus_remote_write_request() -> None:
     line, kind = "POST /api/v1/prom/write?db=d HTTP/1.1", "Content-Type: application/x-protobuf"
     lines = [HOST, LENGTH, "Content-Encoding: snappy", kind]
     found, _ = parse_head(head(line, *lines))
@@ -108,7 +108,7 @@ def test_other_requests_are_left_to_aiohttp(line: str, lines: list[str]) -> None
         (b"GET / HT", None),
     ],
 )
-def test_missing_bytes_of_a_body(data: bytes, left: int | None) -> None:
+def test_remaining_body_bytes(data: bytes, left: int | None) -> None:
     assert body_bytes_after(data) == left
 
 
@@ -116,7 +116,7 @@ def encoded(text: str) -> str:
     return base64.b64encode(text.encode()).decode()
 
 
-def test_credentials_of_a_head() -> None:
+def test_credentials_are_extracted() -> None:
     head = "POST /write?db=d{} HTTP/1.1\r\nContent-Length: 1\r\n{}\r\n"
     for parameters, line, wanted, user in (
         ("", "", None, "-"),
@@ -130,7 +130,7 @@ def test_credentials_of_a_head() -> None:
         assert (found.credentials, found.user) == (wanted, user)
 
 
-def test_the_parameters_of_a_query_equal_those_of_aiohttp() -> None:
+def test_query_parameters_match_aiohttp() -> None:
     choice, accepted = random.Random(33), 0
     pieces = [
         *"qdb=&+;/?'*",
@@ -157,7 +157,7 @@ def test_the_parameters_of_a_query_equal_those_of_aiohttp() -> None:
     assert accepted > 500
 
 
-def test_a_query_in_a_form() -> None:
+def test_form_encoded_query() -> None:
     form = "Content-Type: application/x-www-form-urlencoded"
     request = head("POST /query?db=d HTTP/1.1", HOST, LENGTH, form) + b"q=SHOW+USERS"
     found, size = parse_query(request + b"GET /next")

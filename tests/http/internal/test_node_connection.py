@@ -65,7 +65,7 @@ async def server(directory: Path) -> AsyncIterator[tuple[str, NodeConnections]]:
         await shared.stop(1.0)
 
 
-def test_signed_requests_one_after_another(tmp_path: Path) -> None:
+def test_sequential_signed_requests(tmp_path: Path) -> None:
     async def scenario() -> None:
         async with server(tmp_path) as (address, shared):
             peers = PeerClient(LinkSecurity(SECRET), lambda: (CLUSTER, "node"))
@@ -87,7 +87,7 @@ def test_signed_requests_one_after_another(tmp_path: Path) -> None:
     asyncio.run(scenario())
 
 
-def test_another_body_than_the_signed_one_is_refused(tmp_path: Path) -> None:
+def test_body_that_does_not_match_signature_is_rejected(tmp_path: Path) -> None:
     async def scenario() -> None:
         async with server(tmp_path) as (address, _):
             host, port = address.split(":")

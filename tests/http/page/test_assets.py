@@ -11,7 +11,7 @@ MAX_PAGE_BYTES = 200_000
 ASSETS = read_assets(FILES)
 
 
-def test_the_whole_page_is_small() -> None:
+def test_total_asset_size_is_small() -> None:
     assert 50_000 < sum(len(asset.content) for asset in ASSETS.values()) < MAX_PAGE_BYTES
 
 
@@ -21,7 +21,7 @@ def test_every_file_is_served() -> None:
         assert gzip.decompress(asset.packed) == asset.content
 
 
-def test_files_name_only_files_that_are_there() -> None:
+def test_assets_reference_only_existing_files() -> None:
     index = ASSETS["index.html"].content.decode()
     named = re.findall(r'(?:href|src)="page/([^"]+)"', index)
     assert len(named) > 5 and set(named) <= set(ASSETS)
@@ -30,7 +30,7 @@ def test_files_name_only_files_that_are_there() -> None:
             assert (FILES / path).parent.joinpath(target).resolve().is_file(), f"{path} imports {target}"
 
 
-def test_the_first_view_asks_for_all_of_its_modules_at_once() -> None:
+def test_index_preloads_all_modules_of_first_view() -> None:
     needed, left = set(), ["main.js", "home/home.js"]
     while left:
         path = left.pop()
@@ -42,7 +42,7 @@ def test_the_first_view_asks_for_all_of_its_modules_at_once() -> None:
     assert set(re.findall(r'(?:modulepreload" href|module" src)="page/([^"]+)"', index)) == needed
 
 
-def test_no_text_can_become_markup_and_nothing_is_loaded_from_elsewhere() -> None:
+def test_assets_use_no_html_injection_or_external_resources() -> None:
     for path, asset in ASSETS.items():
         text = asset.content.decode().replace("http://www.w3.org/2000/svg", "")
         found = re.findall(

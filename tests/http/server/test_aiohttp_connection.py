@@ -23,5 +23,5 @@ from dsdbd.http.server.aiohttp_connection import reason_of
         ("Invalid HTTP header: b'Authorization: word'", "Invalid HTTP header: Authorization"),
     ],
 )
-def test_the_reason_names_the_header_without_its_value(message: str, reason: str) -> None:
+def test_reason_includes_header_name_but_not_value(message: str, reason: str) -> None:
     assert reason_of(message) == reason

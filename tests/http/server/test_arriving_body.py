@@ -5,7 +5,7 @@ from dsdbd.errors import BodyTooLarge, Overloaded
 from dsdbd.http.server.incoming_body import IncomingBody
 
 
-def test_a_body_ends_where_its_head_says() -> None:
+def test_body_ends_at_declared_length() -> None:
     budget = ByteBudget(100, "bodies")
     body = IncomingBody(budget)
     body.begin(5)
@@ -21,7 +21,7 @@ def test_a_body_ends_where_its_head_says() -> None:
     assert body.take() == b""
 
 
-def test_a_refused_body_is_read_to_its_end_and_not_kept() -> None:
+def test_rejected_body_is_drained_and_discarded() -> None:
     budget = ByteBudget(8, "bodies")
     budget.take(6, 0)
     body = IncomingBody(budget)

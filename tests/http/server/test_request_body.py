@@ -14,13 +14,13 @@ def in_snappy(text: bytes) -> bytes:
 
 
 @pytest.mark.parametrize(("pack", "unpacker"), [(gzip.compress, decompress_gzip), (in_snappy, decompress_snappy)])
-def test_the_limit_counts_for_what_is_unpacked(pack, unpacker):
+def test_limit_applies_to_decompressed_size(pack, unpacker):
     assert unpacker(pack(TEXT), len(TEXT)) == TEXT
     with pytest.raises(BodyTooLarge):
         unpacker(pack(TEXT), len(TEXT) - 1)
 
 
 @pytest.mark.parametrize("body", [b"", b"\x05", b"\xff" * 9, in_snappy(TEXT)[:-3], TEXT])
-def test_what_is_not_snappy_is_refused(body):
+def test_invalid_snappy_data_is_rejected(body):
     with pytest.raises(RequestError, match="not valid snappy data"):
         decompress_snappy(body, 1 << 20)

@@ -37,7 +37,7 @@ def test_counters_and_profiles() -> None:
     }
 
 
-def test_too_many_profiles_are_refused(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_profiles_and_senders_are_limited(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("dsdbd.http.server.request_stats.MAX_REQUEST_PROFILES", 1)
     monkeypatch.setattr("dsdbd.http.server.request_stats.MAX_REQUEST_SENDERS", 1)
     counters = RequestStats()

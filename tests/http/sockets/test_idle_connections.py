@@ -5,7 +5,7 @@ from __future__ import annotations
 from dsdbd.http.sockets.idle_connections import IdleConnections
 
 
-def test_the_address_with_most_connections_loses_one_first() -> None:
+def test_address_with_most_connections_is_evicted_first() -> None:
     closed: list[str] = []
     silent = IdleConnections(4)
     for name in ("a1", "b1", "a2", "a3", "c1"):

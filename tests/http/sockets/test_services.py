@@ -8,7 +8,7 @@ from dsdbd.system.listening import ListenAddress
 NODE, META, PUBLIC = frozenset({Service.NODE}), frozenset({Service.META}), frozenset({Service.PUBLIC})
 
 
-def test_a_service_on_loopback_stays_there_beside_a_wildcard() -> None:
+def test_loopback_service_is_not_exposed_by_wildcard_socket() -> None:
     wanted = {
         ListenAddress("0.0.0.0", 8088): NODE,
         ListenAddress("::", 8088): NODE,

@@ -18,7 +18,7 @@ pytestmark = pytest.mark.slow
 ADMIN = {"u": "root", "p": "secret"}
 
 
-def test_it_takes_them_names_what_prevents_them_and_goes_on(cluster: Cluster, tmp_path: Path) -> None:
+def test_automatic_backup_reports_failure_and_recovers(cluster: Cluster, tmp_path: Path) -> None:
     """Automatic backups need no credentials, even though authentication is enabled."""
     path = tmp_path / "disk" / "backups"
     wanted = [f'destination = "{path}"', 'quick-interval = "1s"']

@@ -129,7 +129,7 @@ def manifest(path: Path, number: int) -> Any:
     return json.loads((path / f"meta.{number:02d}").read_text())
 
 
-def test_the_node_that_was_asked_owns_not_everything(source: Source) -> None:
+def test_no_source_node_owns_all_shards(source: Source) -> None:
     rows = source.node.rows("SHOW SHARDS")
     owners = [str(row[-1]) for row in rows]
     own = {row[0] for name, table in source.node.servers().items() if "data" in name for row in table}
@@ -139,7 +139,7 @@ def test_the_node_that_was_asked_owns_not_everything(source: Source) -> None:
     assert len(mine) == 3, owners
 
 
-def test_the_report_names_what_was_copied(source: Source) -> None:
+def test_report_lists_copied_shards(source: Source) -> None:
     report = [line[20:] for line in source.outputs[0].splitlines()]
     shards = manifest(source.path, 0)["shards"]
     assert report[0] == "backing up rp=short"
@@ -152,7 +152,7 @@ def test_the_report_names_what_was_copied(source: Source) -> None:
     assert "not compared" not in source.outputs[0]
 
 
-def test_the_command_of_the_shell_is_the_same_program(source: Source, tmp_path: Path) -> None:
+def test_dsdb_executable_runs_backup_command(source: Source, tmp_path: Path) -> None:
     words = [DSDBD.with_name("dsdb"), "backup", "-host", source.node.address, "-retention", "long", tmp_path / "x"]
     clean = {key: value for key, value in os.environ.items() if not key.startswith(("DSDB_", "INFLUX"))}
     done = subprocess.run([*map(str, words)], capture_output=True, timeout=120, env=clean, check=False)
@@ -161,7 +161,7 @@ def test_the_command_of_the_shell_is_the_same_program(source: Source, tmp_path: 
     assert done.stderr.decode() == "backup: a database must be specified to back up a retention policy\n"
 
 
-def test_the_files_are_parquet_that_anyone_reads(source: Source) -> None:
+def test_backup_files_are_standard_parquet(source: Source) -> None:
     files = [file for shard in manifest(source.path, 1)["shards"] for file in shard["files"]]
     assert {file["measurement"] for file in files} == {"cpu", "events"}
     for file in files:
@@ -170,7 +170,7 @@ def test_the_files_are_parquet_that_anyone_reads(source: Source) -> None:
         assert {"time", "_version"} <= set(table.column_names)
 
 
-def test_duckdb_reads_them(source: Source) -> None:
+def test_duckdb_reads_backup_files(source: Source) -> None:
     duckdb = pytest.importorskip("duckdb")
     paths = f"{source.path}/telegraf.short.*/cpu/*.parquet"
     query = (
@@ -182,7 +182,7 @@ def test_duckdb_reads_them(source: Source) -> None:
     assert count == 12 * 6
 
 
-def test_a_second_backup_copies_only_what_is_new(source: Source) -> None:
+def test_second_backup_is_incremental(source: Source) -> None:
     first, second = (manifest(source.path, number) for number in (0, 1))
     held = {file["path"] for shard in first["shards"] for file in shard["files"]}
     now = {file["path"] for shard in second["shards"] for file in shard["files"]}
@@ -193,7 +193,7 @@ def test_a_second_backup_copies_only_what_is_new(source: Source) -> None:
     assert (source.path / "meta.00").stat().st_mode & 0o077 == 0
 
 
-def test_everything_comes_back_on_a_single_node(source: Source, single: Daemon) -> None:
+def test_full_restore_to_single_node(source: Source, single: Daemon) -> None:
     report = must_run("restore", "-host", single.address, source.path)
     assert f"Using metastore snapshot: {source.path}/meta.01" in report
     assert "created database telegraf" in report
@@ -211,7 +211,7 @@ def test_everything_comes_back_on_a_single_node(source: Source, single: Daemon) 
     assert answers(single) == source.second
 
 
-def test_a_directory_is_looked_at_without_a_cluster(source: Source) -> None:
+def test_list_and_verify_need_no_cluster(source: Source) -> None:
     listed = must_run("restore", "-list", source.path).splitlines()
     assert [line.split()[0] for line in listed[:2]] == ["meta.00", "meta.01"]
     files = [file for shard in manifest(source.path, 0)["shards"] for file in shard["files"]]
@@ -226,7 +226,7 @@ def test_a_directory_is_looked_at_without_a_cluster(source: Source) -> None:
     assert "does not contain database" in run("restore", "-verify", "-database", "nosuch", source.path).output
 
 
-def test_the_earlier_backup_comes_back_under_a_new_name(source: Source, single: Daemon) -> None:
+def test_earlier_backup_is_restored_under_new_name(source: Source, single: Daemon) -> None:
     report = must_run(
         "restore", "-host", single.address, "-database", "telegraf", "-newdb", "before", "-number", "0", source.path
     )
@@ -234,7 +234,7 @@ def test_the_earlier_backup_comes_back_under_a_new_name(source: Source, single: 
     assert answers(single, "before") == source.first
 
 
-def test_one_policy_and_one_shard_alone(source: Source, single: Daemon) -> None:
+def test_restore_of_one_retention_policy_or_shard(source: Source, single: Daemon) -> None:
     place = ("restore", "-host", single.address, "-database", "telegraf")
     must_run(*place, "-retention", "long", "-newdb", "part", source.path)
     assert single.rows("SELECT count(code) FROM long.events", db="part") == [["1970-01-01T00:00:00Z", 2]]
@@ -250,7 +250,7 @@ def test_one_policy_and_one_shard_alone(source: Source, single: Daemon) -> None:
     assert len(rows) < len(source.node.rows(statement, db="telegraf"))
 
 
-def test_newer_points_and_deletions_hold(source: Source, single: Daemon) -> None:
+def test_restore_preserves_newer_points_and_deletes(source: Source, single: Daemon) -> None:
     place = ("restore", "-host", single.address, "-database", "telegraf", "-newdb", "kept", source.path)
     must_run(*place)
     time_ns = (START_S + 4 * HOUR_S) * 10**9
@@ -269,7 +269,7 @@ def test_newer_points_and_deletions_hold(source: Source, single: Daemon) -> None
     assert answers(single, "kept") == source.second
 
 
-def test_points_older_than_the_policy_keeps_them_are_counted(source: Source, single: Daemon) -> None:
+def test_points_beyond_retention_policy_are_counted(source: Source, single: Daemon) -> None:
     must_query(single, "CREATE DATABASE brief")
     must_query(single, "CREATE RETENTION POLICY long ON brief DURATION 1h REPLICATION 1")
     place = ("restore", "-host", single.address, "-database", "telegraf", "-newdb", "brief")
@@ -283,7 +283,7 @@ def test_points_older_than_the_policy_keeps_them_are_counted(source: Source, sin
     assert "no row was stored" in done.output
 
 
-def test_a_damaged_file_is_named_before_anything_is_restored(source: Source, single: Daemon, tmp_path: Path) -> None:
+def test_corrupt_file_is_reported_before_anything_is_restored(source: Source, single: Daemon, tmp_path: Path) -> None:
     copy = tmp_path / "copy"
     subprocess.run(["cp", "-r", str(source.path), str(copy)], check=True)
     file = next(file for shard in manifest(copy, 1)["shards"] for file in shard["files"])
@@ -305,7 +305,7 @@ def test_a_damaged_file_is_named_before_anything_is_restored(source: Source, sin
     must_run("restore", "-host", single.address, "-database", "telegraf", "-newdb", "mended", copy)
 
 
-def test_what_cannot_be_done_is_said_in_a_sentence(source: Source, single: Daemon, tmp_path: Path) -> None:
+def test_errors_are_reported_without_traceback(source: Source, single: Daemon, tmp_path: Path) -> None:
     for words, message in (
         (("backup", "-host", single.address, "-database", "nosuch", tmp_path / "x"), "database not found: nosuch"),
         (("backup", "-host", single.address, source.path), "holds backups of cluster"),
@@ -323,7 +323,7 @@ def test_what_cannot_be_done_is_said_in_a_sentence(source: Source, single: Daemo
         assert "Traceback" not in done.output
 
 
-def test_a_cluster_of_two_and_an_empty_backup(source: Source, tmp_path: Path) -> None:
+def test_empty_backup_and_restore_to_two_nodes(source: Source, tmp_path: Path) -> None:
     cluster = Cluster(tmp_path)
     try:
         nodes = cluster.grow(2)
@@ -337,7 +337,7 @@ def test_a_cluster_of_two_and_an_empty_backup(source: Source, tmp_path: Path) ->
         cluster.close()
 
 
-def test_files_of_before_a_time_are_left_out(source: Source, single: Daemon, tmp_path: Path) -> None:
+def test_since_skips_older_files(source: Source, single: Daemon, tmp_path: Path) -> None:
     done = must_run("backup", "-host", source.node.address, "-since", "2100-01-01T00:00:00Z", tmp_path / "since")
     assert "backing up rp=short since 2100-01-01 00:00:00 +0000 UTC" in done
     assert "restore an earlier backup first" in done
@@ -352,7 +352,7 @@ def test_files_of_before_a_time_are_left_out(source: Source, single: Daemon, tmp
     assert answers(single, "since") == answers(source.node)
 
 
-def test_a_backup_while_points_are_written(source: Source, single: Daemon, tmp_path: Path) -> None:
+def test_backup_during_writes(source: Source, single: Daemon, tmp_path: Path) -> None:
     stop = threading.Event()
     written: list[int] = []
 
@@ -424,7 +424,7 @@ def interrupted(program_class: type[Backup] | type[Restore], words: list[str], a
         assert done, f"no line begins with {at}"
 
 
-def test_a_restore_that_was_broken_off_is_completed_by_another(source: Source, single: Daemon) -> None:
+def test_interrupted_restore_can_be_rerun(source: Source, single: Daemon) -> None:
     place = ["-host", single.address, "-database", "telegraf", "-newdb", "halves"]
     words = [*place, "-number", "1", str(source.path)]
 
@@ -437,7 +437,7 @@ def test_a_restore_that_was_broken_off_is_completed_by_another(source: Source, s
     assert answers(single, "halves") == source.second
 
 
-def test_a_backup_that_was_broken_off_leaves_nothing(source: Source, tmp_path: Path) -> None:
+def test_interrupted_backup_leaves_no_files(source: Source, tmp_path: Path) -> None:
     def break_off() -> None:
         raise InterruptedError("as if it was killed")
 
@@ -446,7 +446,7 @@ def test_a_backup_that_was_broken_off_leaves_nothing(source: Source, tmp_path: P
     assert list((tmp_path / "x").iterdir()) == []
 
 
-def test_an_owner_that_lacks_points_and_one_that_dies(source: Source, tmp_path: Path) -> None:
+def test_backup_with_stale_replica_and_failing_owner(source: Source, tmp_path: Path) -> None:
     """The backup holds all acknowledged points, whichever owner it copies, even if that owner fails during the copy."""
     first, second, asked = source.cluster.daemons
     must_query(asked, "CREATE DATABASE pair WITH REPLICATION 3")

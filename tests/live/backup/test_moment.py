@@ -25,7 +25,7 @@ def now() -> str:
     return text
 
 
-def test_what_was_there_at_a_moment_comes_back(cluster: Cluster, tmp_path: Path) -> None:
+def test_point_in_time_restore(cluster: Cluster, tmp_path: Path) -> None:
     node = cluster.add().start()
 
     def write(*lines: str) -> None:

@@ -53,7 +53,7 @@ def many(rows: int) -> pl.DataFrame:
     )
 
 
-def test_incompatible_types_of_a_field_get_separate_columns(node: Daemon, db: dsdb.Client) -> None:
+def test_conflicting_field_types_get_separate_columns(node: Daemon, db: dsdb.Client) -> None:
     assert node.write('item_a v=true 1\nitem_b v=1.5 1\nitem_c v="on" 1', db="weather", **LOGIN).status == 204
     rows = db.influxql("SELECT v FROM /^item_/").rows()
     assert [(row["measurement"], row["v"], row["v_string"], row["v_boolean"]) for row in rows] == [
@@ -75,7 +75,7 @@ def test_rows_without_timestamps_need_distinct_tags(node: Daemon, db: dsdb.Clien
     node.query("DROP MEASUREMENT untimed", db="weather", **LOGIN)
 
 
-def test_a_frame_comes_back(node: Daemon, db: dsdb.Client) -> None:
+def test_data_frame_round_trip(node: Daemon, db: dsdb.Client) -> None:
     frame = many(30_000)
     db.write(frame, measurement="air", tags=["city"])
     asked = db.sql("SELECT time, city, degrees, count FROM air ORDER BY time")
@@ -116,7 +116,7 @@ def test_parameters(db: dsdb.Client, condition: str, value: object, count: int) 
         db.time_zone = ""
 
 
-def test_rows_without_a_frame(db: dsdb.Client) -> None:
+def test_writes_from_dicts_lists_and_arrow_tables(db: dsdb.Client) -> None:
     db.write({"temperature": 4.5, "city": "Bern"}, "now", tags="city")
     db.write([{"time": NOON, "wet": True}, {"time": NOON + datetime.timedelta(1), "mm": 3, "wet": None}], "rain")
     db.write(pa.table({"day": [NOON.date()], "note": ['"a", b\\\nc']}), "diary", time="day")
@@ -131,7 +131,7 @@ def test_rows_without_a_frame(db: dsdb.Client) -> None:
     ]
 
 
-def test_refused_rows_are_named_and_the_others_stored(db: dsdb.Client) -> None:
+def test_rejected_rows_are_reported_and_remaining_rows_stored(db: dsdb.Client) -> None:
     frame = many(20_000).with_columns(note=pl.lit("a\nb"))
     bad = frame.with_columns(
         note=pl.when(pl.col("count") == 12_345).then(pl.lit("x" * 70_000)).otherwise("note"),
@@ -145,7 +145,7 @@ def test_refused_rows_are_named_and_the_others_stored(db: dsdb.Client) -> None:
         db.write(frame.cast({"count": pl.String}), "notes", tags=["city"])
 
 
-def test_errors_have_the_sentence_of_the_node(node: Daemon, db: dsdb.Client) -> None:
+def test_errors_include_server_message(node: Daemon, db: dsdb.Client) -> None:
     with pytest.raises(dsdb.StatementError, match='"degres" not found'):
         db.sql("SELECT degres FROM air")
     with pytest.raises(dsdb.StatementError) as refused:

@@ -43,7 +43,7 @@ def spark(monkeypatch: pytest.MonkeyPatch) -> Iterator[Any]:
     session.stop()
 
 
-def test_the_job_of_the_manual_runs_without_a_node(spark: Any, cluster: Cluster) -> None:
+def test_documented_job_runs_with_one_node_down(spark: Any, cluster: Cluster) -> None:
     first, second, third = cluster.grow(3)
     first.query("CREATE DATABASE telegraf WITH REPLICATION 2")
     lines = [

@@ -67,7 +67,7 @@ def lists(kind: str, daemons: Sequence[Daemon]) -> None:
 
 @pytest.mark.parametrize("order", ORDERS, ids=lambda order: "".join(str(n + 1) for n in order))
 @pytest.mark.parametrize(("kind", "gap_s"), [("guide", 0.5), ("identical", 0.0)])
-def test_any_order_gives_one_cluster(cluster: Cluster, kind: str, order: tuple[int, ...], gap_s: float) -> None:
+def test_any_start_order_forms_one_cluster(cluster: Cluster, kind: str, order: tuple[int, ...], gap_s: float) -> None:
     daemons = [cluster.add() for _ in range(3)]
     lists(kind, daemons)
     start_in_order(daemons, order, gap_s)
@@ -85,14 +85,16 @@ def test_any_order_gives_one_cluster(cluster: Cluster, kind: str, order: tuple[i
         ("guide", (1, 2, 0), 3.0),
     ],
 )
-def test_other_lists_and_longer_gaps(cluster: Cluster, kind: str, order: tuple[int, ...], gap_s: float) -> None:
+def test_other_join_lists_and_longer_start_delays(
+    cluster: Cluster, kind: str, order: tuple[int, ...], gap_s: float
+) -> None:
     daemons = [cluster.add() for _ in range(3)]
     lists(kind, daemons)
     start_in_order(daemons, order, gap_s)
     one_cluster(cluster)
 
 
-def test_the_lowest_address_founds_when_lists_are_identical(cluster: Cluster) -> None:
+def test_lowest_address_bootstraps_when_join_lists_are_identical(cluster: Cluster) -> None:
     daemons = [cluster.add() for _ in range(3)]
     lists("identical", daemons)
     start_in_order(daemons, (2, 1, 0), 0.0)
@@ -100,7 +102,7 @@ def test_the_lowest_address_founds_when_lists_are_identical(cluster: Cluster) ->
     assert servers["meta_nodes"][0][:2] == [1, min(daemon.meta_address for daemon in daemons)]
 
 
-def test_a_dead_address_before_a_real_one(cluster: Cluster) -> None:
+def test_unreachable_join_addresses_are_skipped(cluster: Cluster) -> None:
     first = cluster.add().start()
     dead = f"127.0.0.1:{free_port()}"
     second = cluster.add(join=[dead, first.meta_address]).start()
@@ -109,13 +111,13 @@ def test_a_dead_address_before_a_real_one(cluster: Cluster) -> None:
     assert third.exit_code is None
 
 
-def test_the_node_port_may_be_named_instead_of_the_meta_port(cluster: Cluster) -> None:
+def test_join_accepts_node_port_instead_of_meta_port(cluster: Cluster) -> None:
     first = cluster.add().start()
     cluster.add(join=[first.address]).start()
     cluster.wait_servers(2)
 
 
-def test_killed_while_forming(cluster: Cluster) -> None:
+def test_cluster_forms_after_kill_during_bootstrap(cluster: Cluster) -> None:
     """Kill two nodes at a different point of the bootstrap in each round, then restart them unchanged."""
     for moment_s in (0.1, 0.3, 0.6, 1.2):
         daemons = [cluster.add() for _ in range(3)]
@@ -136,7 +138,7 @@ def test_killed_while_forming(cluster: Cluster) -> None:
         cluster.root = cluster.root / "next"
 
 
-def test_a_joining_node_that_does_not_know_the_leader_is_admitted(cluster: Cluster) -> None:
+def test_joining_node_is_admitted_without_knowing_leader(cluster: Cluster) -> None:
     """A node that crashed while joining knows only the voters of that time; a newer node may be the leader now."""
     nodes = cluster.grow(2)
     leader = cluster.leader()
@@ -151,7 +153,7 @@ def test_a_joining_node_that_does_not_know_the_leader_is_admitted(cluster: Clust
     one_cluster(cluster)
 
 
-def test_a_joining_node_reports_that_it_has_no_leader(cluster: Cluster) -> None:
+def test_joining_node_reports_missing_leader(cluster: Cluster) -> None:
     joiner = cluster.add()
     (joiner.root / "meta").mkdir(parents=True)
     dead = f"127.0.0.1:{free_port()}"
@@ -165,7 +167,7 @@ def test_a_joining_node_reports_that_it_has_no_leader(cluster: Cluster) -> None:
     assert dead in checks["leader"]
 
 
-def test_while_waiting_it_answers_and_says_for_whom(cluster: Cluster) -> None:
+def test_waiting_node_responds_and_reports_awaited_address(cluster: Cluster) -> None:
     dead = f"127.0.0.1:{free_port()}"
     daemon = cluster.add(join=[dead])
     daemon.start(wait=False)
@@ -194,7 +196,7 @@ def test_while_waiting_it_answers_and_says_for_whom(cluster: Cluster) -> None:
     no_traceback([daemon])
 
 
-def test_a_lost_order_to_join_founds_no_cluster(cluster: Cluster, tmp_path: Path) -> None:
+def test_misparsed_join_option_does_not_bootstrap_cluster(cluster: Cluster, tmp_path: Path) -> None:
     settings = tmp_path / "default"
     settings.write_text("INFLUXD_OPTS = -join 127.0.0.1:1\n")
     daemon = cluster.add(environ={"DSDB_DEFAULTS": str(settings)}).start(wait=False)

@@ -94,7 +94,7 @@ def test_one_file_forms_one_cluster(cluster: Cluster, tmp_path: Path) -> None:
     assert machines["e"].status()["cluster_id"] == voters[0].status()["cluster_id"]
 
 
-def test_machines_that_ran_alone_before_form_one_cluster(cluster: Cluster, tmp_path: Path) -> None:
+def test_previously_standalone_nodes_form_one_cluster(cluster: Cluster, tmp_path: Path) -> None:
     machines = {name: cluster.add() for name in ("a", "b", "c")}
     for daemon in machines.values():
         daemon.start()
@@ -113,7 +113,7 @@ def test_machines_that_ran_alone_before_form_one_cluster(cluster: Cluster, tmp_p
     assert len(list((machines["a"].root).glob("*.alone-*"))) == 4
 
 
-def test_a_new_node_with_a_stale_file_reports_the_file(cluster: Cluster, tmp_path: Path) -> None:
+def test_new_node_reports_stale_cluster_file(cluster: Cluster, tmp_path: Path) -> None:
     path, stale = tmp_path / "cluster.toml", tmp_path / "stale.toml"
     member, late = cluster.add(), cluster.add()
     write_file(path, {"a": member}, {})

@@ -63,7 +63,7 @@ def flag_of(sentence: str) -> str:
 
 
 @pytest.mark.parametrize("name", ["data", "wal"])
-def test_a_disk_that_is_not_mounted_is_named_and_used_once_it_is(cluster: Cluster, name: str) -> None:
+def test_unmounted_disk_is_reported_and_used_once_mounted(cluster: Cluster, name: str) -> None:
     node = cluster.add().start()
     node.rows("CREATE DATABASE d")
     fill(node, 10)
@@ -87,7 +87,7 @@ def test_a_disk_that_is_not_mounted_is_named_and_used_once_it_is(cluster: Cluste
     assert "storage" not in checks(node)
 
 
-def test_a_lost_disk_is_filled_by_the_others_and_only_copies_are_named(cluster: Cluster) -> None:
+def test_lost_disk_is_rebuilt_and_unreplicated_shards_are_reported(cluster: Cluster) -> None:
     nodes = cluster.grow(3)
     lost = nodes[2]
     nodes[0].rows("CREATE DATABASE d WITH REPLICATION 3")
@@ -127,7 +127,7 @@ def _short(daemon: Daemon) -> bool:
     return bool(daemon.status()["shards"]["under_replicated"])
 
 
-def test_a_member_without_its_disk_for_a_while_lacks_and_loses_nothing(cluster: Cluster) -> None:
+def test_temporarily_missing_disk_loses_no_points(cluster: Cluster) -> None:
     nodes = cluster.grow(3)
     victim = next(node for node in nodes if not node.is_leader())
     nodes[0].rows("CREATE DATABASE d WITH REPLICATION 3")
@@ -153,7 +153,7 @@ def test_a_member_without_its_disk_for_a_while_lacks_and_loses_nothing(cluster: 
     wait_until(lambda: count(victim) == 23, "from its own files, alone")
 
 
-def test_an_older_copy_of_a_directory_counts_only_when_the_newest_is_lost(cluster: Cluster) -> None:
+def test_older_directory_copy_is_used_only_after_accepting_loss(cluster: Cluster) -> None:
     node = cluster.add().start()
     node.rows("CREATE DATABASE d")
     fill(node, 10)
@@ -173,7 +173,7 @@ def test_an_older_copy_of_a_directory_counts_only_when_the_newest_is_lost(cluste
     assert "lost" in checks(node)
 
 
-def test_a_member_that_went_back_in_time_as_a_whole_hides_nothing(cluster: Cluster) -> None:
+def test_node_restored_from_snapshot_serves_no_stale_results(cluster: Cluster) -> None:
     """After a virtual machine snapshot is restored, the node's directories are consistent with each other."""
     nodes = cluster.grow(3)
     victim = next(node for node in nodes if not node.is_leader())
@@ -213,7 +213,7 @@ def test_a_member_that_went_back_in_time_as_a_whole_hides_nothing(cluster: Clust
     assert count(victim) == 20
 
 
-def test_a_snapshot_is_recognized_after_all_nodes_crashed(cluster: Cluster) -> None:
+def test_restored_snapshot_is_detected_after_all_nodes_crash(cluster: Cluster) -> None:
     victim, *others = cluster.grow(3)
 
     def record(node: Daemon) -> Any:
@@ -245,7 +245,7 @@ def test_a_snapshot_is_recognized_after_all_nodes_crashed(cluster: Cluster) -> N
 
 
 @pytest.mark.parametrize("name", ["data", "wal", "hh"])
-def test_points_of_another_node_are_neither_taken_nor_removed(cluster: Cluster, name: str) -> None:
+def test_points_of_another_node_are_neither_adopted_nor_removed(cluster: Cluster, name: str) -> None:
     first = cluster.add().start()
     other = cluster.add().start()
     other.rows("CREATE DATABASE d")
@@ -268,7 +268,7 @@ def test_points_of_another_node_are_neither_taken_nor_removed(cluster: Cluster, 
     assert len(first.servers()["data_nodes"]) == 1
 
 
-def test_the_directories_of_the_first_release_are_taken_over_once(cluster: Cluster, tmp_path: Path) -> None:
+def test_first_release_directories_are_adopted_once(cluster: Cluster, tmp_path: Path) -> None:
     environ = released_environ(tmp_path / "released")
     node = cluster.add(environ=environ).start()
     node.rows("CREATE DATABASE d")

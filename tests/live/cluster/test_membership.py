@@ -46,7 +46,7 @@ def numbers(daemon: Daemon) -> list[int]:
     return sorted(row[0] for rows in daemon.servers().values() for row in rows)
 
 
-def test_a_fourth_and_fifth_join_through_followers(cluster: Cluster) -> None:
+def test_fourth_and_fifth_nodes_join_through_followers(cluster: Cluster) -> None:
     cluster.grow(3)
     followers = [daemon for daemon in cluster.daemons if not daemon.is_leader()]
     fourth = cluster.add(join=[followers[0].meta_address]).start()
@@ -73,7 +73,7 @@ def test_joining_while_the_leader_is_killed(cluster: Cluster) -> None:
 
 
 @pytest.mark.parametrize("moment_s", [0.0, 0.05, 0.15, 0.4])
-def test_a_joiner_killed_in_the_middle_joins_with_one_pair_of_ids(cluster: Cluster, moment_s: float) -> None:
+def test_node_killed_while_joining_gets_one_pair_of_ids(cluster: Cluster, moment_s: float) -> None:
     cluster.grow(3)
     joiner = cluster.add(join=[cluster.daemons[1].meta_address])
     joiner.start(wait=False)
@@ -88,7 +88,7 @@ def test_a_joiner_killed_in_the_middle_joins_with_one_pair_of_ids(cluster: Clust
     no_traceback(cluster.daemons)
 
 
-def test_a_dead_joiner_does_not_hold_up_another(cluster: Cluster) -> None:
+def test_dead_joiner_does_not_block_another_join(cluster: Cluster) -> None:
     # With two members, a majority remains even if the joining node becomes a voter before it is killed.
     first = cluster.grow(2)[0]
     dead = cluster.add(join=[first.meta_address])
@@ -102,7 +102,7 @@ def test_a_dead_joiner_does_not_hold_up_another(cluster: Cluster) -> None:
     assert other.get("/ready").status == 200
 
 
-def test_a_joiner_waits_for_its_cluster_beside_a_node_without_one(cluster: Cluster) -> None:
+def test_joiner_keeps_waiting_if_listed_node_has_no_cluster(cluster: Cluster) -> None:
     """A listed node that has no cluster yet is not a foreign cluster, so the half-joined node keeps waiting."""
     founder = cluster.add().start()
     waits = cluster.add(join=[f"127.0.0.1:{free_port()}"])
@@ -123,7 +123,7 @@ def test_a_joiner_waits_for_its_cluster_beside_a_node_without_one(cluster: Clust
     assert "Traceback" not in joiner.log
 
 
-def test_two_join_at_once_through_different_members(cluster: Cluster) -> None:
+def test_concurrent_joins_through_different_members(cluster: Cluster) -> None:
     cluster.grow(2)
     newcomers = [cluster.add(join=[daemon.meta_address]) for daemon in cluster.daemons[:2]]
     for daemon in newcomers:
@@ -134,7 +134,7 @@ def test_two_join_at_once_through_different_members(cluster: Cluster) -> None:
     assert numbers(newcomers[0]) == list(range(1, 9))
 
 
-def test_dropping_both_roles_of_a_follower_ends_it_for_good(cluster: Cluster) -> None:
+def test_dropping_both_roles_removes_follower_permanently(cluster: Cluster) -> None:
     cluster.grow(3)
     leader = cluster.leader()
     gone = next(daemon for daemon in cluster.daemons if daemon is not leader)
@@ -159,7 +159,7 @@ def test_dropping_both_roles_of_a_follower_ends_it_for_good(cluster: Cluster) ->
     no_traceback(cluster.daemons)
 
 
-def test_a_node_dropped_while_it_was_down_learns_it_when_it_comes_back(cluster: Cluster) -> None:
+def test_node_dropped_while_down_exits_on_restart(cluster: Cluster) -> None:
     cluster.grow(3)
     leader = cluster.leader()
     gone, other = (daemon for daemon in cluster.daemons if daemon is not leader)
@@ -175,7 +175,7 @@ def test_a_node_dropped_while_it_was_down_learns_it_when_it_comes_back(cluster: 
     assert "Traceback" not in gone.log
 
 
-def test_the_leader_can_be_dropped(cluster: Cluster) -> None:
+def test_leader_can_be_dropped(cluster: Cluster) -> None:
     cluster.grow(3)
     leader = cluster.leader()
     others = [daemon for daemon in cluster.daemons if daemon is not leader]
@@ -194,7 +194,7 @@ def test_the_leader_can_be_dropped(cluster: Cluster) -> None:
     no_traceback(cluster.daemons)
 
 
-def test_a_node_that_loses_its_data_role_goes_on_as_a_meta_node(cluster: Cluster) -> None:
+def test_node_continues_as_meta_node_after_losing_data_role(cluster: Cluster) -> None:
     cluster.grow(3)
     node = cluster.daemons[2]
     node.rows(f"DROP DATA SERVER {data_id(cluster, node)}")
@@ -211,7 +211,7 @@ def test_a_node_that_loses_its_data_role_goes_on_as_a_meta_node(cluster: Cluster
     no_traceback(cluster.daemons)
 
 
-def test_drops_that_are_refused(cluster: Cluster) -> None:
+def test_invalid_drops_are_rejected(cluster: Cluster) -> None:
     first = cluster.add().start()
     assert "final node" in error(first.query("DROP META SERVER 1"))
     assert error(first.query("DROP DATA SERVER 2"))
@@ -233,7 +233,7 @@ def test_drops_that_are_refused(cluster: Cluster) -> None:
     assert first.write("cpu value=2 691200", db="d", precision="s").status == 204
 
 
-def test_dropping_a_vote_that_is_needed_is_refused(cluster: Cluster) -> None:
+def test_dropping_voter_needed_for_quorum_is_rejected(cluster: Cluster) -> None:
     cluster.grow(3)
     leader = cluster.leader()
     dead, alive = (daemon for daemon in cluster.daemons if daemon is not leader)
@@ -257,7 +257,7 @@ def test_dropping_a_vote_that_is_needed_is_refused(cluster: Cluster) -> None:
     no_traceback(cluster.daemons)
 
 
-def test_concurrent_drops_leave_a_majority_that_is_up(cluster: Cluster) -> None:
+def test_concurrent_drops_preserve_quorum(cluster: Cluster) -> None:
     """Each of the three removals is allowed individually, but together they would leave one of two voters down."""
     cluster.grow(5)
     leader = cluster.leader()
@@ -346,7 +346,7 @@ def test_stopping_does_not_wait_for_long_polls(cluster: Cluster, mixed: list[Dae
     no_traceback(cluster.daemons)
 
 
-def test_changes_while_nodes_come_and_go_reach_everybody(cluster: Cluster) -> None:
+def test_changes_reach_all_nodes_during_membership_changes(cluster: Cluster) -> None:
     cluster.grow(3)
     made: list[str] = []
     stop = threading.Event()

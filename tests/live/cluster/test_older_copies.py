@@ -104,7 +104,7 @@ def rows_set_aside(daemon: Daemon, database: str) -> int:
     return rows
 
 
-def test_intact_owner_takes_recent_points_but_not_deleted_ones(cluster: Cluster) -> None:
+def test_intact_owner_receives_recent_points_but_not_deleted_ones(cluster: Cluster) -> None:
     older, intact = two_owners(cluster)
     fill_long_ago(older)
     intact.kill()
@@ -149,7 +149,7 @@ def test_older_copy_is_served_when_the_other_owner_is_lost(cluster: Cluster) -> 
     assert "lost" in checks(older)
 
 
-def test_owner_with_an_empty_disk_takes_all_points_of_an_older_copy(cluster: Cluster) -> None:
+def test_owner_with_empty_disk_receives_all_points_of_older_copy(cluster: Cluster) -> None:
     older, empty = two_owners(cluster)
     fill_long_ago(older)
     snapshot(older)
@@ -165,7 +165,7 @@ def test_owner_with_an_empty_disk_takes_all_points_of_an_older_copy(cluster: Clu
     wait_until(lambda: count(empty) == count(older) == 10, "the points are back")
 
 
-def test_lost_warning_lasts_until_it_is_acknowledged_or_the_shard_is_gone(cluster: Cluster) -> None:
+def test_lost_warning_persists_until_acknowledged_or_shard_is_dropped(cluster: Cluster) -> None:
     node = cluster.add().start()
     for name in ("d", "dropped"):
         node.rows(f"CREATE DATABASE {name}")
@@ -187,7 +187,7 @@ def test_lost_warning_lasts_until_it_is_acknowledged_or_the_shard_is_gone(cluste
     assert "lost" not in checks(node.start())
 
 
-def test_lost_warning_ends_with_the_data_role(cluster: Cluster) -> None:
+def test_lost_warning_clears_when_data_role_is_removed(cluster: Cluster) -> None:
     node = cluster.add().start()
     node.rows("CREATE DATABASE d")
     fill(node, 1)
@@ -203,7 +203,7 @@ def test_lost_warning_ends_with_the_data_role(cluster: Cluster) -> None:
     wait_until(lambda: not any("points are lost" in one for one in other.status()["problems"]), "the warning ends")
 
 
-def test_shards_whose_ids_older_metadata_has_reused_are_set_aside(cluster: Cluster) -> None:
+def test_shards_with_ids_reused_by_older_metadata_are_quarantined(cluster: Cluster) -> None:
     node = cluster.add().start()
     node.rows("CREATE DATABASE d; CREATE DATABASE other")
     snapshot(node, ["meta"])

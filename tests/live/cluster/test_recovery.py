@@ -31,7 +31,7 @@ def recover(daemon: Daemon, *flags: str) -> tuple[int, str]:
     return code, path.read_text()
 
 
-def test_one_node_goes_on_alone_and_the_others_join_it(cluster: Cluster) -> None:
+def test_survivor_continues_alone_and_previous_voters_rejoin(cluster: Cluster) -> None:
     cluster.grow(3)
     left, second, third = cluster.daemons
     left.rows("CREATE DATABASE d")
@@ -84,7 +84,7 @@ def test_one_node_goes_on_alone_and_the_others_join_it(cluster: Cluster) -> None
     no_traceback(cluster.daemons)
 
 
-def test_unknown_shards_are_reported_with_the_command_that_restores_them(cluster: Cluster) -> None:
+def test_unknown_shards_are_reported_with_restore_command(cluster: Cluster) -> None:
     first, second, left = cluster.grow(3)
     first.rows("CREATE DATABASE known")
     wait_until(lambda: ["known"] in left.rows("SHOW DATABASES"), "the survivor knows the database")
@@ -138,7 +138,7 @@ def delete_offline(daemon: Daemon, database: str, tombstone: Tombstone) -> None:
         store.close()
 
 
-def test_replicas_keep_both_types_of_a_field_whose_type_the_recovery_lost(cluster: Cluster) -> None:
+def test_replicas_keep_both_field_types_if_recovery_lost_the_type(cluster: Cluster) -> None:
     week = 7 * 86_400 * 10**9
     first, second, left = cluster.grow(3)
 

@@ -46,9 +46,7 @@ def voters(meta_dir: Path) -> frozenset[str]:
 
 @pytest.mark.parametrize("crash_after", ["nothing", "the intent", "the vote"])
 @pytest.mark.parametrize("then", [NEW, NEWEST, FORMER])
-def test_a_crash_at_any_step_leaves_a_node_that_starts_under_any_name(
-    tmp_path: Path, crash_after: str, then: str
-) -> None:
+def test_node_starts_under_any_name_after_crash_during_rename(tmp_path: Path, crash_after: str, then: str) -> None:
     stopped(tmp_path, FORMER)
     if crash_after != "nothing":
         save_identity(tmp_path, msgspec.structs.replace(IDENTITY, tcp_addr=NEW, voters=(FORMER, NEW)))
@@ -62,7 +60,7 @@ def test_a_crash_at_any_step_leaves_a_node_that_starts_under_any_name(
         assert voters(tmp_path) == {then}
 
 
-def test_no_vote_changes_where_nodes_may_not_know_how(tmp_path: Path) -> None:
+def test_voter_is_not_renamed_if_peers_may_run_older_version(tmp_path: Path) -> None:
     stopped(tmp_path, FORMER, "other:8088")
     with pytest.raises(IdentityError, match="older version"):
         asyncio.run(take_address(IDENTITY, NEW, tmp_path, LinkSecurity()))
@@ -72,7 +70,7 @@ def test_no_vote_changes_where_nodes_may_not_know_how(tmp_path: Path) -> None:
     assert load_identity(tmp_path) == IDENTITY
 
 
-def test_a_vote_of_another_node_is_not_taken(tmp_path: Path) -> None:
+def test_voter_entry_of_another_node_is_not_taken_over(tmp_path: Path) -> None:
     """The journal of a removed node may hold a Raft configuration that does not include the node itself."""
     stopped(tmp_path, "other:8088")
     with pytest.raises(IdentityError):
@@ -80,7 +78,7 @@ def test_a_vote_of_another_node_is_not_taken(tmp_path: Path) -> None:
     assert voters(tmp_path) == {"other:8088"}
 
 
-def test_the_name_of_clients_is_that_of_the_node_where_only_this_machine_may_ask() -> None:
+def test_loopback_api_is_advertised_under_node_host() -> None:
     environ = {"HOME": "/h", "DSDB_META_BIND_ADDRESS": "192.0.2.1:8088", "DSDB_HTTP_BIND_ADDRESS": "127.0.0.1:8086"}
     addresses, _ = advertise(load_config(None, environ), "box")
     assert (addresses.tcp, addresses.data_http) == ("192.0.2.1:8088", "192.0.2.1:8086")
@@ -90,7 +88,7 @@ def test_the_name_of_clients_is_that_of_the_node_where_only_this_machine_may_ask
     ("host", "named"),
     [("influx1", True), ("127.0.0.1", False), ("localhost", False), ("192.0.2.1", False), ("", False)],
 )
-def test_a_name_that_leads_to_loopback_is_named(host: str, named: bool) -> None:
+def test_host_name_that_resolves_to_loopback_is_reported(host: str, named: bool) -> None:
     environ = {"HOME": "/h", "DSDB_META_BIND_ADDRESS": f"{host}:8088"}
     said = misleading_names(load_config(None, environ), lambda one: one in ("influx1", "127.0.0.1", "localhost"))
     assert bool(said) is named
@@ -120,7 +118,7 @@ def wait_known(cluster: Cluster) -> None:
 
 
 @pytest.mark.slow
-def test_the_only_vote_moves_and_the_others_follow(cluster: Cluster) -> None:
+def test_sole_voter_changes_address_and_peers_follow(cluster: Cluster) -> None:
     first = cluster.add().start()
     first.rows("CREATE DATABASE d WITH REPLICATION 1")
     assert first.write("m v=1i 1", db="d").status == 204
@@ -141,7 +139,7 @@ def test_the_only_vote_moves_and_the_others_follow(cluster: Cluster) -> None:
 
 
 @pytest.mark.slow
-def test_each_of_two_votes_moves(cluster: Cluster) -> None:
+def test_each_of_two_voters_changes_address(cluster: Cluster) -> None:
     first, second = cluster.grow(2)
     first.rows("CREATE DATABASE d WITH REPLICATION 2")
     numbers = [row[0] for row in first.servers()["data_nodes"]]
@@ -166,7 +164,7 @@ def test_each_of_two_votes_moves(cluster: Cluster) -> None:
 
 
 @pytest.mark.slow
-def test_a_node_remains_a_member_while_its_vote_moves(cluster: Cluster) -> None:
+def test_node_remains_member_during_address_change(cluster: Cluster) -> None:
     nodes = cluster.grow(3)
     for daemon in nodes:
         daemon.kill()
@@ -186,7 +184,7 @@ def test_a_node_remains_a_member_while_its_vote_moves(cluster: Cluster) -> None:
 
 
 @pytest.mark.slow
-def test_all_nodes_move_at_the_same_time(cluster: Cluster) -> None:
+def test_all_nodes_change_address_simultaneously(cluster: Cluster) -> None:
     nodes = cluster.grow(3)
     nodes[0].rows("CREATE DATABASE d")
     for daemon in nodes:
@@ -230,7 +228,7 @@ def test_all_nodes_move_at_the_same_time(cluster: Cluster) -> None:
 
 
 @pytest.mark.slow
-def test_a_member_that_is_to_store_points_becomes_a_data_node(cluster: Cluster) -> None:
+def test_member_becomes_data_node_when_data_role_is_enabled(cluster: Cluster) -> None:
     first = cluster.add().start()
     member = cluster.add(join=[first.meta_address], settings={"data": ["enabled = false"]}).start()
     assert len(first.servers()["data_nodes"]) == 1

@@ -95,7 +95,7 @@ def test_kill_all_and_start_two(cluster: Cluster) -> None:
     check(daemons)
 
 
-def test_one_of_three_started_alone_serves_what_it_has(cluster: Cluster) -> None:
+def test_node_started_without_peers_serves_local_data(cluster: Cluster) -> None:
     daemons = three_with_lists(cluster)
     fill(daemons[0])
     wait_until(lambda: ["d"] in daemons[2].rows("SHOW DATABASES"), "the metadata is everywhere")
@@ -116,7 +116,7 @@ def test_one_of_three_started_alone_serves_what_it_has(cluster: Cluster) -> None
     assert alone.get("/ready").status == 503
 
 
-def test_without_a_quorum(cluster: Cluster) -> None:
+def test_behaviour_without_quorum(cluster: Cluster) -> None:
     daemons = three_with_lists(cluster)
     fill(daemons[0])
     survivor, *dead = daemons
@@ -157,7 +157,7 @@ def test_without_a_quorum(cluster: Cluster) -> None:
     assert "Traceback" not in survivor.log
 
 
-def test_a_new_leader_after_kill(cluster: Cluster) -> None:
+def test_new_leader_is_elected_after_kill(cluster: Cluster) -> None:
     cluster.grow(3)
     leader = cluster.leader()
     rest = [daemon for daemon in cluster.daemons if daemon is not leader]
@@ -219,7 +219,7 @@ def test_sigterm_of_members_with_and_without_quorum(cluster: Cluster) -> None:
 @pytest.mark.parametrize(
     ("installed", "delay_s"), [(True, 0.4), (True, 1.2), (False, 0.02), (False, 0.05), (False, 0.1), (False, 0.2)]
 )
-def test_sigterm_at_any_moment_of_a_start(cluster: Cluster, installed: bool, delay_s: float) -> None:
+def test_sigterm_at_any_point_during_startup(cluster: Cluster, installed: bool, delay_s: float) -> None:
     daemon = cluster.add(installed=installed)
     daemon.start(wait=False)
     time.sleep(delay_s)
@@ -234,7 +234,7 @@ def test_sigterm_at_any_moment_of_a_start(cluster: Cluster, installed: bool, del
     assert daemon.servers()["meta_nodes"][0][0] == 1
 
 
-def test_a_second_sigterm_ends_at_once(cluster: Cluster) -> None:
+def test_second_sigterm_exits_immediately(cluster: Cluster) -> None:
     daemon = cluster.add().start()
     assert daemon.process is not None
     daemon.rows("CREATE DATABASE d")

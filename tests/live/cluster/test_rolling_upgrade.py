@@ -181,9 +181,7 @@ def test_writes_and_deletes_continue_during_a_rolling_upgrade(cluster: Cluster, 
         assert [value for _, value in finished] == traffic.survivors()
 
 
-def test_a_rolling_upgrade_keeps_every_point_and_then_raises_the_feature_level(
-    cluster: Cluster, tmp_path: Path
-) -> None:
+def test_rolling_upgrade_keeps_all_points_and_raises_feature_level(cluster: Cluster, tmp_path: Path) -> None:
     environ = released_environ(tmp_path / "released")
     secret = tmp_path / "secret"
     secret.write_text("the secret of all nodes")
@@ -251,9 +249,7 @@ def test_a_rolling_upgrade_keeps_every_point_and_then_raises_the_feature_level(
     assert names == {"d", "live", "after_0", "after_1", "after_2"}
 
 
-def test_statements_about_times_are_answered_while_nodes_have_several_versions(
-    cluster: Cluster, tmp_path: Path
-) -> None:
+def test_time_conditions_work_in_mixed_version_cluster(cluster: Cluster, tmp_path: Path) -> None:
     cluster.grow(2, environ=released_environ(tmp_path / "released"))
     upgraded, other = cluster.daemons
     other.query("CREATE DATABASE d WITH REPLICATION 1 SHARD DURATION 1h; CREATE DATABASE copied WITH REPLICATION 2")

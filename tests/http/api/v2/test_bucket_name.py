@@ -8,7 +8,7 @@ from dsdbd.errors import NotFound, RequestError
 from dsdbd.http.api.v2.bucket_name import write_params
 
 
-def test_parameters_of_2_x() -> None:
+def test_v2_write_parameters() -> None:
     assert write_params({"bucket": "d/p", "org": "o", "precision": "ms", "rp": "ignored"}) == {
         "db": "d",
         "rp": "p",

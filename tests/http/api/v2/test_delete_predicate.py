@@ -25,7 +25,7 @@ WITHIN = "time >= 1767225600000000000 AND time < 1767312000000000000"
         ),
     ],
 )
-def test_a_predicate_names_the_measurement_and_tags(predicate: str, text: str) -> None:
+def test_predicate_selects_measurement_and_tags(predicate: str, text: str) -> None:
     assert to_text(deletion(DeleteRequest(*DAY, predicate))) == text
 
 
@@ -47,7 +47,7 @@ def test_a_predicate_names_the_measurement_and_tags(predicate: str, text: str) -
         "f(a)='x'",
     ],
 )
-def test_what_could_be_misunderstood_deletes_nothing(predicate: str) -> None:
+def test_unsupported_predicate_is_rejected(predicate: str) -> None:
     with pytest.raises(RequestError, match=r"^delete - ") as refused:
         deletion(DeleteRequest(*DAY, predicate))
     assert predicate in refused.value.message
@@ -63,12 +63,12 @@ def test_what_could_be_misunderstood_deletes_nothing(predicate: str) -> None:
         (DAY[0], DAY[0], "is not before"),
     ],
 )
-def test_a_range_of_time_is_needed(start: str, stop: str, reason: str) -> None:
+def test_valid_time_range_is_required(start: str, stop: str, reason: str) -> None:
     with pytest.raises(RequestError, match=f"^delete - .*{reason}"):
         deletion(DeleteRequest(start, stop))
 
 
-def test_the_range_may_have_any_zone_and_be_as_long_as_time() -> None:
+def test_time_range_accepts_any_offset_and_is_clamped() -> None:
     whole = deletion(DeleteRequest("0001-01-01T00:00:00Z", "9999-12-31T23:59:59.999+02:00"))
     assert to_text(whole) == "DELETE WHERE time >= -9223372036854775806 AND time < 9223372036854775806"
     shifted = deletion(DeleteRequest("2026-01-01T02:00:00+02:00", DAY[1]))

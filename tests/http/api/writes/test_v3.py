@@ -14,7 +14,7 @@ from dsdbd.model.line_protocol.parser import parse_lines
     ("sent", "unit"),
     [("", "auto"), ("auto", "auto"), ("nanosecond", "ns"), ("Microsecond", "us"), ("millisecond", "ms"), ("s", "s")],
 )
-def test_units_have_names_of_their_own(sent: str, unit: str) -> None:
+def test_v3_precision_names(sent: str, unit: str) -> None:
     params = write_params({"db": "home/month", "precision": sent, "no_sync": "true"})
     assert (params["db"], params["rp"], params["precision"], params["accept_partial"]) == (
         "home",
@@ -24,12 +24,12 @@ def test_units_have_names_of_their_own(sent: str, unit: str) -> None:
     )
 
 
-def test_an_unknown_unit_is_refused() -> None:
+def test_unknown_precision_is_rejected() -> None:
     with pytest.raises(RequestError, match="use auto, nanosecond"):
         write_params({"db": "home", "precision": "fortnight"})
 
 
-def test_the_unit_of_a_time_follows_from_its_size() -> None:
+def test_precision_is_inferred_from_timestamp_magnitude() -> None:
     instant_ns = 1_767_225_600_123_456_789
     times = [instant_ns // unit for unit in (1, 10**3, 10**6, 10**9)] + [-1, 0]
     body = "\n".join(f"m v={number} {time}" for number, time in enumerate(times)) + "\nm v=9"
@@ -46,7 +46,7 @@ def test_the_unit_of_a_time_follows_from_its_size() -> None:
     ]
 
 
-def test_refused_lines_are_named_one_by_one() -> None:
+def test_rejected_lines_are_listed_individually() -> None:
     lines = [LineError(2, "m v=", "missing field value"), LineError(3, "m", "missing fields")]
     first = {"original_line": "m v=", "line_number": 2, "error_message": "missing field value"}
     assert rejection_document(lines, stored_rest=False) == {
