@@ -1,4 +1,4 @@
-"""Daemon processes and clusters for tests: own loopback ports, directories, configuration file and log for each."""
+"""Daemon processes and clusters for tests, each with separate loopback ports, directories, configuration and log."""
 
 from __future__ import annotations
 
@@ -30,12 +30,12 @@ META_ONLY = {"data": ["enabled = false"]}
 """Settings of a meta node without the data role."""
 NO_PGSQL = 'pgsql-bind-address = ""'
 START_TIMEOUT_S = 60.0
-"""Long, because on a machine that runs other tests the imports of a daemon alone may take ten seconds."""
+"""The startup timeout. On a host that runs other tests, a daemon's imports alone may take ten seconds."""
 
 
 @dataclass(frozen=True)
 class Answer:
-    """Status, headers and body of an HTTP answer."""
+    """The status, headers and body of an HTTP response."""
 
     status: int
     headers: Mapping[str, str]
@@ -52,10 +52,10 @@ _given_ports: set[int] = set()
 
 
 def free_port(host: str = "127.0.0.1") -> int:
-    """Find a free port that this function has not returned before, outside the range of outgoing connections.
+    """Return a free port that has not been returned before, outside the ephemeral port range.
 
-    A port of that range could be taken by any client while a daemon is down between two starts. Each worker of a test
-    run has its own part of the ports, because a daemon binds its port only some time after this call.
+    Any client could take an ephemeral port while a daemon is restarting. Each test worker has a separate slice of the
+    ports, because a daemon does not bind its port until some time after this call.
     """
     worker = os.environ.get("PYTEST_XDIST_WORKER", "gw0").removeprefix("gw")
     mine = _PORTS[int(worker) % _SLICES :: _SLICES]
@@ -70,7 +70,7 @@ def free_port(host: str = "127.0.0.1") -> int:
 
 
 def wait_until(condition: Callable[[], Any], what: str, timeout_s: float = 20.0, pause_s: float = 0.02) -> Any:
-    """Poll ``condition`` and return its first true value; fails with the text ``what`` after ``timeout_s``."""
+    """Poll ``condition`` and return its first true value; fail with the message ``what`` after ``timeout_s``."""
     deadline_s = time.monotonic() + timeout_s
     while True:
         value = condition()
@@ -84,7 +84,7 @@ def wait_until(condition: Callable[[], Any], what: str, timeout_s: float = 20.0,
 def request(
     method: str, url: str, body: bytes | None = None, headers: Mapping[str, str] | None = None, timeout_s: float = 15.0
 ) -> Answer:
-    """Send one HTTP request; returns answers of any status, raises OSError for a refused or broken connection."""
+    """Send an HTTP request and return the response, whatever its status. Raise OSError if the connection fails."""
     prepared = urllib.request.Request(url, data=body, method=method, headers=dict(headers or {}))
     try:
         with urllib.request.urlopen(prepared, timeout=timeout_s) as response:
@@ -96,12 +96,12 @@ def request(
 
 @dataclass
 class Daemon:
-    """One dsdbd process. ``settings`` are further lines of its configuration, by section.
+    """One dsdbd process. ``settings`` holds additional configuration lines by section.
 
-    ``installed``: start the installed program instead of a fork of a preloaded process (``tests.live.preloaded``).
-    This is the default outside of tests, so that benchmarks measure the program. So is ``monitored``: whether the node
-    stores its figures, which would stand among the databases, shards and writes that tests count. ``pgsql_port``: 0 for
-    none.
+    ``installed`` starts the installed executable instead of forking a preloaded process (``tests.live.preloaded``).
+    ``monitored`` makes the node store its statistics, which would add to the databases, shards and writes that tests
+    count. Both default to True outside of tests, so that benchmarks measure the real daemon. A ``pgsql_port`` of 0
+    disables the PostgreSQL listener.
     """
 
     root: Path
@@ -155,7 +155,7 @@ class Daemon:
             "monitor": [f"store-enabled = {str(self.monitored).lower()}"],
         }
         if "PYTHONPATH" in self.environ:
-            # The first release (tests.live.released) refuses sections that it does not know.
+            # The first release (tests.live.released) rejects unknown sections.
             del sections["sql"]
         top: list[str] = []
         for section, lines in self.settings.items():
@@ -217,7 +217,7 @@ class Daemon:
             self.process = None
 
     def stop(self, timeout_s: float = 30.0) -> int:
-        """Stop the process with SIGTERM; returns its exit code."""
+        """Stop the process with SIGTERM and return its exit code."""
         assert self.process is not None
         if self.process.poll() is None:
             self.process.send_signal(signal.SIGTERM)
@@ -234,12 +234,12 @@ class Daemon:
         return request("GET", self.url(path, **params), timeout_s=timeout_s)
 
     def query(self, statement: str, *, timeout_s: float = 15.0, **params: str) -> Any:
-        """Send a statement to /query; returns the decoded JSON."""
+        """Send a statement to /query and return the decoded JSON."""
         body = urllib.parse.urlencode({"q": statement, **params}).encode()
         return request("POST", self.url("/query"), body, timeout_s=timeout_s).json
 
     def rows(self, statement: str, **params: str) -> list[list[Any]]:
-        """Run a statement that must succeed; returns all rows of all series."""
+        """Run a statement that must succeed, and return the rows of all series."""
         document = self.query(statement, **params)
         assert "error" not in document, document
         found: list[list[Any]] = []
@@ -254,7 +254,7 @@ class Daemon:
         return request("POST", self.url("/write", **params), body, timeout_s=timeout_s)
 
     def servers(self) -> dict[str, list[list[Any]]]:
-        """Rows of SHOW SERVERS by series name."""
+        """Return the rows of SHOW SERVERS by series name."""
         document = self.query("SHOW SERVERS")
         try:
             return {series["name"]: series.get("values", []) for series in document["results"][0]["series"]}
@@ -263,17 +263,17 @@ class Daemon:
             raise
 
     def status(self) -> Any:
-        """GET /cluster/status."""
+        """Return the decoded response of /cluster/status."""
         return self.get("/cluster/status").json
 
     def metric(self, name: str, **labels: str) -> float:
-        """A number of /metrics, added up over the labels that are not given; 0 where there is none."""
+        """Return a metric from /metrics, summed over the labels that are not specified, or 0 if it is absent."""
         families = text_string_to_metric_families(self.get("/metrics").body.decode())
         samples = [one for family in families for one in family.samples if one.name == name]
         return sum(one.value for one in samples if labels.items() <= one.labels.items())
 
     def request_count(self, route: str) -> int:
-        """Number of requests of a route that the node has answered."""
+        """Return the number of requests that the node has served on a route."""
         return int(self.metric("dsdb_http_requests_total", route=route))
 
     def wait_down(self, peer: Daemon) -> None:
@@ -301,7 +301,7 @@ class Cluster:
         return daemon
 
     def grow(self, count: int, **options: Any) -> list[Daemon]:
-        """Start ``count`` nodes: the first creates the cluster, the others join it."""
+        """Start ``count`` nodes: the first bootstraps the cluster, and the remaining nodes join it."""
         first = self.add(**options).start()
         rest = [self.add(join=[first.meta_address], **options) for _ in range(count - 1)]
         for daemon in rest:

@@ -31,7 +31,7 @@ def signed_request(daemon: Daemon, method: str, path: str, body: bytes = b"") ->
 
 
 def signed_body(daemon: Daemon, method: str, path: str, body: bytes = b"") -> bytes:
-    """Send a node-to-node request that must succeed; returns the body of its answer."""
+    """Send a node-to-node request that must succeed, and return the response body."""
     answer = signed_request(daemon, method, path, body)
     assert answer.status == 200, answer.body
     slow = "kept-alive" in str(answer.headers.get("Content-Type", ""))
@@ -39,19 +39,19 @@ def signed_body(daemon: Daemon, method: str, path: str, body: bytes = b"") -> by
 
 
 def shards(daemon: Daemon, database: str) -> list[int]:
-    """Ids of a database's shards."""
+    """Return the IDs of a database's shards."""
     return sorted(row[0] for row in daemon.rows("SHOW SHARDS") if row[1] == database)
 
 
 def summaries(daemon: Daemon, shard_ids: Iterable[int]) -> dict[int, tuple[int, int]]:
-    """Digests of a node's shards by id: that of the values, and that of the tombstones."""
+    """Return the value digest and the tombstone digest of each of a node's shards, by shard ID."""
     body = msgspec.msgpack.encode(SummariesRequest(0, 0, [(one, 0) for one in shard_ids]))
     answer = msgspec.msgpack.decode(signed_body(daemon, "POST", SUMMARIES_PATH, body), type=SummariesResponse)
     return {one.shard_id: (one.total, one.tombstones) for one in answer.summaries}
 
 
 def are_equal(daemons: Iterable[Daemon], database: str) -> bool:
-    """Whether the replicas of every shard of a database are equal; each node must own each shard."""
+    """Return True if all replicas of a database's shards are equal. Every node must own every shard."""
     nodes = list(daemons)
     wanted = shards(nodes[0], database)
     try:

@@ -314,7 +314,7 @@ def test_an_invitation_replaces_the_rejected_secret_of_a_member(cluster: Cluster
         third.stop()
     assert secret_of(third) == secret_of(first) and load_identity(third.root / "meta").uuid == identity.uuid
 
-    # A node that was started alone by mistake has a secret of its own, too.
+    # A node that was started standalone by mistake also has a different secret.
     third.start()
     stranger.stop()
     stranger.join, stranger.arguments = [first.meta_address], invitation(first)

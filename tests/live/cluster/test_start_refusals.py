@@ -1,4 +1,4 @@
-"""Wrong set-ups: each ends the daemon with its own exit code and a sentence that says what to do, never a traceback."""
+"""Invalid setups make the daemon exit with a specific code and an actionable message, never with a traceback."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ pytestmark = pytest.mark.slow
 
 
 def refused(daemon: Daemon, code: int, *words: str) -> None:
-    """The daemon ends by itself with ``code`` and says all of ``words``."""
+    """Assert that the daemon exits with ``code`` and that its last log line contains all of ``words``."""
     if daemon.process is None:
         daemon.start(wait=False)
     assert daemon.wait_exit() == code, daemon.log
@@ -45,14 +45,14 @@ def with_secret(path: Path) -> dict[str, list[str]]:
 
 def test_a_wiped_disk_under_a_known_address(cluster: Cluster) -> None:
     first, second = cluster.grow(2)
-    # A third keeps the majority while the second is away.
+    # A third node preserves the majority while the second is down.
     cluster.add(join=[first.meta_address]).start()
     cluster.wait_servers(3)
     numbers = {row[2]: row[0] for row in first.servers()["meta_nodes"]}
     second.kill()
     empty(second)
     refused(second, 12, "node already exists", f"DROP META SERVER {numbers[second.address]}", "DROP DATA SERVER")
-    # A second try ends the same way: nothing was left behind that looks like an identity.
+    # A second attempt fails in the same way, because the first did not leave an identity file.
     second.process = None
     refused(second, 12, "node already exists")
     assert not (second.root / "meta" / "node.json").exists()
@@ -90,7 +90,7 @@ def test_a_lone_cluster_whose_list_leads_to_another(cluster: Cluster) -> None:
     assert lone.stop() == 0
     lone.join = [first.meta_address]
     refused(lone, 12, *ids, "-join")
-    # Without -join it is its own cluster as before.
+    # Without -join, it starts as a separate cluster again.
     lone.process, lone.join = None, []
     lone.start()
     assert lone.status()["cluster_id"] == ids[1]
@@ -118,12 +118,12 @@ def test_a_foreign_cluster_at_a_members_address(cluster: Cluster) -> None:
 
     wait_until(named, "the health of a member names the foreign node")
     assert any(foreign in check["message"] for check in first.get("/health").json["checks"]), first.get("/health").json
-    # The old cluster goes on, and neither takes anything from the other.
+    # The original cluster keeps running, and neither cluster adopts the other's metadata.
     first.rows("CREATE DATABASE kept")
     wait_until(lambda: ["kept"] in second.rows("SHOW DATABASES"), "the database is everywhere")
     assert third.rows("SHOW DATABASES") == []
     assert len(third.servers()["meta_nodes"]) == 1
-    # Members whose list names the foreign node restart all the same: they are no lone cluster.
+    # A member of a multi-node cluster restarts even if its join list includes the foreign node.
     second.join = [third.meta_address, first.meta_address]
     assert second.stop() == 0
     second.start()
@@ -140,7 +140,7 @@ def test_raft_data_without_an_identity(cluster: Cluster) -> None:
 
 
 def test_an_identity_without_its_raft_data(cluster: Cluster) -> None:
-    """A member whose Raft directory is gone would vote anew: it must not start as if nothing had happened."""
+    """A member that lost its Raft directory could vote twice in one term, so it must not start."""
     daemon = cluster.add().start()
     daemon.rows("CREATE DATABASE d")
     assert daemon.stop() == 0
@@ -234,7 +234,7 @@ def test_a_founder_on_all_interfaces_makes_a_secret_and_a_joiner_is_told_to_copy
 
 
 def test_on_loopback_nodes_have_a_secret_where_clients_need_a_user(cluster: Cluster) -> None:
-    """Else whoever comes through a proxy of this machine could sign as a node, and make himself administrator."""
+    """Otherwise, a client of a local proxy could sign requests as a node and create an administrator."""
     settings = {"http": ["auth-enabled = true"]}
     founder = cluster.add(settings=settings).start()
     asked = {"method": "GET", "path_qs": "/cluster/hello"}

@@ -1,4 +1,4 @@
-"""Versions that run ahead of clocks: a write through a node that has not heard of them counts all the same."""
+"""When versions run ahead of the clocks, a write through a node that has not seen those versions still wins."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ SERIES = [f"s{number}" for number in range(8)]
 
 @pytest.fixture(scope="module")
 def wrong(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[list[Daemon], Clock]]:
-    """Three nodes, and the clock of the first, which can be set; the last is wrong, too."""
+    """Three nodes and the adjustable clock of the first; the third node's clock is an hour behind."""
     root = tmp_path_factory.mktemp("ahead")
     library = build_or_skip(root)
     clock, other = Clock(root / "clock", library), Clock(root / "other", library)

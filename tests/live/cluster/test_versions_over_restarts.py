@@ -1,4 +1,4 @@
-"""A clock that was set back while the daemon was down makes no newer write older than what was there."""
+"""New writes supersede existing points even if the clock was set back while the daemon was down."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ HOUR_NS = 3600 * 10**9
 
 
 def test_what_is_written_after_a_restart_is_newer_though_the_clock_was_set_back(cluster: Cluster) -> None:
-    """The daemon is made to believe that it gave versions an hour ahead: as if its clock had been right then."""
+    """A stored version ceiling one hour in the future simulates a clock that was set back by an hour."""
     node = cluster.add()
     (node.root / "meta").mkdir(parents=True)
     ahead = time.time_ns() + HOUR_NS

@@ -1,4 +1,4 @@
-"""Votes go to nodes that are there, and follow ``[meta] enabled`` at a restart."""
+"""Voters are chosen among reachable nodes, and follow ``[meta] enabled`` after a restart."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ pytestmark = pytest.mark.slow
 
 
 def voters(daemon: Daemon) -> set[str]:
-    """The nodes that vote, as the cluster's status names them."""
+    """Return the addresses of the voters according to the cluster status."""
     return {node["tcp_addr"] for node in daemon.status()["nodes"] if node["votes"]}
 
 
@@ -47,7 +47,7 @@ def test_a_lost_voter_is_replaced_and_the_role_follows_the_setting(cluster: Clus
     assert "refused" not in [check["name"] for check in lost.get("/health").json["checks"]]
     lost.rows("CREATE DATABASE e")
 
-    # The role ends and comes back with the setting, the vote with it.
+    # The setting removes and restores the meta role, and with it the ability to vote.
     cluster.wait_servers(4)
     fourth.stop()
     fourth.settings = {"meta": ["enabled = false"]}

@@ -1,4 +1,4 @@
-"""Zones and pauses of real daemons: where replicas lie, what a pause keeps back, and the loss of a zone."""
+"""Zones and pauses with real daemons: replica placement, paused nodes and the loss of a zone."""
 
 from __future__ import annotations
 
@@ -53,7 +53,7 @@ def test_replicas_lie_in_different_zones_through_a_pause_and_the_loss_of_a_zone(
     before = owned(first, "d")
     assert apart(), before
 
-    # Each zone has every shard, so no query has to ask another one.
+    # Each zone has a replica of every shard, so no query has to read from another zone.
     def asked(node: Daemon) -> set[str]:
         lines = node.rows("EXPLAIN ANALYZE SELECT count(v) FROM m", db="d")
         told = [str(line[0]).split(":")[0].split() for line in lines if "select asked" in str(line[0])]
@@ -63,7 +63,7 @@ def test_replicas_lie_in_different_zones_through_a_pause_and_the_loss_of_a_zone(
         zone = places[data_id(node)]
         wait_until(lambda node=node, zone=zone: {places[one] for one in asked(node)} == {zone}, "reads stay in a zone")
 
-    # A paused node keeps its replicas while it is away, and nobody complains.
+    # A paused node keeps its replicas while it is down, and no problem is reported.
     paused = next(node for node in nodes[3:] if not node.is_leader())
     number = data_id(paused)
     held = {shard for shard, owners in before.items() if number in owners}
@@ -85,7 +85,7 @@ def test_replicas_lie_in_different_zones_through_a_pause_and_the_loss_of_a_zone(
     assert apart(), "they are in the same zone"
     paused.start()
 
-    # All nodes of a zone end at once.
+    # Kill all nodes of one zone.
     for node in nodes[1:3]:
         node.kill()
     left = [first, *nodes[3:]]

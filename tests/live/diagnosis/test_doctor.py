@@ -1,4 +1,4 @@
-"""`dsdb doctor` beside real nodes: before the first start, while they run, and when something is wrong."""
+"""`dsdb doctor` with real nodes: before the first startup, while they run, and when something is wrong."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ pytestmark = pytest.mark.slow
 
 @pytest.fixture
 def examine(capsys: pytest.CaptureFixture[str], tmp_path: Path) -> Examine:
-    """Run the command for a node; the findings by what they are about. The clock of the machine may be wrong or not."""
+    """A function that runs the command for a node and returns the findings by subject. The clock check may fail."""
 
     def run(config: Path, *words: str, code: int | None = None) -> dict[str, dict[str, Any]]:
         capsys.readouterr()

@@ -1,4 +1,4 @@
-"""`dsdb report` of real nodes: what is in the archive, and what never is."""
+"""`dsdb report` with real nodes: what the archive contains, and what it must never contain."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ def files_of(path: Path) -> dict[str, str]:
 
 
 def fill_with_secrets(node: Daemon) -> None:
-    """Put a secret into every place where people have them; and points that are nobody's business."""
+    """Put a secret everywhere users keep or send one, and write points that must remain private."""
     destination = f"http://bo:{SECRETS['subscription']}@127.0.0.1:{free_port()}"
     admin = {"u": "admin", "p": SECRETS["admin"]}
     node.query(f"CREATE USER admin WITH PASSWORD '{SECRETS['admin']}' WITH ALL PRIVILEGES")
@@ -101,11 +101,11 @@ def test_no_secret_and_no_point_is_in_any_file(cluster: Cluster, tmp_path: Path)
     assert [(name, form) for name, text in found.items() for form in forms if form in text] == []
     assert path.stat().st_mode & 0o077 == 0
 
-    # The page is for administrators.
+    # The endpoint requires administrator privileges.
     assert node.get("/debug/report").status == 401
     assert node.get("/debug/report", u="bo", p=SECRETS["url"]).status == 403
 
-    # Without a user the node tells little, and the command takes what the machine has.
+    # Without credentials the node returns little, and the command collects what is available locally.
     node.query("SHOW DATABASES")
     assert run(tmp_path / "stranger.zip", *flags, environ={"HOME": str(tmp_path)}) == 0
     found = files_of(tmp_path / "stranger.zip")

@@ -1,4 +1,4 @@
-"""The daemon that most tests of this folder share."""
+"""The daemon shared by most tests in this directory."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 @pytest.fixture(scope="session")
 def open_daemon(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Daemon]:
-    """One daemon for all tests of a process, without users."""
+    """One daemon without authentication for all tests in a process."""
     daemon = Daemon(tmp_path_factory.mktemp("open"), settings=dsdbd_settings(auth=False)).start()
     yield daemon
     daemon.kill()

@@ -39,7 +39,7 @@ _SAFE = "/?&=%:,;.+-_~*()'$!@"
 
 @dataclass(frozen=True)
 class Reply:
-    """An answer in the form of the files; ``code`` is apart because influxd has none."""
+    """A response in the dialogue file format; ``code`` is separate because influxd has no error codes."""
 
     lines: tuple[str, ...]
     code: str = ""
@@ -147,7 +147,7 @@ def _reply(answer: http.client.HTTPResponse, body: bytes) -> Reply:
 
 
 def unpacked(body: bytes) -> list[Any]:
-    """The MessagePack documents of a body; times are seconds and nanoseconds."""
+    """Decode the MessagePack documents in a body; timestamps become seconds and nanoseconds."""
     unpacker = msgpack.Unpacker(ext_hook=lambda code, data: (f"ext {code}", *struct.unpack(">qI", data)))
     unpacker.feed(body)
     return list(unpacker)
@@ -174,7 +174,7 @@ def text_of(steps: list[Step], head: list[str]) -> str:
 
 
 def record(path: Path, influxd: str, dsdbd: str) -> None:
-    """Write the answers of both into the file: influxd's, or ours where a step differs."""
+    """Record the responses in the file: influxd's, or DSDB's if a step is marked as differing."""
     head = []
     for line in path.read_text().split("\n"):
         if line.startswith("--- "):

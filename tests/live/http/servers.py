@@ -1,4 +1,4 @@
-"""Settings of the dsdbd for the dialogues, with authentication off or on."""
+"""The dsdbd settings for the dialogues, with authentication disabled or enabled."""
 
 from __future__ import annotations
 

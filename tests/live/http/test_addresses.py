@@ -1,4 +1,4 @@
-"""The further addresses of the API, and TLS at each."""
+"""The API's additional addresses (alias and admin), and TLS on each of them."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ def accepts(host: str, port: int) -> bool:
 
 def test_an_alias_without_a_host_is_on_the_host_of_the_api(daemon: Daemon) -> None:
     port = free_port()
-    # An empty alias in the file is "off"; the variable, which counts more, turns it on.
+    # The empty alias in the file disables it; the environment variable takes precedence and enables it.
     daemon.environ = {"DSDB_HTTP_ALIAS_BIND_ADDRESS": f":{port}"}
     daemon.start()
     assert request("GET", f"http://127.0.0.1:{port}/ping").status == 204
@@ -51,7 +51,7 @@ def test_an_alias_without_a_host_is_on_the_host_of_the_api(daemon: Daemon) -> No
 
 
 def admin(port: int, **settings: str) -> dict[str, str]:
-    """Variables that switch the admin address on, which the daemons of tests have off."""
+    """Return environment variables that enable the admin address, which test daemons disable by default."""
     return {
         "DSDB_ADMIN_ENABLED": "true",
         "DSDB_ADMIN_BIND_ADDRESS": f":{port}",
@@ -85,7 +85,7 @@ def test_the_admin_address_is_off_without_the_api(daemon: Daemon) -> None:
 
 def test_an_address_that_cannot_be_had_is_a_warning(daemon: Daemon, tmp_path: Path) -> None:
     port = free_port()
-    # A listener of the node itself has the port: what somebody configured counts more than what is built in.
+    # Another listener of this node uses the port; a configured listener takes precedence over a built-in one.
     daemon.settings = {"graphite": ["enabled = true", f'bind-address = "127.0.0.1:{port}"']}
     with socket.create_server(("127.0.0.1", 0)) as other:
         taken = other.getsockname()[1]
@@ -141,7 +141,7 @@ def test_the_admin_address_may_be_without_tls(daemon: Daemon, tmp_path: Path) ->
 
 
 def served(daemon: Daemon, port: int = 0) -> bytes | None:
-    """The certificate that a client gets now."""
+    """Return the certificate that the daemon currently presents."""
     context = ssl.create_default_context()
     context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
     with (

@@ -1,4 +1,4 @@
-"""The log records who ordered each cluster operation, whichever route it took."""
+"""The audit log records who requested each cluster operation, on every route."""
 
 from __future__ import annotations
 

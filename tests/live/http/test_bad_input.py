@@ -1,4 +1,4 @@
-"""Expensive statements and random requests: each is refused quickly, and the daemon stays responsive."""
+"""Expensive statements and random requests are rejected quickly, and the daemon remains responsive."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from tests.live.daemons import Answer, Daemon, request
 
 pytestmark = [pytest.mark.slow]
 DEADLINE_S = 120
-"""For what would otherwise hang; these requests are answered in seconds."""
+"""The timeout that detects a hang; these requests normally finish in seconds."""
 YEAR = "time >= '2017-01-01' AND time < '2018-01-01'"
 SENT = (200, 204)
 REFUSED = (400, 401, 403, 404, 405, 411, 413, 414, 415, 431)
@@ -78,7 +78,7 @@ def test_expensive_statements_are_limited(daemon: Daemon, text: str, error: str)
 
 
 def one_of(words: str) -> st.SearchStrategy[str]:
-    """One of some words with bars between them."""
+    """Return a strategy that draws one of the alternatives in a ``|``-separated string."""
     return st.sampled_from(re.split(r"\s\|\s+", words.strip()))
 
 

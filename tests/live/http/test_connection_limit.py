@@ -21,7 +21,7 @@ MOST = 3
 
 
 def closed(sock: socket.socket) -> bool:
-    """Whether the daemon closed the connection instead of answering."""
+    """Return True if the daemon closed the connection instead of responding."""
     sock.settimeout(20)
     try:
         sock.sendall(b"GET /ping HTTP/1.1\r\nHost: x\r\n\r\n")
@@ -58,7 +58,7 @@ def test_clients_beyond_the_limit_are_closed_and_nodes_are_not(tmp_path: Path) -
             else:
                 pytest.fail("every connection was taken")
             assert len(sockets) <= MOST
-            # What the second node cannot do by itself it asks of the first.
+            # These requests require the second node to contact the first.
             assert second.write("m v=1 1", db="d", consistency="all").status == 204
             assert second.rows("SELECT count(v) FROM m", db="d", epoch="ns") == [[0, 1]]
             assert not closed(sockets[0])

@@ -1,4 +1,4 @@
-"""``max_points`` thins series on the server, in every format and on every way that answers a query."""
+"""``max_points`` downsamples series on the server, in every format and on every query path."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
 pytestmark = pytest.mark.slow
 HOSTS, ROWS = 2, 150_000
-"""Rows of each host: more than come at a time."""
+"""The rows per host, which are more than one batch holds."""
 PEAK = 77_777
 MESSAGE = {
     "level": "info",

@@ -1,6 +1,6 @@
-"""The dialogues in dialogues/: our daemon gives the recorded answers, and so does influxd, byte for byte.
+"""DSDB and influxd both return the responses recorded in dialogues/, byte for byte.
 
-Where a step says ``differs`` the recorded answer is ours, and influxd must really give another one.
+If a step is marked ``differs``, the recorded response is DSDB's, and influxd must return a different response.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Ordinary writes do not pass aiohttp: responses and stored points must equal those of writes that do."""
+"""Ordinary writes bypass aiohttp. Their responses and stored points must not depend on the path."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from tests.live.daemons import Daemon, wait_until
 
 pytestmark = [pytest.mark.slow]
 BY_AIOHTTP = {"TE": "trailers"}
-"""A header with which a request is left to aiohttp."""
+"""A header that makes the fast path leave a request to aiohttp."""
 VARIABLE = re.compile(rb"^(date|request-id|x-request-id): .*$", re.IGNORECASE)
 
 
@@ -39,7 +39,7 @@ def message(body: bytes, path: str = "/write?db=fast", **headers: str) -> bytes:
 
 
 def answers(sock: socket.socket, count: int) -> list[tuple[bytes, bytes]]:
-    """Heads and bodies of the next answers of a connection."""
+    """Read the next ``count`` responses from a connection, and return their headers and bodies."""
     found, data = [], b""
     while len(found) < count:
         head, end, rest = data.partition(b"\r\n\r\n")
@@ -57,7 +57,7 @@ def answers(sock: socket.socket, count: int) -> list[tuple[bytes, bytes]]:
 
 
 def plain(answer: tuple[bytes, bytes]) -> tuple[bytes, list[bytes], bytes]:
-    """Status line, sorted headers that do not differ from request to request, body."""
+    """Return a response's status line, its sorted headers without the per-request ones, and its body."""
     first, *headers = answer[0].split(b"\r\n")
     return first, sorted(line.lower() for line in headers if not VARIABLE.match(line)), answer[1]
 
@@ -174,7 +174,7 @@ def test_pipelined_requests_are_answered_in_order(daemon: Daemon) -> None:
 
 
 def test_pipelined_requests_never_overtake_others(daemon: Daemon) -> None:
-    """Each client pipelines its requests in pieces of random lengths."""
+    """Each client pipelines its requests in fragments of random length."""
     turns = 300
     daemon.write("race,client=x v=1 0", db="fast")
 
@@ -246,7 +246,7 @@ def test_a_disconnected_client_leaves_no_memory_held(daemon: Daemon) -> None:
 
 
 def unread_bytes(daemon: Daemon, sock: socket.socket) -> int:
-    """Bytes of a connection that the daemon has not read from the kernel yet."""
+    """Return the number of bytes on a connection that the daemon has not read from the kernel yet."""
     mine, theirs = sock.getsockname()[1], daemon.http_port
     for line in Path("/proc/net/tcp").read_text().splitlines()[1:]:
         local, remote, _, queues = line.split()[1:5]

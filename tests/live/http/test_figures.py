@@ -1,4 +1,4 @@
-"""``/debug/vars`` has the figures that dashboards made for InfluxDB read, and they count."""
+"""``/debug/vars`` provides the statistics that InfluxDB dashboards read, with correct values."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def daemon(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Daemon]:
 
 
 def figures(daemon: Daemon, name: str, **tags: str) -> list[dict[str, Any]]:
-    """The values of everything with a name and these tags."""
+    """Return the values of all statistics that have this name and these tags."""
     found = [
         one for one in daemon.get("/debug/vars").json.values() if isinstance(one, dict) and one.get("name") == name
     ]

@@ -1,4 +1,4 @@
-"""What clients, browsers and load balancers learn of a node first: page, version, preflight, refusals."""
+"""The first requests of clients, browsers and load balancers: root page, version, CORS preflight and errors."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""HTTP/1.0 clients get the same responses as HTTP/1.1 clients, and can tell when a response is incomplete."""
+"""HTTP/1.0 clients get the same responses as HTTP/1.1 clients, and can detect an incomplete response."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""``GET /metrics`` as Prometheus and those who write rules for it expect it."""
+"""``GET /metrics`` meets the expectations of Prometheus and of alerting rules."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ Store.stats = hanging
 
 @pytest.fixture(scope="module")
 def page(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
-    """The page of a node with TLS and a listener, after a write, a query and a backup, while another one is down."""
+    """The metrics of a node with TLS and a listener, after a write, a query and a backup, while a peer is down."""
     cluster = Cluster(tmp_path_factory.mktemp("metrics"))
     pem = cluster.root / "meta.pem"
     make_certificate(pem)
@@ -64,7 +64,7 @@ def page(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
 
 
 def labels_of(page: str) -> dict[str, set[str]]:
-    """The names of all samples, with those of their labels."""
+    """Return the label names of each sample name."""
     found: dict[str, set[str]] = {}
     for family in text_string_to_metric_families(page):
         for sample in family.samples:
@@ -84,7 +84,7 @@ def test_the_reference_has_every_metric_with_its_labels(page: str) -> None:
 
 
 def selectors(rules: str) -> set[tuple[str, str]]:
-    """Metrics in the expressions of rules, each with one of the labels that select its series; "" without any."""
+    """Return the (metric, label) pairs used in rule expressions; the label is "" if a selector has no labels."""
     found = set()
     for name, matchers in re.findall(r"\b((?:dsdb|process)_\w+)(?:\{(.*?)\})?", rules):
         found |= {(name, label) for label in re.findall(r"(\w+)[=!]", matchers) or [""]}
@@ -146,7 +146,7 @@ def test_the_format_is_what_the_reader_accepts(open_daemon: Daemon) -> None:
         assert "\n# TYPE dsdb_writes_total counter\n" in text
     content_type, text = answer(OPENMETRICS)
     assert content_type.startswith("application/openmetrics-text; version=1.0.0; charset=utf-8")
-    # This parser refuses names that clash.
+    # This parser rejects conflicting names.
     families = {family.name: family.type for family in parse_openmetrics(text)}
     assert families["dsdb_writes"] == "counter"
 
@@ -157,7 +157,7 @@ def test_a_disk_that_does_not_answer_takes_only_its_own_metrics(cluster: Cluster
     daemon = cluster.add(environ={"PYTHONPATH": str(cluster.root)}).start()
     assert b"\ndsdb_storage_log_files " in daemon.get("/metrics").body
     marker.touch()
-    # More pages than the daemon has threads for such work.
+    # Send more concurrent scrapes than the daemon has threads for them.
     with ThreadPoolExecutor(40) as readers:
         pages = [answer.body for answer in readers.map(lambda _: daemon.get("/metrics"), range(40))]
     assert all(b"\ndsdb_disk_free_bytes{" in page and b"dsdb_storage_log_files" not in page for page in pages)

@@ -1,4 +1,4 @@
-"""Writes that arrive faster than segments are written, and huge bodies: they are refused, and nothing stalls."""
+"""Writes that arrive faster than they can be flushed, and huge bodies, are rejected without stalling the daemon."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ def test_writes_are_refused_while_memory_is_full_and_go_on_afterwards(tmp_path: 
             assert stored * 24 < 4 * HEAD_BYTES, "nothing was refused"
         assert (answer.status, answer.json["code"]) == (503, "overloaded")
         assert int(answer.headers["Retry-After"]) > 0
-        # One batch may have come in while the heads were counted.
+        # One more batch may have arrived while the head sizes were being summed.
         assert daemon.metric("dsdb_storage_head_bytes") < HEAD_BYTES + 500_000
         assert daemon.metric("dsdb_storage_refused_writes_total", reason="overloaded") >= 1
         assert daemon.write("small v=1 1", db="d").status == 503
@@ -87,7 +87,7 @@ def test_a_body_of_a_gigabyte_in_chunks_is_refused_on_its_way(daemon: Daemon) ->
                 sock.sendall(chunk)
                 sent += 1
         except OSError:
-            # The daemon reads on for a while and then closes.
+            # The daemon keeps reading for a while and then closes the connection.
             pass
         assert sent < 1000 or sock.recv(65536).startswith(b"HTTP/1.1 413 ")
     assert daemon.get("/ping").status == 204
@@ -110,7 +110,7 @@ def test_many_new_series_in_one_body_leave_the_daemon_answering(daemon: Daemon) 
         assert daemon.get("/ping", timeout_s=5).status == 204
         pings += 1
     writer.join()
-    # Numbering them may take longer than a client waits; then it is told that they may be stored, and they are.
+    # Creating the series may exceed the write timeout. The outcome is then unknown, but the points are stored.
     assert outcome[0] in (204, 504)
     assert pings > 10
     counted = "SELECT count(v) FROM wide"

@@ -1,4 +1,4 @@
-"""A daemon whose compiled reader was not built works, and says that it is missing."""
+"""A daemon works without the compiled line protocol parser, and reports that it is missing."""
 
 from __future__ import annotations
 

@@ -217,7 +217,7 @@ def test_repeated_queries_are_counted(daemon: Daemon) -> None:
 
 @pytest.mark.parametrize("piece", [100, 1_000, 1_000_000])
 def test_pipelined_queries_see_the_writes_before_them(daemon: Daemon, piece: int) -> None:
-    """Requests of the fast path and of aiohttp alternate on one connection, in pieces of any size."""
+    """Fast path and aiohttp requests alternate on one connection, in fragments of any size."""
     name = f"piped{piece}"
     daemon.write(f"{name} v=0 0", db="small")
     prepared, executed = message(f"SELECT last(v) FROM {name}"), message(f"SELECT last(v) FROM {name}", **EXECUTED)
@@ -235,7 +235,7 @@ def test_pipelined_queries_see_the_writes_before_them(daemon: Daemon, piece: int
 
 
 def test_a_client_that_reads_late_gets_all_answers(daemon: Daemon) -> None:
-    """The daemon answers no further requests meanwhile: the answers would pile up in its memory."""
+    """The daemon pauses that client's requests, because the responses would otherwise accumulate in memory."""
     lines = "\n".join(f"late v={second / 7},n={second}i {START_S + second}" for second in range(2_600))
     daemon.write(lines, db="small", precision="s")
     query = message("SELECT v, n FROM late")

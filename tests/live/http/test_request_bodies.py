@@ -1,4 +1,4 @@
-"""Request bodies that are large, packed or truncated, and large answers."""
+"""Large, compressed and truncated request bodies, and large responses."""
 
 from __future__ import annotations
 
@@ -53,7 +53,7 @@ def test_chunked_body_over_the_limit_is_refused(daemon: Daemon) -> None:
         assert answer.status == 413
         answer.read()
     except (BrokenPipeError, ConnectionResetError):
-        # The daemon need not read on to say no.
+        # The daemon may close the connection without reading the rest.
         pass
     finally:
         connection.close()

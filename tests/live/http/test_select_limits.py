@@ -1,4 +1,4 @@
-"""A node whose settings limit what one SELECT may do: InfluxDB's texts, and answers up to the limit."""
+"""The max-select limits: queries succeed up to a limit, and fail beyond it with InfluxDB's error messages."""
 
 import pytest
 
@@ -30,7 +30,7 @@ def one(node, statement):
     return result.get("error") or [row for series in result.get("series", ()) for row in series["values"]]
 
 
-# A statement that is asked again and again may be answered in another way than the first time.
+# A repeated statement may take a different execution path than its first run.
 @pytest.mark.parametrize("repeated", range(4))
 @pytest.mark.parametrize(
     ("statement", "answer"),

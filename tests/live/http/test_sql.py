@@ -1,4 +1,4 @@
-"""``/sql``: formats, mistakes, limits and privileges, at nodes that own the points and at one that owns none."""
+"""``/sql``: formats, errors, limits and privileges, on nodes that own the data and on a node that does not."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ def ask(node: Daemon, text: str, headers: dict[str, str] | None = None, **params
 
 @pytest.fixture(scope="module")
 def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[dict[str, Daemon]]:
-    """Three nodes: two owners of all points, and ``stranger``, which has none."""
+    """Three nodes: two that own all shards, and ``stranger``, which owns no shards."""
     cluster = Cluster(tmp_path_factory.mktemp("sql"))
     try:
         first, second = cluster.grow(2, settings=LIMITS)

@@ -1,4 +1,4 @@
-"""Large answers: bounded memory, order of rows, clients that disconnect or stall, and nodes that fail."""
+"""Large responses: bounded memory, row order, clients that disconnect or stall, and nodes that fail."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ HOSTS = 50
 ROWS = 1_000_000
 STEP = 50_000
 GROWTH_MB = 250
-"""More than slices take, and less than a million rows, which would be held several times."""
+"""The allowed memory growth: enough for streaming, but not for buffering several copies of a million rows."""
 
 
 def line(number: int) -> str:
@@ -127,7 +127,7 @@ def test_early_ends_are_early(big: Daemon) -> None:
 
 
 def stalled(daemon: Daemon, statement: str, **parameters: str) -> socket.socket:
-    """A client that has asked, has taken the first bytes, and takes no more of its own."""
+    """Return a client that has sent a query, has read the first bytes of the response, and has stopped reading."""
     client = socket.socket()
     client.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
     client.settimeout(60)
@@ -157,7 +157,7 @@ def test_a_disconnected_client_ends_its_query(big: Daemon) -> None:
 
 
 def test_reading_pauses_for_a_stalled_client(big: Daemon) -> None:
-    """The daemon's memory does not grow while it waits, and the answer is whole when the client goes on."""
+    """The daemon's memory does not grow while it waits, and the response is complete once the client resumes."""
     forget_peak(big)
     before_mb = memory_mb(big, "VmRSS")
     with stalled(big, "SELECT a, b, c FROM cpu", epoch="ns") as client:

@@ -21,7 +21,7 @@ ROOT = {"u": "root", "p": "rootword"}
 
 @pytest.fixture(scope="module")
 def daemon(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Daemon]:
-    """A node with users whose API is on one loopback address, and whose address for other nodes is everywhere."""
+    """A node with authentication, its API on one loopback address, and its node address on all interfaces."""
     port = free_port()
     made = Daemon(
         tmp_path_factory.mktemp("guards"),
@@ -39,14 +39,14 @@ def daemon(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Daemon]:
 
 
 def send(daemon: Daemon, head: str, host: str = "") -> bytes:
-    """The first bytes of the answer to a request that is written by hand."""
+    """Send a raw request and return the first bytes of the response."""
     with socket.create_connection((host or daemon.host, daemon.http_port), timeout=20) as link:
         link.sendall(head.replace("\n", "\r\n").encode())
         return link.recv(65536)
 
 
 def lines_with(daemon: Daemon, word: str) -> list[str]:
-    """The lines of the log that have a word, as soon as there is one."""
+    """Wait until the daemon log contains ``word``, and return the matching lines."""
     return wait_until(lambda: [line for line in daemon.log.splitlines() if word in line], f"{word} is in the log")
 
 
@@ -54,7 +54,7 @@ def test_the_api_answers_at_its_address_only(daemon: Daemon) -> None:
     here = request("POST", daemon.url("/query", q="SHOW DATABASES", **ROOT))
     assert here.status == 200
     for host in ("127.0.0.2", "[::1]") if socket.has_ipv6 else ("127.0.0.2",):
-        with contextlib.suppress(ConnectionRefusedError):  # a machine may have no IPv6
+        with contextlib.suppress(ConnectionRefusedError):  # the host may not have IPv6
             there = f"http://{host}:{daemon.http_port}"
             assert request("POST", f"{there}/query?q=SHOW+DATABASES").status == 503
             assert request("GET", f"{there}/cluster/hello").json["code"] == "secret_refused"

@@ -1,4 +1,4 @@
-"""Buckets and deletions of clients of InfluxDB 2.x: what they change, and who may."""
+"""The InfluxDB 2.x bucket and delete routes: their effects and required privileges."""
 
 from __future__ import annotations
 

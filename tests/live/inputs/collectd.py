@@ -34,7 +34,7 @@ needs_collectd = pytest.mark.skipif(_PROGRAM is None, reason="collectd (Debian p
 
 @contextmanager
 def running_collectd(directory: Path, plugin: str, settings: str) -> Iterator[None]:
-    """Write by ``plugin`` for as long as the block runs; ``settings``: inside of its section."""
+    """Run collectd with the write plugin ``plugin`` during the block; ``settings`` is the plugin's configuration."""
     (directory / "types.db").write_text(TYPES)
     config = directory / "collectd.conf"
     config.write_text(_CONFIG.format(directory=directory, plugin=plugin, settings=settings))

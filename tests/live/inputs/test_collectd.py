@@ -1,4 +1,4 @@
-"""Packets of collectd: recorded ones, and those of a real collectd."""
+"""The collectd listener, with recorded packets and with a real collectd."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ def start(cluster: Cluster, directory: Path, port: int, **more: str) -> Daemon:
 
 
 def stored(daemon: Daemon) -> dict[str, list[float]]:
-    """The values of each series, by its measurement and tags."""
+    """Return the values of each series, keyed by measurement and tags."""
     answer = daemon.get("/query", db="collectd", q="SELECT value FROM /.*/ GROUP BY *")
     return {
         ",".join([one["name"], *(f"{key}={text}" for key, text in sorted(one["tags"].items()) if text)]): [

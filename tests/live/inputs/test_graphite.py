@@ -1,4 +1,4 @@
-"""Graphite's lines over TCP and UDP, and line protocol over UDP, as agents send them."""
+"""The Graphite protocol over TCP and UDP, and line protocol over UDP, as agents send them."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 _SAMPLE = (Path(__file__).parents[2] / "inputs" / "graphite" / "data" / "collectd.txt").read_bytes()
 _STORED = {line.split()[0].decode(): float(line.split()[1]) for line in _SAMPLE.splitlines() if b" nan " not in line}
-"""The sample has each name once, and the first value of a counter is nan."""
+"""The expected values. The sample has each name once, and the first value of a counter is NaN."""
 
 
 def start(cluster: Cluster, section: str, port: int, **more: str) -> Daemon:
@@ -25,7 +25,7 @@ def start(cluster: Cluster, section: str, port: int, **more: str) -> Daemon:
 
 
 def stored(daemon: Daemon, database: str = "graphite", what: str = "value") -> dict[str, float]:
-    """The last value of each measurement."""
+    """Return the last value of each measurement."""
     answer = daemon.get("/query", db=database, q=f"SELECT {what} FROM /.*/")
     return {one["name"]: one["values"][-1][1] for one in answer.json["results"][0].get("series", [])}
 

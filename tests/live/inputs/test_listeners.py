@@ -1,4 +1,4 @@
-"""What all listeners for agents have in common, shown with line protocol over UDP."""
+"""Behaviour common to all agent listeners, tested with line protocol over UDP."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""OpenTSDB's lines and its HTTP API on one port, as agents use them."""
+"""OpenTSDB's telnet protocol and HTTP API on one port, as agents use them."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ def start(cluster: Cluster, port: int, **more: str) -> Daemon:
 
 
 def stored(daemon: Daemon, measurement: str = "/.*/") -> dict[str, float]:
-    """The last value of each measurement."""
+    """Return the last value of each measurement."""
     answer = daemon.get("/query", db="opentsdb", q=f"SELECT value FROM {measurement}")
     return {one["name"]: one["values"][-1][1] for one in answer.json["results"][0].get("series", [])}
 
@@ -91,7 +91,7 @@ def test_real_collectd(daemon: Daemon, port: int, tmp_path: Path) -> None:
 
 
 def test_netdata(daemon: Daemon, port: int) -> None:
-    """It begins with an empty array, and sends head and body in two packets."""
+    """Netdata starts with an empty array, and sends the headers and the body in separate packets."""
     body = (_CAPTURES / "netdata.json").read_bytes()
     with socket.create_connection(("127.0.0.1", port), 20) as agent:
         for part in (b"[\n\n]\n", body):

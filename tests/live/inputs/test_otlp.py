@@ -1,4 +1,4 @@
-"""Metrics of OpenTelemetry, written by its own SDK, and what a sender is answered."""
+"""OpenTelemetry metrics written by the official SDK, and the responses that senders receive."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ POINT = {"timeUnixNano": "5", "asInt": "1"}
 
 
 def provider(exporter: OTLPMetricExporter, **options: Any) -> MeterProvider:
-    """Sends only when it is told to."""
+    """Return a meter provider that exports only when flushed."""
     reader = PeriodicExportingMetricReader(exporter, export_interval_millis=3_600_000)
     return MeterProvider([reader], resource=Resource({"service.name": "shop"}), shutdown_on_exit=False, **options)
 
@@ -98,7 +98,7 @@ def test_the_sdk_gives_up_and_names_the_reason(daemon: Daemon, caplog: pytest.Lo
 
 
 def message(answer: Answer) -> str:
-    """The text of a ``google.rpc.Status``, whose field 2 it is."""
+    """Return the text of a ``google.rpc.Status`` response, whose field 2 is the message."""
     assert answer.headers["Content-Type"] == PROTOBUF["Content-Type"]
     assert answer.body[:1] == b"\x12"
     return answer.body.decode(errors="replace")
@@ -135,7 +135,7 @@ def test_a_field_of_another_type_is_a_partial_success(daemon: Daemon) -> None:
 
 
 def test_histograms_over_time(daemon: Daemon) -> None:
-    """What users ask of the duration of requests, with the queries of the page on agents."""
+    """Typical request latency queries, taken from the documentation on collecting from agents."""
     points = [
         {
             "timeUnixNano": str(minute * 60 * 10**9),
@@ -152,7 +152,7 @@ def test_histograms_over_time(daemon: Daemon) -> None:
     sent = json.dumps({"resourceMetrics": [{"scopeMetrics": [{"metrics": [histogram]}]}]}).encode()
     assert post(daemon, "/v1/metrics?db=d", sent, JSON).json == {}
     asked = {
-        # the mean duration, the share of fast requests, requests per second, those up to each bound
+        # Mean duration, share of fast requests, requests per second, and requests per bucket.
         "non_negative_difference(last(sum)) / non_negative_difference(last(count))": 0.5,
         'non_negative_difference(last("0.5")) / non_negative_difference(last(count))': 0.8,
         "non_negative_derivative(last(count), 1s)": 1 / 6,

@@ -1,4 +1,4 @@
-"""Prometheus writes to a daemon and reads from it: the real one where it is installed, else as it was recorded."""
+"""Prometheus remote write and read, with recorded requests and, if it is installed, a real Prometheus."""
 
 from __future__ import annotations
 

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Mark the tests of this folder. They need Chromium, which can fail independently of DSDB, so allow one rerun."""
+    """Mark the tests in this directory. They need Chromium, which can fail independently, so allow one rerun."""
     for item in items:
         if item.path.parent == Path(__file__).parent:
             item.add_marker(pytest.mark.slow)
@@ -35,7 +35,7 @@ def browser() -> Iterator[Browser]:
 
 @pytest.fixture
 def page(browser: Browser) -> Iterator[Page]:
-    """A new tab; what it complains about fails the test."""
+    """A new tab; any JavaScript or console error in it fails the test."""
     made = browser.new_page()
     yield made
     problems = made.problems

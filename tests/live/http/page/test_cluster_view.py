@@ -1,4 +1,4 @@
-"""The view "Cluster": a person sees a node die and come back, and drains another one."""
+"""The Cluster view while a node fails, recovers and is drained."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A person looks at data: tree, query, curves, table, CSV, and an address to send to a colleague."""
+"""The Explore view: schema tree, queries, charts, tables, CSV and shareable URLs."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What a newcomer lives through who opens the page of a new node."""
+"""A new user's first visit to the web UI of an empty node."""
 
 from __future__ import annotations
 

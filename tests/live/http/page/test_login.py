@@ -1,4 +1,4 @@
-"""Where the cluster has users, the page asks for one, and may do what that user may do."""
+"""With authentication enabled, the web UI requires a login and has that user's privileges."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The pure modules of the page, run in the browser."""
+"""The web UI's pure JavaScript modules, run in the browser."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 
 def call(page: Page, module: str, function: str, *arguments: Any) -> Any:
-    """The result of a function of a module."""
+    """Call a function of a web UI module and return its result."""
     texts = ", ".join(json.dumps(one) for one in arguments)
     return page.js(f"import('./page/{module}.js').then((module) => module.{function}({texts}))")
 

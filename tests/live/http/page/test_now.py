@@ -1,4 +1,4 @@
-"""What an on-call engineer sees of a busy node."""
+"""The live activity view of a busy node."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 pytestmark = pytest.mark.slow
 NAME = "<img src=x onerror=document.title='run'>"
 SLOW = "SELECT holt_winters(first(v), 10, 2000) FROM m WHERE time < 900h GROUP BY time(3m) fill(0)"
-"""Minutes of work."""
+"""A query that runs for minutes."""
 QUERY = "document.querySelector('.queries pre')"
 
 
