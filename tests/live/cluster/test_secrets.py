@@ -217,7 +217,7 @@ def test_delayed_steps_of_an_earlier_renewal_are_rejected(cluster: Cluster) -> N
 
 
 @pytest.mark.parametrize("number", [signal.SIGKILL, signal.SIGSTOP], ids=["killed", "paused"])
-def test_an_interrupted_leader_does_not_block_later_renewals(cluster: Cluster, number: int) -> None:
+def test_interrupted_leader_does_not_block_later_renewals(cluster: Cluster, number: int) -> None:
     nodes = form(cluster, 3)
     leader = cluster.leader()
     other = next(node for node in nodes if node is not leader)
@@ -241,7 +241,7 @@ def test_an_interrupted_leader_does_not_block_later_renewals(cluster: Cluster, n
     assert len(set().union(*map(accepted_by, nodes))) == 1
 
 
-def test_a_node_that_joins_during_a_renewal_is_not_left_behind(cluster: Cluster) -> None:
+def test_node_joining_during_renewal_receives_new_secret(cluster: Cluster) -> None:
     first, second = form(cluster, 2)
     processes = {node.address: process_of(node) for node in (first, second)}
 
@@ -276,7 +276,7 @@ def test_renewal_waits_for_the_end_of_a_rolling_upgrade(cluster: Cluster, tmp_pa
     wait_until(lambda: renew(old).status == 200, "the renewal succeeds after the upgrade")
 
 
-def test_an_invitation_replaces_the_rejected_secret_of_a_member(cluster: Cluster) -> None:
+def test_invitation_replaces_rejected_secret_of_member(cluster: Cluster) -> None:
     nodes = first, second, third = form(cluster, 3)
     wait_all_write(nodes)
     third.stop()
@@ -322,7 +322,7 @@ def test_an_invitation_replaces_the_rejected_secret_of_a_member(cluster: Cluster
     cluster.wait_servers(4)
 
 
-def test_a_renewal_reports_the_stale_cluster_file(cluster: Cluster, capsys: pytest.CaptureFixture[str]) -> None:
+def test_renewal_reports_stale_cluster_file(cluster: Cluster, capsys: pytest.CaptureFixture[str]) -> None:
     file = cluster.root / "cluster.toml"
 
     def write_file(secret: str) -> None:
@@ -350,7 +350,7 @@ def test_a_renewal_reports_the_stale_cluster_file(cluster: Cluster, capsys: pyte
     assert b"the file is stale" not in first.get("/health").body
 
 
-def test_a_node_without_a_vote_is_invited_back_by_an_earlier_version(cluster: Cluster, tmp_path: Path) -> None:
+def test_non_voter_is_invited_back_by_older_version(cluster: Cluster, tmp_path: Path) -> None:
     voter = add_with_secret(cluster, **released_environ(tmp_path / "released", "0.2.0")).start()
     node = add_with_secret(cluster)
     node.settings = {**node.settings, "meta": ["enabled = false"]}

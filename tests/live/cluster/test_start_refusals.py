@@ -43,7 +43,7 @@ def with_secret(path: Path) -> dict[str, list[str]]:
     return {"meta": [f'cluster-secret-file = "{path}"']}
 
 
-def test_a_wiped_disk_under_a_known_address(cluster: Cluster) -> None:
+def test_wiped_node_at_registered_address_is_rejected(cluster: Cluster) -> None:
     first, second = cluster.grow(2)
     # A third node preserves the majority while the second is down.
     cluster.add(join=[first.meta_address]).start()
@@ -58,7 +58,7 @@ def test_a_wiped_disk_under_a_known_address(cluster: Cluster) -> None:
     assert not (second.root / "meta" / "node.json").exists()
 
 
-def test_a_cloned_directory_under_another_address(cluster: Cluster) -> None:
+def test_cloned_directory_at_another_address_is_rejected(cluster: Cluster) -> None:
     first = cluster.add().start()
     clone = cluster.add()
     shutil.copytree(first.root / "meta", clone.root / "meta", ignore=shutil.ignore_patterns("*.lock"))
@@ -66,7 +66,7 @@ def test_a_cloned_directory_under_another_address(cluster: Cluster) -> None:
     assert first.get("/ready").status == 200
 
 
-def test_the_same_directories_at_the_same_address(cluster: Cluster) -> None:
+def test_cloned_directories_at_same_address_are_rejected(cluster: Cluster) -> None:
     first = cluster.add().start()
     twin = cluster.add(http_port=first.http_port, meta_port=first.meta_port)
     for name in ("meta", "data", "wal"):
@@ -75,7 +75,7 @@ def test_the_same_directories_at_the_same_address(cluster: Cluster) -> None:
     assert first.get("/ready").status == 200
 
 
-def test_two_processes_in_one_directory(cluster: Cluster) -> None:
+def test_second_process_cannot_use_same_directory(cluster: Cluster) -> None:
     first = cluster.add().start()
     other = cluster.add()
     other.root.mkdir(parents=True, exist_ok=True)
@@ -83,7 +83,7 @@ def test_two_processes_in_one_directory(cluster: Cluster) -> None:
     refused(other, 12, first.address)
 
 
-def test_a_lone_cluster_whose_list_leads_to_another(cluster: Cluster) -> None:
+def test_single_node_cluster_cannot_join_another_cluster(cluster: Cluster) -> None:
     first = cluster.add().start()
     lone = cluster.add().start()
     ids = [first.status()["cluster_id"], lone.status()["cluster_id"]]
@@ -96,13 +96,13 @@ def test_a_lone_cluster_whose_list_leads_to_another(cluster: Cluster) -> None:
     assert lone.status()["cluster_id"] == ids[1]
 
 
-def test_a_list_that_leads_to_two_clusters(cluster: Cluster) -> None:
+def test_join_list_spanning_two_clusters_is_rejected(cluster: Cluster) -> None:
     first, second = cluster.add().start(), cluster.add().start()
     lost = cluster.add(join=[first.meta_address, second.meta_address])
     refused(lost, 12, first.status()["cluster_id"], second.status()["cluster_id"], "different clusters")
 
 
-def test_a_foreign_cluster_at_a_members_address(cluster: Cluster) -> None:
+def test_foreign_cluster_at_member_address_is_reported(cluster: Cluster) -> None:
     first, second, third = cluster.grow(3)
     own = first.status()["cluster_id"]
     third.kill()
@@ -132,14 +132,14 @@ def test_a_foreign_cluster_at_a_members_address(cluster: Cluster) -> None:
         assert "Traceback" not in daemon.log
 
 
-def test_raft_data_without_an_identity(cluster: Cluster) -> None:
+def test_raft_data_without_identity_prevents_startup(cluster: Cluster) -> None:
     daemon = cluster.add().start()
     assert daemon.stop() == 0
     (daemon.root / "meta" / "node.json").unlink()
     refused(daemon, 12, "node.json", str(daemon.root / "meta"))
 
 
-def test_an_identity_without_its_raft_data(cluster: Cluster) -> None:
+def test_identity_without_raft_data_prevents_startup(cluster: Cluster) -> None:
     """A member that lost its Raft directory could vote twice in one term, so it must not start."""
     daemon = cluster.add().start()
     daemon.rows("CREATE DATABASE d")
@@ -149,14 +149,14 @@ def test_an_identity_without_its_raft_data(cluster: Cluster) -> None:
 
 
 @pytest.mark.parametrize("content", [b"", b"{", b'{"uuid": 1}', b"\x00" * 300])
-def test_a_damaged_identity(cluster: Cluster, content: bytes) -> None:
+def test_corrupt_identity_prevents_startup(cluster: Cluster, content: bytes) -> None:
     daemon = cluster.add()
     (daemon.root / "meta").mkdir(parents=True)
     (daemon.root / "meta" / "node.json").write_bytes(content)
     refused(daemon, 11, "node.json", "DROP META SERVER")
 
 
-def test_a_bit_flip_in_the_raft_journal(cluster: Cluster) -> None:
+def test_bit_flip_in_raft_journal_prevents_startup(cluster: Cluster) -> None:
     daemon = cluster.add().start()
     for number in range(5):
         daemon.rows(f"CREATE DATABASE d{number}")
@@ -170,7 +170,7 @@ def test_a_bit_flip_in_the_raft_journal(cluster: Cluster) -> None:
     refused(daemon, 11, "raft.journal")
 
 
-def test_a_wrong_configuration(cluster: Cluster) -> None:
+def test_invalid_configuration_prevents_startup(cluster: Cluster) -> None:
     daemon = cluster.add(settings={"meta": ["heartbeat-timeout = 7"], "http": ['bind-adress = ":1"']})
     daemon.start(wait=False)
     assert daemon.wait_exit() == 2
@@ -179,24 +179,24 @@ def test_a_wrong_configuration(cluster: Cluster) -> None:
     assert "Traceback" not in daemon.log
 
 
-def test_a_port_in_use(cluster: Cluster) -> None:
+def test_port_in_use_prevents_startup(cluster: Cluster) -> None:
     first = cluster.add().start()
     second = cluster.add(http_port=first.http_port)
     refused(second, 14, first.address, "in use")
 
 
-def test_a_name_that_does_not_resolve(cluster: Cluster) -> None:
+def test_unresolvable_host_name_prevents_startup(cluster: Cluster) -> None:
     daemon = cluster.add()
     daemon.host = "no-such-host.invalid"
     refused(daemon, 14, "no-such-host.invalid", "does not resolve")
 
 
-def test_a_data_node_alone(cluster: Cluster) -> None:
+def test_data_only_node_requires_join(cluster: Cluster) -> None:
     daemon = cluster.add(settings={"meta": ["enabled = false"]})
     refused(daemon, 2, "-join")
 
 
-def test_joining_without_or_with_another_secret(cluster: Cluster, tmp_path: Path) -> None:
+def test_join_with_missing_or_wrong_secret_is_rejected(cluster: Cluster, tmp_path: Path) -> None:
     right = write_secret(tmp_path / "right", "r" * 32)
     wrong = write_secret(tmp_path / "wrong", "w" * 32)
     first = cluster.add(settings=with_secret(right)).start()
@@ -207,12 +207,14 @@ def test_joining_without_or_with_another_secret(cluster: Cluster, tmp_path: Path
 
 
 @pytest.mark.parametrize(("text", "mode", "word"), [("short", 0o600, "16"), ("r" * 32, 0o644, "chmod")])
-def test_a_secret_that_is_none(cluster: Cluster, tmp_path: Path, text: str, mode: int, word: str) -> None:
+def test_short_or_world_readable_secret_is_rejected(
+    cluster: Cluster, tmp_path: Path, text: str, mode: int, word: str
+) -> None:
     daemon = cluster.add(settings=with_secret(write_secret(tmp_path / "secret", text, mode)))
     refused(daemon, 15, word, str(tmp_path / "secret"))
 
 
-def test_a_founder_on_all_interfaces_makes_a_secret_and_a_joiner_is_told_to_copy_it(cluster: Cluster) -> None:
+def test_wildcard_bind_generates_secret_that_joiners_must_copy(cluster: Cluster) -> None:
     port, meta = free_port(), free_port()
     settings = {"": ['hostname = "127.0.0.1"'], "meta": []}
     founder = cluster.add(http_port=port, meta_port=meta, settings=settings)
@@ -233,7 +235,7 @@ def test_a_founder_on_all_interfaces_makes_a_secret_and_a_joiner_is_told_to_copy
     assert len(joiner.servers()["meta_nodes"]) == 2
 
 
-def test_on_loopback_nodes_have_a_secret_where_clients_need_a_user(cluster: Cluster) -> None:
+def test_loopback_nodes_use_secret_if_authentication_is_enabled(cluster: Cluster) -> None:
     """Otherwise, a client of a local proxy could sign requests as a node and create an administrator."""
     settings = {"http": ["auth-enabled = true"]}
     founder = cluster.add(settings=settings).start()
@@ -246,7 +248,7 @@ def test_on_loopback_nodes_have_a_secret_where_clients_need_a_user(cluster: Clus
     assert stat.S_IMODE(second.stat().st_mode) == 0o600
 
 
-def test_a_member_with_a_wrong_secret_says_so(cluster: Cluster, tmp_path: Path) -> None:
+def test_member_reports_wrong_secret_in_health(cluster: Cluster, tmp_path: Path) -> None:
     right = write_secret(tmp_path / "right", "r" * 32)
     first = cluster.add(settings=with_secret(right)).start()
     second = cluster.add(join=[first.meta_address], settings=with_secret(right)).start()

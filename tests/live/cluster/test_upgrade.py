@@ -71,7 +71,7 @@ def check(node: Daemon, points: Points) -> None:
 
 
 @pytest.mark.parametrize("version", RELEASES)
-def test_stored_data_opens_after_a_crash_and_stays_writable(cluster: Cluster, tmp_path: Path, version: str) -> None:
+def test_released_data_opens_after_crash_and_remains_writable(cluster: Cluster, tmp_path: Path, version: str) -> None:
     node = cluster.add(environ=released_environ(tmp_path / "released", version), settings=FLUSH_SOON).start()
     assert node.status()["version"] != VERSION
     points = fill(node, version)
@@ -93,7 +93,7 @@ def test_stored_data_opens_after_a_crash_and_stays_writable(cluster: Cluster, tm
 
 
 @pytest.mark.parametrize("version", RELEASES)
-def test_a_full_and_an_incremental_backup_restore(cluster: Cluster, tmp_path: Path, version: str) -> None:
+def test_full_and_incremental_backups_of_release_are_restored(cluster: Cluster, tmp_path: Path, version: str) -> None:
     environ = released_environ(tmp_path / "released", version)
     old = cluster.add(environ=environ, settings=FLUSH_SOON).start()
 
@@ -116,7 +116,7 @@ def test_a_full_and_an_incremental_backup_restore(cluster: Cluster, tmp_path: Pa
 
 
 @pytest.mark.parametrize(("ci", "outcome"), [("true", pytest.fail.Exception), ("", pytest.skip.Exception)])
-def test_a_missing_release_fails_in_ci(
+def test_missing_release_fails_in_ci(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, ci: str, outcome: type[BaseException]
 ) -> None:
     monkeypatch.setenv("CI", ci)

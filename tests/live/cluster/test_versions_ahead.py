@@ -56,7 +56,7 @@ def restart_ahead(nodes: list[Daemon], clock: Clock, ahead_s: float) -> None:
     )
 
 
-def test_of_two_confirmed_writes_the_later_one_counts(wrong: tuple[list[Daemon], Clock]) -> None:
+def test_later_of_two_acknowledged_writes_wins(wrong: tuple[list[Daemon], Clock]) -> None:
     """Each point is written through a node whose clock is ahead, and immediately afterwards through another node.
 
     The second node owns two of the three shards, and may hear of the newer version before the write. The points are
@@ -77,7 +77,7 @@ def test_of_two_confirmed_writes_the_later_one_counts(wrong: tuple[list[Daemon],
     pytest.fail("no write needed a new version")
 
 
-def test_a_deletion_after_them_hides_them(wrong: tuple[list[Daemon], Clock]) -> None:
+def test_delete_hides_points_with_future_versions(wrong: tuple[list[Daemon], Clock]) -> None:
     nodes, clock = wrong
     restart_ahead(nodes, clock, STEP_S * 50)
     assert nodes[0].write("gone,s=a v=1 1", db="d", consistency="quorum").status == 204

@@ -16,7 +16,7 @@ pytestmark = [pytest.mark.slow]
 HOUR_NS = 3600 * 10**9
 
 
-def test_what_is_written_after_a_restart_is_newer_though_the_clock_was_set_back(cluster: Cluster) -> None:
+def test_writes_after_restart_win_although_clock_was_set_back(cluster: Cluster) -> None:
     """A stored version ceiling one hour in the future simulates a clock that was set back by an hour."""
     node = cluster.add()
     (node.root / "meta").mkdir(parents=True)

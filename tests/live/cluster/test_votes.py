@@ -24,7 +24,7 @@ def voters(daemon: Daemon) -> set[str]:
     return {node["tcp_addr"] for node in daemon.status()["nodes"] if node["votes"]}
 
 
-def test_a_lost_voter_is_replaced_and_the_role_follows_the_setting(cluster: Cluster) -> None:
+def test_lost_voter_is_replaced_and_role_follows_setting(cluster: Cluster) -> None:
     quick = {"meta": ['replace-voter-after = "1s"']}
     first = cluster.grow(3, settings=quick)[0]
     fourth = cluster.add(join=[first.meta_address], settings=quick).start()
@@ -62,7 +62,7 @@ def test_a_lost_voter_is_replaced_and_the_role_follows_the_setting(cluster: Clus
     no_traceback(cluster.daemons)
 
 
-def test_a_learner_finds_a_leader_that_it_does_not_know(cluster: Cluster) -> None:
+def test_learner_finds_unknown_leader(cluster: Cluster) -> None:
     """A node crashed after it was offered a vote, and the voters changed before it returned."""
     first = cluster.grow(3)[0]
     fourth = cluster.add(join=[first.meta_address]).start()
@@ -77,7 +77,7 @@ def test_a_learner_finds_a_leader_that_it_does_not_know(cluster: Cluster) -> Non
     fourth.rows("CREATE DATABASE d")
 
 
-def test_a_node_without_a_vote_reports_a_missing_leader_and_missing_metadata(cluster: Cluster) -> None:
+def test_non_voter_reports_missing_leader_and_metadata(cluster: Cluster) -> None:
     voter = cluster.add().start()
     follower = cluster.add(join=[voter.meta_address], settings={"meta": ["enabled = false"]}).start()
     voter.kill()

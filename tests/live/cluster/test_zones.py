@@ -29,7 +29,7 @@ def row_of(through: Daemon, node: Daemon) -> dict[str, Any]:
     return next(row for row in through.status()["nodes"] if row["tcp_addr"] == node.address)
 
 
-def test_replicas_lie_in_different_zones_through_a_pause_and_the_loss_of_a_zone(cluster: Cluster) -> None:
+def test_replicas_span_zones_through_pause_and_zone_loss(cluster: Cluster) -> None:
     nodes: list[Daemon] = []
     for zone in "abbcc":
         settings = {"cluster": [f'zone = "{zone}"', 'restore-grace = "1s"']}

@@ -45,7 +45,7 @@ def listing(node: Daemon) -> set[str]:
     return {str(path) for path in node.root.rglob("*")}
 
 
-def test_a_node_is_examined_before_while_and_after_it_runs(cluster: Cluster, examine: Examine) -> None:
+def test_doctor_before_during_and_after_node_runs(cluster: Cluster, examine: Examine) -> None:
     node = cluster.add()
     config = node.write_config()
     port = f"port {node.http_port}"
@@ -72,7 +72,7 @@ def test_a_node_is_examined_before_while_and_after_it_runs(cluster: Cluster, exa
     assert examine(config)[port]["measured"] == "free"
 
 
-def test_peers_are_those_of_the_cluster_and_one_that_is_down_is_named(cluster: Cluster, examine: Examine) -> None:
+def test_doctor_checks_peers_and_reports_unreachable_peer(cluster: Cluster, examine: Examine) -> None:
     first, second, third = cluster.grow(3)
     third.kill()
     found = examine(first.root / "dsdb.conf")
@@ -83,7 +83,7 @@ def test_peers_are_those_of_the_cluster_and_one_that_is_down_is_named(cluster: C
     assert f"node {first.address}" not in found
 
 
-def test_a_node_that_will_join_is_told_what_is_in_its_way(cluster: Cluster, examine: Examine) -> None:
+def test_doctor_reports_obstacles_to_joining(cluster: Cluster, examine: Examine) -> None:
     node = cluster.add()
     join = f"127.0.0.1:{free_port()}"
     with socket.create_server((node.host, node.http_port)):
@@ -92,7 +92,7 @@ def test_a_node_that_will_join_is_told_what_is_in_its_way(cluster: Cluster, exam
     assert "stop that process" in found[f"port {node.http_port}"]["advice"]
 
 
-def test_a_broken_configuration_is_explained_and_the_machine_measured(tmp_path: Path, examine: Examine) -> None:
+def test_invalid_configuration_is_reported_and_host_still_checked(tmp_path: Path, examine: Examine) -> None:
     config = tmp_path / "dsdb.conf"
     config.write_text('[http]\nbind-address = "nowhere"\n')
     found = examine(config, code=2)
@@ -100,7 +100,7 @@ def test_a_broken_configuration_is_explained_and_the_machine_measured(tmp_path: 
     assert "open files" in found
 
 
-def test_the_program_prints_a_table_with_advice(tmp_path: Path) -> None:
+def test_doctor_prints_table_with_advice(tmp_path: Path) -> None:
     config = tmp_path / "dsdb.conf"
     config.write_text("[http\n")
     done = subprocess.run(
@@ -111,7 +111,7 @@ def test_the_program_prints_a_table_with_advice(tmp_path: Path) -> None:
     assert f"→ {config}:1: " in done.stdout
 
 
-def test_a_node_that_was_started_by_hand_tells_its_configuration(cluster: Cluster, tmp_path: Path) -> None:
+def test_configuration_of_manually_started_node_is_detected(cluster: Cluster, tmp_path: Path) -> None:
     node = cluster.add(installed=True, arguments=["-hostname=db2"], environ={"DSDB_DATA_QUERY_LOG_ENABLED": "false"})
     node.start()
     config = machine_config(None, Flags(), {}, root=tmp_path, port=node.http_port)

@@ -68,7 +68,7 @@ def fill_with_secrets(node: Daemon) -> None:
     request("GET", node.url("/query", q="SHOW DATABASES"), headers={"Authorization": f"Bearer {SECRETS['token']}"})
 
 
-def test_no_secret_and_no_point_is_in_any_file(cluster: Cluster, tmp_path: Path) -> None:
+def test_report_contains_no_secrets_or_points(cluster: Cluster, tmp_path: Path) -> None:
     udp_port = free_port()
     node = cluster.add(
         settings={
@@ -113,9 +113,7 @@ def test_no_secret_and_no_point_is_in_any_file(cluster: Cluster, tmp_path: Path)
     assert [(name, form) for name, text in found.items() for form in forms if form in text] == []
 
 
-def test_a_node_with_tls_is_asked_with_tls(
-    cluster: Cluster, tmp_path: Path, capsys: pytest.CaptureFixture[str]
-) -> None:
+def test_report_from_node_with_tls(cluster: Cluster, tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     pem = tmp_path / "node.pem"
     make_certificate(pem)
     node = cluster.add(settings={"http": ["https-enabled = true", f'https-certificate = "{pem}"']}).start(wait=False)
@@ -131,7 +129,7 @@ def test_a_node_with_tls_is_asked_with_tls(
     assert not any(line in "".join(found.values()) for line in pem.read_text().splitlines() if "--" not in line)
 
 
-def test_names_are_replaced_on_request(cluster: Cluster, tmp_path: Path) -> None:
+def test_anonymous_report_replaces_names(cluster: Cluster, tmp_path: Path) -> None:
     node = cluster.add().start()
     node.query("CREATE DATABASE house")
     node.query("CREATE USER bo WITH PASSWORD 'x'")
@@ -147,7 +145,7 @@ def test_names_are_replaced_on_request(cluster: Cluster, tmp_path: Path) -> None
         assert [file for file, text in found.items() if "house" in text or "cellar" in text] == []
 
 
-def test_a_stopped_node_and_a_broken_configuration_are_reported_from_this_machine(
+def test_local_report_for_stopped_node_or_invalid_configuration(
     cluster: Cluster, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     node = cluster.add().start()
@@ -177,9 +175,7 @@ def test_a_stopped_node_and_a_broken_configuration_are_reported_from_this_machin
     assert "needs the node's configuration to find the names to replace" in capsys.readouterr().err
 
 
-def test_no_file_is_overwritten_and_none_is_left_after_a_failure(
-    tmp_path: Path, capsys: pytest.CaptureFixture[str]
-) -> None:
+def test_report_never_overwrites_or_leaves_partial_file(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     path = tmp_path / "there.zip"
     path.write_text("mine")
     assert run(path) == 1

@@ -34,7 +34,7 @@ def accepts(host: str, port: int) -> bool:
         return sock.connect_ex((host, port)) == 0
 
 
-def test_an_alias_without_a_host_is_on_the_host_of_the_api(daemon: Daemon) -> None:
+def test_alias_without_host_binds_to_api_host(daemon: Daemon) -> None:
     port = free_port()
     # The empty alias in the file disables it; the environment variable takes precedence and enables it.
     daemon.environ = {"DSDB_HTTP_ALIAS_BIND_ADDRESS": f":{port}"}
@@ -75,7 +75,7 @@ def test_the_admin_address_serves_the_api(daemon: Daemon) -> None:
     assert not accepts("127.0.0.1", port)
 
 
-def test_the_admin_address_is_off_without_the_api(daemon: Daemon) -> None:
+def test_admin_address_is_disabled_with_the_api(daemon: Daemon) -> None:
     port = free_port()
     daemon.environ = admin(port, http_enabled="false")
     daemon.start(wait=False)
@@ -83,7 +83,7 @@ def test_the_admin_address_is_off_without_the_api(daemon: Daemon) -> None:
     assert not accepts("127.0.0.1", port)
 
 
-def test_an_address_that_cannot_be_had_is_a_warning(daemon: Daemon, tmp_path: Path) -> None:
+def test_unavailable_optional_address_is_only_a_warning(daemon: Daemon, tmp_path: Path) -> None:
     port = free_port()
     # Another listener of this node uses the port; a configured listener takes precedence over a built-in one.
     daemon.settings = {"graphite": ["enabled = true", f'bind-address = "127.0.0.1:{port}"']}
@@ -108,7 +108,7 @@ def ping_over_tls(port: int, pem: Path) -> int:
         return answer.status
 
 
-def test_the_admin_address_has_a_certificate_of_its_own(daemon: Daemon, tmp_path: Path) -> None:
+def test_admin_address_has_separate_certificate(daemon: Daemon, tmp_path: Path) -> None:
     port, pem = free_port(), tmp_path / "admin.pem"
     make_certificate(pem)
     daemon.environ = admin(port, admin_https_enabled="true", admin_https_certificate=str(pem))
@@ -123,7 +123,7 @@ def test_the_admin_address_has_a_certificate_of_its_own(daemon: Daemon, tmp_path
     wait_until(lambda: served(daemon, port) == renewed, "the new certificate is served")
 
 
-def test_the_admin_address_may_be_without_tls(daemon: Daemon, tmp_path: Path) -> None:
+def test_admin_address_can_be_plain_http(daemon: Daemon, tmp_path: Path) -> None:
     port, pem = free_port(), tmp_path / "api.pem"
     make_certificate(pem)
     daemon.environ = admin(port, http_https_enabled="true", http_https_certificate=str(pem))
@@ -151,7 +151,7 @@ def served(daemon: Daemon, port: int = 0) -> bytes | None:
         return link.getpeercert(binary_form=True)
 
 
-def test_clients_must_use_tls_where_it_is_on_and_nodes_still_join(daemon: Daemon, tmp_path: Path) -> None:
+def test_https_is_required_for_clients_and_nodes_can_still_join(daemon: Daemon, tmp_path: Path) -> None:
     pem = tmp_path / "both.pem"
     make_certificate(pem)
     daemon.settings = {"http": ["https-enabled = true", f'https-certificate = "{pem}"']}

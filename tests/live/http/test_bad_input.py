@@ -118,7 +118,7 @@ def send(daemon: Daemon, method: str, target: str, body: bytes | None, headers: 
     st.dictionaries(HEADERS, HEADER_TEXT, max_size=3),
     st.binary(max_size=200),
 )
-def test_random_requests_are_refused(
+def test_random_requests_cause_no_server_error(
     daemon: Daemon, method: str, path: str, parameters: dict[str, str], headers: dict[str, str], body: bytes
 ) -> None:
     target = f"{path}?{urllib.parse.urlencode(parameters, errors='replace')}"
@@ -140,7 +140,7 @@ WORDS = one_of("""
 
 @NOISE
 @given(st.lists(WORDS, min_size=1, max_size=25), st.sampled_from(["SELECT v FROM m ", "SELECT ", "SHOW ", ""]))
-def test_words_in_any_order(daemon: Daemon, words: list[str], start: str) -> None:
+def test_random_token_sequences_cause_no_server_error(daemon: Daemon, words: list[str], start: str) -> None:
     answer = ask(daemon, start + " ".join(words))
     assert answer.status in (200, 400), answer.body
     json.loads(answer.body)
@@ -173,7 +173,7 @@ SOURCES = one_of("m | /./ | nowhere | m, m | bad..m | nodb..m | (SELECT * FROM m
     st.just("") | TAILS,
     st.just("") | LIMITS,
 )
-def test_statements_of_the_grammar(
+def test_random_select_statements_cause_no_server_error(
     daemon: Daemon, fields: list[str], source: str, conditions: list[str], joint: str, tail: str, limit: str
 ) -> None:
     where = f"WHERE {joint.join(conditions)}" if conditions else ""

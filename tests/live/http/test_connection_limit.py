@@ -30,7 +30,7 @@ def closed(sock: socket.socket) -> bool:
         return True
 
 
-def test_clients_beyond_the_limit_are_closed_and_nodes_are_not(tmp_path: Path) -> None:
+def test_connection_limit_applies_to_clients_but_not_nodes(tmp_path: Path) -> None:
     cluster = Cluster(tmp_path)
     settings = {"http": [f"max-connection-limit = {MOST}", "log-enabled = false"]}
     try:
@@ -92,7 +92,7 @@ def guarded(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Daemon]:
         daemon.kill()
 
 
-def test_many_writes_of_a_known_user(guarded: Daemon) -> None:
+def test_many_writes_by_authenticated_user(guarded: Daemon) -> None:
     given = {"Authorization": "Basic " + base64.b64encode(b"ann:her word").decode()}
     with contextlib.closing(http.client.HTTPConnection(guarded.address, timeout=60)) as connection:
         for n in range(300):
@@ -116,7 +116,7 @@ def test_many_writes_of_a_known_user(guarded: Daemon) -> None:
         assert secret not in guarded.log
 
 
-def test_cached_logins_end_with_password_privilege_and_user(guarded: Daemon) -> None:
+def test_cached_login_reflects_password_privilege_and_user_changes(guarded: Daemon) -> None:
     root = {"u": "root", "p": "root word"}
 
     def write() -> int:

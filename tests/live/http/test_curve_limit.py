@@ -72,7 +72,7 @@ def series_of(daemon: Daemon, statement: str, **parameters: str) -> list[Any]:
         "SELECT max(v) AS v FROM m WHERE time >= 0 AND time < 150000s GROUP BY time(7s), host",
     ],
 )
-def test_a_curve_keeps_its_peak(daemon: Daemon, statement: str) -> None:
+def test_downsampled_series_keeps_its_peak(daemon: Daemon, statement: str) -> None:
     for series in series_of(daemon, statement):
         rows = series["values"]
         times = [row[0] for row in rows]
@@ -102,7 +102,7 @@ def test_every_format_has_the_same_rows(daemon: Daemon) -> None:
     assert all(chunk["messages"] == [MESSAGE] and len(chunk["series"][0]["values"]) <= 30 for chunk in chunks)
 
 
-def test_small_queries_that_repeat(daemon: Daemon) -> None:
+def test_repeated_small_queries_are_downsampled(daemon: Daemon) -> None:
     """Repeated statements use a cached plan."""
     statement = "SELECT v FROM small"
     first = ask(daemon, statement)
@@ -119,7 +119,7 @@ def test_small_queries_that_repeat(daemon: Daemon) -> None:
         assert len(json.loads(whole)["results"][0]["series"][0]["values"]) == 300
 
 
-def test_each_statement_tells_of_itself(daemon: Daemon) -> None:
+def test_downsampling_is_reported_per_statement(daemon: Daemon) -> None:
     text = "SELECT v FROM m; SHOW MEASUREMENTS; SELECT v FROM no; SELECT v FROM small; SELECT x(v) FROM m"
     results = json.loads(ask(daemon, text))["results"]
     assert [result["statement_id"] for result in results] == [0, 1, 2, 3, 4]
@@ -130,7 +130,7 @@ def test_each_statement_tells_of_itself(daemon: Daemon) -> None:
 
 
 @pytest.mark.parametrize("bad", ["0", "-1", "3", "abc", "1.5", "10001", "9" * 5000, "²"])
-def test_a_bad_number_is_refused(daemon: Daemon, bad: str) -> None:
+def test_invalid_max_points_is_rejected(daemon: Daemon, bad: str) -> None:
     url = daemon.url("/query", q="SELECT v FROM small", db="curves", max_points=bad)
     for _ in range(3):
         answer = request("GET", url)
@@ -138,7 +138,7 @@ def test_a_bad_number_is_refused(daemon: Daemon, bad: str) -> None:
         assert answer.json["error"].startswith(f'invalid max_points "{bad[:20]}" (use a number from 4 to 10000: ')
 
 
-def test_the_row_limit_counts_rows_that_are_sent(cluster: Cluster) -> None:
+def test_row_limit_applies_after_downsampling(cluster: Cluster) -> None:
     daemon = cluster.add(settings={"http": ["max-row-limit = 50"]}).start()
     daemon.query("CREATE DATABASE curves")
     assert daemon.write("\n".join(f"m v={n} {n}" for n in range(300)), db="curves", precision="s").status == 204

@@ -40,7 +40,7 @@ def check_influxd(name: str, address: str) -> None:
 
 
 @pytest.mark.parametrize("name", NAMES)
-def test_daemon_answers_as_recorded(name: str, tmp_path: Path) -> None:
+def test_daemon_responds_as_recorded(name: str, tmp_path: Path) -> None:
     daemon = Daemon(tmp_path / "dsdb", settings=dsdbd_settings(auth=name == "auth")).start()
     try:
         check_ours(name, daemon)
@@ -51,7 +51,7 @@ def test_daemon_answers_as_recorded(name: str, tmp_path: Path) -> None:
 @pytest.mark.debian
 @needs_influxd
 @pytest.mark.parametrize("name", NAMES)
-def test_influxd_answers_as_recorded(name: str, tmp_path: Path) -> None:
+def test_influxd_responds_as_recorded(name: str, tmp_path: Path) -> None:
     with influxd(tmp_path, auth=name == "auth") as server:
         check_influxd(name, server.address)
 

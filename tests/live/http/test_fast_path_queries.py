@@ -103,7 +103,7 @@ CASES = [
 
 @pytest.mark.parametrize("method", ["GET", "POST"])
 @pytest.mark.parametrize(("params", "headers"), CASES)
-def test_the_response_equals_the_response_of_aiohttp(daemon, params, headers, method):
+def test_response_matches_aiohttp(daemon, params, headers, method):
     is_fast, *fast = exchange(daemon, message(params, headers, method))
     was_fast, *by_aiohttp = exchange(daemon, message(params, headers | BY_AIOHTTP, method))
     assert is_fast and not was_fast
@@ -152,7 +152,7 @@ def test_a_connection_is_reused_after_a_slowly_read_stream(daemon):
         assert receive(sock)[:2] == (True, 200)
 
 
-def test_a_disconnected_client_ends_its_query(daemon):
+def test_client_disconnect_cancels_query(daemon):
     with connect(daemon) as sock:
         sock.sendall(message({"q": ALL_ROWS}))
         assert sock.recv(100).startswith(b"HTTP/1.1 200") and running(daemon)
@@ -207,7 +207,7 @@ def test_credentials_privileges_and_the_access_log(tmp_path):
         assert "p=secret" not in node.log
 
 
-def test_a_stalled_client_does_not_prevent_a_stop(tmp_path):
+def test_stalled_client_does_not_prevent_shutdown(tmp_path):
     node = start(tmp_path)
     with connect(node) as sock, contextlib.ExitStack() as stack:
         stack.callback(node.kill)

@@ -91,7 +91,7 @@ CASES = [
 
 
 @pytest.mark.parametrize(("body", "path", "headers"), CASES)
-def test_response_equals_that_of_aiohttp(daemon: Daemon, body: bytes, path: str, headers: dict[str, str]) -> None:
+def test_response_matches_aiohttp(daemon: Daemon, body: bytes, path: str, headers: dict[str, str]) -> None:
     daemon.write("c,host=first v=1 0", db="fast")
     with connect(daemon) as sock:
         sock.sendall(message(body, path, **headers))
@@ -152,7 +152,7 @@ def test_writes_return_to_the_fast_path_after_other_requests(daemon: Daemon, oth
 
 
 @pytest.mark.parametrize("piece", [1, 7, 64, 1000])
-def test_requests_arrive_in_any_pieces(daemon: Daemon, piece: int) -> None:
+def test_requests_may_arrive_in_fragments_of_any_size(daemon: Daemon, piece: int) -> None:
     name = f"pieces{piece}"
     whole = b"".join(message(f"{name} v=1 {turn}".encode()) for turn in range(20))
     with connect(daemon) as sock:
@@ -163,7 +163,7 @@ def test_requests_arrive_in_any_pieces(daemon: Daemon, piece: int) -> None:
     assert daemon.rows(f"SELECT count(v) FROM {name}", db="fast", epoch="ns") == [[0, 20]]
 
 
-def test_pipelined_requests_are_answered_in_order(daemon: Daemon) -> None:
+def test_pipelined_responses_are_in_order(daemon: Daemon) -> None:
     ping = b"GET /ping HTTP/1.1\r\nHost: x\r\n\r\n"
     good, bad = message(b"ahead v=1 1"), message(b"no line")
     large = message(b"".join(b"ahead v=1 %d\n" % n for n in range(5000)))
@@ -173,7 +173,7 @@ def test_pipelined_requests_are_answered_in_order(daemon: Daemon) -> None:
     assert found == [204, 400, 204, 204] * 20
 
 
-def test_pipelined_requests_never_overtake_others(daemon: Daemon) -> None:
+def test_concurrent_pipelined_requests_are_not_reordered(daemon: Daemon) -> None:
     """Each client pipelines its requests in fragments of random length."""
     turns = 300
     daemon.write("race,client=x v=1 0", db="fast")
@@ -201,7 +201,7 @@ def test_pipelined_requests_never_overtake_others(daemon: Daemon) -> None:
     assert [count for _, count in counts] == [turns * 2 // 3] * 8
 
 
-def test_each_write_of_a_batch_has_its_own_result(daemon: Daemon) -> None:
+def test_each_coalesced_write_gets_separate_result(daemon: Daemon) -> None:
     daemon.write("own,client=x v=1 0", db="fast")
 
     def client(number: int) -> list[int]:
@@ -234,7 +234,7 @@ def test_coalesced_points_without_a_timestamp_do_not_overwrite_each_other(daemon
     assert daemon.rows("SELECT count(v) FROM now", db="fast", epoch="ns") == [[0, 160]]
 
 
-def test_a_disconnected_client_leaves_no_memory_held(daemon: Daemon) -> None:
+def test_client_disconnect_discards_partial_request(daemon: Daemon) -> None:
     for size in (10, 100, 150):
         with connect(daemon) as sock:
             sock.sendall(message(b"gone v=1 1\n" * 10)[:size])
@@ -255,7 +255,7 @@ def unread_bytes(daemon: Daemon, sock: socket.socket) -> int:
     raise AssertionError("there is no such connection")
 
 
-def test_writes_are_answered_before_the_daemon_stops(tmp_path: Path) -> None:
+def test_in_flight_writes_complete_before_shutdown(tmp_path: Path) -> None:
     daemon = Daemon(tmp_path, settings={"http": ["log-enabled = true"]}).start()
     daemon.query("CREATE DATABASE fast")
     body = b"".join(b"stop,n=%d v=1,w=%d %d\n" % (n % 1000, n, n) for n in range(20_000))

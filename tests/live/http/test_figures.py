@@ -32,7 +32,7 @@ def figures(daemon: Daemon, name: str, **tags: str) -> list[dict[str, Any]]:
     return [one["values"] for one in found if tags.items() <= (one["tags"] or {}).items()]
 
 
-def test_series_count_once_however_many_shards_have_them(daemon: Daemon) -> None:
+def test_series_are_counted_once_across_shards(daemon: Daemon) -> None:
     daemon.query("CREATE DATABASE d")
     lines = [f"m{n % 2},host=h{n} v=1 {week * WEEK_S}" for n in range(40) for week in range(1, 4)]
     assert daemon.write("\n".join(lines), db="d", precision="s").status == 204
@@ -47,7 +47,7 @@ def test_series_count_once_however_many_shards_have_them(daemon: Daemon) -> None
     assert figures(daemon, "database", database="d") == figures(daemon, "shard", database="d") == []
 
 
-def test_points_are_counted_by_what_became_of_them(daemon: Daemon) -> None:
+def test_points_are_counted_by_outcome(daemon: Daemon) -> None:
     daemon.query("CREATE DATABASE day WITH DURATION 1d")
 
     def counted() -> list[int]:

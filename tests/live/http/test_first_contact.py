@@ -30,11 +30,11 @@ def daemon(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Daemon]:
 
 
 @pytest.mark.parametrize("method", ["GET", "HEAD", "OPTIONS"])
-def test_a_load_balancer_finds_the_front_page(daemon: Daemon, method: str) -> None:
+def test_root_path_responds_to_load_balancers(daemon: Daemon, method: str) -> None:
     assert request(method, daemon.url("/")).status in (200, 204)
 
 
-def test_a_person_reads_what_this_is_and_where_to_go_on(daemon: Daemon) -> None:
+def test_root_page_describes_server_and_links_to_docs(daemon: Daemon) -> None:
     page = request("GET", daemon.url("/"), headers={"Accept": "text/html", "User-Agent": "Mozilla/5.0"})
     text = page.body.decode()
     assert page.headers["Content-Type"] == "text/html; charset=utf-8"
@@ -44,7 +44,7 @@ def test_a_person_reads_what_this_is_and_where_to_go_on(daemon: Daemon) -> None:
     assert (elsewhere.status, daemon.address in elsewhere.json["error"]) == (503, True), "the port for nodes"
 
 
-def test_every_answer_has_the_version_of_influxdb_and_our_own(daemon: Daemon) -> None:
+def test_responses_include_influxdb_and_dsdb_versions(daemon: Daemon) -> None:
     assert [int(part) for part in INFLUXDB_VERSION.split(".")][:2] == [1, 8]
     login = {"Authorization": "Token root:rootword"}
     answers = [
@@ -69,7 +69,7 @@ def test_every_answer_has_the_version_of_influxdb_and_our_own(daemon: Daemon) ->
 
 
 @pytest.mark.parametrize("path", ["/", "/ping", "/health", "/query", "/write", "/api/v2/write", "/api/v2/query"])
-def test_a_browser_may_send_credentials_to_every_route_of_clients(daemon: Daemon, path: str) -> None:
+def test_cors_preflight_allows_credentials_on_client_routes(daemon: Daemon, path: str) -> None:
     asked = {"Origin": "http://page.example", "Access-Control-Request-Headers": "authorization,content-type"}
     answer = request("OPTIONS", daemon.url(path), headers=asked | {"Access-Control-Request-Method": "POST"})
     assert answer.status == 204
@@ -78,26 +78,26 @@ def test_a_browser_may_send_credentials_to_every_route_of_clients(daemon: Daemon
     assert {"GET", "POST", "PATCH", "DELETE"} <= set(answer.headers["Access-Control-Allow-Methods"].split(", "))
 
 
-def test_a_browser_may_not_ask_for_the_routes_of_operators(daemon: Daemon) -> None:
+def test_cors_preflight_is_rejected_on_operator_routes(daemon: Daemon) -> None:
     assert request("OPTIONS", daemon.url("/cluster/apply"), headers={"Origin": "http://page.example"}).status == 405
 
 
 @pytest.mark.parametrize("header", ["Token c0ffee1234", "Bearer c0ffee1234", "Bearer a.b.c"])
-def test_a_wrong_token_is_answered_with_the_form_of_a_right_one(daemon: Daemon, header: str) -> None:
+def test_invalid_token_error_explains_token_format(daemon: Daemon, header: str) -> None:
     for path in ("/api/v2/write?bucket=d", "/write?db=d"):
         refused = request("POST", daemon.url(path), b"m v=1", {"Authorization": header})
         assert (refused.status, "user:password" in refused.json["error"]) == (401, True)
 
 
 @pytest.mark.parametrize("path", ["/api/v2/signin", "/api/v2/tasks", "/api/v3/query_sql?db=d&q=SELECT+1"])
-def test_other_routes_of_newer_versions_name_those_that_are_here(daemon: Daemon, path: str) -> None:
+def test_unsupported_v2_and_v3_routes_list_supported_routes(daemon: Daemon, path: str) -> None:
     for method in ("GET", "POST"):
         refused = request(method, daemon.url("") + path)
         assert (refused.status, "user:password" in refused.json["error"]) == (404, True)
         assert "InfluxQL at /query" in refused.json["error"]
 
 
-def test_a_client_that_speaks_grpc_is_one_line_in_the_log(daemon: Daemon) -> None:
+def test_grpc_client_is_logged_once(daemon: Daemon) -> None:
     with socket.create_connection((daemon.host, daemon.http_port), timeout=20) as link:
         link.sendall(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\4\0\0\0\0\0")
         assert b"InfluxQL" in link.recv(65536)
@@ -106,7 +106,7 @@ def test_a_client_that_speaks_grpc_is_one_line_in_the_log(daemon: Daemon) -> Non
     assert "Traceback" not in daemon.log
 
 
-def test_flux_is_refused_with_what_to_use_instead(daemon: Daemon) -> None:
+def test_flux_is_rejected_with_alternative(daemon: Daemon) -> None:
     refused = request("POST", daemon.url("/api/v2/query"), b'{"query":"buckets()"}')
     assert refused.status == 403
     assert refused.json["error"].startswith("Flux query service disabled") and "InfluxQL" in refused.json["error"]

@@ -47,9 +47,7 @@ def form(path: str, padding_bytes: int, **fields: str) -> bytes:
 
 @pytest.mark.parametrize("path", ["/sql", "/query", "/query?q=%FF", "/write?db=d", "/api/v1/prom/read?db=d"])
 @pytest.mark.parametrize("content_type", [JSON, FORM, "multipart/form-data; boundary=b"])
-def test_a_large_body_without_credentials_is_rejected_before_it_is_sent(
-    node: Daemon, path: str, content_type: str
-) -> None:
+def test_large_unauthenticated_body_is_rejected_before_upload(node: Daemon, path: str, content_type: str) -> None:
     with send_head(node, path, content_type, MAX_LOGIN_FORM_BYTES + 1) as link:
         assert link.recv(12) == b"HTTP/1.1 401"
 
@@ -91,7 +89,7 @@ def test_unfinished_forms_have_a_budget_and_do_not_block_small_forms(node: Daemo
     wait_until(lambda: status(3 << 20) == 200, "the budget is released")
 
 
-def test_size_errors_of_sql_name_the_limit(node: Daemon) -> None:
+def test_sql_size_errors_report_the_limit(node: Daemon) -> None:
     headers = {"Content-Type": JSON, "Content-Encoding": "gzip"}
     for document, limit in (
         ({"q": "SELECT 1".ljust(MAX_QUERY_CHARS + 1)}, "MAX_QUERY_CHARS"),

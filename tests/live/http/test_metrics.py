@@ -72,7 +72,7 @@ def labels_of(page: str) -> dict[str, set[str]]:
     return found
 
 
-def test_the_reference_has_every_metric_with_its_labels(page: str) -> None:
+def test_reference_documents_every_metric_and_label(page: str) -> None:
     text = (REPOSITORY / "docs" / "reference" / "metrics.md").read_text(encoding="utf-8")
     released = part(text, "Legacy metric names")
     rows = [line.split("|") for line in text.replace(released, "").splitlines() if line.startswith("| `")]
@@ -91,7 +91,7 @@ def selectors(rules: str) -> set[tuple[str, str]]:
     return found
 
 
-def test_the_alerts_name_metrics_and_labels_of_the_page(page: str) -> None:
+def test_alerts_use_only_exported_metrics_and_labels(page: str) -> None:
     rules = (REPOSITORY / "packaging" / "prometheus" / "alerts.yml").read_text()
     served, used = labels_of(page), selectors(rules)
     assert len(used) > 15
@@ -100,12 +100,12 @@ def test_the_alerts_name_metrics_and_labels_of_the_page(page: str) -> None:
 
 @pytest.mark.debian
 @pytest.mark.skipif(shutil.which("promtool") is None, reason="promtool (Debian package prometheus) is not installed")
-def test_promtool_finds_nothing_to_improve(page: str) -> None:
+def test_promtool_reports_no_problems(page: str) -> None:
     done = subprocess.run(["promtool", "check", "metrics"], input=page, capture_output=True, text=True, timeout=60)
     assert (done.returncode, done.stdout, done.stderr) == (0, "", "")
 
 
-def test_values_of_the_page(page: str) -> None:
+def test_metric_values(page: str) -> None:
     def value(name: str, **labels: str) -> float:
         families = text_string_to_metric_families(page)
         (found,) = [
@@ -134,7 +134,7 @@ def test_values_of_the_page(page: str) -> None:
     assert value("process_open_fds") > 10 and value("process_cpu_seconds_total") > 0
 
 
-def test_the_format_is_what_the_reader_accepts(open_daemon: Daemon) -> None:
+def test_format_follows_accept_header(open_daemon: Daemon) -> None:
     def answer(accept: str) -> tuple[str, str]:
         found = request("GET", open_daemon.url("/metrics"), headers={"Accept": accept})
         assert found.status == 200
@@ -151,7 +151,7 @@ def test_the_format_is_what_the_reader_accepts(open_daemon: Daemon) -> None:
     assert families["dsdb_writes"] == "counter"
 
 
-def test_a_disk_that_does_not_answer_takes_only_its_own_metrics(cluster: Cluster) -> None:
+def test_hanging_disk_omits_only_storage_metrics(cluster: Cluster) -> None:
     marker = cluster.root / "hangs"
     (cluster.root / "sitecustomize.py").write_text(HANGING_DISK.format(marker=str(marker)))
     daemon = cluster.add(environ={"PYTHONPATH": str(cluster.root)}).start()
@@ -165,7 +165,7 @@ def test_a_disk_that_does_not_answer_takes_only_its_own_metrics(cluster: Cluster
     wait_until(lambda: b"\ndsdb_storage_log_files " in daemon.get("/metrics").body, "the disk answers again")
 
 
-def test_names_of_databases_are_for_administrators(cluster: Cluster) -> None:
+def test_database_names_are_visible_only_to_administrators(cluster: Cluster) -> None:
     daemon = cluster.add(settings={"http": ["auth-enabled = true"]}).start()
     daemon.query("CREATE USER root WITH PASSWORD 'secret' WITH ALL PRIVILEGES")
     daemon.query("CREATE DATABASE hidden; CREATE USER guest WITH PASSWORD 'guest'", u="root", p="secret")
@@ -177,7 +177,7 @@ def test_names_of_databases_are_for_administrators(cluster: Cluster) -> None:
     assert b'dsdb_database_series{database="hidden"} 1.0' in daemon.get("/metrics", u="root", p="secret").body
 
 
-def test_the_names_of_the_released_version_are_still_there(cluster: Cluster, page: str) -> None:
+def test_released_metric_names_are_still_exported(cluster: Cluster, page: str) -> None:
     released = cluster.add(environ=released_environ(cluster.root / "released")).start()
     joined = cluster.add(environ=released.environ, join=[released.meta_address]).start()
     wait_until(lambda: b"dsdb_peer{" in released.get("/metrics").body, "the other node is known")

@@ -28,7 +28,7 @@ signal.signal(signal.SIGUSR1, lambda *_: go.set())
 """
 
 
-def test_writes_are_refused_while_memory_is_full_and_go_on_afterwards(tmp_path: Path) -> None:
+def test_writes_are_rejected_while_memory_is_full_and_then_resume(tmp_path: Path) -> None:
     (tmp_path / "sitecustomize.py").write_text(SLOW_FLUSH)
     settings = {
         "data": [f"cache-max-memory-size = {HEAD_BYTES}", f"cache-snapshot-memory-size = {HEAD_BYTES // 4}"],
@@ -68,7 +68,7 @@ def daemon(open_daemon: Daemon) -> Daemon:
     return open_daemon
 
 
-def test_a_body_of_a_gigabyte_is_refused_by_its_length(daemon: Daemon) -> None:
+def test_gigabyte_body_is_rejected_by_content_length(daemon: Daemon) -> None:
     host, port = daemon.address.split(":")
     with socket.create_connection((host, int(port)), timeout=10) as sock:
         sock.sendall(b"POST /write?db=pressure HTTP/1.1\r\nHost: x\r\nContent-Length: 1000000000\r\n\r\nm v=1 1\n")
@@ -76,7 +76,7 @@ def test_a_body_of_a_gigabyte_is_refused_by_its_length(daemon: Daemon) -> None:
     assert head.startswith(b"HTTP/1.1 413 ")
 
 
-def test_a_body_of_a_gigabyte_in_chunks_is_refused_on_its_way(daemon: Daemon) -> None:
+def test_chunked_gigabyte_body_is_rejected_during_upload(daemon: Daemon) -> None:
     host, port = daemon.address.split(":")
     chunk = b"100000\r\n" + b"\n" * 0x100000 + b"\r\n"
     sent = 0
@@ -93,7 +93,7 @@ def test_a_body_of_a_gigabyte_in_chunks_is_refused_on_its_way(daemon: Daemon) ->
     assert daemon.get("/ping").status == 204
 
 
-def test_many_new_series_in_one_body_leave_the_daemon_answering(daemon: Daemon) -> None:
+def test_daemon_stays_responsive_while_creating_many_series(daemon: Daemon) -> None:
     """A million distinct tag values."""
     count = 1_000_000
     body = b"".join(b"wide,t=%d v=1 1\n" % n for n in range(count))
@@ -131,7 +131,7 @@ def test_many_new_series_in_one_body_leave_the_daemon_answering(daemon: Daemon) 
         ("typed v=1i 2", 'partial write: field type conflict: input field "v" on measurement "typed" is type integer'),
     ],
 )
-def test_values_that_cannot_be_stored(daemon: Daemon, line: str, error: str) -> None:
+def test_unstorable_values_are_rejected(daemon: Daemon, line: str, error: str) -> None:
     assert daemon.write("typed v=1 1", db="pressure").status == 204
     answer = daemon.write(f"{line}\nok v=1 1", db="pressure")
     assert answer.status == 400

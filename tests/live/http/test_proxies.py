@@ -128,9 +128,7 @@ def test_the_documented_configurations_accept_large_writes(program: str, nodes: 
 
 
 @pytest.mark.parametrize("check", ["option httpchk", "option httpchk /ready", "option httpchk HEAD /health"])
-def test_the_default_check_of_haproxy_excludes_a_node_that_is_not_ready(
-    check: str, nodes: list[Daemon], tmp_path: Path
-) -> None:
+def test_default_haproxy_check_excludes_unready_node(check: str, nodes: list[Daemon], tmp_path: Path) -> None:
     text = documented("haproxy", nodes)
     assert "option httpchk GET /ready" in text
     with haproxy(tmp_path, text.replace("option httpchk GET /ready", check)) as front:

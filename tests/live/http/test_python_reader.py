@@ -14,7 +14,7 @@ pytestmark = pytest.mark.slow
 TEXT = "compiled reader of line protocol is missing"
 
 
-def test_a_daemon_without_the_compiled_reader(cluster: Cluster, tmp_path: Path) -> None:
+def test_daemon_without_compiled_parser_works_and_warns(cluster: Cluster, tmp_path: Path) -> None:
     (tmp_path / "sitecustomize.py").write_text('import sys\nsys.modules["dsdbd.model.line_protocol.compiled"] = None\n')
     daemon = cluster.add(environ={"PYTHONPATH": str(tmp_path)}).start()
     daemon.query("CREATE DATABASE d")
@@ -25,7 +25,7 @@ def test_a_daemon_without_the_compiled_reader(cluster: Cluster, tmp_path: Path) 
 
 
 @pytest.mark.skipif(not IS_COMPILED, reason="the compiled reader is not built")
-def test_a_daemon_with_it_says_nothing(cluster: Cluster) -> None:
+def test_daemon_with_compiled_parser_does_not_warn(cluster: Cluster) -> None:
     daemon = cluster.add().start()
     assert TEXT not in daemon.log
     assert "lineProtocolReader" not in str(daemon.query("SHOW DIAGNOSTICS"))

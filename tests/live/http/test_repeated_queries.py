@@ -95,7 +95,7 @@ FORMS: list[dict[str, str]] = [{}, {"epoch": "ms"}, {"epoch": "ns", "rp": "other
 
 
 @pytest.mark.parametrize("text", STATEMENTS)
-def test_answer_equals_that_of_the_executed_statement(daemon: Daemon, text: str) -> None:
+def test_cached_response_matches_uncached_response(daemon: Daemon, text: str) -> None:
     for form in FORMS:
         if "now()" in text and form:
             continue
@@ -104,7 +104,7 @@ def test_answer_equals_that_of_the_executed_statement(daemon: Daemon, text: str)
             assert plain(answer) == plain(executed)
 
 
-def test_other_times_and_tags_are_bound(daemon: Daemon) -> None:
+def test_cached_plan_binds_new_time_ranges_and_tags(daemon: Daemon) -> None:
     def text(host: str, low: int, high: int) -> str:
         return f"SELECT max(v), min(v) FROM cpu WHERE host = '{host}' AND {window(low, high)} GROUP BY time(30s)"
 
@@ -117,7 +117,7 @@ def test_other_times_and_tags_are_bound(daemon: Daemon) -> None:
 
 
 @pytest.mark.parametrize("wrong", ["yesterday", "2023-13-14T00:00:00Z", "9999-01-01T00:00:00Z"])
-def test_invalid_times_give_the_same_error(daemon: Daemon, wrong: str) -> None:
+def test_invalid_timestamps_return_same_error_when_cached(daemon: Daemon, wrong: str) -> None:
     def text(time: str) -> str:
         return f"SELECT v FROM cpu WHERE time >= '{time}'"
 
@@ -128,7 +128,7 @@ def test_invalid_times_give_the_same_error(daemon: Daemon, wrong: str) -> None:
     assert b"error" in prepared[1]
 
 
-def test_new_rows_are_seen_at_once(daemon: Daemon) -> None:
+def test_new_rows_are_visible_immediately(daemon: Daemon) -> None:
     text = f"SELECT count(v) FROM fresh WHERE time >= '{at(0)}'"
     for turn in range(1, 20):
         daemon.write(f"fresh v={turn} {START_S + turn}", db="small", precision="s")
@@ -136,7 +136,7 @@ def test_new_rows_are_seen_at_once(daemon: Daemon) -> None:
             assert json.loads(body)["results"][0]["series"][0]["values"][0][1] == turn
 
 
-def test_names_are_listed_as_soon_as_they_come_and_go(daemon: Daemon) -> None:
+def test_created_and_dropped_measurements_are_reflected_immediately(daemon: Daemon) -> None:
     def names() -> list[str]:
         answer = [json.loads(body)["results"][0] for _, body in ask(daemon, message("SHOW MEASUREMENTS"), 3)][-1]
         return [name for (name,) in answer["series"][0]["values"] if name.startswith("listed")]
@@ -148,7 +148,7 @@ def test_names_are_listed_as_soon_as_they_come_and_go(daemon: Daemon) -> None:
         assert names() == []
 
 
-def test_new_fields_tags_and_policies_are_seen_at_once(daemon: Daemon) -> None:
+def test_new_fields_and_tags_are_visible_immediately(daemon: Daemon) -> None:
     text = f"SELECT * FROM grown WHERE time >= '{at(0)}'"
 
     def columns() -> list[str]:
@@ -164,7 +164,7 @@ def test_new_fields_tags_and_policies_are_seen_at_once(daemon: Daemon) -> None:
     assert all(b"series" not in body for _, body in ask(daemon, message(text), 3))
 
 
-def test_a_dropped_database_is_gone_at_once(daemon: Daemon) -> None:
+def test_dropped_database_is_reflected_immediately(daemon: Daemon) -> None:
     text = "SELECT v FROM m"
     for _ in range(2):
         daemon.query("CREATE DATABASE brief")
@@ -234,7 +234,7 @@ def test_pipelined_queries_see_the_writes_before_them(daemon: Daemon, piece: int
     assert values == [turn for turn in turns for _ in range(4)]
 
 
-def test_a_client_that_reads_late_gets_all_answers(daemon: Daemon) -> None:
+def test_slow_client_receives_all_responses(daemon: Daemon) -> None:
     """The daemon pauses that client's requests, because the responses would otherwise accumulate in memory."""
     lines = "\n".join(f"late v={second / 7},n={second}i {START_S + second}" for second in range(2_600))
     daemon.write(lines, db="small", precision="s")

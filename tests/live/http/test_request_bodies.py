@@ -35,7 +35,7 @@ def resident_mb(daemon: Daemon) -> float:
         return next(int(line.split()[1]) / 1000 for line in status if line.startswith("VmRSS"))
 
 
-def test_body_over_the_limit_is_refused_before_it_is_sent(daemon: Daemon) -> None:
+def test_oversized_body_is_rejected_before_upload(daemon: Daemon) -> None:
     host, port = daemon.address.split(":")
     with socket.create_connection((host, int(port)), timeout=10) as sock:
         sock.sendall(b"POST /write?db=bodies HTTP/1.1\r\nHost: x\r\nContent-Length: 30000000\r\n\r\n")
@@ -44,7 +44,7 @@ def test_body_over_the_limit_is_refused_before_it_is_sent(daemon: Daemon) -> Non
     assert b'"code":"body_too_large"' in head
 
 
-def test_chunked_body_over_the_limit_is_refused(daemon: Daemon) -> None:
+def test_oversized_chunked_body_is_rejected(daemon: Daemon) -> None:
     connection = http.client.HTTPConnection(daemon.address, timeout=60)
     line = b"big value=1 1\n" * 10_000
     try:
@@ -73,7 +73,7 @@ def test_body_just_below_the_limit_is_stored(daemon: Daemon) -> None:
     assert daemon.rows("SELECT count(value) FROM large", db="bodies", epoch="ns") == [[0, 500_000]]
 
 
-def test_a_line_of_ten_megabytes_is_refused_by_name_and_the_others_stored(daemon: Daemon) -> None:
+def test_oversized_line_is_rejected_and_other_lines_are_stored(daemon: Daemon) -> None:
     status, error = write(daemon, b'ok value=1 1\nlong value="' + b"x" * 10 * MB + b'" 2\nok value=2 2\n')
     assert status == 400
     assert error["error"].startswith("partial write: unable to parse 'long value=")
@@ -91,7 +91,7 @@ def test_gzip_bomb_costs_no_more_than_the_limit(daemon: Daemon) -> None:
     assert resident_mb(daemon) - before < 150
 
 
-def test_packed_body_cut_short_stores_nothing(daemon: Daemon) -> None:
+def test_truncated_gzip_body_stores_nothing(daemon: Daemon) -> None:
     packed = gzip.compress(b"".join(b"cut value=%d %d\n" % (n, n) for n in range(5000)))
     for size in (1, 5, 11, 100, len(packed) - 9, len(packed) - 1):
         status, error = write(daemon, packed[:size], Content_Encoding="gzip")
@@ -100,7 +100,7 @@ def test_packed_body_cut_short_stores_nothing(daemon: Daemon) -> None:
     assert daemon.rows("SELECT * FROM cut", db="bodies") == []
 
 
-def test_packed_body_with_a_flipped_bit_stores_nothing(daemon: Daemon) -> None:
+def test_gzip_body_with_flipped_bit_stores_nothing(daemon: Daemon) -> None:
     packed = bytearray(gzip.compress(b"".join(b"flip value=%d %d\n" % (n * 7919 % 1000, n) for n in range(2000))))
     packed[len(packed) // 2] ^= 4
     status, error = write(daemon, bytes(packed), Content_Encoding="gzip")
@@ -109,26 +109,26 @@ def test_packed_body_with_a_flipped_bit_stores_nothing(daemon: Daemon) -> None:
     assert daemon.rows("SELECT * FROM flip", db="bodies") == []
 
 
-def test_several_members_are_one_body(daemon: Daemon) -> None:
+def test_concatenated_gzip_members_form_one_body(daemon: Daemon) -> None:
     body = gzip.compress(b"members value=1 1\n") + gzip.compress(b"members value=2 2\n")
     assert write(daemon, body, Content_Encoding="gzip")[0] == 204
     assert daemon.rows("SELECT value FROM members", db="bodies", epoch="ns") == [[1, 1], [2, 2]]
 
 
 @pytest.mark.parametrize("headers", [{}, {"Content_Encoding": "x-gzip"}, {"Content_Encoding": "GZIP "}])
-def test_a_packed_body_is_one_however_the_header_says_so(daemon: Daemon, headers: dict[str, str]) -> None:
+def test_gzip_body_is_detected_with_missing_or_variant_header(daemon: Daemon, headers: dict[str, str]) -> None:
     body = gzip.compress("\ufeffpacked value=1 1".encode("utf-16-le"))
     assert write(daemon, body, **headers)[0] == 204
     assert daemon.rows("SELECT value FROM packed", db="bodies", epoch="ns") == [[1, 1]]
 
 
-def test_unknown_content_encoding_is_refused(daemon: Daemon) -> None:
+def test_unknown_content_encoding_is_rejected(daemon: Daemon) -> None:
     status, error = write(daemon, b"br value=1 1", Content_Encoding="br")
     assert status == 400
     assert "br" in error["error"]
 
 
-def test_client_that_stops_sending_holds_nothing(daemon: Daemon) -> None:
+def test_incomplete_body_stores_nothing(daemon: Daemon) -> None:
     host, port = daemon.address.split(":")
     with socket.create_connection((host, int(port)), timeout=10) as sock:
         sock.sendall(b"POST /write?db=bodies HTTP/1.1\r\nHost: x\r\nContent-Length: 100\r\n\r\nhalf value=1 1\nhalf va")
@@ -138,7 +138,7 @@ def test_client_that_stops_sending_holds_nothing(daemon: Daemon) -> None:
     assert "Traceback" not in daemon.log
 
 
-def test_new_fields_that_fit_into_no_single_metadata_command(daemon: Daemon) -> None:
+def test_new_fields_may_exceed_one_metadata_command(daemon: Daemon) -> None:
     fields = ",".join(f"field_with_a_rather_long_name_{n:06}={n}" for n in range(12_000))
     assert write(daemon, f"wide {fields} 1".encode())[0] == 204
     assert len(daemon.rows("SHOW FIELD KEYS FROM wide", db="bodies")) == 12_000
@@ -150,7 +150,7 @@ def test_many_new_series_in_a_request(daemon: Daemon) -> None:
     assert daemon.rows("SELECT count(value) FROM many", db="bodies", epoch="ns") == [[0, 30_000]]
 
 
-def test_new_shard_groups_of_a_request_have_a_bound(daemon: Daemon) -> None:
+def test_new_shard_groups_per_request_are_limited(daemon: Daemon) -> None:
     week_ns = 7 * 86400 * 10**9
     status, error = write(daemon, b"".join(b"spread value=1 %d\n" % (n * week_ns) for n in range(1500)))
     assert status == 400
@@ -166,7 +166,7 @@ def test_long_statement_in_the_url(daemon: Daemon) -> None:
 
 
 @pytest.mark.usefixtures("large")
-def test_large_answer_packed_equals_plain(daemon: Daemon) -> None:
+def test_large_compressed_response_matches_uncompressed(daemon: Daemon) -> None:
     url = daemon.url("/query", db="bodies", q="SELECT * FROM large WHERE time < 100000")
     plain = request("GET", url, timeout_s=60)
     packed = request("GET", url, headers={"Accept-Encoding": "gzip"}, timeout_s=60)

@@ -52,11 +52,11 @@ def one(node, statement):
         ("SELECT count(runs), count(rate) FROM pump WHERE at != 'p0'", "max-select-point limit exceeed: (24/20)"),
     ],
 )
-def test_a_select_at_its_limits(node, statement, answer, repeated):
+def test_select_at_and_beyond_limits(node, statement, answer, repeated):
     assert one(node, statement) == answer, repeated
 
 
-def test_a_cluster_names_the_limit_that_a_later_page_exceeds(cluster):
+def test_cluster_reports_limit_exceeded_by_later_page(cluster):
     weeks, rows = 8, SLICE_ROWS // 2
     nodes = cluster.grow(2, settings={"cluster": [f"max-select-point = {SLICE_ROWS}"]})
     nodes[0].rows("CREATE DATABASE d WITH REPLICATION 1")

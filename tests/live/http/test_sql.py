@@ -92,12 +92,12 @@ def test_every_format_has_the_same_rows(nodes: dict[str, Daemon]) -> None:
     assert read.column("s").to_pylist() == table.column("s").to_pylist()
 
 
-def test_the_first_statement_removes_the_temporary_files_of_a_killed_node(nodes: dict[str, Daemon]) -> None:
+def test_first_statement_removes_leftover_temporary_files(nodes: dict[str, Daemon]) -> None:
     assert ask(nodes["owner0"], "SELECT 1").status == 200
     assert not (nodes["owner0"].root / "data" / ".sql-temp" / "left").exists()
 
 
-def test_a_statement_comes_in_several_ways(nodes: dict[str, Daemon]) -> None:
+def test_statement_can_be_sent_as_json_url_or_form(nodes: dict[str, Daemon]) -> None:
     node, text = nodes["stranger"], "SELECT n FROM cpu WHERE host = $host AND time > $since"
     params = {"host": "h1", "since": "2026-01-01T01:00:02+01:00"}
     body = json.dumps({"q": text, "db": "d", "params": params}).encode()
@@ -115,7 +115,7 @@ def test_a_statement_comes_in_several_ways(nodes: dict[str, Daemon]) -> None:
     assert node.get("/sql", q="SELECT min(time) FROM cpu", db="d", epoch="s").json["rows"] == [[TIME_NS // 10**9]]
 
 
-def test_the_shell_asks_in_sql(nodes: dict[str, Daemon]) -> None:
+def test_shell_runs_sql(nodes: dict[str, Daemon]) -> None:
     def shell(statement: str, flag: str = "-execute") -> subprocess.CompletedProcess[str]:
         words = ["-port", str(nodes["stranger"].http_port), "-database", "d", "-format", "csv", flag, statement]
         return subprocess.run([sys.executable, "-m", "dsdb_cli.main", *words], capture_output=True, text=True)
@@ -150,7 +150,7 @@ MISTAKES: dict[str, tuple[str, int]] = {
 }
 
 
-def test_mistakes_are_told_with_their_place(nodes: dict[str, Daemon]) -> None:
+def test_errors_include_their_position(nodes: dict[str, Daemon]) -> None:
     for text, (reason, position) in MISTAKES.items():
         answer = ask(nodes["owner0"], text, db="d")
         told = answer.json
@@ -165,7 +165,7 @@ def test_mistakes_are_told_with_their_place(nodes: dict[str, Daemon]) -> None:
     assert "unknown format" in ask(nodes["owner0"], "SELECT 1", format="xls").json["error"]
 
 
-def test_a_dropped_measurement_is_missing(nodes: dict[str, Daemon]) -> None:
+def test_dropped_measurement_is_not_found(nodes: dict[str, Daemon]) -> None:
     node = nodes["owner0"]
     assert node.write(f"brief v=1 {TIME_NS}", db="d").status == 204
     assert ask(node, "SELECT v FROM brief", db="d").json["rows"] == [[1]]
@@ -173,7 +173,7 @@ def test_a_dropped_measurement_is_missing(nodes: dict[str, Daemon]) -> None:
     assert "brief does not exist" in ask(node, "SELECT v FROM brief", db="d").json["error"]
 
 
-def test_a_late_error_breaks_the_answer_off(nodes: dict[str, Daemon]) -> None:
+def test_late_error_aborts_response(nodes: dict[str, Daemon]) -> None:
     late = "SELECT CASE WHEN range < 500000 THEN range ELSE error('boom') END FROM range(600000)"
     for name in ("json", "csv"):
         with pytest.raises(http.client.IncompleteRead):
@@ -196,7 +196,7 @@ def running(node: Daemon, text: str) -> list[list[Any]]:
     return [row for row in rows if row[2] == text]
 
 
-def test_a_statement_ends_when_it_is_killed_or_nobody_waits(nodes: dict[str, Daemon]) -> None:
+def test_statement_stops_when_killed_or_client_disconnects(nodes: dict[str, Daemon]) -> None:
     answers: list[Answer] = []
     thread = threading.Thread(target=lambda: answers.append(ask(nodes["owner0"], ENDLESS)))
     thread.start()
@@ -209,7 +209,7 @@ def test_a_statement_ends_when_it_is_killed_or_nobody_waits(nodes: dict[str, Dae
     wait_until(lambda: not running(nodes["stranger"], ENDLESS), "the statement has ended")
 
 
-def test_the_death_of_an_owner_is_never_a_short_answer(nodes: dict[str, Daemon]) -> None:
+def test_owner_failure_never_truncates_result_silently(nodes: dict[str, Daemon]) -> None:
     asked = nodes["stranger"]
     with Stalled(asked.host, asked.http_port, WHOLE, "/sql", format="csv") as client:
         nodes["owner0"].kill()

@@ -94,7 +94,7 @@ def test_a_million_rows_need_little_memory(big: Daemon, chunked: str) -> None:
     assert sum(row[1] for row in rows) == ROWS * (ROWS - 1) // 2
 
 
-def test_groups_come_in_order_and_whole(big: Daemon) -> None:
+def test_groups_are_ordered_and_complete(big: Daemon) -> None:
     (result,) = json.loads(received(big, "SELECT a FROM cpu GROUP BY host ORDER BY time DESC"))["results"]
     hosts = [series["tags"]["host"] for series in result["series"]]
     assert hosts == [f"h{host:02}" for host in reversed(range(HOSTS))]
@@ -112,7 +112,7 @@ def test_csv_is_one_table(big: Daemon) -> None:
     assert len(lines) == 1 + sum(number % 97 < 40 for number in range(ROWS))
 
 
-def test_early_ends_are_early(big: Daemon) -> None:
+def test_limit_and_offset_on_large_results(big: Daemon) -> None:
     last = ROWS // HOSTS - 1
     for statement, expected in (
         ("SELECT a FROM cpu ORDER BY time DESC LIMIT 2 OFFSET 1", [[last, ROWS - 2], [last, ROWS - 3]]),
@@ -150,7 +150,7 @@ def running(daemon: Daemon) -> list[Any]:
     return [row for row in daemon.rows("SHOW QUERIES") if row[1] != "SHOW QUERIES"]
 
 
-def test_a_disconnected_client_ends_its_query(big: Daemon) -> None:
+def test_client_disconnect_cancels_query(big: Daemon) -> None:
     with stalled(big, "SELECT * FROM cpu"):
         assert len(running(big)) == 1
     wait_until(lambda: not running(big), "the query has ended")
@@ -182,7 +182,7 @@ def spread(tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[Daemon]]:
         cluster.close()
 
 
-def test_an_error_ends_an_answer_from_several_nodes(spread: list[Daemon]) -> None:
+def test_node_failure_ends_streamed_response_with_error(spread: list[Daemon]) -> None:
     rows = 400_000
     fill(spread[0], rows)
     owners = {str(row[-1]) for row in spread[0].rows("SHOW SHARDS")}

@@ -27,7 +27,7 @@ def node(open_daemon: Daemon) -> Daemon:
 
 
 @pytest.mark.parametrize("chunked", ["false", "true"])
-def test_json_has_the_warning_also_when_the_plan_is_cached(node: Daemon, chunked: str) -> None:
+def test_json_includes_warning_even_with_cached_plan(node: Daemon, chunked: str) -> None:
     options = {"chunked": chunked} if chunked == "true" else {}
     for _ in range(3):
         answer = node.get("/query", db="epochs", q=SELECT, epoch="true", **options)
@@ -48,7 +48,7 @@ def test_other_formats_have_the_warning_only_in_a_header(node: Daemon, accept: s
 
 
 @pytest.mark.parametrize(("accept", "chunked"), [(MSGPACK, False), (JSON, False), (JSON, True)])
-def test_the_python_client_of_influxdb_reads_the_result(node: Daemon, accept: str, chunked: bool) -> None:
+def test_influxdb_python_client_reads_result(node: Daemon, accept: str, chunked: bool) -> None:
     with influxdb.InfluxDBClient(node.host, node.http_port, database="epochs", headers={"Accept": accept}) as client:
         found = client.query(SELECT, epoch=True, chunked=chunked)
         (result,) = found if chunked else [found]

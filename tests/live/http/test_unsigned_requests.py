@@ -50,7 +50,7 @@ def lines_with(daemon: Daemon, word: str) -> list[str]:
     return wait_until(lambda: [line for line in daemon.log.splitlines() if word in line], f"{word} is in the log")
 
 
-def test_the_api_answers_at_its_address_only(daemon: Daemon) -> None:
+def test_api_is_served_only_at_its_address(daemon: Daemon) -> None:
     here = request("POST", daemon.url("/query", q="SHOW DATABASES", **ROOT))
     assert here.status == 200
     for host in ("127.0.0.2", "[::1]") if socket.has_ipv6 else ("127.0.0.2",):
@@ -60,7 +60,7 @@ def test_the_api_answers_at_its_address_only(daemon: Daemon) -> None:
             assert request("GET", f"{there}/cluster/hello").json["code"] == "secret_refused"
 
 
-def test_a_header_without_a_signature_proves_no_node(daemon: Daemon) -> None:
+def test_invalid_signature_header_does_not_authenticate_node(daemon: Daemon) -> None:
     def failed() -> int:
         table = daemon.query("SHOW STATS FOR 'httpd'", **ROOT)["results"][0]["series"][0]
         return dict(zip(table["columns"], table["values"][0], strict=True))["authFail"]
@@ -73,12 +73,12 @@ def test_a_header_without_a_signature_proves_no_node(daemon: Daemon) -> None:
 
 
 @pytest.mark.parametrize("more", ["", "X-DSDB-Signature: x\n", "X-DSDB-Signature: x\nX-DSDB-Body-Digest: x\n"])
-def test_a_long_unsigned_body_is_refused_before_it_is_read(daemon: Daemon, more: str) -> None:
+def test_large_unsigned_body_is_rejected_before_it_is_read(daemon: Daemon, more: str) -> None:
     answer = send(daemon, f"POST /internal/read HTTP/1.1\nHost: x\n{more}Content-Length: 200000000\n\n")
     assert answer.startswith((b"HTTP/1.1 403 ", b"HTTP/1.1 503 "))
 
 
-def test_a_broken_header_is_named_without_its_value(daemon: Daemon) -> None:
+def test_malformed_header_is_logged_without_its_value(daemon: Daemon) -> None:
     answer = send(daemon, "GET /query HTTP/1.1\nHost: x\nAuthorization: Token root:hunter2\r\n\n")
     assert b" 400 Bad Request" in answer.partition(b"\r\n")[0]
     assert b"hunter2" not in answer
@@ -87,7 +87,7 @@ def test_a_broken_header_is_named_without_its_value(daemon: Daemon) -> None:
     assert "hunter2" not in daemon.log
 
 
-def test_log_lines_of_clients_are_short(daemon: Daemon) -> None:
+def test_client_supplied_log_fields_are_truncated(daemon: Daemon) -> None:
     long = "long" * 1500
     headers = dict.fromkeys(("User-Agent", "Referer", "X-Request-Id"), long)
     with contextlib.closing(http.client.HTTPConnection(daemon.address, timeout=20)) as link:

@@ -45,7 +45,7 @@ def policies(daemon: Daemon, database: str) -> list[list[Any]]:
     return daemon.rows(f'SHOW RETENTION POLICIES ON "{database}"', u="root", p="rootword")
 
 
-def test_a_bucket_is_made_found_changed_and_dropped(daemon: Daemon) -> None:
+def test_bucket_is_created_found_updated_and_dropped(daemon: Daemon) -> None:
     month = {"name": "home/month", "retentionRules": [{"type": "expire", "everySeconds": 30 * DAY_S}]}
     made = ask(daemon, "POST", "/api/v2/buckets", month)
     assert (made.status, made.json["id"], made.json["name"]) == (201, "home/month", "home/month")
@@ -67,7 +67,7 @@ def test_a_bucket_is_made_found_changed_and_dropped(daemon: Daemon) -> None:
     assert [row[0] for row in policies(daemon, "home")] == ["ever"]
 
 
-def test_a_name_without_a_slash_is_the_default_policy_of_a_database(daemon: Daemon) -> None:
+def test_name_without_slash_means_default_retention_policy(daemon: Daemon) -> None:
     made = ask(daemon, "POST", "/api/v2/buckets", {"name": "plain", "orgID": "x", "description": "of a room"})
     assert (made.status, made.json["name"], made.json["id"]) == (201, "plain", "plain/autogen")
     assert policies(daemon, "plain")[0][0] == "autogen"
@@ -89,7 +89,7 @@ def test_buckets_are_listed_in_pages(daemon: Daemon) -> None:
     assert ask(daemon, "GET", "/api/v2/buckets", limit="many").status == 400
 
 
-def test_a_deletion_takes_the_points_of_one_bucket(daemon: Daemon) -> None:
+def test_delete_affects_only_one_bucket(daemon: Daemon) -> None:
     for name in ("cut/a", "cut/b"):
         ask(daemon, "POST", "/api/v2/buckets", {"name": name})
         lines = "\n".join(f"{of},room={room} v=1 {at}" for of in ("air", "sun") for room in ("x", "y") for at in (1, 2))
@@ -115,7 +115,7 @@ def test_a_deletion_takes_the_points_of_one_bucket(daemon: Daemon) -> None:
     assert request("POST", daemon.url("/api/v2/delete", bucket="cut/b"), b"{", login).status == 400
 
 
-def test_users_see_and_do_what_their_privileges_say(daemon: Daemon) -> None:
+def test_privileges_are_enforced(daemon: Daemon) -> None:
     seen = [bucket["id"] for bucket in ask(daemon, "GET", "/api/v2/buckets", user="bob").json["buckets"]]
     assert seen == ["shared/autogen"]
     year = {"start": "2026-01-01T00:00:00Z", "stop": "2027-01-01T00:00:00Z"}

@@ -30,7 +30,7 @@ def stored(daemon: Daemon, database: str = "graphite", what: str = "value") -> d
     return {one["name"]: one["values"][-1][1] for one in answer.json["results"][0].get("series", [])}
 
 
-def test_packets_that_end_inside_of_lines(cluster: Cluster) -> None:
+def test_lines_split_across_packets(cluster: Cluster) -> None:
     port = free_port()
     daemon = start(cluster, "graphite", port)
     with socket.create_connection(("127.0.0.1", port), 20) as agent:
@@ -42,7 +42,7 @@ def test_packets_that_end_inside_of_lines(cluster: Cluster) -> None:
     wait_until(lambda: "received points refused" in daemon.log, "the bad line is logged")
 
 
-def test_long_lines_wait_neither_for_a_full_batch_nor_for_its_time(cluster: Cluster) -> None:
+def test_long_lines_are_flushed_before_batch_size_or_timeout(cluster: Cluster) -> None:
     port = free_port()
     daemon = start(cluster, "graphite", port, **{"batch-timeout": '"1h"'})
     line = b"x" * 1_000_000 + b" 1 1797636100\n"
@@ -87,7 +87,7 @@ def test_real_collectd_with_line_protocol(cluster: Cluster, tmp_path: Path) -> N
     assert "received points refused" not in daemon.log
 
 
-def test_a_bad_template_stops_the_start(cluster: Cluster) -> None:
+def test_invalid_template_prevents_startup(cluster: Cluster) -> None:
     lines = ["enabled = true", 'templates = ["host.region"]']
     daemon = cluster.add(settings={"graphite": lines}).start(wait=False)
     assert daemon.wait_exit() == 2

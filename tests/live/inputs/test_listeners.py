@@ -34,7 +34,7 @@ def stored(daemon: Daemon) -> list[list[object]]:
     return [row for series in answer.json["results"][0].get("series", []) for row in series["values"]]
 
 
-def test_points_are_stored_and_bad_lines_counted_and_named(cluster: Cluster) -> None:
+def test_valid_lines_are_stored_and_invalid_lines_logged(cluster: Cluster) -> None:
     port = free_port()
     daemon = cluster.add(settings=settings(port, **{"batch-timeout": '"10ms"'})).start()
     send(port, b"m v=1 1\nnonsense\nm v=2 2", b"m v=3 3\n")
@@ -44,7 +44,7 @@ def test_points_are_stored_and_bad_lines_counted_and_named(cluster: Cluster) -> 
     assert (refused["count"], "nonsense" in refused["example"]) == (1, True)
 
 
-def test_a_stop_stores_what_waits(cluster: Cluster) -> None:
+def test_shutdown_flushes_pending_points(cluster: Cluster) -> None:
     port = free_port()
     daemon = cluster.add(settings=settings(port, **{"batch-timeout": '"1h"'})).start()
     send(port, b"m v=1 1")
@@ -53,7 +53,7 @@ def test_a_stop_stores_what_waits(cluster: Cluster) -> None:
     assert stored(daemon) == [[1, 1]]
 
 
-def test_a_port_that_is_taken_stops_the_start(cluster: Cluster) -> None:
+def test_port_in_use_prevents_startup(cluster: Cluster) -> None:
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as other:
         other.bind(("127.0.0.1", 0))
         port = other.getsockname()[1]
@@ -63,7 +63,7 @@ def test_a_port_that_is_taken_stops_the_start(cluster: Cluster) -> None:
 
 
 @pytest.mark.slow
-def test_points_wait_while_the_cluster_cannot_take_them(cluster: Cluster) -> None:
+def test_points_are_buffered_while_cluster_is_unavailable(cluster: Cluster) -> None:
     port = free_port()
     first = cluster.add(settings=settings(port, **{"batch-timeout": '"10ms"'})).start()
     others = [cluster.add(join=[first.meta_address]).start() for _ in range(2)]

@@ -63,7 +63,7 @@ def put(http: HTTPConnection, body: object, query: str = "", **headers: str) -> 
     return answer.status, answer.read().decode()
 
 
-def test_lines_are_stored_and_only_a_version_is_answered(daemon: Daemon, port: int) -> None:
+def test_lines_are_stored_and_only_version_gets_response(daemon: Daemon, port: int) -> None:
     lines = (_CAPTURES / "collectd.txt").read_bytes()
     with socket.create_connection(("127.0.0.1", port), 20) as agent:
         agent.sendall(b"stats\nver")
@@ -101,7 +101,7 @@ def test_netdata(daemon: Daemon, port: int) -> None:
     assert stored(daemon, '"netdata.system.ram.free"') == {"netdata.system.ram.free": 21582.775}
 
 
-def test_a_connection_that_begins_slowly(daemon: Daemon, port: int) -> None:
+def test_headers_sent_byte_by_byte(daemon: Daemon, port: int) -> None:
     body = json.dumps(_POINT).encode()
     head = f"POST /api/put HTTP/1.1\r\nHost: x\r\nContent-Length: {len(body)}\r\n\r\n".encode()
     with socket.create_connection(("127.0.0.1", port), 20) as agent:
@@ -113,13 +113,13 @@ def test_a_connection_that_begins_slowly(daemon: Daemon, port: int) -> None:
     assert stored(daemon) == {"cpu": 1}
 
 
-def test_a_client_with_tls_at_a_listener_without(daemon: Daemon, port: int) -> None:
+def test_tls_client_on_plain_listener_is_logged(daemon: Daemon, port: int) -> None:
     with socket.create_connection(("127.0.0.1", port), 20) as agent, pytest.raises(OSError):
         ssl.create_default_context().wrap_socket(agent, server_hostname="127.0.0.1")
     assert "a client started a TLS handshake, but tls-enabled is false" in daemon.log
 
 
-def test_bodies_and_answers(daemon: Daemon, http: HTTPConnection) -> None:
+def test_http_bodies_and_responses(daemon: Daemon, http: HTTPConnection) -> None:
     assert put(http, _POINT) == (204, "")
     assert put(
         http, gzip.compress(json.dumps([_POINT | {"value": "7.5"}]).encode()), **{"Content-Encoding": "gzip"}
@@ -135,7 +135,7 @@ def test_bodies_and_answers(daemon: Daemon, http: HTTPConnection) -> None:
         answer.read()
 
 
-def test_refused_data_points(daemon: Daemon, http: HTTPConnection) -> None:
+def test_rejected_data_points_are_reported(daemon: Daemon, http: HTTPConnection) -> None:
     bad = _POINT | {"value": "x"}
     reason = '"x" is not a finite number'
     assert put(http, b"put a 1 1")[0] == 400

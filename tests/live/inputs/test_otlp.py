@@ -77,7 +77,7 @@ def test_the_sdk_writes_every_kind_of_metric(daemon: Daemon) -> None:
     assert values(daemon, f'SELECT count, "4", "64", "8192" FROM size {where}') == [3, 1, 1, 3]
 
 
-def test_deltas_are_told_apart_and_the_path_may_name_the_database(daemon: Daemon) -> None:
+def test_delta_metrics_are_tagged_and_path_selects_database(daemon: Daemon) -> None:
     delta = {Counter: AggregationTemporality.DELTA, Histogram: AggregationTemporality.DELTA}
     sdk = provider(OTLPMetricExporter(f"http://{daemon.address}/otlp/d/v1/metrics", preferred_temporality=delta))
     requests = sdk.get_meter("lib").create_counter("requests")
@@ -88,7 +88,7 @@ def test_deltas_are_told_apart_and_the_path_may_name_the_database(daemon: Daemon
     assert values(daemon, "SELECT sum(counter) FROM requests WHERE temporality = 'delta'") == [6]
 
 
-def test_the_sdk_gives_up_and_names_the_reason(daemon: Daemon, caplog: pytest.LogCaptureFixture) -> None:
+def test_sdk_logs_reason_for_permanent_error(daemon: Daemon, caplog: pytest.LogCaptureFixture) -> None:
     sdk = provider(OTLPMetricExporter(f"http://{daemon.address}/v1/metrics?db=none"))
     sdk.get_meter("lib").create_counter("requests").add(1)
     with caplog.at_level(logging.ERROR):
@@ -104,7 +104,7 @@ def message(answer: Answer) -> str:
     return answer.body.decode(errors="replace")
 
 
-def test_answers_in_the_format_of_the_request(daemon: Daemon) -> None:
+def test_response_format_matches_request(daemon: Daemon) -> None:
     path = "/v1/metrics?db=d"
     good = post(daemon, path, body(POINT), JSON)
     assert (good.status, good.json, good.headers["Content-Type"]) == (200, {}, JSON["Content-Type"])
@@ -128,7 +128,7 @@ def test_bad_requests_get_a_status(daemon: Daemon) -> None:
         assert (refused.status, "only metrics" in message(refused)) == (404, True)
 
 
-def test_a_field_of_another_type_is_a_partial_success(daemon: Daemon) -> None:
+def test_field_type_conflict_is_partial_success(daemon: Daemon) -> None:
     assert daemon.write("m gauge=1i 1", db="d").status == 204
     answer = post(daemon, "/v1/metrics?db=d", body(POINT), JSON)
     assert "field type conflict" in answer.json["partialSuccess"]["errorMessage"]

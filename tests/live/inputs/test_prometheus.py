@@ -38,7 +38,7 @@ def post(node: Daemon, route: str, body: bytes, headers: dict[str, str], **param
     return request("POST", node.url(f"/api/v1/prom/{route}?{query}"), body, headers)
 
 
-def test_every_node_stores_and_gives_back_what_was_recorded(cluster: Cluster) -> None:
+def test_recorded_requests_work_through_every_node(cluster: Cluster) -> None:
     first, second, _ = cluster.grow(3)
     first.query("CREATE DATABASE prometheus")
     for node, name in ((first, "prometheus-write.b64"), (second, "prometheus-ended.b64")):
@@ -50,7 +50,7 @@ def test_every_node_stores_and_gives_back_what_was_recorded(cluster: Cluster) ->
     assert b"eth0" in answers[0].body
 
 
-def test_senders_learn_what_to_repeat_and_what_to_change(cluster: Cluster) -> None:
+def test_remote_write_status_codes_and_headers(cluster: Cluster) -> None:
     (node,) = cluster.grow(1)
     node.query("CREATE DATABASE prometheus")
     bad = series({"__name__": "up", "time": "x"}, (TIME_MS, 1.0))
@@ -76,7 +76,7 @@ def test_senders_learn_what_to_repeat_and_what_to_change(cluster: Cluster) -> No
     assert statuses == [204, 415, 400, 400, 413, 415, 415, 404]
 
 
-def test_a_connection_that_stays_open_gets_the_same_answers(cluster: Cluster) -> None:
+def test_keep_alive_connection_gets_same_responses(cluster: Cluster) -> None:
     (node,) = cluster.grow(1)
     node.query("CREATE DATABASE prometheus")
     bad = series({"__name__": "up", "time": "x"}, (TIME_MS, 1.0))

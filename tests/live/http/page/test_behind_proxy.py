@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from tests.live.daemons import Cluster
 
 
-def test_the_page_can_make_changes_and_other_sites_cannot(cluster: Cluster, page: Page, tmp_path: Path) -> None:
+def test_web_ui_can_make_changes_but_other_sites_cannot(cluster: Cluster, page: Page, tmp_path: Path) -> None:
     node = cluster.add().start()
     with nginx(tmp_path, bare_nginx(node)) as proxy:
         page.open(f"http://{LOOPBACK_NAME}:{proxy.http_port}/#explore?q=CREATE+DATABASE+made")

@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 pytestmark = pytest.mark.slow
 
 
-def test_a_node_dies_comes_back_and_is_drained(cluster: Cluster, page: Page) -> None:
+def test_view_shows_node_failure_recovery_and_drain(cluster: Cluster, page: Page) -> None:
     first, _, third = cluster.grow(3, settings={"cluster": ['zone = "cellar"']})
     first.query("CREATE DATABASE home WITH REPLICATION 2 NAME all_time")
     assert first.write("\n".join(f"air,room={n} celsius=21 1" for n in range(60)), db="home").status == 204

@@ -38,7 +38,7 @@ def daemon(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Daemon]:
         made.kill()
 
 
-def test_one_click_shows_curves_and_a_drag_looks_closer(daemon: Daemon, page: Page) -> None:
+def test_click_shows_chart_and_drag_zooms_in(daemon: Daemon, page: Page) -> None:
     page.open(daemon.url("/#explore?db=data"))
     page.click_text("load")
     page.wait_text("150 points · 3 series")
@@ -54,7 +54,7 @@ def test_one_click_shows_curves_and_a_drag_looks_closer(daemon: Daemon, page: Pa
     page.wait_text("150 points · 3 series")
 
 
-def test_a_query_is_typed_with_completion_and_its_address_shows_the_same_elsewhere(daemon: Daemon, page: Page) -> None:
+def test_query_completion_and_shareable_url(daemon: Daemon, page: Page) -> None:
     page.open(daemon.url("/#explore?db=data"))
     page.click("textarea")
     page.write("select one from lo")
@@ -103,7 +103,7 @@ def test_csv_escapes_formulas(daemon: Daemon, page: Page) -> None:
     page.until("""window.saved?.includes("m,,1,'=1+1,-1.5")""", "the saved file is escaped")
 
 
-def test_ten_thousand_measurements_are_found_while_typing(daemon: Daemon, page: Page) -> None:
+def test_search_among_ten_thousand_measurements(daemon: Daemon, page: Page) -> None:
     page.open(daemon.url("/#explore?db=many"))
     page.wait_text("Showing the first 200. Type to search.")
     page.press("/")
@@ -113,7 +113,7 @@ def test_ten_thousand_measurements_are_found_while_typing(daemon: Daemon, page: 
     page.wait_text("1 point")
 
 
-def test_measurements_are_listed_by_policy(daemon: Daemon, page: Page) -> None:
+def test_measurements_are_listed_by_retention_policy(daemon: Daemon, page: Page) -> None:
     daemon.query("CREATE DATABASE two; CREATE RETENTION POLICY long ON two DURATION 520w REPLICATION 1")
     assert daemon.write("fine value=1", db="two").status == 204
     assert daemon.write("hourly mean=1", db="two", rp="long").status == 204
@@ -126,7 +126,7 @@ def test_measurements_are_listed_by_policy(daemon: Daemon, page: Page) -> None:
     assert page.js("document.querySelector('textarea').value").startswith('SELECT "mean" FROM "long"."hourly"')
 
 
-def test_stored_texts_are_never_run(daemon: Daemon, page: Page) -> None:
+def test_stored_strings_are_never_executed(daemon: Daemon, page: Page) -> None:
     page.open(daemon.url("/#explore?db=data"))
     page.click_text(BAD_NAME)
     page.wait_text("1 point")
@@ -146,12 +146,12 @@ def test_old_points_are_found_and_integers_are_exact(daemon: Daemon, page: Page)
     page.wait_text("9007199254740993")
 
 
-def test_a_wrong_query_is_answered_with_its_error(daemon: Daemon, page: Page) -> None:
+def test_invalid_query_shows_its_error(daemon: Daemon, page: Page) -> None:
     page.open(daemon.url("/#explore?db=data&q=selec"))
     page.wait_text("error parsing query: found selec")
 
 
-def test_an_address_changes_nothing_until_a_user_presses_run(daemon: Daemon, page: Page) -> None:
+def test_modifying_query_in_url_runs_only_after_confirmation(daemon: Daemon, page: Page) -> None:
     page.open(daemon.url("/#explore?q=CREATE+DATABASE+made"))
     page.wait_text("This query makes changes")
     assert ["made"] not in daemon.rows("SHOW DATABASES")

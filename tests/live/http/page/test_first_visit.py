@@ -14,7 +14,7 @@ pytestmark = pytest.mark.slow
 NAME = "<img src=x onerror=document.title='run'>"
 
 
-def test_an_empty_node_invites_to_write_and_makes_sample_data(cluster: Cluster, page: Page) -> None:
+def test_empty_node_offers_to_write_sample_data(cluster: Cluster, page: Page) -> None:
     node = cluster.add().start()
     page.open(node.url("/"))
     page.wait_text("Write the first point")
@@ -27,7 +27,7 @@ def test_an_empty_node_invites_to_write_and_makes_sample_data(cluster: Cluster, 
     assert "Write the first point" not in page.text()
 
 
-def test_a_point_from_a_terminal_shows_up_and_names_stay_text(cluster: Cluster, page: Page) -> None:
+def test_first_write_appears_and_names_are_escaped(cluster: Cluster, page: Page) -> None:
     node = cluster.add().start()
     page.open(node.url("/"))
     page.wait_text("Write the first point")
@@ -40,7 +40,7 @@ def test_a_point_from_a_terminal_shows_up_and_names_stay_text(cluster: Cluster, 
     assert page.js("document.title") != "run"
 
 
-def test_the_first_administrator_is_made_on_the_page(cluster: Cluster, page: Page) -> None:
+def test_first_administrator_is_created_in_web_ui(cluster: Cluster, page: Page) -> None:
     node = cluster.add(settings={"http": ["auth-enabled = true"]}).start()
     page.open(node.url("/"))
     page.wait_text("Create the first administrator")

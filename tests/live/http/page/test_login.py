@@ -40,7 +40,7 @@ def log_in(page: Page, name: str, password: str) -> None:
     page.press("Enter")
 
 
-def test_a_user_sees_what_he_may_read(daemon: Daemon, page: Page) -> None:
+def test_user_sees_only_readable_databases(daemon: Daemon, page: Page) -> None:
     page.open(daemon.url("/#explore"))
     log_in(page, READER[0], "wrong")
     page.wait_text("authorization failed")

@@ -27,7 +27,7 @@ def modules(open_daemon: Daemon, page: Page) -> Page:
     return page
 
 
-def test_numbers_and_times_are_read_as_people_write_them(modules: Page) -> None:
+def test_numbers_sizes_and_durations_are_human_readable(modules: Page) -> None:
     def text(function: str, *arguments: Any) -> Any:
         return call(modules, "format", function, *arguments)
 
@@ -57,7 +57,7 @@ def test_numbers_and_times_are_read_as_people_write_them(modules: Page) -> None:
     ]
 
 
-def test_integers_beyond_those_of_javascript_stay_exact(modules: Page) -> None:
+def test_integers_beyond_javascript_safe_range_remain_exact(modules: Page) -> None:
     numbers = "9223372036854775807,0.1234567890123456789,-9007199254740993,1234567890123456"
     text = f'{{"a":[{numbers}],"b":"x 99999999999999999999"}}'
     parsed = call(modules, "server", "parseExact", text)
@@ -66,7 +66,7 @@ def test_integers_beyond_those_of_javascript_stay_exact(modules: Page) -> None:
 
 
 @pytest.mark.parametrize("name", ['a"b', "a\\b", "a b", "sélect", "a\nb", "/x/"])
-def test_every_name_can_stand_in_a_query(modules: Page, name: str) -> None:
+def test_any_name_can_be_used_in_query(modules: Page, name: str) -> None:
     query = call(modules, "explore/influxql", "fieldQuery", "", name, name)
     narrowed = call(modules, "explore/influxql", "withTag", query, name, name)
     text = call(modules, "explore/influxql", "inRange", narrowed, {"last": "1h"})
@@ -75,7 +75,7 @@ def test_every_name_can_stand_in_a_query(modules: Page, name: str) -> None:
     assert call(modules, "explore/influxql", "withTag", narrowed, name, name) == query
 
 
-def test_the_time_range_stands_in_the_query(modules: Page) -> None:
+def test_time_range_is_substituted_into_query(modules: Page) -> None:
     def text(query: str, **wanted: Any) -> Any:
         return call(modules, "explore/influxql", "inRange", query, wanted)
 
@@ -84,7 +84,7 @@ def test_the_time_range_stands_in_the_query(modules: Page) -> None:
     assert "time >= 1000ms AND time <= 601000ms group by time(2s)" in text(query, **{"from": 1000, "to": 601_000})
 
 
-def test_axes_have_round_values_and_times(modules: Page) -> None:
+def test_axis_ticks_are_round_values(modules: Page) -> None:
     assert call(modules, "charts/ticks", "valueTicks", 0, 1, 5) == [0, 0.2, 0.4, 0.6, 0.8, 1]
     assert call(modules, "charts/ticks", "valueTicks", -3, 17, 4) == [0, 5, 10, 15]
     day_ms = 86_400_000
@@ -93,7 +93,7 @@ def test_axes_have_round_values_and_times(modules: Page) -> None:
         assert 1 <= len(ticks) <= 9 and len({tick["label"] for tick in ticks}) == len(ticks), span_ms
 
 
-def test_names_that_are_keywords_are_offered_in_quotes(modules: Page) -> None:
+def test_completion_quotes_names_that_are_keywords(modules: Page) -> None:
     words = modules.js("import('./page/explore/completion.js').then((module) => [...module.KEYWORDS])")
     assert {word.upper() for word in words} == KEYWORDS
     place = call(modules, "explore/completion", "wordAt", "select ex from m", 9)
@@ -104,7 +104,7 @@ def test_names_that_are_keywords_are_offered_in_quotes(modules: Page) -> None:
     }
 
 
-def test_functions_that_are_offered_exist(modules: Page) -> None:
+def test_completion_offers_only_existing_functions(modules: Page) -> None:
     functions = modules.js("import('./page/explore/completion.js').then((module) => module.FUNCTIONS)")
     two = {"percentile", "sample", "top", "bottom", "pow", "moving_average", "exponential_moving_average"}
     for name in functions:

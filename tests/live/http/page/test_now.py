@@ -19,7 +19,7 @@ SLOW = "SELECT holt_winters(first(v), 10, 2000) FROM m WHERE time < 900h GROUP B
 QUERY = "document.querySelector('.queries pre')"
 
 
-def test_a_slow_query_is_seen_copied_and_ended(cluster: Cluster, page: Page) -> None:
+def test_slow_query_can_be_viewed_copied_and_killed(cluster: Cluster, page: Page) -> None:
     node = cluster.add().start()
     node.query(f'CREATE DATABASE "{NAME}"')
     lines = "\n".join(f"m v={hour * hour % 37} {hour * 3600 * 10**9}" for hour in range(900))
@@ -39,7 +39,7 @@ def test_a_slow_query_is_seen_copied_and_ended(cluster: Cluster, page: Page) -> 
     assert page.js("document.title") != "run"
 
 
-def test_figures_that_are_stored_after_a_restart_show_up(cluster: Cluster, page: Page) -> None:
+def test_statistics_appear_after_restart_enables_monitoring(cluster: Cluster, page: Page) -> None:
     node = cluster.add(settings={"monitor": ['store-interval = "1s"']}, monitored=False).start()
     page.open(node.url("/#now"))
     page.wait_text("No statistics in this time range.")
