@@ -1,19 +1,19 @@
-"""Dialogues with a server over HTTP, written as text: requests, and the answers a server must give.
+"""HTTP dialogues in a text format: requests, and the responses that a server must return.
 
-A step starts with ``--- what it shows`` and goes on with these lines:
+A step starts with ``--- what it shows`` and continues with these lines:
 
-    POST /write?db=d      the request line; blanks in the URL are percent-encoded
-    q = SHOW DATABASES    a parameter: of the URL, in a POST to /query of the form
+    POST /write?db=d      the request line; spaces in the URL are percent-encoded
+    q = SHOW DATABASES    a URL parameter, or a form field in a POST to /query
     Accept: text/csv      a header
-    > cpu value=1         a line of the body (without the line end after the last one)
-    @gzip                 pack the body; @multipart sends the parameters as multipart/form-data
-    @ours                 not for influxd
-    differs: reason       influxd answers otherwise, on purpose
+    > cpu value=1         a line of the body (no newline follows the last line)
+    @gzip                 compress the body; @multipart sends the parameters as multipart/form-data
+    @ours                 do not send this step to influxd
+    differs: reason       the response differs from influxd's on purpose
     < 204                 the status, then headers (< Name: value) and the body's lines (<| text)
     < code parse_error    the stable code of the error, in a header that influxd does not have
 
-``python -m tests.live.http.dialogue FILE…`` writes the answers of the running influxd into the files (of our daemon
-where a step differs); read the change before you commit it.
+``python -m tests.live.http.dialogue FILE…`` records influxd's responses in the files (or DSDB's, if a step
+differs). Review the changes before you commit them.
 """
 
 from __future__ import annotations
