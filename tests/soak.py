@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 ROOT = Path(__file__).resolve().parents[1]
 MODEL, PROPERTIES, FUZZER = "model-based test", "property tests", "fuzzer"
 _SHARES = {MODEL: 0.6, PROPERTIES: 0.33, FUZZER: 0.07}
-"""Each kind's share of the time. The others take over the share of the property tests once these have all run."""
+"""Each job kind's share of the time. Once all property tests have run, the other kinds divide their share."""
 _SCENARIOS = (
     (1, "mixed"),
     (3, "mixed"),

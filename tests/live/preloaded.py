@@ -1,10 +1,11 @@
-"""Fast start of test processes: a preloaded process, which has imported all modules, forks for each start.
+"""Starts test processes quickly by forking a preloaded process that has already imported all modules.
 
-Imports take a daemon about a second of processor time, the rest of its start a hundredth of that, and the tests start
-hundreds. So a process that has imported ``dsdbd.node``, and done nothing else, forks for each of them; the child gets
-the command line, environment, directory, standard output and standard error of the new process, and continues as the
-installed program does. Test programs that are killed repeatedly are started in the same way.
-A daemon with variables for its interpreter or loader (``PYTHONPATH``, ``LD_PRELOAD``) starts as a program instead.
+Imports cost a daemon about a second of CPU time, the rest of its startup a hundredth of that, and the tests start
+hundreds of daemons. A process that has only imported ``dsdbd.node`` therefore forks for each daemon. The child gets the
+requested command line, environment, directory, standard output and standard error, and continues like the installed
+executable. Test programs that are killed repeatedly are started in the same way.
+
+A daemon that sets interpreter or loader variables (``PYTHONPATH``, ``LD_PRELOAD``) is started normally instead.
 """
 
 from __future__ import annotations
@@ -36,8 +37,10 @@ if TYPE_CHECKING:
 
 DSDBD = Path(sys.executable).parent / "dsdbd"
 PRELOADED = 2
-"""Preloaded processes, which start nodes in turn: forks of one process share the seed of Python's hashes, and a cluster
-must not depend on the order of a set."""
+"""The number of preloaded processes, which start nodes in turn.
+
+Forks of one process share Python's hash seed, which would hide a cluster's dependence on set iteration order.
+"""
 _INTERPRETER_VARIABLES = ("PYTHON", "LD_")
 _MAX_REQUEST_BYTES = 200_000
 _ANSWER_TIMEOUT_S = 60.0
@@ -64,7 +67,7 @@ class ForkedProcess:
         return int(message)
 
     def wait(self, timeout: float | None = None) -> int:
-        """Wait for the exit code, negative for a signal; raises ``subprocess.TimeoutExpired``. Thread-safe."""
+        """Return the exit code (negative for a signal), or raise ``subprocess.TimeoutExpired``. Thread-safe."""
         if self.returncode is None:
             waiting = select.poll()
             waiting.register(self._reports, select.POLLIN)
@@ -76,7 +79,7 @@ class ForkedProcess:
         return self.returncode
 
     def poll(self) -> int | None:
-        """The exit code, or None while the process runs."""
+        """Return the exit code, or None if the process is still running."""
         with contextlib.suppress(subprocess.TimeoutExpired):
             return self.wait(0.0)
         return None
@@ -90,13 +93,13 @@ class ForkedProcess:
         self.send_signal(signal.SIGKILL)
 
     def __del__(self) -> None:
-        # Only here, where no other thread waits on it any more.
+        # Close the socket only here, when no other thread can be waiting on it.
         self._reports.close()
 
 
 @dataclass
 class _Preloaded:
-    """A process that has imported a module and forks on request, and the socket to it."""
+    """A process that has imported a module and forks on request, with its control socket."""
 
     process: subprocess.Popen[bytes]
     control: socket.socket
@@ -134,7 +137,7 @@ def start_dsdbd(
     installed: bool = False,
     prefix: Sequence[str] = (),
 ) -> subprocess.Popen[bytes] | ForkedProcess:
-    """Start a daemon without standard input, whose output goes to ``output``; ``installed``: never fork."""
+    """Start a daemon without standard input that writes to ``output``. With ``installed``, never fork."""
     command = [*prefix, str(DSDBD), *arguments]
     differs = {name for name in {*environ, *os.environ} if environ.get(name) != os.environ.get(name)}
     if installed or prefix or any(name.startswith(_INTERPRETER_VARIABLES) for name in differs):
@@ -200,7 +203,7 @@ def _fork(
 
 
 def _preloaded_with(module: str, turn: int) -> _Preloaded:
-    """The preloaded process for a module; started on first use, and again if it has ended, as after a failed import."""
+    """Return the preloaded process for a module, starting it on first use or if it has exited."""
     known = _preloaded.get((module, turn))
     if known is not None and known.process.poll() is None:
         return known
@@ -214,9 +217,9 @@ def _preloaded_with(module: str, turn: int) -> _Preloaded:
 
 
 def _serve(control: socket.socket) -> None:
-    """Fork for each request and report each exit code; returns in the children, which then run the program.
+    """Fork for each request and report each exit code. Return only in the children, which then run the program.
 
-    The preloaded process ends with the tests, because their end of ``control`` closes with their process.
+    The preloaded process exits with the test process, because the test process's end of ``control`` is then closed.
     """
     signal.signal(signal.SIGINT, signal.SIG_IGN)
     selector = selectors.DefaultSelector()
@@ -252,7 +255,7 @@ def _serve(control: socket.socket) -> None:
 
 
 def _report(tests: socket.socket, number: int) -> None:
-    """Send a process id or exit code to the tests; ignored if they have ended."""
+    """Send a process ID or exit code to the test process, unless it has exited."""
     with contextlib.suppress(OSError):
         tests.send(str(number).encode())
 
@@ -276,7 +279,7 @@ if __name__ == "__main__":
     with quick_imports():
         _program = importlib.import_module(_name)
         if _name == "dsdbd.main":
-            # It loads the node only when the command line wants one.
+            # dsdbd.main imports the node lazily, only if the command line starts one.
             importlib.import_module("dsdbd.node")
     gc.collect()
     gc.freeze()

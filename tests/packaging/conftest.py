@@ -45,7 +45,7 @@ def built_deb(tmp_path_factory: pytest.TempPathFactory) -> Path:
         if not output.exists():
             # The output directory appears only after a successful build, so that the next test repeats a failed one.
             part = shared / "deb.part"
-            # pip may need variables of the environment to reach the libraries.
+            # pip may need environment variables to reach the package index.
             build = [REPOSITORY / "packaging" / "deb" / "build.sh", part]
             environ = {key: value for key, value in os.environ.items() if key not in ("PYTHON", "VIRTUAL_ENV")}
             result = subprocess.run(

@@ -1,6 +1,6 @@
-"""Grafana's part in a dashboard: it fills the queries of variables and panels, as its data source for InfluxQL does.
+"""Expands the variable and panel queries of a dashboard, as Grafana's InfluxQL data source does.
 
-Versions differ in how they escape a variable that names no format, so that each one here has to name one.
+Grafana versions differ in how they escape a variable without an explicit format, so every variable must specify one.
 """
 
 from __future__ import annotations
@@ -14,14 +14,14 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 Ask = Callable[[str], list[dict[str, Any]]] if TYPE_CHECKING else object
-"""Sends a query, and returns the series of the answer."""
+"""A function that sends a query and returns the series of the result."""
 _VARIABLE = re.compile(r"\$\{(\w+):(raw|regex)\}")
 _SPECIAL = re.compile(r"[\\^$*+?.()|\[\]{}/]")
 _UNIT_MS = {"s": 1000, "h": 3_600_000, "d": 86_400_000}
 
 
 class Range(NamedTuple):
-    """The time range of a panel, and the windows that its width allows."""
+    """A panel's time range, and the GROUP BY interval that its width allows."""
 
     begin_ms: int
     end_ms: int
@@ -34,7 +34,7 @@ def load(path: Path) -> dict[str, Any]:
 
 
 def expand(text: str, values: Mapping[str, Sequence[str]], shown: Range | None) -> str:
-    """A query as it is sent."""
+    """Return a query with its variables expanded, as Grafana would send it."""
 
     def of_variable(match: re.Match[str]) -> str:
         chosen = values[match[1]]
@@ -52,7 +52,7 @@ def expand(text: str, values: Mapping[str, Sequence[str]], shown: Range | None) 
 
 
 def choices(variable: dict[str, Any], values: Mapping[str, Sequence[str]], ask: Ask) -> list[str]:
-    """What a user can choose for a variable."""
+    """Return the values that a user can select for a variable."""
     if variable["type"] == "textbox":
         return [variable["query"]]
     column = -1 if "TAG VALUES" in variable["query"] else 0
@@ -62,7 +62,7 @@ def choices(variable: dict[str, Any], values: Mapping[str, Sequence[str]], ask: 
 
 
 def variables(dashboard: dict[str, Any], ask: Ask) -> dict[str, list[str]]:
-    """The values of all variables but the data source when the dashboard is opened: the first one, or all."""
+    """Return the initial value of each variable except the data source: its first choice, or all for multi-value."""
     values: dict[str, list[str]] = {}
     for variable in dashboard["templating"]["list"]:
         if variable["type"] != "datasource":
@@ -74,7 +74,7 @@ def variables(dashboard: dict[str, Any], ask: Ask) -> dict[str, list[str]]:
 def queries(
     dashboard: dict[str, Any], values: dict[str, list[str]], end_ms: int, interval: str
 ) -> Iterator[tuple[str, str, str]]:
-    """The title of each panel with each of its queries and its alias; a repeated panel comes once for each value."""
+    """Yield the panel title, query and alias of each query; a repeated panel appears once per value."""
     for panel in dashboard["panels"]:
         amount, unit = re.fullmatch(
             r"(?:now-)?(\d+)([shd])", panel.get("timeFrom") or dashboard["time"]["from"]

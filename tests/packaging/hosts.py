@@ -201,7 +201,7 @@ class Network:
         _expect(self._bridge, b"ready\n")
 
     def start_server(self, *command: str | Path) -> None:
-        """Start a program of this machine that the hosts reach at ``GATEWAY``."""
+        """Start a local server that the hosts can reach at ``GATEWAY``."""
         self._start(self._at_bridge(*command), is_server=True)
 
     def add_host(self, name: str, *, with_systemd: bool = False) -> Host:

@@ -1,4 +1,4 @@
-"""The Python client installs alone and works with nothing but Arrow; with pandas it takes and gives its frames."""
+"""The Python client installs standalone and needs only Arrow; with pandas, it reads and writes data frames."""
 
 from __future__ import annotations
 
@@ -96,7 +96,7 @@ def test_the_client_has_the_version_of_the_daemon() -> None:
 
 @pytest.mark.slow
 def test_the_client_installs_alone(tmp_path: Path) -> None:
-    # A copy, because the build leaves files beside the sources.
+    # Build from a copy, because the build leaves files in the source directory.
     shutil.copytree(REPOSITORY / "client", tmp_path / "client", ignore=shutil.ignore_patterns("__pycache__"))
     installed, plain = tmp_path / "installed", tmp_path / "plain"
     pip = [Path(sys.base_prefix) / "bin" / "python3", "-m", "pip", "install", "--quiet", "--no-compile", "--no-deps"]
@@ -116,7 +116,7 @@ def test_the_client_installs_alone(tmp_path: Path) -> None:
         node = cluster.add().start()
         node.query("CREATE DATABASE d")
         for script, paths in (PLAIN, [plain]), (PANDAS + PANDAS_INDEXES, [plain, installed]):
-            # Without the packages of this environment.
+            # Run without this environment's site packages.
             command = [sys.executable, "-I", "-S", "-W", "error", "-c", BEGIN + script, node.address, *paths]
             done = subprocess.run(command, capture_output=True, text=True, timeout=60)
             assert done.returncode == 0, done.stderr

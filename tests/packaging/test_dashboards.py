@@ -1,4 +1,4 @@
-"""The dashboards for Grafana: every query of every panel and variable finds something on a real node."""
+"""Every panel and variable query in the Grafana dashboards returns data on a real node."""
 
 from __future__ import annotations
 
@@ -39,13 +39,13 @@ ZERO = {
     "Error responses: 4xx",
     "Error responses: 5xx",
     "Inconsistent shards",
-    "Database size",  # nothing is in files yet
+    "Database size",  # nothing has been flushed yet
 }
-"""What may be nothing but zero on two young nodes on which all is well. Anywhere else it is a mistake of the query."""
+"""Panels that may show only zeros on two new, healthy nodes. In any other panel, that indicates a faulty query."""
 
 
 def home_assistant(time_s: int, number: int) -> str:
-    """What the integration writes, with a few of the attributes that it adds."""
+    """Return lines as the Home Assistant integration writes them, with a few of its attributes."""
     return "\n".join(
         [
             f'°C,domain=sensor,entity_id=kitchen value={20 + number % 5}.5,friendly_name_str="Kitchen" {time_s}',
@@ -57,7 +57,7 @@ def home_assistant(time_s: int, number: int) -> str:
 
 
 def openhab(time_s: int, number: int) -> str:
-    """What the persistence service writes: whole numbers, others, switches and texts."""
+    """Return lines as the openHAB persistence service writes them: floats, integers, switches and strings."""
     return "\n".join(
         [
             f"Kitchen_Temperature,item=Kitchen_Temperature value={20 + number % 5}.5 {time_s}",
@@ -69,14 +69,14 @@ def openhab(time_s: int, number: int) -> str:
 
 
 def settings(port: int) -> dict[str, list[str]]:
-    """Of a node that stores its figures often, and listens for line protocol over UDP."""
+    """Return settings for a node that stores its statistics every second and has a UDP listener."""
     listener = {"enabled": "true", "bind-address": f'"127.0.0.1:{port}"', "database": '"traffic"'}
     return {"monitor": ['store-interval = "1s"'], "udp": [f"{name} = {value}" for name, value in listener.items()]}
 
 
 @pytest.fixture(scope="module")
 def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Daemon]:
-    """One of two nodes with the data of two households, and figures of their own for a few seconds."""
+    """One of two nodes that hold Home Assistant and openHAB data, and a few seconds of their statistics."""
     cluster = Cluster(tmp_path_factory.mktemp("dashboards"))
     ports = [free_port(), free_port()]
     first, second = [cluster.add(monitored=True, settings=settings(port)) for port in ports]
@@ -91,7 +91,7 @@ def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Daemon]:
         assert first.write(body, db=database, precision="s").status == 204
 
     def has_figures() -> bool:
-        for daemon in (first, second):  # so that they have something to count
+        for daemon in (first, second):  # generate traffic for the counters
             daemon.write("m v=1", db="traffic")
             daemon.query("SELECT v FROM m", db="traffic")
         with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sender:
@@ -122,7 +122,7 @@ def series_of(node: Daemon, query: str, database: str) -> list[dict[str, Any]]:
 @pytest.mark.parametrize("path", DASHBOARDS, ids=lambda path: path.stem)
 def test_every_query_finds_something(node: Daemon, path: Any) -> None:
     dashboard = grafana.load(path)
-    database = DATABASES.get(path.stem, "")  # that of the data source; others are named in the queries
+    database = DATABASES.get(path.stem, "")  # the data source's database; other databases are specified in the queries
     values = grafana.variables(dashboard, lambda query: series_of(node, query, database))
     assert all(values.values()), values
     empty = []

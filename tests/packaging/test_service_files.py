@@ -32,7 +32,7 @@ def run(*command: str | Path, **options: object) -> subprocess.CompletedProcess[
 @needs["systemd-analyze"]
 @pytest.mark.parametrize("name", ["dsdb.service", "dsdb@1.service", "dsdb-directories@1.service"])
 def test_systemd_accepts_the_unit(tmp_path: Path, name: str) -> None:
-    # systemd-analyze refuses a unit whose program does not exist, so the unit is checked with another program.
+    # systemd-analyze rejects a unit whose executable does not exist, so substitute another executable.
     unit = tmp_path / name
     unit.write_text(UNIT.with_name(name.replace("@1", "@")).read_text().replace("/usr/bin/dsdbd", "/bin/true"))
     result = run("systemd-analyze", "verify", "--man=no", "--recursive-errors=one", unit)
@@ -77,7 +77,7 @@ def test_systemd_has_no_limit_of_starts() -> None:
 
 
 def test_data_directories_may_be_links() -> None:
-    # StateDirectory= and LogsDirectory= refuse a link.
+    # StateDirectory= and LogsDirectory= reject symbolic links.
     keys = re.findall(r"^(StateDirectory|LogsDirectory|ReadWritePaths)=(.*)$", UNIT.read_text(), re.MULTILINE)
     assert keys == [("ReadWritePaths", "-/var/lib/dsdb")]
 
@@ -109,7 +109,7 @@ def test_logrotate_accepts_its_file(tmp_path: Path) -> None:
     result = run("logrotate", "--debug", "--state", tmp_path / "state", rules)
     assert result.returncode == 0, result.stderr
     assert "error" not in result.stderr.lower()
-    # More than once a day: logrotate rotates a large log only when it runs.
+    # Rotation must work more than once a day, because logrotate checks the size only when it runs.
     for number in (1, 2, 3):
         with log.open("r+b") as file:
             file.truncate(101 << 20)

@@ -18,7 +18,7 @@ until curl -sf http://localhost:8088/ready || curl -sf http://influx1:8088/ready
     sleep 0.1
 done >/dev/null
 """
-"""Start of a script during which a daemon runs."""
+"""A script prefix that runs a daemon until the script exits."""
 
 # Enabling and disabling services is real; other commands are only recorded, because no systemd runs here.
 SYSTEMCTL = """\
@@ -34,7 +34,7 @@ pytestmark = pytest.mark.skipif(
 
 @pytest.fixture(scope="module")
 def machine(host: Host) -> Host:
-    """A host with a simulated systemd. All tests of the module share it, and hardly depend on each other's state."""
+    """A host with a simulated systemd. The module's tests share it, and are largely independent of each other."""
     host.path("/usr/local/sbin/systemctl").write_text(SYSTEMCTL)
     host.run("chmod 755 /usr/local/sbin/systemctl; mkdir -p /run/systemd/system")
     return host
@@ -109,5 +109,5 @@ def test_a_new_installation_answers_its_own_machine_until_an_address_says_otherw
         """sed -i '/^\\[http\\]/,/^\\[/s/^bind-address = .*/bind-address = "influx1:8088"/' /etc/dsdb/dsdb.conf"""
     )
     assert machine.run(WITH_DAEMON + outside + alias + admin) == "200 200 200 "
-    # The shell finds it there.
+    # The shell finds the node at the configured address.
     assert "influx1:8088" in machine.run(WITH_DAEMON + "dsdb -execute 'SHOW SERVERS'")

@@ -135,6 +135,6 @@ remote_read: [{{url: "{route}/read?db=prometheus", read_recent: true}}]
 
 
 def answer(address: str, query: str, time_s: int) -> list[tuple[Any, str]]:
-    """Labels and values that Prometheus gives for a query."""
+    """Return the labels and values of a query's result in Prometheus."""
     found = request("GET", f"http://{address}/api/v1/query?query={query}&time={time_s}")
     return [(one["metric"], one["value"][1]) for one in json.loads(found.body)["data"]["result"]]

@@ -1,4 +1,4 @@
-"""Samples of agents on every way between nodes: to replicas, through hints, and while one has the first release."""
+"""Agent samples on every path between nodes: replication, hinted handoff, and to a node on the first release."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 pytestmark = pytest.mark.slow
 HOUR_S = 3600
 NAMES = 10
-"""Measurements of each sender."""
+"""The number of measurements per sender."""
 QUICK = {"hinted-handoff": ['retry-interval = "100ms"', 'retry-max-interval = "500ms"']}
 
 
@@ -33,7 +33,7 @@ def settings(port: int) -> dict[str, list[str]]:
 
 
 def send(node: Daemon, port: int, hours: range) -> None:
-    """Two samples for every hour of each name of three senders; when the second come, their shard is known."""
+    """Send two samples per hour for each measurement of three senders; the second sample's shard already exists."""
     for hour in hours:
         for minute in range(2):
             send_sample(node, port, hour * HOUR_S + minute * 60, hour + minute / 2)
@@ -55,7 +55,7 @@ def send_sample(node: Daemon, port: int, time_s: int, value: float) -> None:
 
 
 def stored(node: Daemon, database: str = "d") -> dict[str, list[float]]:
-    """The values of each measurement; empty while the node cannot answer."""
+    """Return the values of each measurement, or an empty dict if the node cannot serve the query."""
     answer = node.get("/query", db=database, q="SELECT value FROM /.*/")
     if answer.status != 200:
         return {}
@@ -71,7 +71,7 @@ def wait_stored(nodes: list[Daemon], hours: range) -> None:
 
 
 def logged_as_such(node: Daemon) -> bool:
-    """Whether the log of a node has a batch of samples: a list of three that begins with the format 6."""
+    """Return True if a node's WAL has a batch of samples: a three-element list that starts with format number 6."""
     return any(b"\x93\x06\xcf" in path.read_bytes() for path in (node.root / "wal").rglob("*") if path.is_file())
 
 

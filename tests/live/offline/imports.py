@@ -1,4 +1,4 @@
-"""Runs `dsdb import` for the directories of nodes, and reads what a node holds."""
+"""Runs `dsdb import` on node directories, and reads the points that a node holds."""
 
 from __future__ import annotations
 

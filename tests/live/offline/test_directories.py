@@ -1,4 +1,4 @@
-"""`dsdb import` finds the parts of a node's directories, and reports everything that it cannot read."""
+"""`dsdb import` locates a node's data, WAL and metadata, and reports everything that it cannot read."""
 
 from __future__ import annotations
 

@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 
 DAY_NS = 86_400 * 10**9
 MEASUREMENTS = {"cpu": "cpu", "corrupt": "corrupt", "../ü x.tmp": r"../ü\ x.tmp", "l" * 200: "l" * 200}
-"""Names, and how line protocol writes them."""
+"""Measurement names and their escaped form in line protocol."""
 
 
 @pytest.fixture(scope="module")
@@ -84,7 +84,7 @@ def test_import_equals_the_killed_node(cluster: Cluster, target: Daemon, seed: i
     node.rows("DELETE FROM large WHERE time >= 10 AND time < 19990", db="d")
     _change_randomly(node, rng, 30)
     if not release:
-        # The WAL keeps the rows of a removed shard, followed by a record that voids them.
+        # The WAL retains the rows of a removed shard, followed by a record that invalidates them.
         node.rows("CREATE DATABASE gone")
         write(node, "m v=1 1", "gone")
         node.rows("DROP DATABASE gone NOW")
@@ -169,7 +169,7 @@ def test_older_copy_does_not_undo_later_changes(cluster: Cluster, monkeypatch: p
     aside = node.root / "data/.set-aside/20260101T000000Z/data"
     for database in ("d", "e"):
         shutil.copytree(node.root / "data" / database, aside / database)
-    # The node loses the shard of d, so that it lacks the third point without a tombstone.
+    # The node loses the shard of d, so the third point is missing although there is no tombstone.
     shutil.rmtree(node.root / "data/d")
     node.start()
     write(node, "m v=10 1")

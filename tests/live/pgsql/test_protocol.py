@@ -1,4 +1,4 @@
-"""What happens between a client of PostgreSQL and a node, message by message."""
+"""The PostgreSQL wire protocol between a client and a node, message by message."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ def running(node: Daemon) -> int:
 
 
 def test_the_begin_of_a_session(node: Daemon, wire: Wire) -> None:
-    wire.start(ENCRYPTION + 1)  # of GSSAPI
+    wire.start(ENCRYPTION + 1)  # GSSAPI encryption request
     wire.start(ENCRYPTION)
     assert wire.bytes(2) == b"NN"
     found = wire.begin(VERSION + 2, user="ann", database="d", TimeZone="Asia/Tokyo", **{"_pq_.option": "1"})
@@ -73,7 +73,7 @@ def test_prepared_statements_and_portals(wire: Wire) -> None:
         (b"S", b""),
     )
     assert letters(wire.until(b"Z")) == "1tT2DDsDDsDCZ"
-    # After an error everything is passed over until the client synchronizes.
+    # After an error, all messages are skipped until the client sends Sync.
     wire.send((b"P", b"\0SELECT missing\0\0\0"), (b"B", b"\0\0\0\0\0\0\0\0"), execute_two, execute_two, (b"H", b""))
     assert letters(wire.until(b"E")) == "12E"
     wire.send((b"P", b"\0SELECT 1\0\0\0"), (b"S", b""), (b"B", b"\0gone\0\0\0\0\0\0\0"), (b"S", b""))
@@ -182,7 +182,7 @@ def test_users_and_tls(tmp_path: Path) -> None:
     address = f"host={node.host} port={node.pgsql_port} dbname=d"
     try:
         node.start(wait=False)
-        # Before the node is a member it says so; with its first administrator it lets users in.
+        # The node rejects logins until it is a member and has its first administrator.
         wait_until(lambda: "create admin user first" in refusal(f"{address} user=ann password=x"), "the node answers")
         ask_over_tls(node, pem, "CREATE USER ann WITH PASSWORD 'her password' WITH ALL PRIVILEGES")
         users = "CREATE USER bob WITH PASSWORD 'b'; GRANT READ ON d TO bob"

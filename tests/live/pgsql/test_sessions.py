@@ -37,7 +37,7 @@ ZONE_SCRIPTS = [
     (["SELECT set_config('TimeZone', 'CET', false) WHERE false"], "UTC"),
     (["SET TimeZone = 'CET'", "SELECT set_config('TimeZone', NULL, false)"], "UTC"),
 ]
-"""Messages that a client sends, and the time zone that PostgreSQL 15 has afterwards."""
+"""Messages that a client sends, and the resulting time zone in PostgreSQL 15."""
 
 
 @pytest.fixture(scope="module")

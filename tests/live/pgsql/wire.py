@@ -1,4 +1,4 @@
-"""A client that sends single messages of PostgreSQL's protocol."""
+"""A client that sends individual PostgreSQL protocol messages."""
 
 from __future__ import annotations
 
@@ -19,26 +19,26 @@ class Wire:
         self.socket = socket.create_connection((daemon.host, daemon.pgsql_port), timeout=20)
 
     def start(self, code: int, content: bytes = b"") -> None:
-        """Send a message as the first one is: without a letter."""
+        """Send a startup-style message, which has no type byte."""
         self.socket.sendall(struct.pack(">II", len(content) + 8, code) + content)
 
     def begin(self, version: int = VERSION, **parameters: str) -> dict[bytes, bytes]:
-        """Begin a session; returns the last message of each kind before the first question may come."""
+        """Start a session, and return the last message of each type up to ReadyForQuery."""
         texts = [text.encode() + b"\0" for pair in parameters.items() for text in pair]
         self.start(version, b"".join(texts) + b"\0")
         return dict(self.until(b"Z"))
 
     def send(self, *messages: tuple[bytes, bytes]) -> None:
-        """Send messages: a letter and a content each."""
+        """Send messages, each given as a type byte and a payload."""
         self.socket.sendall(b"".join(letter + struct.pack(">I", len(text) + 4) + text for letter, text in messages))
 
     def ask(self, text: str) -> list[tuple[bytes, bytes]]:
-        """Send statements in the simple form; returns all messages of the answer."""
+        """Send statements with the simple query protocol, and return all messages of the response."""
         self.send((b"Q", text.encode() + b"\0"))
         return self.until(b"Z")
 
     def until(self, letter: bytes) -> list[tuple[bytes, bytes]]:
-        """The messages up to the next one with this letter. Raises ConnectionError when the node closes before."""
+        """Read messages up to and including the next one of this type. Raise ConnectionError on disconnect."""
         found = [self.message()]
         while found[-1][0] != letter:
             if not found[-1][0]:
@@ -47,12 +47,12 @@ class Wire:
         return found
 
     def message(self) -> tuple[bytes, bytes]:
-        """The next message; an empty letter when the node has closed the connection."""
+        """Read the next message; its type is empty if the node has closed the connection."""
         head = self.bytes(5)
         return head[:1], self.bytes(int.from_bytes(head[1:], "big") - 4) if head else b""
 
     def bytes(self, count: int) -> bytes:
-        """So many bytes; fewer at the end."""
+        """Read ``count`` bytes, or fewer if the connection closes."""
         found = b""
         while len(found) < count and (more := self.socket.recv(count - len(found))):
             found += more
@@ -66,10 +66,10 @@ class Wire:
 
 
 def letters(messages: list[tuple[bytes, bytes]]) -> str:
-    """The letters of some messages, in which ``DDD`` means three rows."""
+    """Return the type bytes of the messages as a string, in which ``DDD`` means three rows."""
     return b"".join(letter for letter, _ in messages).decode()
 
 
 def fields(error: bytes) -> dict[str, str]:
-    """The fields of an error or a notice, by their letters."""
+    """Return the fields of an error or notice by field code."""
     return {part[:1].decode(): part[1:].decode() for part in error.split(b"\0") if part}

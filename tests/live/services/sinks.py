@@ -1,4 +1,4 @@
-"""Destinations for subscriptions: servers that keep what they are sent."""
+"""Subscription destinations: servers that record what they receive."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 @dataclass
 class HttpSink:
-    """Takes POST /write. ``status`` is what it answers; it answers nothing before ``open`` is set."""
+    """Accepts POST /write and responds with ``status``. Responses are delayed while ``open`` is not set."""
 
     host: str = "127.0.0.1"
     status: int = 204
@@ -69,7 +69,7 @@ class HttpSink:
 
 
 class UdpSink:
-    """Takes datagrams."""
+    """Receives UDP datagrams."""
 
     def __init__(self, host: str = "127.0.0.1") -> None:
         self.sock = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
@@ -80,7 +80,7 @@ class UdpSink:
 
     @property
     def lines(self) -> list[str]:
-        """Lines of all datagrams that have come so far."""
+        """The lines of all datagrams received so far."""
         while True:
             try:
                 self.datagrams.append(self.sock.recv(65_536))

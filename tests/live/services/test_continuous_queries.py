@@ -1,4 +1,4 @@
-"""Continuous queries of real daemons: every interval is written, also across a restart and the end of a leader."""
+"""Continuous queries in real daemons: every interval is written, even across a restart or a leader failure."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ def rows(daemon: Daemon, select: str) -> list[list[object]]:
 
 
 def runs(daemons: list[Daemon], name: str) -> list[tuple[str, str]]:
-    """Start and end of every run that any of the daemons logged."""
+    """Return the start and end of every run that any of the daemons logged."""
     found = []
     for daemon in daemons:
         for line in daemon.log.splitlines():
@@ -63,7 +63,7 @@ def test_a_query_writes_its_target_and_figures_about_itself(daemon: Daemon) -> N
     create(daemon, "one", "mean(v), count(v)", "a_1s", "time(1s), host", when=OFTEN, source="a")
     start_ns = now_ns // SECOND_NS * SECOND_NS
     wait_until(lambda: len(rows(daemon, "SELECT * FROM a_1s")) >= 2, "both groups")
-    # A point at the end of a second may be one of two windows.
+    # Points written at the end of a second may fall into either of two windows.
     found = {(row[2], row[1], row[3]) for row in rows(daemon, "SELECT count, host, mean FROM a_1s")}
     assert ("y", 1, 5) in found
     assert {row[0] for row in rows(daemon, "SELECT mean FROM a_1s")} <= {start_ns, start_ns + SECOND_NS}
@@ -192,7 +192,7 @@ def test_three_nodes_forward_once_run_each_interval_once_and_go_on_without_their
     wait_until(lambda: len(runs(nodes, "q")) >= count + 2, "the next leader goes on", 40.0)
     new_leader = cluster.leader()
     found = runs(nodes, "q")
-    # The run that the end of the leader broke off may have been begun by both; no other one.
+    # Only the run that was interrupted by the leader's failure may have been started by both leaders.
     assert len(found) - len(set(found)) <= 1
     bounds = sorted(set(found))
     assert all(before[1] == after[0] for before, after in pairwise(bounds)), bounds

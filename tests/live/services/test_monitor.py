@@ -1,4 +1,4 @@
-"""Nodes store figures about themselves in ``_internal``, also while others are down."""
+"""Nodes store their statistics in ``_internal``, even while other nodes are down."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ AS_INFLUXDB = {"cq", "database", "httpd", "queryExecutor", "runtime", "shard", "
 
 
 def last(daemon: Daemon, field: str, measurement: str, *tags: str) -> dict[tuple[str, ...], Any]:
-    """The newest value of each series, by the values of some tags; empty before the first."""
+    """Return the newest value of each series, keyed by the given tags; empty if nothing is stored yet."""
     by = ", ".join(f'"{tag}"' for tag in tags)
     (result,) = daemon.query(f'SELECT last("{field}") FROM "{measurement}" GROUP BY {by}', db="_internal")["results"]
     return {tuple(one["tags"].values()): one["values"][0][1] for one in result.get("series", ())}
@@ -43,7 +43,7 @@ def test_figures_of_all_nodes_are_kept_while_one_is_down(cluster: Cluster) -> No
     addresses = {(node.address,) for node in nodes}
     for node in nodes:
         wait_until(lambda: last(node, "metadataIndex", "cluster", "nodeID").keys() == addresses, "every node stores")  # noqa: B023
-    # A node that gets its copy only after its return misses nothing.
+    # A node that became an owner only after its restart would have nothing to repair.
     wait_until(lambda: len(one.rows("SHOW SHARDS")[0][-1].split(",")) == 3, "every node has a copy of the figures", 60)
     three.kill()
     wait_until(lambda: last(one, "up", "peer", "nodeID", "peer")[one.address, three.address] == 0, "one sees it down")

@@ -1,4 +1,4 @@
-"""Expired shard groups vanish and the next ones appear, in real daemons."""
+"""Expired shard groups are deleted and upcoming shard groups are precreated, in real daemons."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ pytestmark = pytest.mark.slow
 HOUR_NS = 3600 * 10**9
 SETTINGS = {
     "retention": ['check-interval = "1s"'],
-    # Longer than any shard group of an hour has left, so that its successor is always due.
+    # At least the remaining time of any one-hour shard group, so its successor is always due.
     "shard-precreation": ['check-interval = "1s"', 'advance-period = "1h"'],
 }
 
@@ -74,7 +74,7 @@ def test_disabled_services_leave_everything(tmp_path: Path) -> None:
             daemon.query("CREATE DATABASE d WITH DURATION INF REPLICATION 1 SHARD DURATION 1h NAME p")
             assert daemon.write(f"m v=1 {old_ns}\nm v=2", db="d").status == 204
             daemon.query("ALTER RETENTION POLICY p ON d DURATION 1h SHARD DURATION 1h")
-        # The daemon beside it has done both by now, with the same intervals.
+        # Wait until the daemon with enabled services, which uses the same intervals, has run both of them.
         wait_until(lambda: len(on.rows("SELECT v FROM m", db="d")) == 1, "the old point goes where it is on")
         wait_until(lambda: stats(on, "shardPrecreation")["groupsCreated"] >= 1, "a successor where it is on")
         assert len(still.rows("SELECT v FROM m", db="d")) == 2
@@ -95,7 +95,7 @@ def test_the_next_group_is_there_before_its_first_point(cluster: Cluster) -> Non
     assert used[0][4] == used[1][3], "it begins where the newest ends"
     checks = stats(node, "shardPrecreation")["checks"]
     wait_until(lambda: stats(node, "shardPrecreation")["checks"] >= checks + 2, "two more looks")
-    # An hour may end while the test runs; then one more is due.
+    # If the hour ends during the test, one more group is due.
     assert len(groups(node, "used")) <= 3
     assert len(groups(node, "loaded")) == 1
     assert "shard group created ahead of time" in node.log

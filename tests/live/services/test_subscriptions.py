@@ -1,4 +1,4 @@
-"""Subscriptions of a real daemon: every accepted point reaches its destinations, and no write waits for them."""
+"""Subscriptions in a real daemon: every accepted point reaches its destinations without delaying writes."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ def daemon(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Daemon]:
 
 @pytest.fixture
 def database(daemon: Daemon, request: pytest.FixtureRequest) -> Iterator[str]:
-    """A database of its own for each test, dropped with its subscriptions."""
+    """A separate database for each test, dropped afterwards with its subscriptions."""
     name = request.node.name
     daemon.query(f'CREATE DATABASE "{name}"')
     yield name
@@ -44,7 +44,7 @@ def write(daemon: Daemon, database: str, *lines: str, **params: str) -> None:
 
 
 def stats(daemon: Daemon, url: str = "") -> dict[str, Any]:
-    """The counters of a destination, or of all together."""
+    """Return the counters of one destination, or the totals if ``url`` is empty."""
     (result,) = daemon.query("SHOW STATS FOR 'subscriber'")["results"]
     for series in result["series"]:
         if series.get("tags", {}).get("destination", "") == url:
@@ -109,7 +109,7 @@ def test_a_destination_that_hangs_delays_no_write_and_loses_the_oldest(daemon: D
         subscribe(daemon, database, f"ALL '{sink.url}'")
         for row in range(10):
             write(daemon, database, f"m v={row} {row}")
-        # One request is under way, three writes wait, those between are gone.
+        # One request is in flight, the last three writes are queued, and the writes in between are dropped.
         wait_until(lambda: stats(daemon)["writesDropped"] - before["writesDropped"] >= 6, "the oldest are dropped")
         sink.open.set()
         wait_until(lambda: len(sink.lines) == 4, "what is left comes")

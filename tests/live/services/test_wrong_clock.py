@@ -1,4 +1,4 @@
-"""A node that leads has a wrong clock: nothing expires by it where there are others, and nothing is lost where not."""
+"""A leader's wrong clock expires no data in a cluster, and loses no data permanently on a single node."""
 
 from __future__ import annotations
 

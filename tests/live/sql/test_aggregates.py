@@ -1,4 +1,4 @@
-"""Aggregates give the same numbers in SQL and in InfluxQL, at nodes that have the points and at one that has none."""
+"""SQL and InfluxQL aggregates return the same results, whether or not the queried node owns the data."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ FUNCTIONS = (
         "last": "arg_max({f}, time)",
     },
 )
-"""By their names in InfluxQL; the owners of the points compute those of the first group for both languages."""
+"""SQL equivalents by InfluxQL function name. The first group is pushed down to the owners in both languages."""
 CONDITIONS = (
     "time >= '2020-01-01T05:00:00Z' AND time < '2020-01-11T00:00:00Z'",
     "time > '2020-01-02T03:04:05Z' AND time < '2020-01-03T00:00:00Z' AND host = 'h1'",
@@ -40,7 +40,7 @@ GROUPS: dict[str, tuple[str, ...]] = {"": (), "host": ("host",), "time(1h)": ("t
 
 @pytest.fixture(scope="module")
 def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Daemon, Daemon]]:
-    """A node that owns points of half of the shard groups, and one that owns none."""
+    """A node that owns shards in half of the shard groups, and a node that owns no shards."""
     cluster = Cluster(tmp_path_factory.mktemp("sql"))
     try:
         first, _, third = cluster.grow(3)
@@ -120,7 +120,7 @@ def test_an_owner_of_the_previous_release_makes_the_statement_read_rows(cluster:
     new = cluster.add(join=[old.meta_address]).start()
     cluster.wait_servers(2)
     new.query("CREATE DATABASE db WITH REPLICATION 1")
-    hosts = [f"h{number}" for number in range(8)]  # some are in the shard of each node
+    hosts = [f"h{number}" for number in range(8)]  # enough hosts that each node's shard gets some
     lines = [f"cpu,host={host} other=1 1\ncpu,host={host}x v=2 1\ncpu,host={host}x other=1 2" for host in hosts]
     assert new.write("\n".join(lines), db="db").status == 204
     text = "SELECT host, count(*) AS rows, max(v) AS v FROM cpu GROUP BY host ORDER BY host"

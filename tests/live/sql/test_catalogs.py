@@ -1,4 +1,4 @@
-"""A daemon answers what clients ask of PostgreSQL's catalogs."""
+"""A daemon serves the PostgreSQL catalog queries that clients send."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Asker]:
 def test_answers_are_those_of_postgresql(server: Asker) -> None:
     for path in sorted(QUESTIONS.glob("*.txt")):
         for question in read_questions(path):
-            # The tables of the cluster are there, too, and bytes are written in base 64.
+            # The daemon also lists the cluster's system tables, and encodes bytes in base64.
             rows = [row.replace("Yg==", "b") for row in server.answer(question)]
             answer = [row for row in rows if "system" not in row.split(" | ")]
             assert question.difference or sorted(answer) == sorted(question.answer), (path.name, question.title)

@@ -1,6 +1,6 @@
-"""Observes and disturbs the SQL worker processes of a daemon.
+"""Observes the SQL worker processes of a daemon and injects faults into them.
 
-    python -m tests.live.sql.workers [--count 100]
+Run it with ``python -m tests.live.sql.workers [--count 100]``.
 
 Crashes, kills and memory overruns alternate while other threads write and run InfluxQL queries. The program reports
 failed requests, the daemon's memory, and the time from a cancellation to the result of the next statement.
@@ -22,13 +22,13 @@ from dsdbd.system.memory import private_memory_bytes
 from tests.live.daemons import Daemon, request, wait_until
 
 UNINTERRUPTIBLE = "SELECT levenshtein(repeat('a', 1000000), repeat('b', 1000000))"
-"""It computes for many minutes in one function call, during which DuckDB does not check for interrupts."""
+"""A statement that spends many minutes in one function call, during which DuckDB does not check for interrupts."""
 OVERRUNS = (
     "SELECT len(range(40000000))",
     "SELECT len(range(2000000000))",
     "SELECT repeat('x', 200000 + range % 2) FROM range(100000)",
 )
-"""DuckDB does not count their memory."""
+"""Statements whose memory use DuckDB does not track."""
 ONE_SLOT = {"sql": ["max-memory = 67108864", "max-concurrent-queries = 1", "max-temp-size = 16777216"]}
 
 

@@ -5,6 +5,6 @@ import pyarrow.compute as pc
 
 
 def twice(number: float) -> float:
-    """Gets and returns columns, whatever the annotations say to Python."""
+    """Double a column. The argument and result are Arrow columns, despite the scalar annotations."""
     assert isinstance(number, pa.ChunkedArray)
     return pc.multiply(number, 2)

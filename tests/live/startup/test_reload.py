@@ -1,4 +1,4 @@
-"""A running daemon reads its configuration again at SIGHUP: each setting that it takes over has its effect at once."""
+"""A running daemon reloads its configuration on SIGHUP, and each reloadable setting takes effect immediately."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ BIG = "SELECT v, s FROM big"
 
 
 def reload(daemon: Daemon, *settings: tuple[str, str], said: str = "configuration reloaded") -> str:
-    """Have the daemon read these settings, and no others; returns what it logs about it."""
+    """Reload the daemon with exactly these settings, and return the resulting log output."""
     daemon.settings = {}
     for section, line in settings:
         daemon.settings.setdefault(section, []).append(line)
@@ -119,7 +119,7 @@ EFFECTS: dict[tuple[str, str], Callable[[Daemon], bool]] = {
     ("http", "max-row-limit = 1"): lambda daemon: len(daemon.rows("SELECT v FROM m", db="d")) == 1,
     ("http", "max-body-size = 20"): limits_bodies,
     ("http", "max-connection-limit = 1"): limits_connections,
-    # Before the users, whom the cluster goes on asking for a moment after the setting is off.
+    # This must precede USERS, because authentication remains required briefly after it is disabled.
     ("sql", f'functions-file = "{FUNCTIONS}"'): knows_functions,
     USERS: asks_users,
     ("http", 'realm = "cellar"'): names_realm,
@@ -141,7 +141,7 @@ def test_each_setting_that_is_taken_over_has_its_effect(cluster: Cluster) -> Non
     assert daemon.write("m,t=a v=1 1\nm,t=b v=1 2", db="d").status == 204
     text = "x" * 60
     assert daemon.write("\n".join(f'big v={at},s="{text}" {at}' for at in range(50_000)), db="d").status == 204
-    # A mistake changes nothing, and what needs a restart is named.
+    # An invalid configuration changes nothing, and settings that need a restart are logged.
     said = reload(daemon, ("http", "max-row-limit = nothing"), said="configuration not reloaded")
     assert "max-row-limit" in said
     said = reload(daemon, ("http", "log-enabled = false"), said="changed settings need a restart")

@@ -1,6 +1,6 @@
-"""DuckDB and Polars read the files of a running daemon while it writes and merges, and get the same rows as its API.
+"""DuckDB and Polars read a running daemon's files during writes and compactions, and get the same rows as its API.
 
-The statements are those of docs/format/segment.md.
+The statements come from docs/format/segment.md.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from tests.live.daemons import Daemon, wait_until
 pytestmark = pytest.mark.slow
 
 START_NS = 1_577_836_800_000_000_000
-"""2020-01-01: the range that is closed before it is read; a second shard begins a week later."""
+"""2020-01-01, the start of the range that is fully written before it is read; a second shard starts a week later."""
 STEP_NS = 3_600_000_000_000
 STEPS = 24 * 10
 STOP_NS = START_NS + STEPS * STEP_NS
@@ -26,9 +26,9 @@ COLUMNS = ("idle_1", "Idle_2", "hits", "note", "up")
 
 
 def closed_lines() -> list[list[str]]:
-    """Bodies that fill the closed range: absent tags and fields, rows in any order, values written again.
+    """Return request bodies that fill the closed range, with missing tags and fields, unordered rows and overwrites.
 
-    Of one host there are points a nanosecond apart, with a field whose key differs from another's in case only.
+    One host has points a nanosecond apart, and a field whose key differs from another field's only in case.
     """
     first, second, third = [], [], []
     for step in range(STEPS):
@@ -54,7 +54,7 @@ def daemon(tmp_path: Path) -> Iterator[Daemon]:
 
 
 def answer(daemon: Daemon) -> list[tuple]:
-    """The closed range as the API gives it: host, region, time and fields, sorted."""
+    """Return the closed range as the API returns it: sorted rows of host, region, timestamp and fields."""
     statement = f"SELECT {', '.join(FIELDS)}, host, region FROM cpu WHERE time >= {START_NS} AND time < {STOP_NS}"
     rows = daemon.rows(statement, db="d", epoch="ns")
     return sorted(((host or "", region or "", time_ns, *values) for time_ns, *values, host, region in rows), key=repr)
@@ -97,7 +97,7 @@ def with_polars(pattern: str) -> list[tuple]:
 
 
 def while_listed(read: Callable[[str], list[tuple]], pattern: str) -> list[tuple]:
-    """Read; once more when a file that was listed had been merged away before it was opened."""
+    """Read the files, retrying if a listed file is removed by compaction before it is opened."""
     for _ in range(20):
         try:
             return read(pattern)
@@ -124,7 +124,7 @@ def test_files_of_a_running_daemon_are_what_the_api_answers(
     problems: list[Any] = []
 
     def write_on() -> None:
-        """Write new points after the closed time range, so that segments are added and merged during reads."""
+        """Write new points after the closed time range, so that segments are added and compacted during reads."""
         step = 0
         while not ended.is_set():
             lines = [f"cpu,host=h{n % 9} idle={step},extra={n}i {STOP_NS + step * 50 + n}" for n in range(50)]

@@ -144,7 +144,7 @@ def back_up_and_restore(host: Host) -> None:
 
 
 def recover(survivor: Host, lost: Iterable[Host]) -> None:
-    """Destroy a majority of the voters, and continue with one that is left."""
+    """Destroy a majority of the voters, and recover on a surviving node."""
     for host in lost:
         host.destroy()
     refused = survivor.attempt("dsdb -execute 'CREATE DATABASE without_majority'")

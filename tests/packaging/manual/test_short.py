@@ -1,4 +1,4 @@
-"""The main procedures of the manual on the Debian package, with the init script. ``full.py`` has the others."""
+"""The manual's main procedures on the Debian package, with the init script. ``full.py`` tests the rest."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Numbers of copies that follow the cluster, and lost copies that come back by themselves, in real daemons."""
+"""Replication factors follow the cluster size, and lost replicas are restored automatically, in real daemons."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ def test_copies_follow_the_nodes_and_lost_ones_come_back(cluster: Cluster) -> No
     assert copies(first, "one") == {"autogen": 1}
     wait_until(lambda: all(len(nodes) == 3 for nodes in owners(first)), "three copies there", WAIT_S)
 
-    # Two copies on three of four nodes; then one of those is lost for longer than the grace.
+    # Create a database with two replicas on four nodes, then lose one node for longer than the grace period.
     cluster.add(join=[first.meta_address], settings=SETTINGS).start()
     cluster.wait_servers(4)
     first.query("CREATE DATABASE two WITH REPLICATION 2")
@@ -65,7 +65,7 @@ def test_copies_follow_the_nodes_and_lost_ones_come_back(cluster: Cluster) -> No
     shards = sum(row[1] == "d" for row in first.rows("SHOW SHARDS"))
 
     def directories() -> int:
-        # Path.glob fails where a directory is removed meanwhile.
+        # Path.glob fails if a directory is removed concurrently.
         found = [glob.glob("data/d/autogen/[0-9]*", root_dir=node.root) for node in cluster.running()]  # noqa: PTH207
         return sum(map(len, found))
 

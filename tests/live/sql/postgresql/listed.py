@@ -1,6 +1,6 @@
 """Checks the statements in ``statements/*.txt``.
 
-Each line is a statement that must give PostgreSQL's result. After ``? `` it may be rejected with SQLSTATE 0A000
+Each line is a statement that must return PostgreSQL's result. After ``? `` it may be rejected with SQLSTATE 0A000
 instead. After ``! `` it fails in PostgreSQL and must also fail in DSDB. ``# zone NAME`` sets the time zone.
 """
 

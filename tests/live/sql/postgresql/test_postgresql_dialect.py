@@ -47,7 +47,7 @@ def test_random_statements(servers: Servers) -> None:
 
 
 def test_declared_and_inferred_parameter_types(servers: Servers) -> None:
-    """psycopg declares the types of numbers and times, and leaves those of strings and NULL to the server."""
+    """psycopg declares the types of numbers and timestamps, and lets the server infer strings and NULL."""
     for statement, *values in (
         ("SELECT n / $1, n / $2, n / $3, n / $4 FROM cpu", 2, 2.0, Decimal("2.0"), "2"),
         ("SELECT $1, $2, $3::int / 2, $4 || 'x', $5::numeric", Decimal("0.50"), "a", "7", None, 0.9),
