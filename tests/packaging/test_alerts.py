@@ -33,7 +33,7 @@ def test_each_alert_fires_when_it_should() -> None:
     assert {name for name in NAMES if f'alertname="{name}"' not in expected} == set()
 
 
-def test_each_alert_says_how_urgent_it_is_and_what_to_do() -> None:
+def test_each_alert_has_severity_description_and_runbook() -> None:
     rules = ALERTS.split("- alert: ")[1:]
     for rule in rules:
         assert re.search(r"^        for: \d+[mh]$", rule, re.MULTILINE), rule
@@ -46,14 +46,14 @@ def test_each_alert_says_how_urgent_it_is_and_what_to_do() -> None:
         assert not anchor or anchor in anchors(text), runbook
 
 
-def test_failed_writes_count_in_every_format() -> None:
+def test_write_alerts_cover_every_write_route() -> None:
     patterns = set(re.findall(r'route=~"([^"]+)"', ALERTS))
     assert patterns
     assert [(route, one) for one in patterns for route in WRITE_PATHS if not re.fullmatch(one, route)] == []
     assert [route for route in ("/query", "/ready", "/metrics") for one in patterns if re.fullmatch(one, route)] == []
 
 
-def test_the_page_for_operators_has_each_alert() -> None:
+def test_monitoring_guide_lists_each_alert() -> None:
     page = (REPOSITORY / "docs" / "guides" / "monitor.md").read_text(encoding="utf-8")
     rows = [line.split("|") for line in part(page, "Prometheus").splitlines() if line.startswith("| `")]
     severities = dict(re.findall(r"- alert: (\w+)$.*?severity: (\w+)$", ALERTS, re.MULTILINE | re.DOTALL))

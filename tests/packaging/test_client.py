@@ -90,12 +90,12 @@ for data in gap, gap.set_index("time").rename_axis(None), gap.to_dict("records")
 """
 
 
-def test_the_client_has_the_version_of_the_daemon() -> None:
+def test_client_version_matches_daemon() -> None:
     assert dsdb.__version__ == VERSION
 
 
 @pytest.mark.slow
-def test_the_client_installs_alone(tmp_path: Path) -> None:
+def test_client_installs_standalone(tmp_path: Path) -> None:
     # Build from a copy, because the build leaves files in the source directory.
     shutil.copytree(REPOSITORY / "client", tmp_path / "client", ignore=shutil.ignore_patterns("__pycache__"))
     installed, plain = tmp_path / "installed", tmp_path / "plain"

@@ -120,7 +120,7 @@ def series_of(node: Daemon, query: str, database: str) -> list[dict[str, Any]]:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("path", DASHBOARDS, ids=lambda path: path.stem)
-def test_every_query_finds_something(node: Daemon, path: Any) -> None:
+def test_every_query_returns_data(node: Daemon, path: Any) -> None:
     dashboard = grafana.load(path)
     database = DATABASES.get(path.stem, "")  # the data source's database; other databases are specified in the queries
     values = grafana.variables(dashboard, lambda query: series_of(node, query, database))
@@ -139,7 +139,7 @@ def test_every_query_finds_something(node: Daemon, path: Any) -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("name", ["cluster", "node"])
-def test_no_panel_shows_a_value_for_a_time_without_metrics(node: Daemon, name: str) -> None:
+def test_panels_show_no_value_for_period_without_metrics(node: Daemon, name: str) -> None:
     """A range that ends in the future looks like an outage that has lasted since the last stored metrics."""
     dashboard = grafana.load(REPOSITORY / "packaging" / "grafana" / f"{name}.json")
     values = grafana.variables(dashboard, lambda query: series_of(node, query, ""))
@@ -168,7 +168,7 @@ def test_current_values_cover_three_store_intervals(name: str) -> None:
 
 
 @pytest.mark.parametrize("path", DASHBOARDS, ids=lambda path: path.stem)
-def test_panels_are_whole(path: Any) -> None:
+def test_panels_are_complete_and_do_not_overlap(path: Any) -> None:
     dashboard = grafana.load(path)
     panels = dashboard["panels"]
     assert len({panel["id"] for panel in panels}) == len(panels)

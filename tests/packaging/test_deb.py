@@ -51,7 +51,7 @@ def test_every_file_belongs_to_root_and_is_writable_only_by_root(members: dict[s
     assert len({member.mtime for member in members.values()}) == 1
 
 
-def test_the_package_holds_only_files_that_run(members: dict[str, tarfile.TarInfo]) -> None:
+def test_package_contains_only_runtime_files(members: dict[str, tarfile.TarInfo]) -> None:
     library = [name.removeprefix("/usr/lib/dsdb/") for name in members if name.startswith("/usr/lib/dsdb/")]
     unwanted = re.compile(r"(^|/)tests/|/RECORD$|direct_url\.json$|\.pyx$|\.pxd$|\.h$|arrow_flight")
     assert [name for name in library if unwanted.search(name)] == []
@@ -66,7 +66,7 @@ def test_the_package_holds_only_files_that_run(members: dict[str, tarfile.TarInf
     assert "/usr/share/dsdb/grafana/cluster.json" in members
 
 
-def test_no_file_names_the_machine_that_built_it(built_deb: Path, tmp_path: Path) -> None:
+def test_no_file_contains_build_path(built_deb: Path, tmp_path: Path) -> None:
     run("dpkg-deb", "--extract", built_deb, tmp_path)
     found = run("grep", "-rlF", str(REPOSITORY), tmp_path, check=False)
     assert (found.returncode, found.stdout) == (1, "")
@@ -108,7 +108,7 @@ def test_commands_ignore_the_environment(installed: Host) -> None:
     assert installed.run("service dsdb version") == printed
 
 
-def test_plain_dsdbd_is_the_service_for_root_and_a_separate_node_for_other_users(installed: Host) -> None:
+def test_plain_dsdbd_uses_service_files_only_for_root(installed: Host) -> None:
     start = "dsdbd 2>/tmp/log-$UID & until curl -sf localhost:8088/ready; do kill -0 $!; sleep 0.1; done; kill $!; wait"
     installed.run(f"export HOME=/tmp/home; {start}; test -e ~/.dsdb/meta/node.json", user="nobody")
     installed.run(f"{start}; test ! -e ~/.dsdb; test -e /var/lib/dsdb/meta/node.json")

@@ -139,7 +139,7 @@ def test_try_restart_leaves_a_stopped_service_stopped(node: Node) -> None:
     assert node.pid != first
 
 
-def test_an_invalid_configuration_stops_no_daemon(node: Node) -> None:
+def test_invalid_configuration_does_not_stop_running_daemon(node: Node) -> None:
     node("start")
     first = node.pid
     (node.tree / "dsdb.conf").write_text("line 3 has a problem")
@@ -184,7 +184,7 @@ def test_settings_saved_on_windows_are_read(node: Node) -> None:
     assert (facts["argv"][-2:], facts["setting"]) == (["-join", "dsdb1:8091"], "seen")
 
 
-def test_a_lower_limit_of_open_files_is_reported_and_used(node: Node) -> None:
+def test_lower_open_file_limit_is_reported_and_used(node: Node) -> None:
     node.write_defaults(NOFILE="99999999999")
     result = node("start")
     hard = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
@@ -211,7 +211,7 @@ def test_a_stale_pid_file_never_stops_a_foreign_process(node: Node) -> None:
 
 
 @pytest.mark.parametrize("content", ["", "not a number\n", "-1\n", "99999999999\n"])
-def test_a_damaged_pid_file_is_replaced(node: Node, content: str) -> None:
+def test_corrupt_pid_file_is_replaced(node: Node, content: str) -> None:
     node.pid_file.parent.mkdir()
     node.pid_file.write_text(content)
     assert node("status").returncode == 1
@@ -231,7 +231,7 @@ def test_status_is_dead_after_a_kill_and_start_recovers(node: Node) -> None:
     assert node("status").returncode == 0
 
 
-def test_a_daemon_that_dies_is_reported_with_the_end_of_its_output(node: Node) -> None:
+def test_startup_failure_is_reported_with_log_tail(node: Node) -> None:
     node.write_defaults(DSDB_OPTS="-say earlier")
     node("start")
     node("stop")
@@ -246,7 +246,7 @@ def test_a_daemon_that_dies_is_reported_with_the_end_of_its_output(node: Node) -
     assert node("status").returncode == 3
 
 
-def test_a_starting_daemon_that_does_not_answer_is_not_killed(node: Node) -> None:
+def test_slow_starting_daemon_is_not_killed(node: Node) -> None:
     node.write_defaults(DSDB_OPTS="-mode silent", START_TIMEOUT="1")
     result = node("start")
     assert result.returncode == 0
@@ -265,7 +265,7 @@ def test_a_daemon_that_ignores_sigterm_is_killed(node: Node) -> None:
     assert not node.pid_file.exists()
 
 
-def test_stop_waits_for_the_end_of_the_process(node: Node) -> None:
+def test_stop_waits_for_process_exit(node: Node) -> None:
     node.write_defaults(DSDB_OPTS="-mode lingers")
     node("start")
     pid = node.pid
@@ -273,7 +273,7 @@ def test_stop_waits_for_the_end_of_the_process(node: Node) -> None:
     assert not is_alive(pid)
 
 
-def test_two_nodes_live_side_by_side(make_node: Callable[[str], Node]) -> None:
+def test_two_instances_run_side_by_side(make_node: Callable[[str], Node]) -> None:
     one, two = make_node("dsdb"), make_node("dsdb-two")
     assert one("start").returncode == two("start").returncode == 0
     assert one.pid != two.pid
@@ -282,7 +282,7 @@ def test_two_nodes_live_side_by_side(make_node: Callable[[str], Node]) -> None:
     assert two("status").returncode == 0
 
 
-def test_a_link_in_a_runlevel_directory_controls_the_same_service(node: Node) -> None:
+def test_runlevel_link_controls_same_service(node: Node) -> None:
     node("start")
     runlevel = node.tree / "etc" / "rc0.d"
     runlevel.mkdir()

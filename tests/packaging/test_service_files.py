@@ -71,7 +71,7 @@ def test_systemd_does_not_restart_after_permanent_errors() -> None:
     assert {int(word) for word in line[1].split()} == final
 
 
-def test_systemd_has_no_limit_of_starts() -> None:
+def test_systemd_has_no_start_rate_limit() -> None:
     assert re.search(r"^StartLimitIntervalSec=0$", UNIT.read_text(), re.MULTILINE)
     assert "RequiresMountsFor" not in re.sub(r"^#.*$", "", UNIT.read_text(), flags=re.MULTILINE)
 
@@ -82,7 +82,7 @@ def test_data_directories_may_be_links() -> None:
     assert keys == [("ReadWritePaths", "-/var/lib/dsdb")]
 
 
-def test_service_managers_wait_longer_than_a_stop_takes() -> None:
+def test_service_stop_timeouts_exceed_shutdown_time() -> None:
     from dsdbd import node
 
     unit = re.search(r"^TimeoutStopSec=(\d+)$", UNIT.read_text(), re.MULTILINE)
@@ -121,7 +121,7 @@ def test_logrotate_accepts_its_file(tmp_path: Path) -> None:
         ]
 
 
-def test_the_size_of_the_log_is_checked_often() -> None:
+def test_log_size_is_checked_every_ten_minutes() -> None:
     timer = (PACKAGING / "systemd" / "dsdb-logrotate.timer").read_text()
     assert re.search(r"^OnCalendar=\*:\d/10$", timer, re.MULTILINE)
     assert re.search(r"^\*/10 \* \* \* \* root ", (PACKAGING / "cron.d" / "dsdb").read_text(), re.MULTILINE)
@@ -133,7 +133,7 @@ def test_the_size_of_the_log_is_checked_often() -> None:
 @needs["systemd-sysusers"]
 @needs["systemd-tmpfiles"]
 @pytest.mark.skipif(os.getuid() != 0, reason="needs root to make accounts in a tree")
-def test_account_and_directories_are_made(tmp_path: Path) -> None:
+def test_account_and_directories_are_created(tmp_path: Path) -> None:
     (tmp_path / "etc").mkdir()
     sysusers = run("systemd-sysusers", f"--root={tmp_path}", PACKAGING / "sysusers.d" / "dsdb.conf")
     assert sysusers.returncode == 0, sysusers.stderr

@@ -46,7 +46,7 @@ def service_commands(machine: Host) -> list[str]:
     return [line for line in lines if {"start", "stop", "restart", "try-restart"} & set(line.split())]
 
 
-def test_an_upgrade_restarts_once_and_never_against_the_policy(machine: Host) -> None:
+def test_upgrade_restarts_once_and_respects_policy_rc_d(machine: Host) -> None:
     machine.run(INSTALL)
     assert service_commands(machine) == []
     machine.run(INSTALL)
@@ -73,13 +73,13 @@ def test_only_a_purge_disables_the_service_at_boot(machine: Host) -> None:
     assert "disabled" in machine.run(is_enabled)
 
 
-def test_an_existing_configuration_stays_without_a_question(machine: Host) -> None:
+def test_existing_configuration_is_kept_without_prompt(machine: Host) -> None:
     machine.run("mkdir -p /etc/dsdb; echo '# mine' >/etc/dsdb/dsdb.conf")
     machine.run(f"{INSTALL} </dev/null")
     assert machine.run("cat /etc/dsdb/dsdb.conf") == "# mine\n"
 
 
-def test_an_upgrade_hides_the_configuration_unless_that_locks_the_service_out(machine: Host) -> None:
+def test_upgrade_restricts_config_permissions_unless_service_needs_them(machine: Host) -> None:
     files = "/etc/dsdb/dsdb.conf /etc/default/dsdb"
     as_released, modes = f"chown root:root {files}; chmod 0644 {files}", f"stat -c '%a %G' {files}"
     configure = "/var/lib/dpkg/info/dsdb.postinst configure 0.1.0"
@@ -97,7 +97,7 @@ def test_installation_succeeds_while_a_linked_disk_is_unmounted(machine: Host) -
     assert machine.run("readlink /var/lib/dsdb") == "/srv/not-mounted\n"
 
 
-def test_a_new_installation_answers_its_own_machine_until_an_address_says_otherwise(machine: Host) -> None:
+def test_new_installation_serves_only_localhost_until_configured(machine: Host) -> None:
     machine.run("dpkg --purge dsdb; rm -rf /var/lib/dsdb")
     machine.run(INSTALL)
     query = "curl -so /dev/null -w '%{http_code} ' --data-urlencode 'q=SHOW DATABASES' http://HOST/query || true\n"

@@ -114,7 +114,7 @@ def test_samples_during_and_after_an_upgrade(cluster: Cluster, tmp_path: Path) -
 
 
 @pytest.mark.parametrize("handoff", [True, False])
-def test_an_owner_that_was_down_gets_samples(cluster: Cluster, handoff: bool) -> None:
+def test_owner_receives_samples_missed_while_down(cluster: Cluster, handoff: bool) -> None:
     port = free_port()
     repaired = {} if handoff else {"hinted-handoff": ["enabled = false"], "anti-entropy": ['check-interval = "500ms"']}
     first = cluster.add(settings=settings(port) | repaired).start()
@@ -135,7 +135,7 @@ def test_an_owner_that_was_down_gets_samples(cluster: Cluster, handoff: bool) ->
     wait_stored(nodes[2:], range(4))
 
 
-def test_what_leaves_a_database_has_its_samples(cluster: Cluster, tmp_path: Path) -> None:
+def test_subscriptions_select_into_and_backups_include_samples(cluster: Cluster, tmp_path: Path) -> None:
     port = free_port()
     node = cluster.add(settings=settings(port)).start()
     node.query("CREATE DATABASE d; CREATE DATABASE copy")

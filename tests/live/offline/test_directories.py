@@ -76,7 +76,7 @@ def test_finds_the_wal_of_a_renamed_or_linked_directory(root: Path, tmp_path: Pa
     assert _rows(run_import(None, tmp_path / "disk")) == FLUSHED + IN_WAL
 
 
-def test_missing_wal_is_an_error_until_it_is_confirmed(root: Path, tmp_path: Path) -> None:
+def test_missing_wal_is_an_error_unless_confirmed(root: Path, tmp_path: Path) -> None:
     shard = shutil.copytree(root / SHARD, tmp_path / "a/b/c/copied shard")
     output = run_import(None, shard, code=1)
     assert "was not found" in output and _rows(output) == FLUSHED
@@ -124,7 +124,7 @@ def test_quarantined_segment_is_reported(root: Path) -> None:
     assert f"error: {moved}" in run_import(None, root, code=1)
 
 
-def test_shard_without_its_description_is_named_by_its_path(root: Path) -> None:
+def test_shard_without_description_is_identified_by_path(root: Path) -> None:
     (root / SHARD / "shard.json").unlink()
     assert _rows(run_import(None, root)) == FLUSHED + IN_WAL
 
@@ -142,7 +142,7 @@ def test_flags_of_other_sources_are_rejected(root: Path) -> None:
     assert "-force applies only" in run_import(None, root / "log", "-force", code=2)
 
 
-def test_restore_and_doctor_point_to_the_import(root: Path, original: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_restore_and_doctor_suggest_import(root: Path, original: Path, capsys: pytest.CaptureFixture[str]) -> None:
     command = f"sudo dsdb import {root}/data"
     assert command in run("restore", "-list", root / "data").output
     config = root / "dsdb.conf"

@@ -69,7 +69,7 @@ def _change_randomly(node: Daemon, rng: random.Random, steps: int) -> None:
 
 
 @pytest.mark.parametrize(("seed", "release"), [(1, ""), *enumerate(RELEASES, 2)])
-def test_import_equals_the_killed_node(cluster: Cluster, target: Daemon, seed: int, release: str) -> None:
+def test_import_matches_data_of_killed_node(cluster: Cluster, target: Daemon, seed: int, release: str) -> None:
     rng = random.Random(seed)
     environ = released_environ(cluster.root / "release", release) if release else {}
     node = cluster.add(environ=environ).start()
@@ -190,7 +190,7 @@ def test_older_copy_does_not_undo_later_changes(cluster: Cluster, monkeypatch: p
     assert points(node, "e") == {("m", 1, "v"): 1}
 
 
-def test_dropped_retention_policy_is_not_created_again(cluster: Cluster) -> None:
+def test_dropped_retention_policy_is_not_recreated(cluster: Cluster) -> None:
     node = cluster.add().start()
     node.rows("CREATE DATABASE d; CREATE RETENTION POLICY dropped ON d DURATION INF REPLICATION 1")
     write(node, "m v=1 1")
@@ -205,7 +205,7 @@ def test_dropped_retention_policy_is_not_created_again(cluster: Cluster) -> None
     assert [row[0] for row in node.rows("SHOW RETENTION POLICIES ON d")] == ["autogen"]
 
 
-def test_only_replica_is_imported_after_its_node_was_dropped_by_force(cluster: Cluster) -> None:
+def test_sole_replica_is_imported_after_forced_node_drop(cluster: Cluster) -> None:
     meta = cluster.add(settings=META_ONLY).start()
     lost = cluster.add(join=[meta.meta_address], settings={"meta": ["enabled = false"]}).start()
     lost.rows("CREATE DATABASE d")
@@ -220,7 +220,7 @@ def test_only_replica_is_imported_after_its_node_was_dropped_by_force(cluster: C
     assert points(other) == {("m", 1, "v"): 1}
 
 
-def test_delete_of_one_replica_applies_to_all(cluster: Cluster, target: Daemon) -> None:
+def test_tombstone_on_one_replica_applies_to_all_replicas(cluster: Cluster, target: Daemon) -> None:
     first, second, third = cluster.grow(3)
     first.rows("CREATE DATABASE d WITH REPLICATION 3 NAME autogen")
     write(first, "m v=1 1\nm v=2 2\nm v=3 3", consistency="all")

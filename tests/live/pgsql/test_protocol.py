@@ -47,7 +47,7 @@ def running(node: Daemon) -> int:
     return sum("a.range" in row[1] for row in node.rows("SHOW QUERIES"))
 
 
-def test_the_begin_of_a_session(node: Daemon, wire: Wire) -> None:
+def test_session_startup(node: Daemon, wire: Wire) -> None:
     wire.start(ENCRYPTION + 1)  # GSSAPI encryption request
     wire.start(ENCRYPTION)
     assert wire.bytes(2) == b"NN"
@@ -99,7 +99,7 @@ def test_transactions(wire: Wire) -> None:
         assert (letters(found), found[-1][1]) == (expected, status), text
 
 
-def test_open_cursors_keep_no_other_statement_waiting(node: Daemon, wire: Wire) -> None:
+def test_open_cursors_do_not_block_other_statements(node: Daemon, wire: Wire) -> None:
     """A node runs four statements at a time."""
     wire.begin(user="ann", database="d")
     names = [f"c{number}" for number in range(9)]
@@ -118,7 +118,7 @@ def test_cursor_with_a_complete_result_is_not_a_running_query(node: Daemon, wire
     assert running(node) == 0
 
 
-def test_clients_that_vanish_leave_their_places(node: Daemon) -> None:
+def test_disconnected_clients_release_their_slots(node: Daemon) -> None:
     for _ in range(8):
         with Wire(node) as wire:
             wire.begin(user="ann", database="d")
@@ -145,7 +145,7 @@ def test_idle_cursors_free_their_slots_for_other_clients(node: Daemon) -> None:
         assert "close a cursor" in fields(wires[0].ask("SELECT 1")[-2][1])["M"]
 
 
-def test_errors_have_their_place(wire: Wire) -> None:
+def test_errors_include_position(wire: Wire) -> None:
     wire.begin(user="ann", database="d")
     for text, state, place in (
         ("SELECT 1; SELECT missing FROM m", "42703", "18"),
@@ -157,7 +157,7 @@ def test_errors_have_their_place(wire: Wire) -> None:
         assert (error["C"], error.get("P")) == (state, place), text
 
 
-def test_a_statement_ends_with_its_key_or_its_client(node: Daemon, wire: Wire) -> None:
+def test_statement_is_cancelled_by_key_or_disconnect(node: Daemon, wire: Wire) -> None:
     process, key = struct.unpack(">II", wire.begin(user="ann", database="d")[b"K"])
     wire.send((b"Q", ENDLESS.encode() + b"\0"))
     wait_until(lambda: running(node) == 1, "the statement runs")

@@ -57,7 +57,7 @@ def daemon(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Daemon]:
     made.kill()
 
 
-def test_a_query_writes_its_target_and_figures_about_itself(daemon: Daemon) -> None:
+def test_query_writes_target_and_statistics(daemon: Daemon) -> None:
     now_ns = time.time_ns()
     write(daemon, f"a,host=x v=1 {now_ns}", f"a,host=x v=3 {now_ns + 1}", f"a,host=y v=5 {now_ns}")
     create(daemon, "one", "mean(v), count(v)", "a_1s", "time(1s), host", when=OFTEN, source="a")
@@ -78,7 +78,7 @@ def test_a_query_writes_its_target_and_figures_about_itself(daemon: Daemon) -> N
     assert counters["queryFail"] == 0
 
 
-def test_one_query_reads_what_another_writes(daemon: Daemon) -> None:
+def test_query_can_read_output_of_another_query(daemon: Daemon) -> None:
     create(daemon, "first", "sum(v)", "b_1s", "time(1s)", when=OFTEN, source="b")
     create(daemon, "second", "max(sum)", "b_max", "time(1s)", when=OFTEN, source="b_1s")
     now_ns = time.time_ns() // SECOND_NS * SECOND_NS
@@ -86,7 +86,7 @@ def test_one_query_reads_what_another_writes(daemon: Daemon) -> None:
     wait_until(lambda: rows(daemon, "SELECT max FROM b_max") == [[now_ns, 3]], "the second query's point")
 
 
-def test_a_query_that_fails_does_not_stop_the_others(daemon: Daemon) -> None:
+def test_failing_query_does_not_stop_other_queries(daemon: Daemon) -> None:
     write(daemon, f'clash mean="text" {time.time_ns()}')
     create(daemon, "fails", "mean(v)", "clash", "time(1s)", when=OFTEN, source="c")
     create(daemon, "works", "mean(v)", "c_1s", "time(1s)", when=OFTEN, source="c")
@@ -96,7 +96,7 @@ def test_a_query_that_fails_does_not_stop_the_others(daemon: Daemon) -> None:
     daemon.query("DROP CONTINUOUS QUERY fails ON d")
 
 
-def test_a_restart_skips_no_interval(daemon: Daemon) -> None:
+def test_restart_skips_no_interval(daemon: Daemon) -> None:
     create(daemon, "steady", "count(v)", "s_2s", "time(2s)", source="s")
     begin_ns = time.time_ns() // (2 * SECOND_NS) * 2 * SECOND_NS
     write(daemon, *(f"s v=1 {begin_ns + second * SECOND_NS}" for second in range(40)))
@@ -111,7 +111,7 @@ def test_a_restart_skips_no_interval(daemon: Daemon) -> None:
     daemon.query("DROP CONTINUOUS QUERY steady ON d")
 
 
-def test_a_dropped_query_runs_no_more(daemon: Daemon) -> None:
+def test_dropped_query_no_longer_runs(daemon: Daemon) -> None:
     create(daemon, "gone", "count(v)", "g_1s", "time(1s)", when="RESAMPLE FOR 1m", source="g")
     write(daemon, f"g v=1 {time.time_ns()}")
     wait_until(lambda: rows(daemon, "SELECT count FROM g_1s"), "a point")
@@ -125,7 +125,7 @@ def test_a_dropped_query_runs_no_more(daemon: Daemon) -> None:
     assert rows(daemon, "SELECT count FROM g_1s") == []
 
 
-def test_switched_off_nothing_runs(tmp_path: Path) -> None:
+def test_no_query_runs_when_service_is_disabled(tmp_path: Path) -> None:
     settings = {"continuous_queries": ["enabled = false"], "shard-precreation": ['check-interval = "1s"']}
     node = Daemon(tmp_path / "node", settings=settings).start()
     try:
@@ -147,7 +147,7 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     made.close()
 
 
-def test_a_run_is_repeated_until_the_shards_are_back(cluster: Cluster) -> None:
+def test_run_is_retried_until_shards_are_available(cluster: Cluster) -> None:
     leader = cluster.leader()
     away = next(node for node in cluster.daemons if node is not leader)
     leader.query("CREATE DATABASE e WITH REPLICATION 1")
@@ -169,7 +169,7 @@ def test_a_run_is_repeated_until_the_shards_are_back(cluster: Cluster) -> None:
     leader.query("DROP DATABASE e")
 
 
-def test_three_nodes_forward_once_run_each_interval_once_and_go_on_without_their_leader(cluster: Cluster) -> None:
+def test_subscriptions_and_queries_run_once_per_cluster_and_fail_over(cluster: Cluster) -> None:
     nodes = cluster.daemons
     nodes[0].query("CREATE DATABASE d WITH REPLICATION 3")
     begin_ns = time.time_ns() // (2 * SECOND_NS) * 2 * SECOND_NS

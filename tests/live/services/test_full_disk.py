@@ -47,7 +47,7 @@ def write_until_full(daemon: Daemon, time_s: int) -> None:
     raise AssertionError("the disk did not fill up")
 
 
-def test_expired_shards_are_deleted_from_the_full_disk_of_a_follower(small_cluster: Cluster, tmp_path: Path) -> None:
+def test_expired_shards_are_deleted_from_full_disk_of_follower(small_cluster: Cluster, tmp_path: Path) -> None:
     clock = Clock(tmp_path / "clock", build_or_skip(tmp_path))
     clock.shift(-4 * HOUR_S)
     leader, full = small_cluster.grow(2, environ=clock.environ, settings={"retention": ['check-interval = "1s"']})

@@ -23,7 +23,7 @@ def last(daemon: Daemon, field: str, measurement: str, *tags: str) -> dict[tuple
     return {tuple(one["tags"].values()): one["values"][0][1] for one in result.get("series", ())}
 
 
-def test_a_node_stores_its_figures_and_does_not_count_them_as_writes(cluster: Cluster) -> None:
+def test_node_stores_statistics_without_counting_them_as_writes(cluster: Cluster) -> None:
     node = cluster.add(monitored=True, settings=EVERY_SECOND).start()
     node.query("CREATE DATABASE d")
     assert node.write("m,a=b v=1\nm,a=c v=1", db="d").status == 204
@@ -37,7 +37,7 @@ def test_a_node_stores_its_figures_and_does_not_count_them_as_writes(cluster: Cl
     wait_until(lambda: last(node, "pointReq", "write", "nodeID") == {(node.address,): 2}, "the database is back")
 
 
-def test_figures_of_all_nodes_are_kept_while_one_is_down(cluster: Cluster) -> None:
+def test_statistics_are_stored_while_one_node_is_down(cluster: Cluster) -> None:
     nodes = cluster.grow(3, monitored=True, settings=EVERY_SECOND)
     one, two, three = nodes
     addresses = {(node.address,) for node in nodes}
@@ -55,7 +55,7 @@ def test_figures_of_all_nodes_are_kept_while_one_is_down(cluster: Cluster) -> No
     wait_until(lambda: one.status()["status"] == "pass", "nothing is left to do")
 
 
-def test_a_node_without_data_stores_its_figures_and_waits_in_silence_for_a_leader(cluster: Cluster) -> None:
+def test_meta_only_node_stores_statistics_and_logs_outage_once(cluster: Cluster) -> None:
     first = cluster.add(monitored=True, settings=EVERY_SECOND).start()
     second = cluster.add(monitored=True, settings=EVERY_SECOND | META_ONLY, join=[first.meta_address]).start()
     wait_until(lambda: (second.address,) in last(first, "isLeader", "cluster", "nodeID"), "both nodes store")

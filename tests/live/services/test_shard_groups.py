@@ -35,7 +35,7 @@ def stats(daemon: Daemon, module: str) -> dict[str, int]:
     return dict(zip(series["columns"], series["values"][0], strict=True))
 
 
-def test_expired_groups_go_with_their_directories_on_every_owner(cluster: Cluster) -> None:
+def test_expired_groups_and_directories_are_deleted_on_every_owner(cluster: Cluster) -> None:
     data = ['cache-snapshot-write-cold-duration = "1s"', 'keep-dropped = "0s"']
     nodes = cluster.grow(3, settings={**SETTINGS, "data": data})
     now_ns = time.time_ns()
@@ -64,7 +64,7 @@ def test_expired_groups_go_with_their_directories_on_every_owner(cluster: Cluste
             assert "expired shard group deleted" not in node.log
 
 
-def test_disabled_services_leave_everything(tmp_path: Path) -> None:
+def test_disabled_services_change_nothing(tmp_path: Path) -> None:
     off = {name: [*lines, "enabled = false"] for name, lines in SETTINGS.items()}
     on = Daemon(tmp_path / "on", settings=SETTINGS).start()
     still = Daemon(tmp_path / "off", settings=off).start()
@@ -85,7 +85,7 @@ def test_disabled_services_leave_everything(tmp_path: Path) -> None:
         still.kill()
 
 
-def test_the_next_group_is_there_before_its_first_point(cluster: Cluster) -> None:
+def test_next_shard_group_is_created_before_its_first_point(cluster: Cluster) -> None:
     (node,) = cluster.grow(1, settings=SETTINGS)
     node.query("CREATE DATABASE d WITH DURATION INF REPLICATION 1 SHARD DURATION 1h NAME used")
     node.query("CREATE RETENTION POLICY loaded ON d DURATION INF REPLICATION 1 SHARD DURATION 1h")

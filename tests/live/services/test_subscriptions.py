@@ -65,7 +65,7 @@ def test_every_destination_gets_every_point(daemon: Daemon, database: str) -> No
         wait_until(lambda: stats(daemon, f"{http.url}/up/") == {"pointsWritten": 4, "writeFailures": 0}, "counted")
 
 
-def test_only_accepted_points_of_the_policy_are_sent(daemon: Daemon, database: str) -> None:
+def test_only_accepted_points_of_retention_policy_are_sent(daemon: Daemon, database: str) -> None:
     daemon.query(f'CREATE RETENTION POLICY other ON "{database}" DURATION INF REPLICATION 1')
     with HttpSink() as sink:
         subscribe(daemon, database, f"ALL '{sink.url}'")
@@ -77,7 +77,7 @@ def test_only_accepted_points_of_the_policy_are_sent(daemon: Daemon, database: s
         assert sorted(sink.lines) == ["end v=1 4", "m v=1 1", "m v=3 3"]
 
 
-def test_a_big_write_comes_complete(daemon: Daemon, database: str) -> None:
+def test_large_write_is_delivered_completely(daemon: Daemon, database: str) -> None:
     lines = [f"m,host=h{row % 50} v={row},w={row}i {row}" for row in range(20_000)]
     with HttpSink() as sink:
         subscribe(daemon, database, f"ALL '{sink.url}'")
@@ -86,7 +86,7 @@ def test_a_big_write_comes_complete(daemon: Daemon, database: str) -> None:
         assert sorted(sink.lines) == sorted(lines)
 
 
-def test_any_takes_turns_and_passes_over_one_that_fails(daemon: Daemon, database: str) -> None:
+def test_any_mode_alternates_and_skips_failing_destination(daemon: Daemon, database: str) -> None:
     with HttpSink() as first, HttpSink() as second:
         subscribe(daemon, database, f"ANY '{first.url}', '{second.url}'")
         for row in range(6):
@@ -102,7 +102,7 @@ def test_any_takes_turns_and_passes_over_one_that_fails(daemon: Daemon, database
         assert "status 503" in daemon.log
 
 
-def test_a_destination_that_hangs_delays_no_write_and_loses_the_oldest(daemon: Daemon, database: str) -> None:
+def test_hanging_destination_drops_oldest_writes_without_blocking(daemon: Daemon, database: str) -> None:
     before = stats(daemon)
     with HttpSink() as sink:
         sink.open.clear()
@@ -117,7 +117,7 @@ def test_a_destination_that_hangs_delays_no_write_and_loses_the_oldest(daemon: D
         assert stats(daemon)["pointsDropped"] - before["pointsDropped"] == 6
 
 
-def test_a_dropped_subscription_gets_nothing_more(daemon: Daemon, database: str) -> None:
+def test_dropped_subscription_receives_no_more_points(daemon: Daemon, database: str) -> None:
     with HttpSink() as sink, HttpSink() as other:
         subscribe(daemon, database, f"ALL '{sink.url}'")
         subscribe(daemon, database, f"ALL '{other.url}'", name="other")
@@ -130,7 +130,7 @@ def test_a_dropped_subscription_gets_nothing_more(daemon: Daemon, database: str)
         assert stats(daemon, sink.url) == {}
 
 
-def test_a_password_in_a_url_is_sent_and_not_logged(daemon: Daemon, database: str) -> None:
+def test_url_password_is_sent_but_not_logged(daemon: Daemon, database: str) -> None:
     with HttpSink() as sink:
         subscribe(daemon, database, f"ALL '{sink.url.replace('://', '://kim:s3cret@')}'")
         sink.status = 401

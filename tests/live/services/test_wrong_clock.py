@@ -36,7 +36,7 @@ def days(daemon: Daemon) -> list[int]:
     return sorted(row[1] for row in daemon.rows("SELECT day FROM m", db="d"))
 
 
-def test_a_leader_with_a_wrong_clock_expires_only_old_points(tmp_path: Path) -> None:
+def test_leader_with_wrong_clock_expires_only_old_points(tmp_path: Path) -> None:
     library = build_or_skip(tmp_path)
     clock, cluster = Clock(tmp_path / "clock", library), Cluster(tmp_path)
     try:
@@ -76,7 +76,7 @@ def test_a_leader_with_a_wrong_clock_expires_only_old_points(tmp_path: Path) -> 
         cluster.close()
 
 
-def test_nothing_is_lost_on_a_lone_node_whose_clock_jumped(tmp_path: Path) -> None:
+def test_clock_jump_on_single_node_loses_no_data(tmp_path: Path) -> None:
     library = build_or_skip(tmp_path)
     clock, cluster = Clock(tmp_path / "clock", library), Cluster(tmp_path)
     try:

@@ -67,7 +67,7 @@ def sql_rows(node: Daemon, text: str, shards: str = "") -> list[dict[str, Any]]:
 
 
 @pytest.mark.parametrize("group", GROUPS)
-def test_sql_and_influxql_give_the_same_numbers(nodes: tuple[Daemon, Daemon], group: str) -> None:
+def test_sql_and_influxql_aggregates_match(nodes: tuple[Daemon, Daemon], group: str) -> None:
     compared, keys = 0, GROUPS[group]
     time = f"date_trunc('{'day' if '1d' in group else 'hour'}', time) AS t"
     for condition, field, functions in product(CONDITIONS, ("v", "n"), FUNCTIONS):
@@ -101,7 +101,7 @@ def test_sql_and_influxql_give_the_same_numbers(nodes: tuple[Daemon, Daemon], gr
     assert compared > 20
 
 
-def test_the_shards_together_have_every_row_once(nodes: tuple[Daemon, Daemon]) -> None:
+def test_per_shard_queries_return_every_row_once(nodes: tuple[Daemon, Daemon]) -> None:
     shards = [str(row["shard_id"]) for row in sql_rows(nodes[0], "SELECT * FROM system.shards WHERE database = 'db'")]
     for node in nodes:
         for text in ("SELECT count(v) AS n FROM cpu", "SELECT n FROM cpu"):
@@ -109,13 +109,13 @@ def test_the_shards_together_have_every_row_once(nodes: tuple[Daemon, Daemon]) -
             assert sum(parts) == sum(row["n"] or 0 for row in sql_rows(node, text)) > max(parts) > 0
 
 
-def test_joins_of_measurements_compare_no_row_with_every_other(nodes: tuple[Daemon, Daemon]) -> None:
+def test_inequality_joins_avoid_nested_loops(nodes: tuple[Daemon, Daemon]) -> None:
     for join in ("ASOF JOIN cpu b ON a.host = b.host AND a.time >= b.time", "JOIN cpu b ON a.time >= b.time"):
         (row,) = sql_rows(nodes[0], f"EXPLAIN SELECT count(*) FROM cpu a {join}")
         assert "Join" in row["explain_value"] and "Nested" not in row["explain_value"]
 
 
-def test_an_owner_of_the_previous_release_makes_the_statement_read_rows(cluster: Cluster, tmp_path: Path) -> None:
+def test_pushdown_falls_back_to_scan_for_owner_on_previous_release(cluster: Cluster, tmp_path: Path) -> None:
     old = cluster.add(environ=released_environ(tmp_path / "old", "0.2.0")).start()
     new = cluster.add(join=[old.meta_address]).start()
     cluster.wait_servers(2)

@@ -40,7 +40,7 @@ def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Asker]:
         daemon.kill()
 
 
-def test_answers_are_those_of_postgresql(server: Asker) -> None:
+def test_catalog_results_match_postgresql(server: Asker) -> None:
     for path in sorted(QUESTIONS.glob("*.txt")):
         for question in read_questions(path):
             # The daemon also lists the cluster's system tables, and encodes bytes in base64.

@@ -143,7 +143,7 @@ def test_worker_has_no_access_to_the_files_and_secrets_of_the_daemon(node):
     )
 
 
-def test_paused_reader_gets_its_rows_after_it_has_made_way(node):
+def test_paused_reader_gets_its_rows_after_yielding_its_slot(node):
     text = "SELECT repeat('x', 100) AS x FROM range(170000)"
     with Stalled(node.host, node.http_port, text, "/sql", format="csv", **ADMIN) as paused:
         assert ask(node, "SELECT 1", **GUEST).json["rows"] == [[1]]

@@ -62,7 +62,7 @@ def result(node, text, db="d"):
     return [column["name"] for column in found["columns"]], found["rows"]
 
 
-def test_any_name_refers_to_what_is_stored_under_it(node):
+def test_any_name_resolves_to_correct_table(node):
     for number, database in enumerate(DATABASES):
         text = "SELECT " + ", ".join(f"(SELECT v FROM {quoted(name)})" for name in MEASUREMENTS)
         assert result(node, text, database)[1] == [[number * 100 + place for place in range(len(MEASUREMENTS))]]

@@ -48,7 +48,7 @@ def test_signals_do_not_terminate_the_daemon_or_its_sql_workers(cluster: Cluster
     assert ask(node, "SELECT 1").status == 200
 
 
-def test_disk_error_has_the_exit_code_after_which_systemd_restarts(cluster: Cluster) -> None:
+def test_disk_error_exit_code_lets_systemd_restart(cluster: Cluster) -> None:
     node = cluster.add().start()
     node.query("CREATE DATABASE d")
     assert node.write("m v=1 1", db="d").status == 204

@@ -128,7 +128,7 @@ EFFECTS: dict[tuple[str, str], Callable[[Daemon], bool]] = {
 }
 
 
-def test_each_setting_that_is_taken_over_has_its_effect(cluster: Cluster) -> None:
+def test_each_reloadable_setting_takes_effect(cluster: Cluster) -> None:
     marked = {
         (section.name, key)
         for section in SECTIONS.values()

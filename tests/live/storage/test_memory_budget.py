@@ -47,21 +47,21 @@ def nodes(tmp_path_factory):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("statement", _STATEMENTS)
-def test_a_small_budget_does_not_change_results(nodes, statement):
+def test_small_budget_does_not_change_results(nodes, statement):
     unrestricted, small, _ = nodes
     expected = unrestricted.rows(statement, db="d")
     assert expected and small.rows(statement, db="d") == expected
 
 
 @pytest.mark.slow
-def test_a_small_budget_does_not_change_sql_results(nodes):
+def test_small_budget_does_not_change_sql_results(nodes):
     statement = "SELECT host, count(*), sum(hash(text, n, time)) FROM log GROUP BY host ORDER BY host"
     expected, found = (node.get("/sql", db="d", q=statement, timeout_s=60) for node in (nodes[0], nodes[2]))
     assert (expected.status, found.status, found.body) == (200, 200, expected.body)
 
 
 @pytest.mark.slow
-def test_a_query_that_cannot_fit_fails_with_the_reason(nodes):
+def test_query_exceeding_budget_fails_with_reason(nodes):
     calls = ", ".join(f"mean(n) + {number}, max(n)" for number in range(10))
     statement = f"SELECT {calls} FROM log WHERE time >= 0 AND time < 10d GROUP BY time(1s)"
     assert "memory budget of 192 MiB ([data] max-memory)" in nodes[1].query(statement, db="d")["results"][0]["error"]
@@ -69,7 +69,7 @@ def test_a_query_that_cannot_fit_fails_with_the_reason(nodes):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("encoding", ["identity", "gzip"])
-def test_a_body_that_cannot_fit_is_rejected_with_the_reason(nodes, encoding):
+def test_body_exceeding_budget_is_rejected_with_reason(nodes, encoding):
     body = b"big v=1 1\n" * 520_000
     sent = gzip.compress(body) if encoding == "gzip" else body
     response = request("POST", nodes[1].url("/write", db="d"), sent, {"Content-Encoding": encoding})

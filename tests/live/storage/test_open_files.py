@@ -108,7 +108,7 @@ def while_listed(read: Callable[[str], list[tuple]], pattern: str) -> list[tuple
 
 
 @pytest.mark.parametrize("read", [with_duckdb, with_polars])
-def test_files_of_a_running_daemon_are_what_the_api_answers(
+def test_files_of_running_daemon_match_api_results(
     daemon: Daemon, read: Callable[[str], list[tuple]], tmp_path: Path
 ) -> None:
     daemon.query("CREATE DATABASE d")

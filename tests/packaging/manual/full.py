@@ -73,7 +73,7 @@ def test_diagnostic_commands_find_the_service(cluster: list[Host]) -> None:
     host.run("dsdb node list", user="nobody")
 
 
-def test_signals_and_a_disk_error_do_not_keep_the_node_down(cluster: list[Host]) -> None:
+def test_node_survives_signals_and_restarts_after_disk_error(cluster: list[Host]) -> None:
     host = cluster[2]
     before = host.run(MAIN_PID)
     host.run("systemctl kill --kill-who=main -s USR1 dsdb; sudo service dsdb reload")
@@ -88,7 +88,7 @@ def test_signals_and_a_disk_error_do_not_keep_the_node_down(cluster: list[Host])
     host.wait_for("dsdb -execute 'DROP DATABASE noise'")
 
 
-def test_accept_lost_data_keeps_the_cluster_file(cluster: list[Host]) -> None:
+def test_accept_lost_data_preserves_cluster_file(cluster: list[Host]) -> None:
     host = cluster[2]
     host.run("service dsdb stop; rm -r /var/lib/dsdb/data /var/lib/dsdb/wal; service dsdb start")
     flag = re.search(r"-accept-lost-data=\d+", host.wait_for("dsdb status || true", "-accept-lost-data="))
@@ -163,7 +163,7 @@ def test_ordinary_user_finds_a_node_with_tls(fresh: Host) -> None:
     assert "influx5:8091" in fresh.run("dsdb -unsafeSsl -execute 'SHOW SERVERS'", user="nobody")
 
 
-def test_second_node_on_one_machine(fresh: Host) -> None:
+def test_second_node_on_one_host(fresh: Host) -> None:
     fresh.run(block(procedures.INSTALL, "dsdb-two"))
     flags = re.search(r"-join \S+ -invitation \S+", fresh.run("dsdb -unsafeSsl node invite"))
     assert flags
@@ -175,6 +175,6 @@ def test_second_node_on_one_machine(fresh: Host) -> None:
     assert "influx5:8091" in fresh.run("sudo dsdbd config -config /etc/dsdb/dsdb-two.conf | grep ^join")
 
 
-def test_recover_after_a_lost_majority(cluster: list[Host]) -> None:
+def test_recover_after_lost_quorum(cluster: list[Host]) -> None:
     procedures.recover(cluster[0], lost=cluster[1:3])
     cluster[3].wait_for("dsdb -execute 'SHOW DATABASES'", "after_recovery")

@@ -65,7 +65,7 @@ def test_replicas_are_on_different_hosts(hosts: list[Host]) -> None:
     assert all(len({address.partition(":")[0] for address in pair}) == 2 for pair in owners), owners
 
 
-def test_each_node_has_its_own_files(hosts: list[Host]) -> None:
+def test_each_node_has_separate_files(hosts: list[Host]) -> None:
     host = hosts[1]
     assert host.run("stat -c '%a %U' /var/log/dsdb/dsdb-1.log") == "640 dsdb\n"
     assert "/etc/dsdb/dsdb-1.conf" in host.run("cat /var/log/dsdb/dsdb-1.log")
@@ -74,7 +74,7 @@ def test_each_node_has_its_own_files(hosts: list[Host]) -> None:
     host.wait_for(HEALTHY)
 
 
-def test_an_upgrade_restarts_a_node_unless_its_configuration_is_invalid(hosts: list[Host]) -> None:
+def test_upgrade_restarts_node_unless_configuration_is_invalid(hosts: list[Host]) -> None:
     host = hosts[1]
     before = host.run(INSTANCE_PID)
     host.run("echo 'not toml' >>/etc/dsdb/dsdb-1.conf")

@@ -28,7 +28,7 @@ def count(daemon: Daemon, database: str) -> int:
     return int(daemon.rows("SELECT count(v) FROM m", db=database)[0][1])
 
 
-def test_copies_follow_the_nodes_and_lost_ones_come_back(cluster: Cluster) -> None:
+def test_replication_factor_follows_cluster_and_lost_replicas_are_restored(cluster: Cluster) -> None:
     (first,) = cluster.grow(1, settings=SETTINGS)
     first.query("CREATE DATABASE d")
     first.query("CREATE DATABASE one WITH REPLICATION 1")

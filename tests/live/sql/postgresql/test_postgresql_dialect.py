@@ -120,7 +120,7 @@ def test_names_longer_than_postgresql_allows(servers: Servers) -> None:
     assert result_of(servers.dsdb, f"SELECT 1 FROM {name}1 x, {name}2 y").sqlstate == "0A000"
 
 
-def test_errors_name_the_construct_and_the_other_dialect(servers: Servers) -> None:
+def test_errors_mention_construct_and_duckdb_dialect(servers: Servers) -> None:
     rejected = result_of(servers.dsdb, "SELECT quantile_disc(v, 0.5) FROM cpu")
     assert rejected.sqlstate == "0A000"
     assert "quantile_disc(float8, numeric)" in rejected.message
