@@ -84,5 +84,5 @@ def test_cancelled_call_and_discarded_result_close_connections() -> None:
 def test_unreachable_node_raises_connection_failed() -> None:
     with peers(()) as (peer,):
         peer.close()
-        with pytest.raises(dsdb.ConnectionFailed, match=f"{peer.address} does not answer: Connection refused"):
+        with pytest.raises(dsdb.ConnectionFailed, match=f"{peer.address} is unreachable: Connection refused"):
             dsdb.connect(peer.address, database="d").write({"v": 1}, "m")

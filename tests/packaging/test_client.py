@@ -76,12 +76,12 @@ assert [time.month for time in stored(pandas.DataFrame({"v": [1, 2]}, months))["
 shuffled = frame.drop(columns="time").iloc[[2, 0, 1]]
 now = stored(shuffled, tags="host")
 assert list(now) == ["time", "host", "v"] and min(now["time"]).year > 2020
-rejected(shuffled, ValueError, "have no time")
-rejected(shuffled["v"], ValueError, "have no time")
+rejected(shuffled, ValueError, "have no timestamps")
+rejected(shuffled["v"], ValueError, "have no timestamps")
 rejected(pandas.Series([1.5]), TypeError, "needs a name")
 rejected(shuffled.set_axis(["2026-01-01", "2026-01-02", "2026-01-03"]), ValueError, "to_datetime", tags="host")
 rejected(pandas.DataFrame([[1, 2]] * 3, days).stack().rename("v"), ValueError, "overwrite each other")
-rejected({"host": ["", None], "v": [1, 2]}, ValueError, "have no time", tags="host")
+rejected({"host": ["", None], "v": [1, 2]}, ValueError, "have no timestamps", tags="host")
 close = [days[0] + pandas.Timedelta(number) for number in (1, 2)]
 assert stored([{"time": time, "v": 1} for time in close])["time"] == close
 gap = frame.assign(time=[days[0], pandas.NaT, days[2]])

@@ -161,7 +161,7 @@ def test_errors_include_their_position(nodes: dict[str, Daemon]) -> None:
             text.count("\n", 0, position) + 1 if position else 0,
         ), (text, told)
     assert ask(nodes["owner0"], "SELECT 1", db="nix").json["error"] == "database not found: nix"
-    assert "No database is chosen" in ask(nodes["owner0"], "SELECT * FROM cpu").json["error"]
+    assert "No database is selected" in ask(nodes["owner0"], "SELECT * FROM cpu").json["error"]
     assert "unknown format" in ask(nodes["owner0"], "SELECT 1", format="xls").json["error"]
 
 
