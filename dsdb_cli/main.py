@@ -73,7 +73,7 @@ def _run_program(args: Sequence[str]) -> int:
 
         return run_node(args[1:], os.environ)
     if program is Program.IMPORT:
-        # Arrow reads this when it is loaded. Its own allocator retains about 30 MB more.
+        # Arrow reads this variable on import. Its default allocator retains about 30 MB more than the system allocator.
         os.environ.setdefault("ARROW_DEFAULT_MEMORY_POOL", "system")
         from dsdb_cli.commands.import_data import run_import
 

@@ -18,11 +18,11 @@ from dsdb.errors import ConnectionFailed
 
 CONNECT_TIMEOUT_S = 5.0
 _SMALL_BYTES = 1 << 20
-"""A response of known size up to this limit is read immediately, which frees its connection for reuse."""
+"""The maximum size of a response that is read immediately, which frees its connection for reuse."""
 _WRONG_NAME, _WRONG_TIME = (62, 64), (9, 10)
-"""OpenSSL's verification codes: host name or IP address mismatch; not yet valid or expired."""
+"""OpenSSL's certificate verification codes for a host name or IP mismatch, and for an invalid validity period."""
 _NOT_TLS = ("WRONG_VERSION_NUMBER", "RECORD_LAYER_FAILURE")
-"""OpenSSL's reasons for a response that is not TLS."""
+"""The error reasons that OpenSSL reports if the server does not respond with TLS."""
 
 
 class Request(NamedTuple):

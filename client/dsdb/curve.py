@@ -89,7 +89,7 @@ def _picture(curves: dict[str, Points], title: str, left_out: int, ends: list[st
         places = (
             f"{_LEFT + x} {HEIGHT + _LINE - (y - low) * scale:.1f}" for x, *ys in points for y in dict.fromkeys(ys)
         )
-        return f"M{'L'.join(places)}h0"  # h0 makes a single point visible
+        return f"M{'L'.join(places)}h0"  # The SVG command h0 makes a single point visible.
 
     coloured = list(zip(curves.items(), _COLOURS, strict=False))
     lines = "".join(

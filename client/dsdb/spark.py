@@ -150,7 +150,7 @@ class _Reader(api.DataSourceReader):  # type: ignore[misc]
         bounds = ((">=", self._since), ("<", self._until))
         conditions = [f"time {operator} TIMESTAMPTZ '{bound.isoformat()}'" for operator, bound in bounds if bound]
         if self._where:
-            # The line break ends a trailing comment.
+            # The newline terminates any SQL comment at the end of the user's condition.
             conditions.append(f"({self._where}\n)")
         where = f" WHERE {' AND '.join(conditions)}" if conditions else ""
         return f"SELECT {', '.join(map(_quoted, self._columns))} FROM {self._place.table}{where}"  # noqa: S608

@@ -17,7 +17,7 @@ from dsdb.errors import Error
 _UNNAMED_LEVEL = re.compile(r"__index_level_\d+__")
 """Matches Arrow's name for a pandas index level that is unnamed or has the same name as a column."""
 _FIELD_TYPES = {pa.string(): (1, "_string"), pa.bool_(): (2, "_boolean")}
-"""The rank and the column name suffix of each non-numeric field type."""
+"""Maps each non-numeric field type to its rank and column name suffix. The lowest rank keeps the plain name."""
 
 
 def batches_of(answer: Answer) -> Generator[Any, None, None]:
@@ -66,9 +66,10 @@ def joined(batches: Sequence[Any]) -> Any:
 
 
 def _with_one_type_per_column(batches: Sequence[Any]) -> list[Any]:
-    """Return a table for each batch, with separate columns for the incompatible types of a field.
+    """Return a table for each batch, splitting a field with incompatible types into one column per type.
 
-    Numbers keep the name of the field, or strings if there are no numbers. The other values get a suffix.
+    Numeric values keep the field's name. If the field has no numeric values, its strings keep the name. The columns of
+    the remaining types get a suffix, such as ``_boolean``.
     """
     ranks: dict[str, int] = {}
     for field in (field for batch in batches for field in batch.schema):

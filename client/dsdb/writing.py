@@ -20,7 +20,7 @@ from dsdb.nodes import Nodes
 
 CELLS_PER_REQUEST = 200_000
 BYTES_PER_REQUEST = 8_000_000
-"""The table bytes per request. By default, a node accepts up to 25 MB of line protocol."""
+"""The size of the table data sent per request. By default, a node accepts up to 25 MB of line protocol."""
 _TOO_LARGE = 413
 _MAX_REASONS = 5
 _DROPPED = re.compile(r"partial write: (.*) dropped=(\d+)", re.DOTALL)

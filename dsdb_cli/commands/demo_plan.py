@@ -15,7 +15,7 @@ DEFAULT_BASE_PORT = 8088
 PORT_STEP = 100
 META_PORT_OFFSET = 3
 MAX_NODES = 9
-"""The maximum size of a demo cluster. More nodes on one host would demonstrate nothing new."""
+"""The maximum number of nodes in a demo cluster."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -70,7 +70,10 @@ Rerun the same command to resume an interrupted import. At the end, the import q
 Exit status: 0 everything is stored, 1 something was rejected, is missing or failed, 2 invalid command line.
 """
 _GC_THRESHOLD = 1_000_000
-"""The garbage collection threshold. Rows are small acyclic lists, and scanning them takes a third of the CPU time."""
+"""The garbage collection threshold during an import.
+
+Rows are small lists without cycles, and scanning them for garbage would otherwise take a third of the CPU time.
+"""
 
 
 def run_import(args: Sequence[str], environ: Mapping[str, str]) -> int:

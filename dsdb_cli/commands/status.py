@@ -191,7 +191,8 @@ def _leader(document: Mapping[str, Any]) -> str:
 
 def _state(node: Mapping[str, Any]) -> str:
     """Return the state to display; a paused node is expected to be down."""
-    is_paused = int(node.get("paused_s") or 0) > 0  # a JSON number is a string here, and "0" is true
+    # JSON numbers are decoded as strings here, and the string "0" is truthy.
+    is_paused = int(node.get("paused_s") or 0) > 0
     return "paused" if node.get("state") == "down" and is_paused else value_text(node.get("state"))
 
 

@@ -64,7 +64,10 @@ class Policy:
 
     @property
     def periods(self) -> Sequence[Period]:
-        """The shard durations that an import needs to keep a field's types in separate shards; usually empty."""
+        """The shard group durations that an import must use to keep a field's types in separate shards.
+
+        The sequence is usually empty.
+        """
         types_differ = any(one.types_differ for one in self.measurements)
         return periods_of(self.groups, self.shard_duration_ns) if types_differ else ()
 

@@ -51,7 +51,8 @@ class Exporter:
         points = 0
         pool = ThreadPoolExecutor(MAX_CONCURRENT_QUERIES, thread_name_prefix="dsdb-export")
         try:
-            # One retention policy and period at a time, because a heading in line protocol applies to all later lines.
+            # Export one retention policy and period at a time, because a line protocol heading applies to all later
+            # lines.
             for of_policy in tasks:
                 for future in as_completed([pool.submit(self._write, *task) for task in of_policy]):
                     points += future.result()

@@ -49,7 +49,9 @@ class LineFile:
                 self._periods[database, policy.name] = policy.periods
                 statements.append(policy.definition)
                 options, has_consistency, _ = policy.options.partition(" CONSISTENCY ")
-                if has_consistency:  # InfluxDB rejects the first statement, and the second has no effect in DSDB.
+                # InfluxDB rejects the CONSISTENCY clause, so repeat the statement without it. The repetition has no
+                # effect in DSDB.
+                if has_consistency:
                     statements.append(replace(policy, options=options).definition)
         self._file.write(self._encoded("\n".join(["# DDL", *statements, "# DML\n"]).encode()))
 

@@ -12,9 +12,9 @@ from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS, PRECISION_NS
 
 _MIN_SHARD_DURATION_NS = PRECISION_NS["h"]
 _YEAR_ONE_TO_EPOCH_NS = 719_162 * 24 * PRECISION_NS["h"]
-"""Shard groups start at multiples of their duration, counted from 0001-01-01."""
+"""The time from 0001-01-01 to the Unix epoch. Shard group boundaries are aligned to 0001-01-01."""
 MAX_READS = 200
-"""The target limit for time ranges multiplied by measurements in a retention policy.
+"""The target number of reads per retention policy, where a read is one measurement in one time range.
 
 Reading a measurement has a fixed cost even if it returns no rows. The limit does not apply if field types differ
 between shards.
@@ -47,7 +47,7 @@ def query_ranges(
 
 
 def periods_of(groups: Sequence[TimeRange], shard_duration_ns: int) -> list[Period]:
-    """Return the shard durations with which no new shard group spans a boundary of ``groups``.
+    """Return the shard group durations, by period, that reproduce the boundaries of ``groups`` on import.
 
     A field has one type per shard group, so an import must not merge groups that were created with an earlier, shorter
     duration. The result is empty if ``shard_duration_ns`` fits every group.
@@ -55,7 +55,8 @@ def periods_of(groups: Sequence[TimeRange], shard_duration_ns: int) -> list[Peri
     periods: list[Period] = []
     for group in sorted(groups):
         duration_ns = math.gcd(shard_duration_ns, *(bound + _YEAR_ONE_TO_EPOCH_NS for bound in group))
-        if duration_ns < _MIN_SHARD_DURATION_NS:  # For example, at either end of the 64-bit range.
+        # This happens, for example, for a shard group at either end of the 64-bit timestamp range.
+        if duration_ns < _MIN_SHARD_DURATION_NS:
             duration_ns = shard_duration_ns
         if not periods or periods[-1].shard_duration_ns != duration_ns:
             periods.append(Period(group.start if periods else MIN_TIME_NS, duration_ns))

@@ -76,7 +76,7 @@ def exact_lines(measurement: Any, tags: Mapping[str, Any], times: Any, fields: S
 
 
 def _inexpressible(encoded: Sequence[Any], tags: Sequence[str], fields: Sequence[tuple[str, Any]]) -> dict[str, Any]:
-    """Return a mask of rows for each name or value that a server would reject or read differently."""
+    """Find the names and values that a server would reject or misread, and return a mask of the rows for each."""
     found = {}
     subjects = ["the measurement name", *(f"a value of the tag {key!r}, such as" for key in tags)]
     for number, (subject, array) in enumerate(zip(subjects, encoded, strict=True)):
@@ -125,7 +125,8 @@ def series_of(names: Any, tags: Mapping[str, Any], convert: Callable[[str], str]
         texts.append(encoded.dictionary.cast(pa.string()).to_pylist())
         codes.append(np.asarray(encoded.indices.cast(pa.int32()).fill_null(-1)))
         if len(texts[-1]) > 1 or encoded.null_count:
-            # Renumbering after each tag keeps the numbers below the product of the rows and one tag's values.
+            # Renumber the series after each tag, so that the combined codes stay below the row count times the tag's
+            # cardinality.
             numbers = index.astype(np.int64) * (len(texts[-1]) + 1) + codes[-1] + 1 if count > 1 else codes[-1]
             combined = pa.array(numbers).dictionary_encode()
             index, count = combined.indices.to_numpy(zero_copy_only=False, writable=True), len(combined.dictionary)

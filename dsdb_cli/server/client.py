@@ -45,9 +45,9 @@ class Credentials:
 
 
 _WRONG_NAME, _WRONG_TIME = (62, 64), (9, 10)
-"""OpenSSL's verification codes: host name or IP address mismatch; not yet valid or expired."""
+"""OpenSSL's certificate verification codes for a host name or IP mismatch, and for an invalid validity period."""
 _NOT_TLS = ("WRONG_VERSION_NUMBER", "RECORD_LAYER_FAILURE")
-"""OpenSSL's reasons for a response that is not TLS."""
+"""The error reasons that OpenSSL reports if the server does not respond with TLS."""
 
 
 class Client:

@@ -54,7 +54,7 @@ def complete(text: str, names: Names) -> Completions:
 
 def _candidates(before: str, word: str, names: Names) -> list[str]:
     if not before.strip():
-        # Commands first: users know the keywords of InfluxQL better. "insert" is in both lists.
+        # List shell commands first, because they are less familiar than InfluxQL keywords. "insert" is in both lists.
         commands = _matching(COMMAND_WORDS, word)
         return commands + [keyword for keyword in _keywords(STATEMENT_WORDS, word) if keyword not in commands]
     match = _AFTER.search(before)

@@ -13,7 +13,7 @@ from dsdbd.text.typed_text import plain_text
 FILE_NAME = ".dsdb_history"
 MAX_ENTRIES = 1000
 MAX_ENTRY_CHARS = 10_000
-"""Longer lines, such as a pasted batch of points, are not stored: a thousand of them would make a big file."""
+"""The maximum length of a history entry. Longer lines, such as pasted batches of points, would bloat the file."""
 
 _SECRET = re.compile(
     r"""\bpassword\b|^\s*auth\b|://[^\s/'"]*@|\b(?:create|alter)\s+user\b|[?&](?:p|[\w.-]*(?:pass|token|secret))=""",

@@ -43,7 +43,7 @@ _QUOTED = re.compile(
 )
 
 MAX_STATEMENT_CHARS = 1 << 20
-"""A statement is cut off and run once it exceeds this length, so that endless input cannot exhaust memory."""
+"""The length at which an incomplete statement is cut off and run, so that endless input cannot exhaust memory."""
 
 
 def lines_of(stream: TextIO) -> Iterable[str]:

@@ -97,7 +97,7 @@ def screen_lines(cluster: Cluster, view: View, width: int | None, height: int | 
 
 
 def shares(space: int, wanted: Sequence[int]) -> list[int]:
-    """Distribute ``space`` lines evenly among the tables, without giving any table more than it wants."""
+    """Distribute ``space`` lines evenly among the tables, giving no table more lines than it needs."""
     given = [0] * len(wanted)
     while space > 0 and given != list(wanted):
         for index, most in enumerate(wanted):

@@ -31,7 +31,7 @@ if TYPE_CHECKING:
     from dsdbd.model.columns import Points
 
 _SMALL_TABLE_ROWS = 256
-"""Measurements with fewer rows share a request, because a shard can have thousands of them."""
+"""The row count below which measurements are combined into one request. A shard can have thousands of them."""
 _MAX_TABLES_PER_REQUEST = 256
 _MAX_REQUEST_BYTES = 4 << 20
 
@@ -157,9 +157,10 @@ class Importer:
         return in_cluster or bool(shard.reader.replicas)
 
     def _may_be_deleted(self, shard: SourceShard, newest_version: int) -> bool:
-        """Return whether the cluster may have deleted rows of a shard and no longer have the tombstones.
+        """Return True if the cluster may have deleted rows of a shard and already purged the tombstones.
 
-        A tombstone is kept for at least LATE_BATCH_NS, and the directory was in use when its newest row was written.
+        Tombstones are kept for at least LATE_BATCH_NS. The imported directory was still in use when its newest row was
+        written, so it can have missed only later deletes.
         """
         if self._live_shard(shard) is None or self._options.node.force or self._options.node.new_database:
             return False

@@ -98,7 +98,7 @@ class ShardReader:
         for other in self.replicas:
             _delete(shard, other._all_tombstones())
         self.newest_version = max([self.newest_version, *(one.version for one in shard.tombstones())])
-        # The time range of a replica matters only for digests.
+        # Pass a dummy time range, because a replica uses its range only to compute digests.
         replica = Replica(shard, 0, 1)
         for name in sorted(replica.measurements()):
             for points in replica.export(name, min_ns=min_ns, max_ns=max_ns):

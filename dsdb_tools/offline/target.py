@@ -37,8 +37,8 @@ def find_policy(contents: Contents, database: str, name: str) -> Policy | None:
 def plan_database(name: str, shards: Sequence[SourceShard], contents: Contents, data_nodes: int) -> DatabaseEntry:
     """Return the retention policies and field types that the shards need in the database ``name``.
 
-    Existing retention policies keep their settings. If the shards return to their own database, a retention policy
-    without any of them is not created, because it may have been dropped or renamed since.
+    Existing retention policies keep their settings. When importing into the original database, a retention policy that
+    has no shards in the import is not created, because it may have been dropped or renamed since.
 
     Raises ShellError if field types conflict.
     """
@@ -78,12 +78,13 @@ def _policy_without_metadata(name: str, shards: Sequence[SourceShard], data_node
 
 
 def merge_schemas(policy: str, existing: Schema, schemas: Iterable[Schema]) -> Schema:
-    """Return the keys that the fields of ``schemas`` need in a retention policy that has the ``existing`` keys.
+    """Assign storage keys to the fields of ``schemas``, given the retention policy's ``existing`` keys.
 
-    The first type of a field is stored under the field's name, and each later type under a key of its own. The cluster
-    may have seen the types in another order than the source, so the keys are assigned again.
+    The first type of a field is stored under the field's name, and each later type under a separate key. The cluster
+    may have seen the types in a different order than the source did, so the keys are reassigned.
 
-    Raises ShellError if both sides have a type that the other side lacks: a point could then get two values.
+    Raises ShellError if the cluster and the source each have a type of a field that the other lacks, because a point
+    could then get two values.
     """
     types: dict[tuple[str, str], list[FieldType]] = {}
     for schema in schemas:

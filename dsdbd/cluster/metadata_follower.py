@@ -35,7 +35,7 @@ NO_VOTE = "does not vote on the metadata"
 _GRACE_S = 2.0
 _PAUSE_S = 0.5
 _DOWN_TIMEOUT_S = 0.5
-"""Timeout for polling a node that is down. Waiting for a node that hangs would hide a newly elected leader."""
+"""The timeout for polling a meta node that is down. A longer wait would delay discovering a newly elected leader."""
 
 
 class MetadataFollower:
@@ -153,7 +153,7 @@ class MetadataFollower:
     async def _poll(self, address: str) -> None:
         """Long-poll one meta node, and publish the state in the response if it is newer than the local state."""
         index = self._metadata.state.index
-        # Without a leader this node is not ready, so the response must not wait. A meta node of an earlier version
+        # A node without a leader is not ready, so it needs an immediate response. A meta node of an earlier version
         # ignores the leader parameter, but responds immediately to an outdated index.
         path = f"/?index={index if self._leader else max(0, index - 1)}&leader={quote_plus(self._leader, safe=':')}"
         timeout_s = _DOWN_TIMEOUT_S if self._peers.is_down(address) else LONG_POLL_S + _GRACE_S

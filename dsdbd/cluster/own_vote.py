@@ -37,7 +37,7 @@ if TYPE_CHECKING:
 
 log = structlog.get_logger("daemon")
 _CATCH_UP_S = 30.0
-"""Longer than the leader waits for a node that it has offered to promote."""
+"""How long an offer of promotion to voter remains valid. It exceeds the leader's wait for the node to catch up."""
 
 
 class RaftListener(Protocol):

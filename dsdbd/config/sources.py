@@ -179,7 +179,7 @@ _KEYS_WITHOUT_EFFECT = {
     for title in (section, *(old for old, new in RENAMED_SECTIONS.items() if new == section))
     for key, reason in reasons.items()
 }
-"""The name and the reason of each setting without effect, by the suffix of its variable."""
+"""Maps the environment variable suffix of each ignored setting to its name and the reason why it is ignored."""
 
 
 def _unknown_variable(name: str, prefix: str, suffix: str, known: Collection[str]) -> ConfigWarning:

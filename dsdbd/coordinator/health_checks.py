@@ -88,7 +88,8 @@ def count_shards(state: MetaState, down: Collection[int], paused: Collection[int
         groups.add(place.group.id)
         total += 1
         owners = place.shard.owners
-        # A paused node receives no new replicas, so a replica that only it could take is not missing yet.
+        # A paused node receives no new replicas, so do not count a replica as missing if only a paused node could hold
+        # it.
         wanted = min(place.policy.replica_n, most - len(paused_ids.difference(owners)))
         reachable = sum(owner not in down for owner in owners)
         reads.append(reachable - 1)

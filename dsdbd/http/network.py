@@ -102,7 +102,7 @@ class Network:
         has_tls = self._config.http.https_enabled or self._config.admin.https_enabled
         settings: dict[ListenAddress, str] = {}
         for one in extra_http_addresses(self._config):
-            # Without TLS one endpoint is enough.
+            # Without TLS, the admin address can share the public API's endpoint.
             service = Service.ADMIN if has_tls and one.setting == ADMIN else Service.PUBLIC
             try:
                 addresses = resolve(one.address, *split_address(one.address))

@@ -29,7 +29,7 @@ The first release would quarantine such segments as corrupt, so this value preve
 MOVE_ASIDE = "move its meta, data, wal and hh directories to another place (never delete what may be the only copy)"
 """The advice on what to do with the directories of a host that will rejoin as a new node."""
 _WRITING = threading.Lock()
-"""Writers share one temporary file, and a write continues after its task is cancelled."""
+"""Serializes writes of the identity file, which share one temporary file and continue after task cancellation."""
 
 
 class Phase(enum.Enum):

@@ -32,8 +32,10 @@ if TYPE_CHECKING:
 _SKIPPED_SHARDS = 1_000_000
 _SHARD_ID_EPOCH_NS = 1_767_225_600 * 10**9
 _NS_PER_SHARD_ID = 10**7
-"""Shard IDs continue at least at the number of these intervals since the epoch, 2026-01-01. A recovery therefore also
-skips the IDs that were assigned after an earlier recovery which the surviving node never heard of."""
+"""The time per shard ID. After a recovery, IDs continue from at least the number of these intervals since 2026.
+
+A recovery therefore also skips the IDs assigned after an earlier recovery that the surviving node never learned of.
+"""
 _SKIPPED_NODES = 16
 """The number of node IDs that a recovery skips. It is small because write versions hold only ten bits of the ID."""
 

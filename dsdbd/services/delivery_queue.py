@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from dsdbd.model.columns import Points
 
 _SERIES_BYTES = 64
-"""Approximate size of a series key."""
+"""The estimated size of a series key in bytes."""
 
 
 class AcceptedWrite:

@@ -25,12 +25,12 @@ log = structlog.get_logger("dropped")
 _INTERVAL_S = 60.0
 _MIN_INTERVAL_S = 0.2
 _MIN_OBSERVED_S = 3600.0
-"""How long the leader must have known a dropped object before trusting its expiry time, which may be wrong."""
+"""The minimum time for which the leader must have observed a dropped object before trusting its expiry time."""
 _LONG_OVERDUE_S = 24 * 3600.0
-"""An object that expired longer ago than this indicates that the cluster was down or that a clock was wrong."""
+"""The time past a dropped object's expiry that indicates a cluster outage or a wrong clock."""
 _DISK_CHECK_INTERVAL_S = 1.0
 _MAX_EXPIRED_DISK_SHARE = 0.1
-"""The maximum fraction of the disk that expired shard groups matching ``is_short_lived`` may occupy."""
+"""The maximum fraction of the disk that restorable shard groups of short retention policies may occupy."""
 
 
 def is_short_lived(entry: DroppedObject) -> bool:
@@ -56,7 +56,7 @@ class DroppedAges:
     def __init__(self) -> None:
         self._seen_s: dict[int, float] = {}
         self._seen_fresh: set[int] = set()
-        """The entries that were dropped while this node was watching, whose age does not depend on the wall clock."""
+        """The IDs of objects whose drop this node observed, so that their age is known without the wall clock."""
         self._begun = False
 
     def due(self, entries: Iterable[DroppedObject], now_ns: int, now_s: float) -> list[int]:

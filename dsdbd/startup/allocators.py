@@ -9,7 +9,7 @@ from dsdbd.system.control_group import cpu_count
 from dsdbd.system.memory_budget import MemoryBudget
 
 _SMALL_BUDGET_BYTES = 4 << 30
-"""Below this budget the system allocator is used. Arrow's allocator is faster, but retains freed memory per thread."""
+"""The memory budget below which the system allocator is used. Arrow's is faster, but retains memory per thread."""
 
 
 def configure(max_memory_bytes: int) -> None:

@@ -113,7 +113,7 @@ def discover(
     service = find_service(path, environ, for_start=for_start, root=root)
     path = config_path(path, environ)
     if started_from := environ.get(FILE_VARIABLE):
-        # The service manager has applied the file already, except for lines that a later line replaces.
+        # The service manager has already applied the file, except for lines that a later line overrides.
         try:
             flags = read_service_settings(Path(started_from)).replaced_cluster_flags
         except ConfigError:

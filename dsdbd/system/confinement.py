@@ -76,15 +76,15 @@ def hide_files(hidden: Sequence[Path], readable: Sequence[Path], writable: Seque
 
 
 def _drop_capabilities() -> None:
-    """Leave root only the capabilities that override file permissions. With the others it could bypass Landlock."""
+    """Drop all capabilities except those that override file permissions, so that root cannot bypass Landlock."""
     header, sets = ctypes.create_string_buffer(struct.pack("=Ii", _CAPABILITY_VERSION, 0)), (ctypes.c_uint32 * 6)()
     _call("capget", header, sets)
-    if any(sets):  # systemd's filter rejects the call for an account without privileges
+    if any(sets):  # systemd's system call filter rejects capset for an unprivileged account.
         _call("capset", header, struct.pack("=6I", *(one & _FILE_CAPABILITIES for one in sets[:3]), 0, 0, 0))
 
 
 def _everything_except(hidden: set[Path]) -> Iterator[Path]:
-    """Yield the largest trees that contain no hidden path, because Landlock has no rules that deny access."""
+    """Yield the largest directory trees without a hidden path, because Landlock rules can only grant access."""
     parents = {parent for path in hidden for parent in path.parents}
     for parent in parents:
         if hidden.isdisjoint((parent, *parent.parents)):

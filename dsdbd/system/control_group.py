@@ -11,7 +11,10 @@ from pathlib import Path, PurePosixPath
 _MEMBERSHIP = Path("/proc/self/cgroup")
 _MOUNT = Path("/sys/fs/cgroup")
 _MEMORY_FILES = ("memory.max", "memory.high", "memory.limit_in_bytes")
-"""Above ``memory.high``, the kernel does not kill a process, but slows it down until it is unusable."""
+"""The cgroup files that hold memory limits.
+
+``memory.high`` is included because above it, the kernel throttles a process until it is unusable.
+"""
 
 
 def memory_limit_bytes(membership: Path = _MEMBERSHIP, mount: Path = _MOUNT) -> int | None:

@@ -87,7 +87,7 @@ def _directory_error(path: Path, own: Path, directories: Iterable[Path], number:
     if closed is not None:
         what_to_do = f"give it access to {closed}"
     elif os.access(own, os.F_OK):
-        # If root started the daemon by hand, its files are in all directories.
+        # If root once started the daemon manually, every directory may contain files that root owns.
         places = " ".join(shlex.quote(str(one)) for one in directories if os.access(one, os.F_OK))
         what_to_do = f"the files may have been created by another account: chown -R {account}: {places}"
     else:

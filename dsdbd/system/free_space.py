@@ -23,9 +23,9 @@ _REFRESH_S = 1.0
 MIN_RESERVE_BYTES = 16 << 20
 """The minimum reserve, even on a tiny disk, for some WAL records, tombstone files and the Raft log."""
 _RESERVE_DIVISOR = 20
-"""The reserve is at most the disk size divided by this value, for example 100 MB on a 2 GB card."""
+"""The divisor of the disk size that caps the reserve, for example at 100 MB on a 2 GB card."""
 _WARNING_DIVISOR = 20
-"""The node warns if free space is below the disk size divided by this value, or below twice the reserve."""
+"""The divisor of the disk size that gives the free space warning threshold, which is at least twice the reserve."""
 
 
 class Space(NamedTuple):

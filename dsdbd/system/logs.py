@@ -26,7 +26,7 @@ from dsdbd.text.redaction import redact
 from dsdbd.text.typed_text import unquoted
 
 MAX_TEXT_CHARACTERS = 8_192
-"""Longer strings in a log line are truncated, so that a statement or request body cannot flood the log."""
+"""The maximum length of a string in a log line, so that a statement or request body cannot flood the log."""
 _MAX_TRACEBACK_CHARACTERS = 65_536
 """The maximum length of a traceback that is searched for passwords before it is shortened."""
 
@@ -48,7 +48,7 @@ _LEVEL_NAMES = {"exception": "error", "warn": "warning"}
 """The level names for logger methods whose name differs from their level."""
 _FORMATS = ("human", "json")
 _INTERNAL = ("_record", "_from_structlog")
-"""Keys of an event that only structlog reads."""
+"""The keys of a log event that are internal to structlog."""
 _CONTROL = re.compile(r"[\x00-\x1f\x7f-\x9f]")
 _quote = json.encoder.encode_basestring
 _dump = json.JSONEncoder(ensure_ascii=False).encode
@@ -171,7 +171,7 @@ def _complete(logger: Any, method: str, event_dict: EventDict) -> EventDict:
         "event": _clean_value(event_dict.pop("event", "")),
     }
     for key, value in event_dict.items():
-        # The renderers need the objects in these two unchanged.
+        # Leave structlog's internal keys unchanged, because the renderers need their objects.
         line[key] = value if key in _INTERNAL else _clean_value(value, lines=key in ("exception", "stack"))
     if not is_about_request(line):
         RECENT.add(_json_line(None, "", {key: line[key] for key in line if key not in _INTERNAL}))

@@ -51,15 +51,18 @@ _PERCENT = {
 PROGRAM_BYTES = 96 << 20
 """The memory of an idle daemon, including its code. The shares divide the rest."""
 _HEADROOM_PERCENT, _MIN_HEADROOM_BYTES = 20, 64 << 20
-"""The memory that is left for work that is already running, for program code, and for the page cache."""
+"""The headroom left for running work, program code and the page cache, as a percentage and a minimum size."""
 _RELEASE_PERCENT = 80
 """The percentage of the exhaustion threshold above which memory is released."""
 _COLLECT_PAUSE_FACTOR = 20
-"""Under memory pressure, the interval between garbage collections is this multiple of their duration."""
+"""The interval between garbage collections under memory pressure, as a multiple of their duration."""
 _MIN_MEASUREMENT_AGE_S, _MAX_MEASUREMENT_AGE_S = 0.005, 0.1
 _MAX_GROWTH_BYTES_PER_S = 8 << 30
-"""Memory is measured again before it can have reached the release threshold at this rate. A measurement costs a tenth
-of a small write."""
+"""The assumed maximum rate of memory growth, which determines how often memory use is measured.
+
+Memory is measured again before it could have reached the release threshold at this rate. A measurement costs a tenth as
+much as a small write.
+"""
 _RELEASE_INTERVAL_S = 0.1
 _WARNING_S = 5.0
 
@@ -135,7 +138,7 @@ class MemoryBudget:
         safe_s = min((release_above_bytes - self._used_bytes) / _MAX_GROWTH_BYTES_PER_S, _MAX_MEASUREMENT_AGE_S)
         if now_s - self._measured_s > max(safe_s, _MIN_MEASUREMENT_AGE_S):
             self._measured_s, self._used_bytes = now_s, self.measured_bytes()
-        # Only a caller that would be rejected waits for a release in another thread.
+        # Wait for another thread to finish releasing memory only if this request would otherwise be rejected.
         is_exhausted = self._used_bytes + size_bytes > self._threshold_bytes
         if self._used_bytes > release_above_bytes and self._releasing.acquire(blocking=is_exhausted):
             try:

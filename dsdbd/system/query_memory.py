@@ -12,9 +12,9 @@ from dsdbd.system.memory_budget import MemoryBudget, Share
 
 _Result = TypeVar("_Result")
 _COPIES = 4
-"""Concatenating, sorting and encoding intermediate results needs this many times their size."""
+"""The memory needed to concatenate, sort and encode intermediate results, as a multiple of their size."""
 _UNCOUNTED_BYTES = 256 << 10
-"""Smaller results need no reservation, so that small queries and DELETE work while the budget is exhausted."""
+"""The result size below which no memory is reserved, so small queries and DELETE work on an exhausted budget."""
 
 
 class QueryMemory:
@@ -51,7 +51,7 @@ class QueryMemory:
                 f"{self._budget}; select fewer rows with WHERE, LIMIT or coarser groups, or give the node more memory"
             )
         self._reserved_bytes[thread] = size_bytes
-        # The results that the thread holds are measured already.
+        # Exclude one copy, because the results that the threads already hold are part of the measured memory.
         if not self._budget.has_room(self._total_bytes() * (_COPIES - 1) // _COPIES):
             del self._reserved_bytes[thread]
             what = f"the query was cancelled because the {size_bytes >> 20} MiB that it needs are not available"
@@ -78,5 +78,5 @@ def reserve(result_bytes: int) -> None:
 
 
 def slice_bytes() -> int:
-    """Return the size above which a slice of a result is requested again in smaller slices."""
+    """Return the maximum size of a result slice. A larger slice is requested again in smaller parts."""
     return MAX_SLICE_BYTES if _thread.memory is None else _thread.memory.slice_bytes

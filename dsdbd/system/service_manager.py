@@ -23,7 +23,7 @@ from dsdbd.system.durable_files import make_dirs
 READY = "READY=1"
 STOPPING = "STOPPING=1"
 
-# A status command locks the file for an instant only; a lock that lasts longer than this belongs to a daemon.
+# A status command holds the lock only briefly, so a lock that outlasts these retries belongs to a daemon.
 _LOCK_ATTEMPTS = 10
 _LOCK_RETRY_S = 0.05
 
@@ -90,7 +90,7 @@ class PidFile:
             make_dirs(self._path.parent, mode=0o755)
             fd = os.open(temporary, os.O_RDWR | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC | os.O_NOFOLLOW, 0o644)
             try:
-                os.fchmod(fd, 0o644)  # `service dsdb status` works for every user
+                os.fchmod(fd, 0o644)  # World-readable, so that any user can run `service dsdb status`.
                 fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
                 os.write(fd, f"{os.getpid()}\n".encode())
                 self._publish(temporary)

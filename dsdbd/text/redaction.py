@@ -46,14 +46,14 @@ _PASSWORD_PATTERNS = tuple(
         r"password=(?!['\"])([^\s&'\"]+)",
     )
 )
-# A mistyped CREATE USER has its password somewhere after the name. HTTP/ starts the rest of an access log line.
-# The empty alternative consumes the name, which keeps the search linear.
+# In a mistyped CREATE USER statement, the password may be anywhere after the name. "HTTP/" marks the end of the URL in
+# an access log line. The empty alternative consumes the name, which keeps the search linear.
 _CREATE_USER = re.compile(
     rf"(?:create|alter)\s++user\s++{_NAME}(?:\s++(?!(?:with\s++)?(?:password|/|--)|\[REDACTED|HTTP/)(.+)|())", _FLAGS
 )
 _SQL_SECRET = re.compile(rf"(?:secret(?:_access_key)?|_token)\s*+(?:(?:=|to\b)\s*+)?(?=['$])({_STRING})", _FLAGS)
 _AUTHORIZATION = re.compile(r"authorization['\"]?\s*+[:=,] ?(.*)", _FLAGS)
-# A password may contain @, and a key for S3 may contain /. The last form is a URL that was truncated.
+# A password may contain @, and an S3 key may contain /. The last alternative matches a truncated URL.
 _USERINFO = re.compile(
     r"""://[^/\s:\[]*+:(?:([^/\s]+)@|(?!\d*+(?:[/\s'",;)]|$))((?:(?!://).)+)@|([^/\s…]++)…)""",
 )
@@ -70,7 +70,10 @@ _CLUES = re.compile(
     "pass|pwd|token|secret|auth|api|signature|credential|params|create|alter|:/|:%2f|(?<![g-z])p(?:=|%3d)"
     "|%(?:25|3a[/%]|[46][1-9a-f]|[57][0-9a]|[89a-f])"
 )
-"""Matches hints of a secret. A lowercase ASCII string without a match has no secret, even after decoding."""
+"""Matches signs that a string may contain a secret. A lowercase ASCII string without a match has none.
+
+This holds even after the string is percent-decoded.
+"""
 _LOGIN = re.compile(r"([?&]p=)[^& \t\r\n]++")
 
 
@@ -89,7 +92,7 @@ def redact(text: str) -> str:
     """
     if type(text) is RedactedText or (text.isascii() and not _CLUES.search(text.lower())):
         return text
-    # Many clients send the parameter with every request, and usually no other secret.
+    # Fast path: many clients send the p= parameter with every request, and usually no other secret.
     if text.isascii() and not _CLUES.search(_LOGIN.sub("", text).lower()):
         return _LOGIN.sub(rf"\1{REDACTED}", text)
     parts: list[str] = []
@@ -155,12 +158,13 @@ def _passwords(text: str) -> Iterator[_Range]:
     for pattern in _PASSWORD_PATTERNS:
         for found in pattern.finditer(text):
             start, end = found.span(found.lastindex or 0)
-            # A match that contains the word twice may have started in a name or comment, and misread the quotes.
+            # If the match contains "password" twice, it may have started in a name or comment and misread the quotes,
+            # so redact the rest of the string.
             yield start, end if len(_PASSWORD.findall(found[0])) == 1 else len(text)
 
 
 def _has_pasted_password(text: str) -> bool:
-    """Return whether a statement about a user has spaces, quotes or other characters that ``plain_text`` replaces."""
+    """Return True if a statement about users or passwords contains typographic or invisible characters."""
     plain = plain_text(text)
     folded = plain.casefold()
     return plain != text and ("password" in folded or ("user" in folded and ("create" in folded or "alter" in folded)))

@@ -80,9 +80,10 @@ class BackupFiles(ABC):
 
     @abstractmethod
     def protected(self, names: Mapping[str, str]) -> set[str]:
-        """Return the keys of ``names`` that a reader protects, and remove expired leases. Requires the lock.
+        """Return the keys of ``names`` whose files are being read, and remove expired leases.
 
-        ``names`` maps the name that a reader would have given to ``protect`` to the current name of the file.
+        ``names`` maps the name that a reader would have passed to ``protect`` to the file's current name. The caller
+        must hold the destination's lock.
         """
 
     @abstractmethod

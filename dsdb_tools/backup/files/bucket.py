@@ -29,7 +29,10 @@ _LOCK = "writing."
 _TIMEOUT_S = 60.0
 _CHUNK_BYTES = 1 << 20
 _ERROR_BYTES = 16_384
-"""The library reads an error response into the buffer of the requested range, so the range must be large enough."""
+"""The size of the byte range requested to obtain an S3 error response.
+
+The S3 library reads the error into the buffer of the requested range, so the range must be large enough to hold it.
+"""
 
 
 class BucketFull(ShellError):
@@ -103,7 +106,7 @@ class BucketFiles(BackupFiles):
 
     def rename(self, path: str, new_path: str) -> None:
         """Rename a top-level object by copying it and deleting the original."""
-        # Not ``move``: it would report the failure of the directory marker that ``_deleting`` ignores.
+        # Avoid ``move``, which fails if a full bucket rejects the directory marker. ``_deleting`` ignores that failure.
         with self._explained(path):
             self._system.copy_file(self._at(path), self._at(new_path))
         self.remove([path])
@@ -246,7 +249,7 @@ class BucketFiles(BackupFiles):
             raise kind(f"{self.place}: {failure.explain(self._settings.endpoint)}") from error
 
     def _failure_of_listing(self) -> S3Error | None:
-        """Return the error of a listing, which has a reason if the credentials, the region or the account are wrong."""
+        """List the destination and return the error, if any, which reveals wrong credentials, region or account."""
         try:
             self._system.get_file_info(fs.FileSelector(self._root, allow_not_found=True))
         except OSError as error:

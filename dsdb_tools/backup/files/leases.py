@@ -27,7 +27,7 @@ def reader_lease(name: str, host: str = "") -> str:
 
 
 def parse_reader_lease(lease: str) -> tuple[str, str] | None:
-    """Return the arguments that ``reader_lease`` was given, or None for the name of any other file."""
+    """Return the file name and host in a reader lease's name, or None if ``lease`` is not a reader lease."""
     parts = lease.removeprefix(_READER).split("-")
     return (parts[0], parts[1]) if lease.startswith(_READER) and len(parts) == 3 else None
 

@@ -87,7 +87,7 @@ def _findings(config: Config) -> Iterator[Finding]:
 
 
 def _stored_points(config: Config) -> Iterator[Finding]:
-    """Yield a finding for directories with points that this node would reject."""
+    """Yield a finding for each directory whose existing data would prevent this node from starting."""
     marks = DiskMarks(config, frozenset())
     try:
         identity = load_identity(config.meta.dir)

@@ -75,7 +75,10 @@ def _memory(config: Config) -> Finding:
 
 
 def _open_files(config: Config | None, pid: int | None) -> float:
-    """Return the node's open file limit. For a stopped node, assume this shell's limit, or a service's hard limit."""
+    """Return the node's limit on open files.
+
+    If the node is not running, use this process's soft limit, or its hard limit if the node runs as a service.
+    """
     limit, most = resource.getrlimit(resource.RLIMIT_NOFILE)
     if pid is not None:
         with contextlib.suppress(PermissionError):  # root in a container may be denied

@@ -25,12 +25,12 @@ _TOKEN = re.compile(
     re.VERBOSE | re.DOTALL,
 )
 _REGEX = re.compile(r"""/(?:(?!--|\$\w*+\$)[^/'"])*+(?<!\\)/(?!\*)""")
-"""An InfluxQL regular expression in which no SQL string or comment starts, in case its slashes are divisions."""
+"""Matches an InfluxQL regular expression, unless it would contain the start of a string or comment if read as SQL."""
 _BEFORE_REGEX = frozenset(("select", "distinct", "from", "into", "by", "where", "and", "or"))
-"""Keywords after which a slash is not a division."""
+"""The keywords after which a slash starts a regular expression rather than a division."""
 _TIMESTAMP = re.compile(r"'\d{4}-\d\d-\d\d(?:[T ]\d\d:\d\d(?::\d\d(?:\.\d{1,9})?)?(?:Z|[+-]\d\d(?::\d\d)?)?)?'")
 _LOGGED_SPACE = {r"\x09": "\t", r"\x0a": "\n", r"\x0d": "\r"}
-"""The log escapes control characters."""
+"""Maps the escape sequences that the daemon log uses for whitespace back to the original characters."""
 
 
 def without_literals(statement: str) -> str:

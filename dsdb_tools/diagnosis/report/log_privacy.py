@@ -29,7 +29,7 @@ _EVENTS_WITHOUT_STATEMENT = frozenset(
         "the kernel does not restrict the file access of SQL workers",
     )
 )
-"""Events of these loggers that keep their error message."""
+"""The log events whose error messages are kept, because they never quote a statement."""
 _STATEMENT_KEYS = ("text", "query")
 _AUDIT_NAMES = {"user": "user", "database": "database", "forwarded_for": "host", "name": "object"}
 """The keys of an audit line that contain names, each with the prefix of its pseudonyms."""
@@ -38,7 +38,7 @@ _RECORD_START = re.compile(r'\d{4}-\d\d-\d\dT\d\d:|\{"time"')
 _TEXT_LOGGER = re.compile(rf'\[(?:{"|".join(_STATEMENT_LOGGERS)})\]|"logger": "(?:{"|".join(_STATEMENT_LOGGERS)})"')
 _TRACEBACK_START = "Traceback (most recent call last):"
 _EXCEPTION = re.compile(r"[\w.]*+(?:: \[Errno \d++\] [\w /]++)?")
-"""The type of an exception, with the operating system's message if there is one."""
+"""Matches an exception's type name, followed by the errno and its message if present."""
 
 
 def clean_log(log: str) -> str:

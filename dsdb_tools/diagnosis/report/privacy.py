@@ -17,7 +17,10 @@ from dsdbd.text.redaction import REDACTED, redact
 
 _QUERIES = "queries.json"
 _MIN_SECRET_CHARS = 4
-"""The minimum length of a secret to remove. Removing a shorter secret would garble the report and reveal the secret."""
+"""The minimum length of a secret to redact. Redacting a shorter string everywhere would garble the report.
+
+The pattern of redactions would also reveal the secret.
+"""
 _POINT = re.compile(r"(unable to parse )'.*'", re.DOTALL)
 _POINT_KEY = "example"
 """The log key that holds a line or packet that could not be parsed."""

@@ -8,11 +8,11 @@ if TYPE_CHECKING:
     from collections.abc import Collection
 
 TOLERANCE_NS = 60 * 10**9
-"""Clocks that differ by at most this much are considered to agree; the decisions concern hours and days."""
+"""The maximum difference between clocks that are considered to agree. Decisions based on them span hours or days."""
 CLOCK_SETTLE_S = 600.0
 """The time after which a clock that was wrong at boot is assumed to have been synchronized."""
 _WRONG_NS, _RIGHT_NS = 10**9, 10**8
-"""Correction starts when the clock offset exceeds the first value and stops below the second, which avoids flapping."""
+"""The clock offsets above which correction starts and below which it stops. The gap prevents flapping."""
 
 
 class AgreedTime(NamedTuple):

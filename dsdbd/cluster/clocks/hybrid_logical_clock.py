@@ -13,19 +13,23 @@ if TYPE_CHECKING:
 RESERVE_NS = 2_000_000_000
 """How far the stored ceiling is ahead of the newest version. After a crash, versions resume at the ceiling."""
 BEHIND_NS = 3_000_000_000
-"""How far a new write's version may lag the newest version that an owner saw recently, and the length of that window.
+"""How far a new write's version may lag behind the newest version that an owner has seen.
 
-With correct clocks, a batch waits less than this for its coordinator's disk (one second) and for a connection.
+The allowance ends once the owner has known the newer version for this long. With correct clocks, a batch waits less
+than this for its coordinator's disk (one second) and for a connection.
 """
 _STEP_S = 0.25
-"""Versions seen within one interval of this length are recorded at the start of the interval."""
+"""The resolution at which the arrival times of versions are recorded."""
 AHEAD_NS = 5_000_000_000
-"""A version further ahead of the wall clock than this is logged, because a crash alone cannot explain it.
+"""How far a version may be ahead of the wall clock before it is logged. A crash alone cannot explain more.
 
 Such versions are harmless and need no action once the fast clock has been corrected.
 """
 FAR_NS = 24 * 3_600 * 10**9
-"""A node whose clock is this far ahead of all peers issues no versions. All later writes would inherit the error."""
+"""How far a node's clock may be ahead of all peers before the node stops issuing write versions.
+
+All later writes would otherwise inherit the clock error.
+"""
 NO_VERSION = (1 << 63) - 1
 """The sentinel returned when no version may be issued. It is higher than any ceiling."""
 

@@ -38,7 +38,7 @@ log = structlog.get_logger("write")
 _FILE = "versions"
 _SLOT = struct.Struct("<QI")
 _SLOT_BYTES = 512
-"""Each slot has its own sector, so that a torn write cannot corrupt both."""
+"""The size of a slot in the ceiling file. Each slot has its own sector, so a torn write cannot corrupt both."""
 _WAIT_S = 1.0
 """How long a write waits for the ceiling to be stored.
 

@@ -18,7 +18,10 @@ _CHECK_EVERY_S = 1.0
 
 
 async def use_new_formats(node: LocalNode) -> None:
-    """Enable the new file formats once no node runs the first release, which then rejects the directories."""
+    """Enable the new file formats once no node runs the first release.
+
+    Afterwards, the first release refuses to start with this node's directories.
+    """
     assert node.identity is not None
     while node.identity.format < FORMAT:
         if node.metadata.state.feature_level >= 1:

@@ -110,7 +110,7 @@ class Situation(Enum):
 
 USABLE = frozenset((Situation.OWN, Situation.NEW))
 ACCEPTABLE = frozenset((Situation.EMPTY, Situation.OLDER, Situation.NEWER))
-"""The situations that ``-accept-lost-data`` can override. Another node's directories are never modified."""
+"""The directory states that ``-accept-lost-data`` can override. Another node's directories are never modified."""
 
 
 def classify_directory(
@@ -135,7 +135,10 @@ def classify_directory(
 
 
 def is_accepted(situation: Situation, number: int, accepted: frozenset[int]) -> bool:
-    """Return True if ``-accept-lost-data`` covers this situation; a leftover flag has an old number and does not."""
+    """Return True if ``-accept-lost-data`` applies to a directory in this state with this generation number.
+
+    A flag that is left over from an earlier loss has an old generation number and does not apply.
+    """
     return situation in ACCEPTABLE and number in accepted
 
 

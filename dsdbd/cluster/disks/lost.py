@@ -105,7 +105,10 @@ def shards_lost_in_recovery(node: LocalNode, store: Store) -> list[Shard]:
 
 
 def _belongs_to(store: Store, shard: Shard, place: ShardPlace) -> bool:
-    """Return False if older metadata has assigned the shard's ID again, to another retention policy or time range."""
+    """Return True if a local shard matches the retention policy and time range that the metadata has for its ID.
+
+    A mismatch means that the metadata was rolled back and has reused the shard ID.
+    """
     if shard.key != key_of(place):
         return False
     replica = store.make_replica(shard.key, place.group.start_ns, place.group.end_ns)

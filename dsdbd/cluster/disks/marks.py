@@ -178,7 +178,8 @@ class DiskMarks:
         record = msgspec.structs.replace(record, published=record.public_number)
         self.is_confirmed |= remembered > 0
         if remembered > record.published:
-            # The record itself is stale, so every directory is stale relative to the current record.
+            # The metadata directory is itself an old copy, so treat every directory as older than the generation that
+            # peers remember.
             numbers = dict.fromkeys(record.numbers, max(remembered, record.number + 1))
             record = msgspec.structs.replace(record, numbers=numbers, old_metadata=True, published=remembered)
             log.warning("metadata directory is an older copy", directory=str(self._meta_dir), number=remembered)
@@ -208,7 +209,7 @@ class DiskMarks:
             record, numbers=numbers, refill=refill, older=older, old_metadata=old_metadata
         )
         if (refill, older) != (record.refill, record.older):
-            # Save the record first: once it is marked again, the directory looks healthy.
+            # Save the record first, because a directory looks healthy as soon as its marker is rewritten.
             self._save(self._record)
         if usable:
             self._mark(usable)

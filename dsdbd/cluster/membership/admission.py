@@ -78,7 +78,7 @@ _SETTLE_S = 2.0
 
 
 def refusal(state: MetaState, request: JoinRequest) -> DSDBError | None:
-    """Return the error with which the metadata rules out this join, or None if the node may join."""
+    """Return the error that prevents a node from joining, according to the metadata, or None if it may join."""
     for tombstone in state.tombstones:
         gave_up = tombstone.reason == ROLE_SWITCHED_OFF
         if tombstone.uuid == request.uuid and not gave_up and not _registered(state, request.uuid):

@@ -62,7 +62,7 @@ _JOIN_TIMEOUT_S = 30.0
 _FIRST_PAUSE_S = 0.1
 _LONGEST_PAUSE_S = 1.0
 _PAUSE_PER_ADDRESS_S = 0.05
-"""The retry delay grows with the join list, so small clusters form quickly and large ones are not flooded."""
+"""The retry delay per address in the join list, so that small clusters form quickly and large ones are not flooded."""
 
 
 async def hello(peers: PeerClient, address: str, *, cluster_id: str | None = None) -> HelloResponse:

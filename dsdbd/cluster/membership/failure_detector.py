@@ -49,9 +49,12 @@ _MIN_PROBE_INTERVAL_S = 0.05
 _DOWN_PROBE_S = 1.0
 """The probe timeout for a node that is down and has sent nothing; the next probe follows immediately."""
 _ELECTION_S = 10.0
-"""How long to expect a new leader. An election takes up to three seconds; restarting a lone meta node takes longer."""
+"""How long after losing the leader a new one is still expected.
+
+An election takes up to three seconds, and restarting the only meta node takes longer.
+"""
 _START_S = 5.0
-"""Peers discovered within this time after startup may still consider this node down."""
+"""The period after startup during which newly discovered peers are assumed to still consider this node down."""
 
 
 class WatchedPeer(msgspec.Struct):
@@ -173,9 +176,10 @@ class FailureDetector:
         return self._ticks.was_paused(elapsed_s())
 
     def absence(self) -> int | None:
-        """Return how often peers have considered this node down, or None while a peer still may. Thread-safe.
+        """Return the number of times that peers have considered this node down. Thread-safe.
 
-        While it is considered down, the node is not notified of new shards and retention policies.
+        Returns None while a peer may still consider it down. During that time, the node is not notified of new shards
+        and retention policies.
         """
         return None if self._is_excluded or self.was_paused() else self._absences
 

@@ -16,23 +16,23 @@ if TYPE_CHECKING:
 
 PROBE_PERIOD_S = 0.5
 SILENT_S = 1.4
-"""A peer that has not responded for this long is considered down."""
+"""The time without a probe response after which a peer is considered down."""
 HEARD_S = 1.0
-"""A peer whose last request is at most this old is running, because every node probes twice a second."""
+"""How long after its last request a peer is assumed to be running. Every node probes twice a second."""
 WEDGED_S = 5.0
-"""A peer that sends requests but has not responded for this long is stuck and is also considered down."""
+"""The time without a probe response after which a peer is considered down even though it still sends requests."""
 MAX_REFUSED_CONNECTIONS = 2
-"""A peer that refuses this many consecutive connections is immediately considered down."""
+"""The number of consecutive refused connections after which a peer is immediately considered down."""
 PAUSED_S = SILENT_S - PROBE_PERIOD_S
-"""After a pause of this length, peers may have considered this node down and written without it."""
+"""The length of a process pause after which peers may have considered this node down and written without it."""
 LAG_S = 0.3
-"""A tick delayed by more than this indicates that the process was paused or starved of CPU."""
+"""The timer delay above which the process is assumed to have been paused or starved of CPU."""
 NOT_REPORTED_S = -1.0
 """The sentinel for a maximum hint age that the node has not reported yet."""
 UNKNOWN = -1
 """The sentinel for ``clear_index`` if the node holds stale replicas or has not reported yet."""
 CLOCK_WARN_S = 1.0
-"""Clock skew above this is reported, because retention, shard groups and write order depend on the clocks."""
+"""The clock skew above which a warning is raised. Retention, shard groups and write order depend on the clocks."""
 
 
 class PeerState(msgspec.Struct):

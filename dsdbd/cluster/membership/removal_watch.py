@@ -117,6 +117,7 @@ class RemovalWatch:
             await self._own_vote.give_up(answer.voters or voters, may_return=is_registered)
             return True
         if raft is not None and answer.leader:
-            # The leader may have become a voter while this node was down, and then neither would dial the other.
+            # The leader may have become a voter while this node was down, in which case neither node would connect to
+            # the other.
             raft.reach(answer.leader)
         return False

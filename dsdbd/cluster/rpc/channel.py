@@ -45,7 +45,7 @@ class Lane(enum.Enum):
 _WITH_BREAKER = frozenset((Lane.WRITE, Lane.DELETE, Lane.READ, Lane.BULK))
 """The lanes with a circuit breaker. Probes and control requests have none, so they can detect a recovery."""
 _IDLE_S = 60.0
-"""Connections idle for longer than this are not reused, because firewalls may have dropped them."""
+"""The maximum idle time of a reusable connection. Firewalls may have dropped a connection that was idle longer."""
 _PREFIXES = (
     ("/internal/shards/", Lane.WRITE),
     ("/internal/delete", Lane.DELETE),
@@ -175,8 +175,8 @@ class Channel:
         elif not isinstance(error, PeerUnreachable):
             self.breaker.succeeded()
         elif error.refused or error.closed:
-            # The breaker saves callers from waiting. A process that has exited makes no caller wait, and its successor
-            # must not be locked out.
+            # The circuit breaker only exists to avoid waiting for timeouts. A refused or closed connection fails
+            # immediately, and counting it would block requests to the restarted peer.
             self.breaker.gave_up()
         else:
             self.breaker.failed(time.monotonic())

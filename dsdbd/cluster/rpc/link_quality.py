@@ -16,25 +16,25 @@ WINDOW_S = 2.5
 LEAST_RESENT = 2
 SOON_S = 1.0
 LEAST_RESENT_SOON = 3
-"""This many retransmissions within ``SOON_S`` also count as loss, even after a lot of loss-free traffic."""
+"""The number of retransmissions within ``SOON_S`` that counts as packet loss, even after loss-free traffic."""
 RESENT_SHARE = 0.05
 """The fraction of packets that must be retransmitted to report loss; healthy networks also lose a few."""
 LATE_S = 0.02
-"""A round trip shorter than this is never reported as slow."""
+"""The round-trip time below which a link is never reported as slow."""
 LATE_FACTOR = 4.0
-"""A round trip is slow if it exceeds the usual round-trip time by this factor."""
+"""The factor by which a round trip must exceed the usual round-trip time to count as slow."""
 LATE_LEAST = 2
 """The number of consecutive new connections that must be slow before the link is reported."""
 CONFIRMING_RTT_S = 0.1
-"""A single new connection this slow confirms a suspicion, because a further probe would delay the report."""
+"""The round-trip time at which a single new connection confirms a slow link, without waiting for more probes."""
 DOUBT_S = 0.01
-"""On an established connection, a round trip above this only marks the link as suspect.
+"""The round-trip time above which an established connection is suspected, but not yet reported, to be slow.
 
 Kernels may delay an acknowledgement by 40 ms while a process is busy, whereas a new connection is acknowledged
 immediately.
 """
 _USUAL_DOUBLES_S = 3600.0
-"""The baseline round-trip time can double once per this interval, to follow network changes. It drops immediately."""
+"""The interval in which the baseline round-trip time can at most double. The baseline decreases without delay."""
 _LEAST_USUAL_S = 1e-5
 
 

@@ -9,9 +9,9 @@ from __future__ import annotations
 from collections.abc import Callable, Collection
 
 _OVER_S = 150.0
-"""A rejection expires after this time, which is a little over two of the one-minute reporting intervals."""
+"""How long a recorded rejection is kept: a little over two of the one-minute reporting intervals."""
 _VERDICT_S = 10.0
-"""How long a response counts as evidence. Members are contacted every few seconds at least."""
+"""How long a peer's acceptance or rejection of the secret is remembered. Peers are contacted every few seconds."""
 
 
 class SecretVerdicts:
@@ -28,10 +28,11 @@ class SecretVerdicts:
         self._verdicts[peer] = accepted, self._now_s()
 
     def rejecting(self, leader: str) -> list[str]:
-        """Return the peers that reject the secret if this node is the one in the wrong, otherwise an empty list.
+        """Return the peers that reject this node's secret if that secret is the wrong one, otherwise an empty list.
 
-        ``leader`` is the address of the Raft leader, or empty. The leader's secret is the right one. Without a leader,
-        this node is right if it forms a majority, with the peers that accept it, of the nodes that have responded.
+        ``leader`` is the address of the Raft leader, or empty. The leader's secret is authoritative. Without a leader,
+        this node's secret is correct if this node and the peers that accept it form a majority of the nodes that have
+        responded.
         """
         self._expire()
         rejecting = sorted(peer for peer, (accepted, _) in self._verdicts.items() if not accepted)

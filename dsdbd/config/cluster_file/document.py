@@ -15,7 +15,7 @@ from dsdbd.config.toml_file import parse_toml
 from dsdbd.text.typed_toml import repair_toml
 
 _QUOTED = r'"(?:\\.|[^"\\\n])*+"?'
-"""The closing quote is optional, so that an unterminated string is scanned only once."""
+"""Matches a quoted string. The closing quote is optional, so that an unterminated string is scanned only once."""
 _COMMENT = re.compile(rf"({_QUOTED}|/\*(?!.*?\*/).*)|//[^\n]*|/\*.*?\*/", re.DOTALL)
 _LAST_COMMA = re.compile(rf"({_QUOTED})|,(?=\s*[}}\]])")
 _JSON_PART = re.compile(rf"(?P<key>(?>{_QUOTED}))\s*:|{_QUOTED}|(?P<begin>\{{)|(?P<end>\}})")

@@ -46,7 +46,10 @@ async def interleave(
 
 
 def _take(cursors: Sequence[_Cursor], *, ascending: bool) -> ResultPart:
-    """Take series in result order until a block is exhausted: its successor may precede the remaining series."""
+    """Take series in result order until one cursor's block is exhausted.
+
+    That cursor's next block may contain series that sort before the remaining series of the other cursors.
+    """
     precedes = operator.lt if ascending else operator.gt
     starts = [cursor.position for cursor in cursors]
     runs: list[tuple[int, int, int]] = []

@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 _Result = TypeVar("_Result")
 _Args = ParamSpec("_Args")
 _THREADS_PER_CPU, _MAX_THREADS = 4, 8
-"""There are more threads than CPUs, because queries also wait for files."""
+"""The query threads per CPU, and their maximum. Threads outnumber CPUs because queries also wait for disk I/O."""
 _QUERIES_PER_ITERATION = 4
 
 

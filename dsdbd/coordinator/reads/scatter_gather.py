@@ -85,7 +85,7 @@ _REFRESH_TIMEOUT_S = 2.0
 """How long to wait for newer metadata after a node responds that it no longer owns a shard."""
 _REPAIR_TIMEOUT_S = 2.0
 _SKIP_REPAIRS_S = 30.0
-"""After a timeout, queries skip the repair for this long, so that they do not add to the load of a busy cluster."""
+"""How long queries skip read repair after a repair has timed out, to avoid adding load to a busy cluster."""
 _SLOW_REPAIR = "the comparison is taking too long"
 _MAX_MOVED_SHARD_RETRIES = 5
 """The maximum number of times a shard is retried on an owner because another shard in the same request had moved.

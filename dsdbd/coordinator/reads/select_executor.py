@@ -49,7 +49,7 @@ if TYPE_CHECKING:
     from dsdbd.replication.repair.service import AntiEntropy
 
 _MAX_INLINE_BYTES = 256 << 10
-"""Partial results up to this size are encoded, decoded and merged on the event loop."""
+"""The maximum size of a partial result that is encoded, decoded and merged on the event loop."""
 _MAX_INLINE_MEASUREMENTS = 4
 
 
@@ -115,7 +115,8 @@ class SelectExecutor:
         typed = query.plan_by_types(parsed.statement, schemas, parsed.now_ns, parsed.times)
         if most := self._node.config.cluster.max_select_buckets:
             limited = [replace(one, plan=limit_buckets(one.plan, most)) for one in typed.plans]
-            # The rows of a subquery are read regardless of the limit, so the outer statement is only checked.
+            # With subqueries, only validate the outer statement against the bucket limit, because subquery rows are
+            # read regardless of it.
             typed = typed if query.has_subqueries(parsed.statement) else typed._replace(plans=limited)
         return typed
 
@@ -199,7 +200,8 @@ class SelectExecutor:
         """Respond to another coordinator's request for shards that this node owns. Raises Unavailable."""
         request = decode_request(body, ReadRequest)
         if request.kind == "statement":
-            return b""  # This makes a coordinator of version 0.2.0 request the schema and the rows separately.
+            # An empty response makes a coordinator of version 0.2.0 request the schema and the rows separately.
+            return b""
         await reach_index(self._node, request.metadata_index, self._node.config.cluster.shard_mapper_timeout_s / 2)
         places = requested_shards(self._node.metadata.state, request)
         if len(places) != len(request.shards):

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     pass
 
 SLOW_S = 0.1
-"""Only queries that take longer than this are recorded."""
+"""The minimum duration of a query that is recorded in the slow query history."""
 _HOUR_S = 3600.0
 _SLICES = 6
 

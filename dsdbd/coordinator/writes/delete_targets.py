@@ -24,7 +24,10 @@ if TYPE_CHECKING:
     from dsdbd.query import Deletion, MeasurementSchema, ValueDeletion
 
 _MAX_SINGLE_POINTS = 10_000
-"""Up to this many points get a tombstone each. Beyond that, consecutive points share one."""
+"""The maximum number of matching points that get one tombstone each.
+
+Beyond it, consecutive points share a tombstone.
+"""
 _NO_SCHEMA = query.MeasurementSchema({}, frozenset())
 
 

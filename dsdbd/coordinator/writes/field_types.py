@@ -45,9 +45,9 @@ _TYPE_CACHE_TTL_S = 60.0
 """How long a shard group's field types are cached, in case this node misses a delete notification."""
 _MAX_TYPE_CACHE_ENTRIES = 10_000
 _TypesKey = tuple[tuple[int, ...], str]
-"""The IDs of the shards of a shard group, and a measurement."""
+"""The key of the field type cache: the shard IDs of a shard group, and a measurement name."""
 _ReadTypes = dict[_TypesKey, dict[str, FieldType]]
-"""The types that one write has read from the shards, together with the types that it adds."""
+"""The field types that one write has read from the shards, together with the types that the write adds."""
 
 
 class DroppedPoints(msgspec.Struct, frozen=True):
@@ -214,10 +214,10 @@ class FieldTypes:
     async def _types_in(
         self, database: str, policy: RetentionPolicy, group: ShardGroup, sent: Sequence[SampledField], read: _ReadTypes
     ) -> dict[str, dict[str, FieldType]]:
-        """Return the type of each field in a shard group, by measurement; the caller adds the fields that are new.
+        """Return the type of each field in a shard group, by measurement. The caller adds any new fields.
 
-        The shards are read unless the cached types agree with all values that were ``sent``, or this write has already
-        ``read`` them.
+        The types are read from the shards, unless the cached types match all fields in ``sent`` or this write already
+        has them in ``read``.
         """
         state, names = self._node.metadata.state, {field.measurement for field in sent}
         if state.feature_level < 1:

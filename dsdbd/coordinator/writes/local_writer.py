@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from dsdbd.storage import ShardKey, Store
 
 SLOW_STORE_S = 1.0
-"""If storing a batch takes longer than this, the owner marks its replica as suspect.
+"""The time to store a batch after which the owner marks its replica as suspect.
 
 Queries then use other replicas before the write is acknowledged to any client.
 """

@@ -57,7 +57,7 @@ Forward = Callable[[str, str, "Sequence[Points]"], None]
 """A callback that receives the database, the retention policy and the points of a stored write."""
 EXPIRED_REASON = "points beyond retention policy"
 _SEPARATE_RETRY_DEADLINE_S = 1.0
-"""If a combined write takes longer than this to fail, its requests are not retried individually."""
+"""The time after which the requests of a failed combined write are no longer retried individually."""
 _MAX_INLINE_DECODE_BYTES = 32 << 10
 
 

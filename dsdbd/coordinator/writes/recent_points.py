@@ -22,14 +22,20 @@ if TYPE_CHECKING:
 
 SLICE_S = 2.0
 SLICES = 5
-"""The slices span ten seconds, the write interval of most agents. A shorter window would show agents intermittently."""
+"""The number of slices in the window, which spans ten seconds, the write interval of most agents.
+
+With a shorter window, agents would appear only intermittently.
+"""
 _SAMPLING_THRESHOLD_FIELDS = 20_000
 """The number of fields per slice after which writes are sampled. Counting this many takes a few milliseconds."""
 _MAX_UNCOUNTED_SAMPLES = 1_024
-"""Small writes are counted together, which takes a fraction of the time because the code is in the CPU's caches."""
+"""The number of samples from small writes to buffer before counting them. Counting in bulk is much faster."""
 _WEIGHT = 8
 _GOLDEN_RATIO = 0.618033988749895
-"""The fractional parts of its multiples are aperiodic, so sampling is fair to clients that write in rotation."""
+"""The step that selects the writes to sample. The fractional parts of its multiples are aperiodic.
+
+Sampling is therefore fair to clients that write in rotation.
+"""
 Name = TypeVar("Name", bound="Hashable")
 
 

@@ -25,12 +25,15 @@ if TYPE_CHECKING:
     from dsdbd.replication.handoff.service import HintedHandoff
 
 BATCHES_PATH = "/internal/shards/batches"
-"""The request is a list of ``ShardBatch``. The response is empty if all batches are stored. Otherwise it is a list with
-the JSON error of each batch, which is empty for a batch that is stored."""
+"""The endpoint that stores several batches on an owner. The request body is a list of ``ShardBatch``.
+
+The response is empty if all batches are stored. Otherwise it is a list with the JSON error of each batch, which is
+empty for a batch that is stored.
+"""
 _MAX_REQUEST_BYTES = 4 << 20
-"""Batches are combined up to this size. A larger batch has its own request."""
+"""The maximum size of a request that combines batches. A larger batch is sent in its own request."""
 _MAX_WAIT_S = 0.01
-"""Batches wait at most this long for the previous request, so that a distant or slow owner does not limit the rate."""
+"""How long batches wait for the previous request at most, so that a distant or slow owner does not limit throughput."""
 _encode = msgspec.msgpack.Encoder().encode
 
 

@@ -258,7 +258,7 @@ class ReplicaWriter:
     async def finish(self) -> None:
         """Wait for replica writes that are still in progress after the client has received its response."""
         deadline_s = time.monotonic() + self._node.config.cluster.write_timeout_s
-        # Polled, because an event would slow down every write for the sake of one shutdown.
+        # Poll, because an event would add overhead to every write only to speed up shutdown.
         while (self._in_flight or self._background) and time.monotonic() < deadline_s:  # noqa: ASYNC110 - see above
             await asyncio.sleep(0.005)
 

@@ -45,7 +45,7 @@ if TYPE_CHECKING:
 _MEASUREMENT_BYTES, _FIELD_BYTES = 300, 100
 """The memory overhead of a measurement and of a field, excluding their names."""
 _MIN_INTERVAL_S, _INTERVAL_FACTOR = 1.0, 50
-"""The interval between counts is the larger of this minimum and this multiple of the last count's CPU time."""
+"""The minimum interval between recomputations of the schema size, in seconds and as a multiple of their CPU time."""
 PATH = "/internal/read/series"
 LIMIT, MEMORY = "series_limit", "memory"
 """The causes of a rejection, as used in metric labels."""

@@ -49,7 +49,7 @@ def is_covered(points: Sequence[Points], policy: RetentionPolicy, now_ns: int) -
 
 
 def have_first_types(points: Sequence[Points], policy: RetentionPolicy) -> bool:
-    """Return True if every field is registered with its type here, and its measurement has had no type change.
+    """Return True if all fields match their registered types, and no measurement has had a field type change.
 
     A field with several types needs a further check, because the valid type depends on the shard group.
     """

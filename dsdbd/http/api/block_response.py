@@ -26,7 +26,7 @@ _Result = TypeVar("_Result")
 _BLOCK_BYTES = 1 << 18
 _GZIP_LEVEL, _GZIP = 1, 16 + isal_zlib.MAX_WBITS
 
-# With zlib, compressing the result of a dashboard query takes longer than computing it.
+# Use ISA-L, because with zlib, compressing the result of a dashboard query takes longer than computing it.
 set_zlib_backend(cast("Any", isal_zlib))
 
 

@@ -29,7 +29,7 @@ _FLUX_DISABLED = (
     "Flux query service disabled: DSDB does not support Flux. Use InfluxQL at /query; in Grafana, select "
     "InfluxQL as the query language of the data source"
 )
-"""The message starts with the error that InfluxDB 1.8 returns when Flux is disabled."""
+"""The error message for Flux queries. It starts with the error that InfluxDB 1.8 returns when Flux is disabled."""
 
 
 class HealthPages:

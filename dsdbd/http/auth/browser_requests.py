@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]
 
 PAGE_HEADER = "X-DSDB-Page"
-"""Sent by the node's web UI. CORS does not allow this header, so a page of another origin cannot send it."""
+"""The header that the node's web UI sends. CORS does not allow it, so a page from another origin cannot send it."""
 _EMBEDDED_TYPES = ("text/html", "image/", "text/css", "video/", "audio/")
 """The media types that come first in the Accept header when a page embeds a resource; scripts send others."""
 _STANDARD_PORTS = (80, 443)

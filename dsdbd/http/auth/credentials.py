@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
 _UNREADABLE = "unable to parse authentication credentials"
 LOGIN_HINT = "send a user's name and password as the token, in the form user:password"
-"""Tells InfluxDB 2.x and 3 clients what to send instead of the API tokens that those servers issue."""
+"""The hint that tells InfluxDB 2.x and 3 clients which credentials to send instead of an API token."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -19,7 +19,10 @@ if TYPE_CHECKING:
     from dsdbd.system.memory_budget import MemoryBudget
 
 _SMALL_FORM_BYTES = 64 << 10
-"""Forms up to this size do not count against the budget, so clients that exhaust it cannot block ordinary logins."""
+"""The maximum size of a form that is exempt from the memory budget.
+
+Clients that exhaust the budget therefore cannot block ordinary logins.
+"""
 _BODY_COPIES = 4
 """The number of copies of a body in memory: it is buffered, joined, decoded and split into parameters."""
 

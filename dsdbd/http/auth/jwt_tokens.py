@@ -19,7 +19,7 @@ _REJECTED_ALGORITHMS = frozenset(
 )
 """Known signing algorithms that are rejected, because letting the sender choose one would allow forged tokens."""
 _MAX_TOKEN_CHARS = 8_192
-"""Longer tokens are rejected. HTTP servers do not accept longer header lines either."""
+"""The maximum length of a token. HTTP servers do not accept longer header lines either."""
 _jws = PyJWS(algorithms=_HMAC)
 # The operator chooses the length of the secret, and dsdb status warns if it is too short.
 warnings.filterwarnings("ignore", category=InsecureKeyLengthWarning)

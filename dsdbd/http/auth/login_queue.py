@@ -16,7 +16,7 @@ Sender = tuple[str, str]
 """A client's network (see ``network_of``) and the user name that the client sent."""
 _BACKOFF = Backoff(0.1, 5.0)
 _RESET_S = 60.0
-"""The backoff is reset after this long without a wrong password."""
+"""The time without a wrong password after which the login backoff is reset."""
 
 
 class _Failures(msgspec.Struct):

@@ -22,11 +22,14 @@ if TYPE_CHECKING:
     from dsdbd.http.auth.login_queue import Sender
 
 _THREADS = max(1, min(2, cpu_count() // 2))
-"""A hash deliberately costs 50 ms of CPU time and 16 MB, so password guessing must not be able to use every core."""
+"""The number of password hashing threads, which is limited so that password guessing cannot occupy every core.
+
+Each hash deliberately costs 50 ms of CPU time and 16 MB of memory.
+"""
 _MAX_WAIT_S = 30.0
 """The maximum wait for a password check. Clients have usually timed out by then."""
 _MAX_PASSWORD_CHARS = 8_192
-"""Longer passwords are rejected without hashing, because a queue full of them would exhaust memory."""
+"""The maximum length of a password. Longer ones are rejected unhashed, because queuing them could exhaust memory."""
 _QUEUE_FULL_MESSAGE = "too many password checks are pending; retry in a moment"
 _Key = tuple[str, str, bytes]
 

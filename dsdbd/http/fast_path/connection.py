@@ -51,9 +51,9 @@ if TYPE_CHECKING:
 
 log = structlog.get_logger("http")
 _IDLE_TIMEOUT_S = 3630.0
-"""The same timeout as aiohttp's, which is longer than reverse proxies keep an idle connection open."""
+"""The idle connection timeout. It equals aiohttp's, and is longer than the idle timeouts of reverse proxies."""
 _MAX_PIPELINED_BYTES = 256 << 10
-"""Reading is paused once a client has pipelined this many bytes while waiting for a response."""
+"""The number of pipelined bytes after which reading pauses until the current response is sent."""
 
 
 class FastPath:

@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from dsdbd.http.fast_path.request_head import QueryHead
 
 _INLINE_GZIP_BYTES = 64 << 10
-"""Larger blocks are compressed in a thread."""
+"""The maximum size of a block that is compressed on the event loop. Larger blocks are compressed in a thread."""
 
 
 class QueryClient:

@@ -47,7 +47,7 @@ _UNSUPPORTED = frozenset(
         b"sec-fetch-site",
     )
 )
-"""A request that has any of these headers is left to aiohttp."""
+"""The headers that make a request bypass the fast path and go to aiohttp."""
 _UNIQUE = frozenset(
     (b"content-length", b"content-encoding", b"connection", b"x-request-id", b"request-id", b"authorization")
 )
@@ -126,7 +126,10 @@ def _credentials(name: str, password: str, authorization: str) -> Credentials | 
 
 
 def parse_query(data: bytes) -> tuple[QueryHead | None, int]:
-    """Return the query that is complete at the start of ``data``, and its length; None for any other request."""
+    """Parse a complete query request at the start of ``data``, and return it with its length in bytes.
+
+    Returns ``(None, 0)`` if the request is incomplete or is not a query that the fast path can serve.
+    """
     end = data.find(HEAD_END, 0, MAX_HEAD_BYTES)
     first, _, lines = data[: max(end, 0)].partition(b"\r\n")
     line = _QUERY_LINE.fullmatch(first.decode("latin-1"))
@@ -149,7 +152,7 @@ def parse_query(data: bytes) -> tuple[QueryHead | None, int]:
 
 
 def _parameters(query: str) -> dict[str, str] | None:
-    """Decode a ``_PLAIN_QUERY``; return None if an escape sequence is invalid or a name is repeated."""
+    """Decode a query string that matches ``_PLAIN_QUERY``; return None for a bad escape or a repeated name."""
     params = {}
     for pair in query.replace("+", " ").split("&"):
         name, _, value = pair.partition("=")

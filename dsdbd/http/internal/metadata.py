@@ -51,8 +51,8 @@ class MetadataHandlers:
         if not text.isdigit():
             raise RequestError("index must be a number")
         metadata = self._node.metadata
-        # The follower's readiness depends on the leader, so the poll lasts only while both nodes know the same leader.
-        # Earlier versions do not send the parameter.
+        # A follower needs a leader to be ready, so hold the poll open only while both nodes know the same leader.
+        # Earlier versions do not send the leader parameter.
         known = request.query.get("leader", self._leader())
         for _slice in range(round(LONG_POLL_S / _LEADER_CHECK_S) if request.query.get("leader") != "" else 0):
             if self._leader() != known or await metadata.wait_index(int(text) + 1, _LEADER_CHECK_S):
@@ -66,7 +66,7 @@ class MetadataHandlers:
         return web.Response(body=head + self._encoded_state[1])
 
     def _leader(self) -> str:
-        """Return the address of the leader, or an empty string unless a majority follows it."""
+        """Return the leader's address, or an empty string if there is no leader with a quorum."""
         metadata = self._node.metadata
         return metadata.leader() if metadata.has_leader() else ""
 

@@ -29,7 +29,7 @@ log = structlog.get_logger("http")
 CLIENT_GONE = 499
 INTERNAL_ERROR = "internal error; the daemon's log has the details"
 _LONG_PATHS = tuple(f"{path}?" for path in (*QUERY_PATHS, *WRITE_PATHS))
-"""Paths whose URLs are logged at greater length, because operators search the log for statements and targets."""
+"""The paths whose URLs get a higher length limit in the log, because operators search for statements and databases."""
 
 
 @web.middleware

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from dsdbd.cluster.load.byte_budget import Hold
 
 _INLINE_BYTES = 4096
-"""Bodies up to this size are decompressed on the event loop. They expand to at most 4 MB in a few milliseconds."""
+"""The maximum size of a body that is decompressed on the event loop. It expands to at most 4 MB in milliseconds."""
 _MAX_VARINT_BYTES = 5
 _GZIP = 16 + zlib.MAX_WBITS
 GZIP_MAGIC = b"\x1f\x8b\x08"

@@ -42,7 +42,7 @@ ERROR_CODE = "X-DSDB-Error-Code"
 """Header with the stable code of an error."""
 _FORMATTED_PATHS = frozenset(("/query", "/write", "/api/v2/write"))
 _MAX_HEADER_BYTES = 1024
-"""By default, nginx replaces a response whose headers exceed 4 KiB in total with status 502."""
+"""The maximum size of a header value. By default, nginx returns 502 if a response's headers exceed 4 KiB in total."""
 _GREGORIAN = 0x01B21DD213814000
 """The number of 100 ns intervals from the UUID epoch (the start of the Gregorian calendar) to the Unix epoch."""
 

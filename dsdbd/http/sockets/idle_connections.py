@@ -13,11 +13,14 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
 
 _RESERVED_PART = 4
-"""A quarter of the open files is reserved for the storage and for requests to other nodes."""
+"""The divisor for the share of file descriptors (one quarter) reserved for storage and requests to other nodes."""
 
 
 def close_idle(transports: Iterable[Any]) -> None:
-    """Close the older half of the idle connections of the address with the most; ``transports`` is oldest first."""
+    """Find the client address with the most idle connections, and close the older half of them.
+
+    ``transports`` must be sorted oldest first.
+    """
     by_address: dict[str, list[Any]] = {}
     for transport in transports:
         peer = transport.get_extra_info("peername")

@@ -115,7 +115,7 @@ def _execute(state: MetaState, index: int, request: Envelope) -> tuple[MetaState
 
 
 def with_result(recent: RecentResults, request_id: str, result: bytes) -> RecentResults:
-    """Return ``recent`` with a result added, dropping the oldest chunk if there are more than a hundred."""
+    """Return ``recent`` with a result added, evicting the oldest chunk of results if there are too many chunks."""
     chunks = recent.chunks
     full = chunks and (
         len(chunks[-1]) >= _RESULTS_PER_CHUNK or recent.newest_bytes + len(result) > REQUEST_DEDUPE_CHUNK_BYTES

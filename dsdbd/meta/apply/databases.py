@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 MIN_DURATION_NS = HOUR_NS
 """The shortest finite duration of a retention policy."""
 SAME_CHANGE_NS = 24 * HOUR_NS
-"""Two duration changes within this interval are treated as one change and its correction."""
+"""The interval within which a second change of a retention duration is treated as a correction of the first."""
 
 
 def create_database(state: MetaState, command: CreateDatabase, _context: Context) -> Applied:

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from dsdbd.meta.state import MetaState, Privilege, RetentionPolicy, Shard, ShardGroup
 
 SAME_EVENT_NS = 3600 * 10**9
-"""Shard groups of one retention policy that are dropped within this interval share one list entry."""
+"""The interval within which dropped shard groups of one retention policy share an entry in the dropped list."""
 
 
 def is_retained(state: MetaState, keep_ns: int) -> bool:
@@ -41,7 +41,7 @@ def retain_database(
 def retain_policy(
     state: MetaState, context: Context, keep_ns: int, database: Database, policy: RetentionPolicy
 ) -> MetaState:
-    """Add a retention policy to the dropped list."""
+    """Add a retention policy to the list of dropped objects that UNDROP can restore."""
     return _retain(state, context, keep_ns, DroppedKind.POLICY, _with_policy_only(database, policy))
 
 

@@ -185,7 +185,7 @@ class _NodeRemoval:
             if not shard.owners:
                 shards[position] = self._with_new_owner(shard, [other.owners for other in shards])
         if not self._left:
-            # No data node is left. A group that is created later covers the interval again.
+            # No data node is left, so delete the shard group. A later write creates a new group for the interval.
             return replace(group, shards=tuple(shards), deleted_at_ns=self._now_ns)
         return replace(group, shards=tuple(shards))
 

@@ -122,7 +122,10 @@ def prune_shard_groups(state: MetaState, command: PruneShardGroups, _context: Co
 
 
 def drop_shard(state: MetaState, command: DropShard, context: Context) -> Applied:
-    """Drop a shard. In a multi-shard group an empty shard replaces it, because positions route series."""
+    """Drop a shard. In a group with several shards, replace it with an empty shard.
+
+    Series are routed by shard position, so the number of shards in a group must not change.
+    """
     found = next((place for place in lookups.all_shards(state) if place.shard.id == command.id), None)
     if found is None:
         return state, None

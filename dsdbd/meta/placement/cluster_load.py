@@ -68,7 +68,7 @@ class ClusterLoad:
         self.draining = {node.id for node in state.data_nodes if node.draining}
         self.down = self.nodes & {*down}
         self.serving = sorted(self.nodes - self.draining - self.down)
-        """Nodes that share the load."""
+        """The nodes that share the load: all data nodes that are neither draining nor down."""
         self.receivers = [node_id for node_id in self.serving if node_id not in closed]
         """The nodes that may receive replicas."""
         self.shards = {

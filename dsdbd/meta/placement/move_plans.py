@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from dsdbd.meta.state.lookups import ShardPlace
 
 TOLERANCE = 0.05
-"""Nodes within 5% of their target load count as balanced, because further moves are not worth their cost."""
+"""The deviation from the target load (5%) within which a node counts as balanced. Further moves gain too little."""
 _MIN_GAIN = 1e-9
 """The minimum gain of a move, which stops rounding errors from moving a replica back and forth."""
 
@@ -318,7 +318,7 @@ def _move_best_copy(cluster: ClusterLoad, measure: int, donor: int, receiver: in
     apart_bytes, apart_copies = (cluster.excess(one, donor) - cluster.excess(one, receiver) for one in MEASURES)
     mean_bytes, mean_copies = cluster.mean
     missing_bytes, missing_copies = (-cluster.excess(one, receiver) for one in MEASURES)
-    # If the receiver is short of both, prefer the replica size that reaches both targets together.
+    # If the receiver is below both its byte and replica targets, prefer the replica size that reaches both together.
     fair_bytes = missing_bytes / missing_copies if measure == BYTES and missing_copies >= 1 else None
     copies_gain = (apart_copies - 1) / mean_copies / mean_copies
     best: tuple[bool, float, int, int] | None = None
@@ -329,7 +329,8 @@ def _move_best_copy(cluster: ClusterLoad, measure: int, donor: int, receiver: in
         size_bytes = shard.size_bytes
         if size_bytes / mean_bytes * ((apart_bytes - size_bytes) / mean_bytes) + copies_gain < _MIN_GAIN:
             continue
-        # Otherwise prefer, for bytes, the largest replica that overshoots neither node, and failing that the smallest.
+        # When balancing bytes, prefer the largest replica that takes neither node past its target. Otherwise prefer the
+        # smallest replica.
         large = measure == BYTES and size_bytes <= fitting
         wanted: float = -size_bytes if large else size_bytes
         if large and fair_bytes is not None:

@@ -60,7 +60,7 @@ def next_change(candidates: Sequence[Candidate], voters: Collection[str], leader
     spare = [one for one in candidates if one.address not in voters and one.presence is Presence.THERE]
     kept = [one for one in voting if one.presence is not Presence.LOST]
     present = sum(one.presence is not Presence.LOST for one in candidates)
-    # With two of three nodes left, the third voter costs nothing and is useful when its node returns.
+    # Keep three voters even if one of three nodes is lost: its vote does no harm, and is useful when the node returns.
     size = wanted_votes(max(present, min(3, len(candidates))))
     by_zone = Counter(one.zone for one in kept)
     best = min(spare, key=lambda one: (by_zone[one.zone], one.address), default=None)

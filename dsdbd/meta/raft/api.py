@@ -15,8 +15,8 @@ class StateMachine(Protocol):
     def apply(self, index: int, command: bytes) -> bytes:
         """Apply the committed ``command`` at log position ``index`` and return the result for the proposer.
 
-        Total and deterministic: no clock, no randomness, no I/O, no exception.
-        The same command may be in the log twice; the state machine recognises repetitions by its own request ids.
+        The method must be deterministic and must not raise: it may not use a clock, randomness or I/O. The same command
+        may appear in the log twice, so the state machine must detect duplicates by their request IDs.
         """
         ...
 
@@ -33,17 +33,18 @@ class RaftTimings(msgspec.Struct, frozen=True):
     """Raft timeouts in seconds, which must be the same on all voters."""
 
     election_timeout_s: float = 1.0
-    """A node campaigns after not hearing from the leader for a random time of 1 to 2 times this value."""
+    """The election timeout. A node campaigns after a random time of 1 to 2 times this value without a leader."""
     leader_lease_s: float = 0.8
-    """A leader steps down if it has not heard from a majority for this long."""
+    """The time without contact with a majority after which a leader steps down."""
     append_period_s: float = 0.1
-    """Heartbeat period of the leader when nothing is written; writes never wait for it.
+    """The leader's heartbeat interval while idle. Writes never wait for a heartbeat.
 
-    A tenth of the election timeout is enough: an idle node uses 0.9 to 1.1 % of a core then, and 1.6 to 2.1 % at 50 ms.
+    A tenth of the election timeout is enough. An idle node then uses 0.9 to 1.1% of a core, compared with 1.6 to 2.1%
+    at 50 ms.
     """
 
     def validate(self) -> None:
-        """Raise ValueError unless at most one leader can serve at a time and heartbeats outrun elections."""
+        """Raise ValueError if the timings allow two leaders at once, or an election between two heartbeats."""
         if not self.append_period_s > 0:
             raise ValueError(f"the append period must be positive, not {self.append_period_s} s")
         if not self.election_timeout_s > 3 * self.append_period_s:

@@ -11,7 +11,7 @@ _decoder = msgspec.msgpack.Decoder()
 
 
 def encode(value: object) -> bytes:
-    """Encode None, bool, int, float, str, bytes, sequences and dicts of them; TypeError for anything else."""
+    """Encode None, bool, int, float, str, bytes, and sequences and dicts of these. Raises TypeError otherwise."""
     return _encoder.encode(value)
 
 

@@ -322,7 +322,7 @@ class RaftCore(library.SyncObj):  # type: ignore[misc]  # the library is untyped
             self._sync()
         message = dict(message)
         if kind == "apply_command_response":
-            # The proposer waits on another node, until that node learns of the commit.
+            # The proposer is on another node, and waits until that node learns that the entry is committed.
             self._forwarded_index = message.get("log_idx", self._forwarded_index)
         if kind == "next_node_idx" and message["success"] and self._ack_snapshot is not None:
             message["next_node_idx"], self._ack_snapshot = self._ack_snapshot, None
@@ -347,8 +347,8 @@ class RaftCore(library.SyncObj):  # type: ignore[misc]  # the library is untyped
                     self.prevote.grant(node.id, message["round"], len(self.voters), monotonic_s())
                 return False
             case "request_vote":
-                # A node that hears from its leader does not vote for another (thesis 4.2.3). It does vote for
-                # candidates outside its own configuration, because their configuration may be newer.
+                # A node that has a live leader does not vote for another candidate (Raft thesis, 4.2.3). Without one,
+                # it also votes for candidates outside its own configuration, because their configuration may be newer.
                 return bool(message.get("transfer")) or not self._leader_alive()
             case "response_vote":
                 return node in self._SyncObj__otherNodes
@@ -384,7 +384,8 @@ class RaftCore(library.SyncObj):  # type: ignore[misc]  # the library is untyped
             return False
         self._leader_contact_s = monotonic_s()
         if "prevLogIdx" not in message:
-            # A chunk of a snapshot does not verify the log, yet the library would commit the log's unverified tail.
+            # A snapshot chunk does not verify the log, so cap the commit index. The library would otherwise commit the
+            # log's unverified tail.
             message["commit_index"] = min(message["commit_index"], self.raftCommitIndex)
             return True
         if message["entries"] and not self.disk_space.has():
@@ -430,7 +431,7 @@ class RaftCore(library.SyncObj):  # type: ignore[misc]  # the library is untyped
             raise RaftStopped
         if self.is_leader and self._majority_responds(self.timings.leader_lease_s):
             self._append_and_send()
-        # The leader counts itself in the library's tick, so its log is durable before that.
+        # The library's tick counts the leader towards the commit majority, so sync the leader's log first.
         self._sync()
         self._bound_journal()
         super()._onTick(timeToWait)

@@ -33,7 +33,7 @@ _MAX_REMEMBERED: Final = 256
 _T = TypeVar("_T")
 
 CAUGHT_UP_ENTRIES: Final = 16
-"""A learner at most this many entries behind may be promoted, because it cannot delay commits for long."""
+"""The maximum number of entries by which a learner may lag when promoted, so that it cannot delay commits long."""
 _POLL_S: Final = 0.02
 _CERTAIN: Final = frozenset(
     (
@@ -263,7 +263,7 @@ class RaftNode:
         try:
             self._core.journal.close()
         except OSError as error:
-            # Every acknowledged entry was synced before, and no more are acknowledged.
+            # The error loses no acknowledged entry, because entries are synced before they are acknowledged.
             self._core.storage_failed(error)
 
     def _fail(self) -> None:

@@ -67,5 +67,5 @@ class PreVote:
         self._next_round_s = 0.0
 
     def reset(self) -> None:
-        """Discard a won round: the node's role has changed."""
+        """Discard the result of a successful pre-vote round, because the node's role has changed."""
         self._won_until_s = 0.0

@@ -45,7 +45,7 @@ class LoopThread:
         # Do not use uvloop, which defers writes to the end of a loop iteration: the leader's appends would then be sent
         # after its own log sync instead of in parallel with it.
         loop = asyncio.SelectorEventLoop()
-        # For name resolution only; a resolver that hangs must not delay the end of the loop.
+        # This executor is used only for name resolution. A hung lookup must not delay stopping the loop.
         resolver = ThreadPoolExecutor(_RESOLVER_THREADS, thread_name_prefix="raft-resolver")
         loop.set_default_executor(resolver)
         asyncio.set_event_loop(loop)
@@ -83,7 +83,7 @@ class LoopThread:
             return
 
         async def drain() -> None:
-            # Two iterations: aborted streams report their end in the first.
+            # Run two loop iterations, because aborted streams report the lost connection during the first.
             await asyncio.sleep(0)
             await asyncio.sleep(0)
             loop.stop()

@@ -9,9 +9,9 @@ if TYPE_CHECKING:
 
 _HOUR_NS = 3_600 * 10**9
 _RETRY_INTERVAL_DIVISOR = 4
-"""A failed backup is retried after the backup interval divided by this value, or half an hour if that is less."""
+"""The divisor of the backup interval that gives the retry delay after a failure, which is at most half an hour."""
 _OVERDUE_INTERVALS = 2
-"""A backup is overdue if the last successful one is older than this many intervals."""
+"""The number of backup intervals without a successful backup after which a backup is overdue."""
 
 
 class Candidate(NamedTuple):

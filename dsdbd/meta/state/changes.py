@@ -52,7 +52,10 @@ def with_copy_complete(shard: Shard, node_id: int) -> Shard:
 
 
 def without_node(shard: Shard, node_id: int) -> Shard:
-    """Return the shard without a node as owner or target; a transfer that replaced it now adds a replica."""
+    """Remove a node from a shard's owners and transfer targets, and return the updated shard.
+
+    A pending transfer that would have replaced the node adds a replica instead.
+    """
     if node_id not in shard.owners and all(node_id not in (copy.node, copy.replaces) for copy in shard.incoming):
         return shard
     return Shard(

@@ -5,7 +5,7 @@ from __future__ import annotations
 HOUR_NS = 3_600 * 10**9
 DAY_NS = 24 * HOUR_NS
 MIN_SHARD_GROUP_DURATION_NS = HOUR_NS
-"""A shorter shard duration is raised to this, as in InfluxDB 1.x."""
+"""The minimum shard group duration. Shorter durations are raised to this value, as in InfluxDB 1.x."""
 
 _YEAR_ONE_TO_EPOCH_NS = 719_162 * DAY_NS  # 0001-01-01 to 1970-01-01, both 00:00 UTC
 _FIRST_START_NS = -(2**63)

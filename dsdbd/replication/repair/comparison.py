@@ -47,8 +47,8 @@ def missing_tombstones(
 ) -> list[Tombstone]:
     """Return the remote replica's tombstones that the local replica needs to store.
 
-    No late write can be masked by a tombstone older than ``horizon``. The local replica may have purged such a
-    tombstone after every owner had it, so it is needed again only if the rows differ.
+    A tombstone older than ``horizon`` can no longer mask a late write. The local replica may already have purged it, so
+    it is returned only if the replicas' rows differ.
     """
     mine = by_measurement(own)
     return [

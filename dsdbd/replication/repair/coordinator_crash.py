@@ -38,7 +38,10 @@ if TYPE_CHECKING:
 log = structlog.get_logger("repair")
 _TICK_S = 1.0
 _MARGIN_S = 3.0
-"""A safety margin for the one-second check interval, clock propagation between nodes, and process pauses."""
+"""The extra time by which the repair looks back before a coordinator's crash.
+
+It allows for the one-second check interval, clock propagation between nodes, and process pauses.
+"""
 _REMEMBERED_S = 120.0
 """How long recent writes are remembered. If a node was unreachable for longer, all replicas are compared."""
 _MAX_FAST_PATH_SHARDS = 1024

@@ -209,8 +209,8 @@ class DigestServer:
         )
         grids = [_wire(name, content.grids[name]) for name in names[:_MAX_GRIDS_PER_RESPONSE]]
         if not names and not request.after:
-            # Values that only the requester has need no pull, but they may mean that it is missing one of our
-            # tombstones.
+            # The requester need not pull values that only it has, but they may mean that it is missing a tombstone of
+            # this replica.
             only_there = [name for name in request.totals if not _has_values(content, name)]
             grids = [WireGrid(min(only_there), b"", b"")] if only_there else []
         same = tombstone_sum(content.tombstones) == request.tombstones

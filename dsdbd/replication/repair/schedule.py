@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 
 MAX_VERSION = (1 << 63) - 1
-"""Greater than any version."""
+"""An upper bound on all write versions."""
 COST_SHARE = 400
 """The minimum delay before a comparison is repeated, as a multiple of its CPU time.
 
@@ -31,7 +31,7 @@ _SOON_COST_SHARE = 10
 _SOON_TURNS = 3
 """The number of comparisons after a difference that use ``_SOON_COST_SHARE`` instead of ``COST_SHARE``."""
 HANDOFF_TURNS = 10
-"""The number of comparisons that defer to a peer's hinted handoff while its hint queue is not shrinking."""
+"""How many comparisons may leave a repair to a peer's hinted handoff while its hint queue is not shrinking."""
 _MAX_HANDOFF_DEFERRALS = 600
 INITIAL_RETRY_DELAY_S = 1.0
 """The initial delay after a comparison that failed or found pending hints. Failures double it, up to the interval."""

@@ -47,7 +47,7 @@ if TYPE_CHECKING:
 
 log = structlog.get_logger("repair")
 _SETTLE_S = 2.0
-"""In a shard that is receiving writes, values newer than this may still be in flight and are not compared."""
+"""The age below which values are excluded from the comparison of an active shard, as they may be in flight."""
 _MAX_SHARDS_PER_REQUEST = 128
 """The maximum number of shards whose totals are fetched in one request."""
 _TIMEOUT_S = 10.0

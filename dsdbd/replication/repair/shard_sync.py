@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from dsdbd.replication.repair.puller import Puller
 
 _IN_FLIGHT_WINDOW_NS = 2_000_000_000
-"""Versions older than this have reached nearly every reachable owner."""
+"""The age after which a write is assumed to have reached nearly every reachable owner."""
 
 
 class ShardSync:

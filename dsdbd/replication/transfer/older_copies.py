@@ -126,7 +126,8 @@ class OlderCopies:
             if peer is None or self._detector.is_down(owner):
                 continue
             try:
-                # Index and change count are constant: writes for a new replica must not restart the owner's pull.
+                # Send a constant index and change count, so that writes for a new replica do not restart the owner's
+                # pull.
                 return await request_final_sync(node, peer, shard.shard_id, 0, 0, ABSORB_OLDER_PATH)
             except UnknownRoute:
                 # The owner is reachable, but runs an earlier release that cannot pull selectively.

@@ -114,7 +114,7 @@ def free_transfer_slots(state: MetaState, down: Collection[int], per_node: int =
 
 
 def transfers_to_assign(sizes: Sequence[int], room: int) -> int:
-    """Return how many planned transfers to assign now: ``room``, or more if their ``sizes`` are small."""
+    """Return how many planned transfers to assign now: at least ``room``, and more if the shards are small."""
     total, count = 0, 0
     for size_bytes in sizes[: room * _SMALL_FACTOR]:
         total += size_bytes

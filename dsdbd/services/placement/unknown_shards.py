@@ -96,7 +96,7 @@ class UnknownShards:
         if shard.dropped:
             return
         self._rejections.pop(shard.shard_id, None)
-        # The time range of the shard group matters only for digests.
+        # The shard group's time range is irrelevant here, because it is used only to compute digests.
         replica = store.make_replica(shard.key, 0, 1)
         # Another previous owner may have missed a delete, and could rewrite the deleted rows.
         tombstones = await asyncio.to_thread(replica.tombstones)

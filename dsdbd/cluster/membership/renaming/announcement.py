@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
 PATH = "/cluster/moved"
 _ANNOUNCE_TIMEOUT_S = 5.0
-"""Must exceed the time that a member waits for a response from the previous address."""
+"""The timeout for announcing an address change. It must exceed the peer's timeout for probing the old address."""
 
 
 async def announce(

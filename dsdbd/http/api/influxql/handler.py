@@ -48,7 +48,7 @@ _Response = TypeVar("_Response")
 _params_decoder = json_decoder(dict[str, object] | None)
 log = structlog.get_logger("query")
 _INLINE_CHARS = 2000
-"""Statements up to this length are parsed on the event loop, in a millisecond or two."""
+"""The maximum length of a query that is parsed on the event loop, which takes a millisecond or two."""
 _BARRIER_TIMEOUT_S = 5.0
 
 

@@ -197,7 +197,8 @@ class ResponseStream(Generic[_Response]):
             await self._body.add(b"".join(pieces))
             return
         while block := await self._reader.work(next_block, pieces):
-            # Send the block before checking for cancellation: the document can be closed only after all of its output.
+            # Send the block before checking for cancellation, because the document cannot be closed while encoded
+            # output is unsent.
             await self._body.add(block)
             if self._body.is_begun:
                 self._cancelled.check()

@@ -25,7 +25,10 @@ if TYPE_CHECKING:
 
 
 _DISK_WAIT_S = 2.0
-"""Must be well below Prometheus's 10-second scrape timeout, after which it reports the whole node as down."""
+"""How long a scrape waits for storage statistics.
+
+It must be well below Prometheus's 10-second scrape timeout, after which Prometheus reports the whole node as down.
+"""
 
 
 class MetricsPage:

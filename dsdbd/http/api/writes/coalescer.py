@@ -34,18 +34,21 @@ if TYPE_CHECKING:
 
 log = structlog.get_logger("http")
 _MAX_BODY_BYTES = 64 << 10
-"""Larger bodies are parsed in parallel instead. Their batches still share requests to other owners, and WAL syncs."""
+"""The maximum size of a body that is coalesced. Larger bodies are parsed in parallel instead.
+
+Their batches still share WAL syncs and requests to other owners.
+"""
 _MAX_GROUP_BYTES = 512 << 10
 _MAX_WAIT_S = 0.05
-"""The next group waits at most this long for the previous group, whose owners can be distant or slow."""
+"""How long a group of writes waits for the previous group at most, because its owners can be distant or slow."""
 _SPECIAL_STARTS = frozenset(b"{ \t\n\r\x0b\x0c" + GZIP_MAGIC[:1])
-"""A body that starts with one of these bytes can be JSON or gzip, which only the handler recognizes."""
+"""The first bytes that can indicate a JSON or gzip body, which only the regular write handler recognizes."""
 
 
 class _Write(msgspec.Struct):
     body: bytes
     now_ns: int
-    """The timestamp of lines that have none. It is also used if the body is stored again, separately."""
+    """The default timestamp for lines without one. It is reused if the body is retried on its own."""
     sender: str
     done: Done
 
@@ -184,7 +187,7 @@ class WriteCoalescer:
 
 
 def _after_unknown_outcome(error: Exception) -> Exception:
-    """Adjust the error of a body that its group may have stored, so that it does not claim nothing was stored."""
+    """Convert a retry's server error to OutcomeUnknown, because the earlier combined write may have succeeded."""
     if not isinstance(error, DSDBError) or isinstance(error, OutcomeUnknown) or client_error(error).http_status < 500:
         return error
     return OutcomeUnknown(f"{error.message}; an earlier attempt may have stored the points, a retry is harmless")

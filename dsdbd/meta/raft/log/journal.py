@@ -78,7 +78,7 @@ class Journal:
             if written != len(data):
                 raise OSError(errno.ENOSPC, "short write", str(self.path))
         except OSError:
-            # The next record must not follow half a record.
+            # Remove the partial record, so that the next record is not appended after it.
             os.ftruncate(self._descriptor, self.size_bytes)
             raise
         self.size_bytes += len(data)

@@ -51,7 +51,7 @@ def check_address(address: object) -> tuple[str, int]:
 
 
 def members_at(base: Iterable[str], entries: Iterable[LogEntry]) -> set[str]:
-    """Return the voters after ``entries`` (oldest first) on top of the voters ``base``."""
+    """Return the voters that result from applying ``entries`` (oldest first) to the voter set ``base``."""
     members = set(base)
     for entry in entries:
         change = parse_change(entry.command)
@@ -101,7 +101,7 @@ def recover(
             )
         position = previous.log_index - entries[0].log_index if entries else -1
         if 0 < position < len(entries) - 1 and entries[position : position + 2] == [previous, entry]:
-            # A crash between the snapshot's rename and the journal's truncation.
+            # The node crashed after renaming the snapshot but before truncating the journal.
             drop = position
     elif entries and entries[0].log_index != 1:
         raise CorruptData(f"the Raft journal begins at entry {entries[0].log_index} and there is no snapshot")

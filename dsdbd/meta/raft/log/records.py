@@ -53,7 +53,7 @@ class RecordType(IntEnum):
     CLEAR = 5
     """Clears the log, because a snapshot replaces it."""
     MEMBERS = 6
-    """MessagePack list of the voters before the first log entry."""
+    """Stores the initial voters. The payload is a MessagePack list of the voters before the first log entry."""
 
 
 _TYPES: Final = frozenset(RecordType)
@@ -77,7 +77,7 @@ class Record(NamedTuple):
 
 
 def file_header(salt: int) -> bytes:
-    """Return the first bytes of a journal; ``salt`` is a random u32 made with the file."""
+    """Return the journal's file header. ``salt`` is a random u32 that is generated when the file is created."""
     return _FILE_HEADER.pack(MAGIC, salt)
 
 

@@ -101,7 +101,7 @@ class SnapshotStore:
         self.voters: tuple[str, ...] = ()
 
     def read(self) -> tuple[SnapshotHeader, bytes] | None:
-        """Return the stored snapshot, None when there is none; raises CorruptData or OSError."""
+        """Return the stored snapshot, or None if there is none. Raises CorruptData or OSError."""
         if not self.path.exists():
             return None
         try:
@@ -212,7 +212,7 @@ class SnapshotStore:
         blob, self._receiving = b"".join(self._receiving), None
         header, _ = decode_snapshot(blob)
         if self._owner.wants_snapshot(header):
-            # This node's own snapshot, if one is being written, must not replace the newer one.
+            # Wait for any local snapshot that is being written, so that it cannot overwrite the newer snapshot.
             self.wait()
             self._written = None
             durable_files.write_atomic(self.path, blob)

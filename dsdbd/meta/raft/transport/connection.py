@@ -163,7 +163,7 @@ class Connection(asyncio.Protocol):
         self._owner.on_refused(refusal.peer, refusal.sentence)
         if self._stream is not None and refusal.reply is not None:
             self._write(frame(refusal.reply))
-            # Close, not abort: the operator of the other node needs the reply.
+            # Close gracefully instead of aborting, so that the other node receives the reason and can report it.
             self._stream.close()
         else:
             self.close()
@@ -190,7 +190,7 @@ class Connection(asyncio.Protocol):
         """Close the connection, discarding any data that the kernel has not accepted yet."""
         if self._stream is None:
             return
-        # Over TLS the first close waits for a peer that may be gone.
+        # A graceful TLS close waits for the peer, which may be gone, so a second call aborts the connection.
         if not self._stream.is_closing() and self._stream.get_write_buffer_size() == 0:
             self._stream.close()
         else:

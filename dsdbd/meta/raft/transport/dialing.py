@@ -22,7 +22,7 @@ log = structlog.get_logger("raft")
 RETRY_S: Final = 0.5
 """The delay between attempts to connect to a peer, which bounds the time to reconnect after it returns."""
 DIAL_TIMEOUT_S: Final = 1.5
-"""The kernel retransmits a SYN after one and three seconds; this timeout retries before the second of these."""
+"""The connection timeout. The kernel retransmits a SYN after one and three seconds; redialing sooner is faster."""
 KEEP_ALIVE_S: Final = 1.0
 
 

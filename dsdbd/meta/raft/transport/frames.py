@@ -34,7 +34,7 @@ class FrameReader:
         self._buffer = bytearray()
 
     def feed(self, data: bytes) -> Iterator[bytes]:
-        """Yield the bodies that ``data`` completes; raises ValueError for one over the limit, before buffering it."""
+        """Yield the frame bodies that ``data`` completes. Raises ValueError before buffering an oversized frame."""
         self._buffer += data
         while len(self._buffer) >= _SIZE.size:
             size_bytes = _SIZE.unpack_from(self._buffer)[0]
@@ -62,7 +62,7 @@ class FrameAuthenticator:
         return tag
 
     def wrap(self, payload: bytes) -> bytes:
-        """Return the frame body of the next payload sent."""
+        """Return the frame body for the next outgoing payload, with its authentication tag."""
         return self._tag(payload) + payload
 
     def unwrap(self, body: bytes) -> bytes:

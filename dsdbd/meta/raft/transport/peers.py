@@ -38,7 +38,7 @@ class Link(Protocol):
     last_received_s: float
 
     def send_message(self, message: Message | None) -> bool:
-        """Queue a message (None: keep-alive); False when the link is closed or its buffer is full."""
+        """Queue a message, or a keep-alive for None. Return False if the link is closed or its buffer is full."""
         ...
 
     def close(self) -> None:
@@ -82,18 +82,19 @@ class PeerTransport(Transport):  # type: ignore[misc]  # the library is untyped
     def reach(self, address: str) -> None:
         """Dial a node for the next few seconds, even if this node's configuration does not contain it.
 
-        A leader calls this for a learner that it is about to add, a node without a leader for the leader that another
-        member reports.
+        A leader calls this method for a learner that it is about to add. A node without a leader calls it for the
+        leader that another member reports.
         """
         if address != self.self_address:
             self._reach_until_s[address] = monotonic_s() + _REACH_S
             self.on_wanted()
 
     def prepare_learner(self, address: str) -> tuple[str, ...]:
-        """Return the voters with which a node at ``address`` starts its new log; called on the leader.
+        """Return the initial voters for the new log of the node at ``address``. Called on the leader.
 
-        A learner keeps every voter of that list that no log entry removes, so the list excludes uncommitted changes.
-        The link to an earlier learner at the address is closed: its progress must not count for the new log.
+        The list excludes uncommitted changes, because a learner keeps each listed voter until a log entry removes it.
+        Any link to an earlier learner at the same address is closed, so that its progress is not attributed to the new
+        log.
         """
         self._drop_learner(address)
         voters: tuple[str, ...] = self.core.committed_voters()
@@ -113,7 +114,7 @@ class PeerTransport(Transport):  # type: ignore[misc]  # the library is untyped
         return True
 
     def addNode(self, node: Node) -> None:  # noqa: N802  the library's name
-        """Treat ``node`` as a voter from now on, over the link it already has, if any."""
+        """Treat ``node`` as a voter from now on, reusing any existing link to it."""
         self.nodes.add(node)
         learner = self.learners.pop(node.id, None)
         if learner is not None:
@@ -134,16 +135,17 @@ class PeerTransport(Transport):  # type: ignore[misc]  # the library is untyped
             self._bind_learner(link)
 
     def send(self, node: Node, message: Message) -> bool:
-        """Send a message of the library, or of the core, to ``node``."""
+        """Send a message from pysyncobj or from ``RaftCore`` to ``node``."""
         link = self._link_to(node)
         if link is not None and message.get("entries") and node not in self.nodes and self.core.is_removing(link.peer):
-            # A node stops campaigning when it has the entry that removes it. If no other running node had that entry,
-            # the node would also deny its vote to every candidate, because its log is the longest.
+            # Withhold entries from a node whose removal is uncommitted. A node stops campaigning once it has its
+            # removal entry, and if no other running node had that entry, its longer log would also make it reject every
+            # candidate.
             message = {**message, "entries": []}
         outgoing = self.core.outgoing(message) if link is not None else None
         sent = link is not None and outgoing is not None and link.send_message(outgoing)
         if not sent and message["type"] == "apply_command" and "request_id" in message:
-            # The library ignores the result, and the proposer would wait for ever.
+            # The library ignores a failed send, so fail the command here. Otherwise the proposer would wait forever.
             self.core.not_sent(message["request_id"])
         return sent
 
@@ -205,7 +207,7 @@ class PeerTransport(Transport):  # type: ignore[misc]  # the library is untyped
         if node is None or not self.open_for_messages:
             return
         if not isinstance(node, TCPNode) and message["type"] not in _FROM_LEARNER_NODE:
-            # By its own, newer configuration the peer is a voter, or the leader.
+            # The peer is a voter or the leader according to its own configuration, which is newer than this node's.
             node = TCPNode(link.peer)
         before = self.core.progress(node)
         try:
@@ -239,8 +241,9 @@ class PeerTransport(Transport):  # type: ignore[misc]  # the library is untyped
         return voters + [address for address in self._reach_until_s if self._link_to(TCPNode(address)) is None]
 
     def _should_dial(self, node: Node) -> bool:
-        # A leader also dials the peers that should dial it: they may have been down while it became a member. So does a
-        # node that hears no leader: the peers may have a configuration without it, and would never dial it.
+        # Normally the node with the higher address dials. A leader dials every peer, because a peer may have been down
+        # while the leader became a member. A node without a leader also dials every peer, because their configurations
+        # may not include it.
         core = self.core
         larger = self.self_address > node.id or self.dials_all
         return larger or core.is_leader or core.is_isolated() or not core.vote_is_certain()
@@ -251,7 +254,10 @@ class PeerTransport(Transport):  # type: ignore[misc]  # the library is untyped
         return self.links.get(node) or self.links.get(self.learners.get(node.id))
 
     def _loses_to(self, link: Link, previous: Link) -> bool:
-        """Return True to close a new link; after a simultaneous dial, both keep the higher address's link."""
+        """Return True if a new link should be closed in favour of the existing link to the same peer.
+
+        If two nodes dial each other simultaneously, both keep the link that the node with the higher address opened.
+        """
         we_should_dial = self.self_address > link.peer
         crossed = previous.dialed != link.dialed and link.dialed != we_should_dial
         return crossed and monotonic_s() - previous.last_received_s < _DUPLICATE_WINDOW_S
