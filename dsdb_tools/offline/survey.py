@@ -148,7 +148,7 @@ def _apply_metadata(shards: list[SourceShard], state: MetaState, findings: Findi
             shard.database, shard.policy, shard.metadata = place.database.name, place.policy.name, state
             yield shard
         elif place is not None or key.shard_id > state.max_shard_id or is_given_up(state, key.shard_id):
-            # The metadata is older than the shard.
+            # The shard is still live, or it is missing only because this copy of the metadata predates it.
             yield shard
         elif key.database != INTERNAL_DATABASE:
             findings.note(f"Skipping {shard.label}: it was dropped or has expired. -meta-dir none imports it.")

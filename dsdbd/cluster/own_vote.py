@@ -94,7 +94,7 @@ class OwnVote:
             if not node.config.meta.enabled or self._identity.meta_id is None:
                 raise MembershipRejected(f"{node.addresses.tcp} cannot vote: [meta] enabled is false on that node")
             if raft is not None and not raft.status().removed:
-                # A node that is changing its address is a learner already, and must now keep its log.
+                # A node that is changing its address is already a learner, and must now keep its Raft log.
                 self._offered_s = time.monotonic()
                 return
             await node.update_identity(
@@ -103,7 +103,7 @@ class OwnVote:
             await self._end_backend(node.metadata.backend)
             await asyncio.to_thread(self._archive_raft_log)
             await self._start_raft()
-            # From here on a missing log is an error, because it will hold votes.
+            # From now on, a missing Raft log is an error, because the log will record this node's votes.
             await node.update_identity(follows=False)
             self._offered_s = time.monotonic()
         log.info("vote offered, catching up with the voters", voters=list(voters))
@@ -138,7 +138,8 @@ class OwnVote:
                     await node.update_identity(follows=False, meta_id=None)
                 return
             if may_return and time.monotonic() - self._offered_s < _CATCH_UP_S:
-                # The offer supersedes an earlier demotion, and a join response that did not make this node a voter.
+                # A recent offer of promotion overrides an earlier demotion, or a join response that did not make this
+                # node a voter.
                 if self._identity.follows:
                     await node.update_identity(follows=False)
                 return
@@ -219,9 +220,10 @@ class OwnVote:
         config = node.config
         known = node.metadata.state.index
 
-        # Raft calls these three on its own thread.
+        # Raft calls these three callbacks on its own thread.
         def publish(state: MetaState) -> None:
-            # A learner replays entries that this node has already seen as a follower.
+            # Do not publish an older state while a learner replays entries that this node has already seen as a
+            # follower.
             if state.index >= known:
                 node.metadata.publish(state)
 

@@ -183,7 +183,7 @@ _KEYS_WITHOUT_EFFECT = {
 
 
 def _unknown_variable(name: str, prefix: str, suffix: str, known: Collection[str]) -> ConfigWarning:
-    # Users often omit the section from the name.
+    # Users often omit the section from a variable's name, so also match on the key alone.
     close = (
         suffix
         if suffix in known

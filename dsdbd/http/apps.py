@@ -178,7 +178,7 @@ class Applications:
         ]
 
     def _metadata_or(self, page: Handler) -> Handler:
-        """Return the handler for ``/``: signed node requests receive the metadata, and all others ``page``."""
+        """Return the ``/`` handler, which serves metadata to signed node requests and ``page`` otherwise."""
 
         async def handler(request: web.Request) -> web.StreamResponse:
             return await (self._node_api.metadata_page if SIGNATURE_HEADER in request.headers else page)(request)

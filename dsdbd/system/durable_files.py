@@ -33,7 +33,7 @@ def replacing(path: Path, *, mode: int = 0o640) -> Iterator[Path]:
     try:
         os.close(os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, mode))
         yield temporary
-        # An fsync of one descriptor includes the writes through all others.
+        # fsync on a new descriptor also flushes the data that was written through other descriptors of the file.
         fd = os.open(temporary, os.O_WRONLY)
         try:
             os.fsync(fd)

@@ -273,7 +273,7 @@ class DiskMarks:
         with self._lock:
             if self._record is not None and self._taken and not self._gone():
                 record = self._with_news(self._record)
-                # A failure is retried, and the next renewal of the marks reports it.
+                # Ignore a failure: the save is retried, and the next renewal of the marker files reports the error.
                 with contextlib.suppress(OSError):
                     self._save(record)
                     self._record = record

@@ -210,7 +210,7 @@ class Admission:
         if _registered_at(state, request.tcp_addr) != request.uuid:
             raise Unavailable(f"{request.tcp_addr} is not registered yet")
         between, since_s = self._between_votes
-        # A different leader may already have promoted the other node.
+        # Check the voter set, because a different leader may already have promoted the other node.
         if between not in (request.tcp_addr, *raft.status().voters) and now_s - since_s < CATCH_UP_S:
             raise Unavailable("another node is still becoming a voter under its new address")
         loss = vote_loss(raft.status().voters, _reachable_voters(raft), former)
@@ -334,7 +334,7 @@ class Admission:
 
     async def _sweep_vote(self, voter: str) -> None:
         try:
-            # A leader just elected may not have applied the registration yet.
+            # A newly elected leader may not have applied the voter's registration yet.
             await self._node.metadata.barrier(_CHANGE_TIMEOUT_S)
             if voter in votes_without_registration(self._node.metadata.state, [voter]) and voter not in self._joining:
                 await self._voters.demote(voter)

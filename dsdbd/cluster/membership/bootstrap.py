@@ -151,14 +151,15 @@ class Bootstrap:
                         address, "POST", "/join", body, timeout_s=_JOIN_TIMEOUT_S, cluster_id=identity.cluster_id
                     )
                 except ForeignCluster as error:
-                    # This is often a listed node that has no cluster yet; other nodes may still admit this node.
+                    # The error often comes from a node in the join list that has no cluster yet. Other nodes may still
+                    # admit this node.
                     if await self._is_elsewhere(address, identity):
                         foreign.append(error.message)
                     self._progress.say(f"waiting to be admitted: {error.message}")
                     continue
                 except DSDBError as error:
                     if isinstance(error, SecretRejected):
-                        rejections.append(error)  # that member may be the one with the wrong secret
+                        rejections.append(error)  # The rejecting member may itself have the wrong secret.
                     else:
                         self._fail_if_final(error, address)
                     self._progress.say(f"waiting to be admitted: {error.message}")

@@ -397,7 +397,7 @@ class FailureDetector:
                 if self._ticks.was_paused(gone_s):
                     log.warning("process was paused", lag_s=round(gone_s - self._ticks.elapsed_s, 1))
                     for watched in list(self._watched.values()):
-                        # The peer's activity during the pause is unknown, as if it had been down.
+                        # Treat each peer as if it had been down, because its activity during the pause is unknown.
                         watched.excludes_us = True
                         watched.probe_now.set()
                         self._notify(self._on_up, watched)
@@ -517,7 +517,8 @@ class FailureDetector:
             began_s = time.monotonic()
             await self._probe(watched)
             if time.monotonic() - began_s >= DOUBT_S and not watched.state.is_down:
-                # Waiting for the next tick would delay each step of confirming a slow link.
+                # Check the link now, because waiting for the next tick would delay each step of confirming that it is
+                # slow.
                 self._check_link(watched, time.monotonic())
             # Probe again promptly, so that a peer that still considers this node down notices that it is up.
             at_once = watched.excludes_us and not watched.state.is_down
@@ -593,7 +594,7 @@ class FailureDetector:
             watched.address, max(answer.disk_number, 0 if known is None else known.number)
         )
         if 0 < marks.number < answer.remembered:
-            # No peer that knew the higher generation was reachable at startup.
+            # The startup check missed this because no peer that knew the higher generation was reachable then.
             self._node.fail(
                 StartError(
                     f"{watched.address} has seen a newer state of this node's directories: the current "

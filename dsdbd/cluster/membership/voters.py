@@ -62,7 +62,8 @@ class Voters:
                 return
             lag = raft.learner_lag(address)
             if lag is not None and lag <= _LEARNER_LAG:
-                # The lock covers the change only: a node that dies while it catches up delays no other join.
+                # Hold the lock only for the configuration change, so that a node that dies while catching up does not
+                # delay other joins.
                 async with self._changing:
                     await self._change(raft, address, add=True)
                 return
@@ -70,7 +71,8 @@ class Voters:
                 state = "is not connected" if lag is None else f"is still {lag} entries behind"
                 raise Unavailable(f"{address} {state} after {CATCH_UP_S:g}s; it will be admitted when it has caught up")
             if lag is None:
-                # The learner dials the voters that it knows, and this node may have become a voter since.
+                # The learner connects only to the voters that it knows about, and this node may have become a voter
+                # since then.
                 raft.reach(address)
             await asyncio.sleep(0.02)
 

@@ -53,7 +53,8 @@ def _by_code() -> dict[str, type[DSDBError]]:
     return {
         found.code: found
         for found in _classes(DSDBError)
-        # A class that inherits its code may take more arguments than a message, as the CLI's errors do.
+        # Skip classes that inherit their error code, because their constructors may need more than a message, as the
+        # CLI's errors do.
         if "code" in vars(found) and not issubclass(found, errors.StartError) and _is_of_the_daemon(found)
     }
 

@@ -187,7 +187,8 @@ class ScatterGather:
         except (Unavailable, NotFound):
             raise
         except DSDBError as error:
-            # Another step of the query can notice the cancellation first, and must report this error.
+            # Cancel with this error's message, because another step of the query may notice the cancellation first and
+            # report it.
             cancelled.cancel(error.message)
             raise
         except BaseException:
@@ -307,7 +308,7 @@ class ScatterGather:
             return await self._read(owner, part, places, cancelled, refuse_behind=bool(shared))
         problem = await self._try_repair(owner, part, shared, options)
         response = await self._read(owner, part, places, cancelled, refuse_behind=False)
-        if problem and options.is_too_late_to_warn():  # The response started during this read.
+        if problem and options.is_too_late_to_warn():  # The response to the client started during this read.
             return await self._read_from_owner(owner, part, places, cancelled, is_behind=True)
         options.unverified = options.unverified or problem
         return response

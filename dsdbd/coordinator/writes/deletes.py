@@ -226,7 +226,7 @@ class Deleter:
         for shard_id, at in request.shards:
             place = places.get(shard_id)
             if place is None:
-                # A shard that is no longer in the metadata cannot be restored.
+                # Skip a shard that is no longer in the metadata, because UNDROP cannot restore it.
                 continue
             if self._node.data_id not in lookups.write_targets(place.shard):
                 raise self._node.shards.not_owner(shard_id)
@@ -335,7 +335,7 @@ class Deleter:
         deadline_s = self._node.clock.monotonic_s() + self._node.config.cluster.shard_writer_timeout_s
         while (again := found.below_majority(self._detector.down())) and self._node.clock.monotonic_s() < deadline_s:
             await asyncio.sleep(_RETRY_DELAY_S)
-            # The earlier failures still determine whether anything may have been deleted.
+            # Before retrying, remember whether the failed attempts may already have deleted points.
             found.may_have_deleted = found.may_have_deleted or any(
                 _may_have_deleted(found.failures[owner]) for owner in again
             )

@@ -238,7 +238,8 @@ class FieldTypes:
             places = tuple(lookups.ShardPlace(owner, policy, group, shard) for shard in group.shards)
             found = await self._reader.shard_schemas(places, unknown, Cancellation(ReadOptions(accepts_stale=True)))
         except (Unavailable, NotFound):
-            # Accept the write. If a field ends up with two types, both are stored and returned.
+            # The types cannot be read, so accept the write. If a field ends up with two types, both are stored and
+            # returned.
             return types | {name: {} for name in unknown}
         if len(cache) + len(unknown) > _MAX_TYPE_CACHE_ENTRIES:
             cache.clear()

@@ -72,7 +72,7 @@ class LocalWriter:
         def finish(futures: list[Future[None]]) -> None:
             slow.cancel()
             results = list(map(self._result, shard_ids, futures))
-            # The futures refer to their callback, and so to this function and to the points.
+            # Break the reference cycle: the futures refer to this callback, and through it to the points.
             futures.clear()
             done(results)
 

@@ -280,7 +280,8 @@ class PointsWriter:
         is_ready = is_quick and self._is_covered(points, policy, self._node.clock.now_ns())
         if not is_ready:
             if is_all_or_nothing and await has_mixed_types(points):
-                # A field's first type must be registered by the write that stores it, because other writes wait for it.
+                # Reject the write before registering anything: a field's first type must be registered by the write
+                # that stores it, because other writes wait for that write.
                 return policy, [], [DroppedPoints("a field has several types", count_rows(points))]
             if not keep_expired:
                 points, dropped = self._drop_expired(policy, points)

@@ -216,7 +216,8 @@ class SeriesAdmission:
         keys = [key for some in series.values() for key in some]
         rejected = _union([verdict.rejected for verdict in verdicts], len(keys))
         if rejected.any():
-            # An owner that is waiting for hints does not know all existing series.
+            # Also query the remaining owners, because an owner that is waiting for hints does not know all existing
+            # series.
             verdicts += await asyncio.gather(
                 *(self._request_verdict(one, request) for one in set(shard.owners) - restricting)
             )

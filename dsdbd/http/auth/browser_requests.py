@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 PAGE_HEADER = "X-DSDB-Page"
 """The header that the node's web UI sends. CORS does not allow it, so a page from another origin cannot send it."""
 _EMBEDDED_TYPES = ("text/html", "image/", "text/css", "video/", "audio/")
-"""The media types that come first in the Accept header when a page embeds a resource; scripts send others."""
+"""The media types that lead a browser's Accept header when a page embeds a resource. Scripts send other types."""
 _STANDARD_PORTS = (80, 443)
 _READ_METHODS = ("GET", "HEAD", "OPTIONS")
 _PLAIN_TYPES = ("", "text/plain", "application/x-www-form-urlencoded", "multipart/form-data")

@@ -27,9 +27,10 @@ async def start_stream(request: web.Request, response: web.StreamResponse) -> No
     if request.version < HttpVersion11 and request.transport is not None:
         # Otherwise aiohttp honors "Connection: keep-alive", and the client waits forever for the end of the body.
         response.force_close()
-        # Set in advance, so that the kernel also resets the connection if this process is killed.
+        # Enable the reset in advance, so that the kernel also resets the connection if this process is killed.
         _reset_on_close(request, enabled=True)
-        # Each write waits until the kernel has all of its data, so none is left in this process at the end.
+        # Make each write wait until the kernel has all of its data, so that nothing is still buffered when the
+        # connection closes.
         request.transport.set_write_buffer_limits(0)
     await response.prepare(request)
 

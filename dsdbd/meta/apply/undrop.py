@@ -150,7 +150,7 @@ def _restore_groups(
     if position >= 0:
         state = replace(state, max_shard_group_id=free_id)
         if group is None or command.name:
-            # The shard's group is live or can be restored separately, so its ID cannot be reused.
+            # Assign a new shard group ID, because the original group is live or can be restored separately.
             policy = replace(policy, shard_groups=(replace(first, id=free_id),))
     if command.name:
         schema = policy.schema if live is None else live.schema

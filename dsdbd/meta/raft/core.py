@@ -389,7 +389,7 @@ class RaftCore(library.SyncObj):  # type: ignore[misc]  # the library is untyped
             message["commit_index"] = min(message["commit_index"], self.raftCommitIndex)
             return True
         if message["entries"] and not self.disk_space.has():
-            # Without disk space the message counts as a heartbeat: no entry is stored or acknowledged.
+            # If the disk is full, treat the message as a heartbeat, so that no entry is stored or acknowledged.
             message["entries"] = []
         if drop_known_entries(message, self._term_at):
             self._acknowledge_known(node, message)
@@ -583,7 +583,7 @@ class RaftCore(library.SyncObj):  # type: ignore[misc]  # the library is untyped
     def progress(self, node: Node) -> tuple[object, ...]:
         """Return a fingerprint that changes whenever a message from ``node`` creates work for the next tick."""
         commit_index = self._SyncObj__raftCommitIndex
-        # A node whose log ends before the commit index cannot commit anything new.
+        # Acknowledgements below the commit index cannot commit anything new, so they must not change the fingerprint.
         held = max(self._SyncObj__raftMatchIndex.get(node, 0), commit_index)
         return self.journal.last, self._sent_index, commit_index, held, self.fatal
 

@@ -442,7 +442,7 @@ class RaftNode:
             await asyncio.sleep(_POLL_S)
 
     def _has_voters_for_another(self) -> bool:
-        """Return True if a majority is connected, which may not hold while the whole cluster shuts down."""
+        """Return True if a majority is connected to elect a new leader; often False during a cluster shutdown."""
         voters = self._core.voters
         connected = sum(TCPNode(voter) in self._transport.links for voter in voters if voter != self.self_address)
         return connected > 0 and 2 * (1 + connected) > len(voters)

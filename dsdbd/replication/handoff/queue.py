@@ -107,7 +107,7 @@ class HandoffQueue:
                 self.lost_shards.update(record.key for record in records)
                 raise DiskFull(f"cannot store hints in {self.directory}: {refusal}")
             if not 0 <= time.time() - self._active_file[1] < FILE_AGE_S:
-                # The next record starts a new file.
+                # Close the current file, so that the next record starts a new file.
                 self._log.close()
             number = self._log.append(records)
             if number != self._active_file[0]:

@@ -421,7 +421,7 @@ class HintedHandoff:
         left_s = pause_s
         while left_s > 0:
             turn_s = min(left_s, _POLL_S)
-            # Keeps the age of the oldest hint current.
+            # Update the gauges while waiting, so that the reported age of the oldest hint stays current.
             self._update_gauges()
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(turn_s):

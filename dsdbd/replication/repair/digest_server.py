@@ -265,7 +265,7 @@ class DigestServer:
             raise ShardUnavailable(
                 f"shard {shard_id} is not in this node's metadata: it was either dropped or created very recently"
             )
-        # The requester may count this replica towards a majority.
+        # Wait for any takeover to finish, because the requester may count this replica towards a majority.
         await self._takeovers.wait_for([place], _METADATA_TIMEOUT_S)
         return place
 

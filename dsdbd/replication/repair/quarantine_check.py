@@ -32,7 +32,7 @@ class QuarantineCheck:
         """Yield a check for each quarantined file."""
         store = self._storage.opened
         files = [one for one in ([] if store is None else store.problems()) if isinstance(one, Quarantined)]
-        # A later outage of another owner does not undo a repair.
+        # Remember repaired files, so that a later outage of another owner does not make them appear unrepaired.
         self._repaired = {one.path for one in files if one.path in self._repaired or self._is_repaired(one.shard_id)}
         for one in files:
             if one.path in self._repaired:

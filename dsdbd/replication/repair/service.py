@@ -263,7 +263,8 @@ class AntiEntropy:
         owned = {shard.id: lookups.write_targets(shard) for shard in mine}
         if owned == self._owned:
             return
-        # Do this before the schedule forgets a previous owner, whose files now count as a stale replica.
+        # Stop purging tombstones before the schedule forgets a previous owner, whose files now count as a stale
+        # replica.
         self._may_forget_tombstones = False
         self._owned, self._owned_index = owned, self._node.metadata.state.index
         self._with_incoming = frozenset(shard.id for shard in mine if shard.incoming)

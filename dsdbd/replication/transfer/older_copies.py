@@ -103,7 +103,7 @@ class OlderCopies:
         for some in in_groups(waiting, _MAX_CONCURRENT_SHARDS):
             answers = await asyncio.gather(*(self._is_pulled(shard, place) for shard, place in some))
             pulled += [shard for (shard, _), answer in zip(some, answers, strict=True) if answer]
-        # The owner that responded may have been removed in the meantime.
+        # Check again, because the owner that confirmed the pull may have been removed from the cluster in the meantime.
         places = self._node.shards.all()
         pulled = [one for one in pulled if one.shard_id in places and not self._is_last_replica(places[one.shard_id])]
         if pulled:

@@ -190,7 +190,7 @@ class Connection(asyncio.Protocol):
         """Close the connection, discarding any data that the kernel has not accepted yet."""
         if self._stream is None:
             return
-        # A graceful TLS close waits for the peer, which may be gone, so a second call aborts the connection.
+        # Abort if the stream is already closing, because a graceful TLS close waits for a peer that may be gone.
         if not self._stream.is_closing() and self._stream.get_write_buffer_size() == 0:
             self._stream.close()
         else:
