@@ -92,7 +92,7 @@ class Client:
         database = self._chosen_database()
         found = _names(self.influxql("SHOW MEASUREMENTS"))
         if not found and database not in self.databases():
-            raise Error(f'there is no database "{database}"; {self._choice()}')
+            raise Error(f'database "{database}" does not exist; {self._choice()}')
         return found
 
     def twin(self) -> Client:

@@ -59,7 +59,7 @@ class Layout(NamedTuple):
                     + (f". If this column holds the timestamps, pass time={field.name!r}" * is_time(field.type))
                 )
         if not fields:
-            raise ValueError("there is no field: every column is a tag or the time")
+            raise ValueError("the table has no field columns: every column is a tag or the timestamp")
 
     def fields(self, schema: Any) -> list[Any]:
         """Return the field columns, excluding columns of the null type."""

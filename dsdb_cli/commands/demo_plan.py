@@ -123,7 +123,7 @@ def missing_servers(response: Response, count: int) -> str | None:
     data, meta = rows.get("data_nodes", 0), rows.get("meta_nodes", 0)
     if data >= count and meta >= count:
         return None
-    return f"SHOW SERVERS lists {data} data nodes and {meta} meta nodes of {count}"
+    return f"SHOW SERVERS lists {data} data nodes and {meta} meta nodes, expected {count} of each"
 
 
 def counted(nodes: int) -> str:

@@ -138,12 +138,14 @@ def run_export(args: Sequence[str], environ: Mapping[str, str]) -> int:
     measurements = sum(len(policy.measurements) for policies in catalog.values() for policy in policies)
     skipped = target.skipped if isinstance(target, LineFile) else Counter()
     points -= skipped.total()
-    written = f"{counted(points, 'point')} of {counted(measurements, 'measurement')} {'is' if points == 1 else 'are'}"
+    written = (
+        f"{counted(points, 'point')} from {counted(measurements, 'measurement')} {('was' if points == 1 else 'were')}"
+    )
     report.say(f"{options.target}: {written} written.")
     if stale.warning:
         report.say(f"The export may be incomplete: {stale.warning}.")
     for cause, count in skipped.most_common(_MAX_REPORTED_CAUSES):
-        report.say(f"{count:,} points are not exported: {cause}.")
+        report.say(f"{count:,} points were not exported: {cause}.")
     if skipped:
         report.say(
             f"The export is missing {skipped.total():,} points. Use -format parquet or dsdb backup to save them."

@@ -21,7 +21,7 @@ class StaleResults:
             return
         if not self.are_allowed:
             raise StaleResult(
-                f"The export could be incomplete: {warning}. If the other nodes cannot be started, add -allow-stale "
-                "to export what the reachable nodes have."
+                f"The export could be incomplete: {warning}. If the other nodes cannot be started, add "
+                "-allow-stale to export the data on the reachable nodes."
             )
         self.warning = warning

@@ -66,9 +66,9 @@ def check_default_policy(client: Client, statement: str) -> Note | None:
     if not parts or not default or parts[6] in (default["name"], quote_identifier(default["name"])):
         return None
     return Note(
-        f"Not copied: the default retention policy of {parts[1]}, because the database exists and has the default "
-        f"{quote_identifier(default['name'])}. To make queries without a retention policy find the imported points, "
-        f"run: ALTER RETENTION POLICY {parts[6]} ON {parts[1]} DEFAULT"
+        f"Not copied: the default retention policy of {parts[1]}, because the database already exists and its "
+        f"default is {quote_identifier(default['name'])}. To query the imported points without specifying a "
+        f"retention policy, run: ALTER RETENTION POLICY {parts[6]} ON {parts[1]} DEFAULT"
     )
 
 

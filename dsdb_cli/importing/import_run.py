@@ -129,8 +129,9 @@ class _Run:
             self._print(f"warning: {count.warning}.")
         if outcome.missing:
             self._print(
-                f"the cluster accepted {counted(outcome.missing, 'point')} that it does not return. They were deleted "
-                "or expired during the import, or their nodes are down. Check dsdb status and repeat the import."
+                f"the cluster accepted {counted(outcome.missing, 'point')} that queries do not return. They were "
+                "deleted or expired during the import, or their nodes are down. Check dsdb status and repeat the "
+                "import."
             )
         return not outcome.missing
 

@@ -145,7 +145,7 @@ def describe_omissions(copied: Sequence[Database], all_names: Iterable[str], has
         yield Note("Not copied: users and their privileges, because only a part of the source is selected.")
     else:
         for name in filter(_NOT_COPIED.__contains__, all_names):
-            yield Note(f"Not copied: the database {name}, which has the source's own metrics.")
+            yield Note(f"Not copied: the database {name}, which contains the source server's internal metrics.")
     policies = {f"{database.name}.{policy.name}": policy for database in copied for policy in database.policies}
     for name, policy in policies.items():
         for subscription in policy.subscriptions:
@@ -159,7 +159,11 @@ def describe_omissions(copied: Sequence[Database], all_names: Iterable[str], has
                 "time, the cluster keeps one value, and the comparison reports the other as missing."
             )
     if policies:
-        factors = "".join(f" {name} had {one.replication}." for name, one in policies.items() if one.replication > 1)
+        factors = "".join(
+            f" {name} had replication factor {one.replication}."
+            for name, one in policies.items()
+            if one.replication > 1
+        )
         yield Note(f"Not copied: replication factors. New retention policies get the cluster's default.{factors}")
 
 

@@ -161,4 +161,4 @@ class NoDatabase(SourceError):
     """Neither the command line nor the file specifies the target database."""
 
     def __init__(self, path: Path) -> None:
-        super().__init__(f"{path} does not name a database. Specify the target database with -database.")
+        super().__init__(f"{path} does not specify a database. Specify the target database with -database.")

@@ -62,7 +62,10 @@ class Comparison:
         """Yield a description of each difference between the source and the cluster."""
         if self.source.error or self.cluster.error:
             side = "source" if self.source.error else "cluster"
-            yield f"not verified, because the {side} could not be counted: {self.source.error or self.cluster.error}"
+            yield (
+                f"not verified, because the values in the {side} could not be counted: "
+                f"{self.source.error or self.cluster.error}"
+            )
             return
         if self.missing:
             yield f"the cluster is missing {_by_field(self.missing, 'value')}"
@@ -77,7 +80,7 @@ class Comparison:
 
 def compare(client: Client, totals: Iterable[Total]) -> tuple[list[str], int]:
     """Return the lines of a source-to-cluster comparison table, and the number of measurements that differ."""
-    rows = [("MEASUREMENT", "VALUES", "HERE", "SUM", "HERE", "")]
+    rows = [("MEASUREMENT", "SOURCE VALUES", "CLUSTER VALUES", "SOURCE SUM", "CLUSTER SUM", "")]
     details = []
     for one in _compare(client, list(totals), RETRY_WAITS_S):
         source, cluster = one.source, one.cluster

@@ -41,7 +41,7 @@ def prompt_user(prompt: str, hidden: bool) -> str:
     try:
         return getpass.getpass(prompt) if hidden else input(prompt)
     except (EOFError, KeyboardInterrupt) as error:
-        raise ShellError("Input was cancelled; nothing has changed.") from error
+        raise ShellError("Input was cancelled; nothing was changed.") from error
 
 
 def connect(

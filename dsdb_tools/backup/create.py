@@ -132,7 +132,9 @@ class Backup:
         removal = self._directory.remove(numbers)
         if not removal.removed:
             return f"{_names(removal.in_use)} cannot be removed during a restore or verification: retry afterwards"
-        self._report(f"{self._directory.files.place} is full: removed {_names(removal.removed)} early, and retrying")
+        self._report(
+            f"{self._directory.files.place} is full: removed {_names(removal.removed)} early to free space; retrying"
+        )
         self._has_freed_space = True
         return ""
 
@@ -405,7 +407,7 @@ class Backup:
         files = [file for shard in shards for file in shard.files if file.path]
         rows, size_bytes = sum(file.rows for file in files), sum(file.size_bytes for file in files)
         self._report(
-            f"verified {len(shards)} shards: {len(files)} files, {rows} rows, {size_bytes} bytes; copied now "
+            f"verified {len(shards)} shards: {len(files)} files, {rows} rows, {size_bytes} bytes; newly copied: "
             f"{self._copied_files} files, {self._copied_bytes} bytes"
         )
         missing = [file for shard in shards for file in shard.files if not file.path]

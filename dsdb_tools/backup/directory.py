@@ -63,7 +63,7 @@ class BackupDirectory:
         try:
             return decode_manifest(self.files.read(name))
         except FileNotFoundError:
-            raise NotFound(f"there is no backup {self.files.shown(name)}") from None
+            raise NotFound(f"backup {self.files.shown(name)} does not exist") from None
         except CorruptData as error:
             raise CorruptData(f"{self.files.shown(name)} is not a valid backup manifest: {error.message}") from error
 
@@ -71,7 +71,7 @@ class BackupDirectory:
         """Return the number of the newest backup. Raises NotFound if there are no backups."""
         numbers = self.numbers()
         if not numbers:
-            raise NotFound(f"{self.files.place} holds no backup: there is no file meta.00")
+            raise NotFound(f"{self.files.place} contains no backup: the file meta.00 does not exist")
         return numbers[-1]
 
     def begin(self) -> int:

@@ -97,7 +97,7 @@ class Restore:
         self._report(f"restored {len(shards)} shards: {files} files, {self._rows} rows")
         dropped = sum(self._dropped.values())
         if dropped == self._rows:
-            raise ShellError("no row was stored")
+            raise ShellError("no rows were stored")
         missing = sum(policy.missing for policy in compared) - dropped
         deleted = sum(policy.deleted for policy in compared)
         if missing > 0:

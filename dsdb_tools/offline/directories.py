@@ -203,7 +203,7 @@ def _is_metadata_locked(directory: Path) -> bool:
 def _note_other_points(data: Path, findings: Findings) -> None:
     """Print a note about quarantined shards and hints of the node, which are not part of the import."""
     if subdirectories(data / SET_ASIDE):
-        findings.note(f"Set-aside shards are not included. To import them, run: {import_command(data / SET_ASIDE)}")
+        findings.note(f"Quarantined shards are not included. To import them, run: {import_command(data / SET_ASIDE)}")
     queues = subdirectories(data.parent / "hh") if data.name == "data" else []
     if any(file.stat().st_size > HEADER_BYTES for queue in queues for _, file in log_files(queue)):
         findings.note(f"The hints in {data.parent / 'hh'} are writes for other nodes and are not imported.")

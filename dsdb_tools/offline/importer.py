@@ -134,8 +134,11 @@ class Importer:
         present = shard.rows - compared.missing - compared.deleted
         if compared.missing and self._may_be_deleted(shard, newest_version):
             self._findings.problem(
-                f"{shard.label} was not imported: the cluster lacks {compared.missing:,} of its {shard.rows:,} rows. "
-                "They were either lost or deleted, and the directory is so old that the tombstones may have expired. "
+                (
+                    f"{shard.label} was not imported: the cluster is missing {compared.missing:,} of its "
+                    f"{shard.rows:,} rows. They were either lost or deleted, and the directory is so old that the "
+                    "tombstones may have expired. "
+                )
                 + _alternatives(shard)
             )
             return
@@ -248,5 +251,7 @@ def describe_counts(counts: Counter[str]) -> str:
     if counts["present"]:
         parts.append(f"{counts['present']:,} already in the cluster with the same or newer values")
     if counts["deleted"]:
-        parts.append(f"{counts['deleted']:,} not added because the cluster deleted them later (-newdb imports them)")
+        parts.append(
+            f"{counts['deleted']:,} not added because the cluster deleted them later (use -newdb to import them)"
+        )
     return ", ".join(parts)

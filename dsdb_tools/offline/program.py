@@ -67,7 +67,7 @@ def _run(options: ImportOptions) -> int:
             outcome = describe_counts(importer.counts)
         if _file_sizes(nodes) != files:
             findings.problem("the files changed during the import; stop the daemon that uses them and run it again")
-    problems = f" The result is incomplete; errors: {findings.problems}." if findings.problems else ""
+    problems = f" The import is incomplete; number of errors: {findings.problems}." if findings.problems else ""
     _show(f"Total: {outcome}.{problems}")
     return 1 if findings.problems else 0
 
@@ -91,7 +91,9 @@ def _import(importer: Importer, shards: Sequence[SourceShard]) -> None:
         importer.run(shards)
     except BaseException:
         if importer.has_written:
-            _show("The import is incomplete. The stored rows remain, and the same command adds the rest.")
+            _show(
+                "The import is incomplete. The rows stored so far are kept; rerun the same command to import the rest."
+            )
         raise
 
 

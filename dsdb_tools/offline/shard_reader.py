@@ -141,7 +141,7 @@ class ShardReader:
 
     def _report_quarantined(self, directory: Path) -> None:
         for path in self._list(directory):
-            self.findings.problem(f"{path} was not read: the daemon had found it corrupt")
+            self.findings.problem(f"{path} was not read: the daemon quarantined it as corrupt")
             self._skipped.add(path)
 
     def _skip_corrupt(self, links: dict[Path, Path], problems: list[str]) -> None:

@@ -151,7 +151,9 @@ def _apply_metadata(shards: list[SourceShard], state: MetaState, findings: Findi
             # The shard is still live, or it is missing only because this copy of the metadata predates it.
             yield shard
         elif key.database != INTERNAL_DATABASE:
-            findings.note(f"Skipping {shard.label}: it was dropped or has expired. -meta-dir none imports it.")
+            findings.note(
+                f"Skipping {shard.label}: it was dropped or has expired. To import it anyway, use -meta-dir none."
+            )
 
 
 def survey(shards: Sequence[SourceShard], options: ImportOptions, findings: Findings) -> list[SourceShard]:
@@ -161,7 +163,7 @@ def survey(shards: Sequence[SourceShard], options: ImportOptions, findings: Find
         if source.database not in ("", shard.database) or source.retention_policy not in ("", shard.policy):
             continue
         if shard.database == INTERNAL_DATABASE and not source.database:
-            findings.note(f"Skipping the monitoring database. -database {INTERNAL_DATABASE} imports it.")
+            findings.note(f"Skipping the monitoring database. To import it, use -database {INTERNAL_DATABASE}.")
             continue
         try:
             if _has_intact_tombstones(shard, options, findings):
@@ -179,7 +181,7 @@ def _has_intact_tombstones(shard: SourceShard, options: ImportOptions, findings:
         problem = f"{shard.reader.directory / TOMBSTONES_FILE} was not read: {error}"
         if not options.node.force:
             findings.problem(
-                f"{problem}. The shard is skipped because deleted points could reappear; -force imports it"
+                f"{problem}. The shard is skipped because deleted points could reappear; use -force to import it anyway"
             )
             return False
         findings.problem(f"{problem}. Deleted points of this shard may reappear")

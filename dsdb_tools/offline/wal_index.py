@@ -52,7 +52,9 @@ class WalIndex:
             if after > before + 1:
                 findings.note(f"The WAL in {directory} has no files between {before} and {after}.")
         for _, path in log_files(directory / CORRUPT_DIR):
-            findings.problem(f"{path} was not read: the daemon had found it corrupt and kept its intact records")
+            findings.problem(
+                f"{path} was not read: the daemon quarantined it as corrupt after recovering its intact records"
+            )
 
     def _add_file(self, number: int, path: Path, findings: Findings) -> None:
         data, unreadable_at = read_around_bad_sectors(path)

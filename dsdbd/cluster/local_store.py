@@ -47,7 +47,7 @@ class LocalStore:
     @property
     def refusal(self) -> str:
         """The error text for requests that need the engine while ``opened`` is None."""
-        return self.waiting or "this node stores no points"
+        return self.waiting or "this node is not a data node and does not store points"
 
     def require(self) -> Store:
         """Return the storage engine, or raise Unavailable if it is not open."""

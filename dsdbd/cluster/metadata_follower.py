@@ -77,7 +77,7 @@ class MetadataFollower:
         """Stop the daemon if the polling task failed, because it must not serve stale metadata."""
         if not task.cancelled() and (error := task.exception()) is not None:
             log.error("internal error while following the metadata", exc_info=error)
-            self._on_fatal(Unavailable(f"following the metadata failed: {error!r}; restart the daemon"))
+            self._on_fatal(Unavailable(f"metadata replication to this node failed: {error!r}; restart the daemon"))
 
     async def stop(self) -> None:
         """Stop following; idempotent."""

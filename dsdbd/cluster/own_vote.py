@@ -90,7 +90,7 @@ class OwnVote:
         async with self._changing:
             node, raft = self._node, self._node.metadata.raft
             if recovered_ns < self._identity.recovered_ns:
-                raise MembershipRejected(f"{node.addresses.tcp} already follows metadata from a later recovery")
+                raise MembershipRejected(f"{node.addresses.tcp} already uses metadata from a later recovery")
             if not node.config.meta.enabled or self._identity.meta_id is None:
                 raise MembershipRejected(f"{node.addresses.tcp} cannot vote: [meta] enabled is false on that node")
             if raft is not None and not raft.status().removed:
@@ -278,7 +278,7 @@ class OwnVote:
         raft, state = self._node.metadata.raft, self._node.metadata.state
         votes = raft is not None and identity.tcp_addr in raft.status().voters
         if votes and state.recovered_ns < identity.recovered_ns:
-            raise StartError("the recovery of this node was interrupted: run dsdbd recover once more, then start it")
+            raise StartError("the recovery of this node was interrupted: run dsdbd recover again, then start the node")
 
 
 async def _start_shielded(raft: RaftNode) -> None:

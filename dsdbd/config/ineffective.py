@@ -88,7 +88,7 @@ def _disabled_services(config: Config) -> Iterator[_Unused]:
     yield _Unused(not config.monitor.store_enabled, "monitor", "store-interval", "[monitor] store-enabled is false")
     yield _Unused(not config.sql.pgsql_bind_address, "sql", "pgsql-dialect", "[sql] pgsql-bind-address is empty")
     yield _Unused(not config.backup.destination, "backup", _ALL, "[backup] destination is empty", is_local=True)
-    reason = "[http] auth-enabled is false, so it applies only while other nodes make the cluster require a login"
+    reason = "[http] auth-enabled is false, so this setting applies only while authentication is enabled on other nodes"
     yield _Unused(not config.http.auth_enabled, "http", "realm shared-secret", reason)
     for index, graphite in enumerate(config.graphite):
         yield _Unused(graphite.protocol != "udp", "graphite", "udp-read-buffer", 'protocol is not "udp"', index)

@@ -127,7 +127,7 @@ def _read_text(path: Path, advice: str = "") -> str:
         return decode_text(content, comments=COMMENT_LINES)
     except FileNotFoundError:
         advice = advice or f"create one with 'dsdbd config > {path}', or start without -config"
-        raise ConfigError(f"{path}: there is no such file; {advice}") from None
+        raise ConfigError(f"{path}: no such file; {advice}") from None
     except IsADirectoryError:
         raise ConfigError(f"{path}: is a directory; specify the configuration file inside it") from None
     except PermissionError:

@@ -134,7 +134,7 @@ def read_environment(environ: Mapping[str, str], entries: Mapping[str, int]) -> 
             suffix = upper.removeprefix(prefix)
             origin = f"environment variable {name}"
             if text and prefix != "DSDB_" and suffix != upper and suffix in _ONLY_WITH_OWN_PREFIX:
-                source.ignore(name, origin, f"the variable is called DSDB_{suffix}")
+                source.ignore(name, origin, f"use DSDB_{suffix} instead")
             if suffix == upper or not text or suffix in OTHER_VARIABLES or (name != upper and suffix not in known):
                 continue
             if removed := _KEYS_WITHOUT_EFFECT.get(re.sub(r"_\d+_", "_", suffix, count=1)):

@@ -20,7 +20,7 @@ def clock_disagreement(detector: FailureDetector) -> str:
         return "too few nodes are reachable to verify the time, and a single clock may be wrong"
     if not agreed.is_certain:
         problems = "; ".join(detector.clock_problems())
-        return f"no majority of the nodes agrees on the time: {problems}; synchronize the clocks"
+        return f"a majority of the nodes do not agree on the time: {problems}; synchronize the clocks"
     return ""
 
 

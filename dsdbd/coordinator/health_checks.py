@@ -174,7 +174,10 @@ class HealthChecks:
             return "no meta node reports a leader; metadata cannot be changed, but stored points can still be queried"
         status = raft.status()
         if status.removed:
-            return "this node is no longer a voter and is about to follow the current voters; no action is required"
+            return (
+                "this node is no longer a voter and will shortly receive the metadata from the current voters; "
+                "no action is required"
+            )
         if not status.is_voter:
             return (
                 f"this node is not a voter and has no contact with a leader; known voters: {', '.join(status.voters)}"

@@ -39,9 +39,10 @@ def shortages(state: MetaState, full: Collection[int]) -> Iterator[str]:
         remedy = f"free disk space on data node {', '.join(crowded)}, or " if crowded else ""
         more = f" and {len(policies) - _MAX_LISTED_POLICIES} more" if len(policies) > _MAX_LISTED_POLICIES else ""
         yield (
-            f"zone {zone} has space for replicas on {able[zone]} of its {nodes[zone]} data nodes, but should hold "
-            f"{needed} of the replicas of each shard of {', '.join(policies[:_MAX_LISTED_POLICIES])}{more}, so those "
-            f"replicas are concentrated in other zones; {remedy}add a data node to the zone"
+            f"zone {zone} should hold {needed} of the replicas of each shard of "
+            f"{', '.join(policies[:_MAX_LISTED_POLICIES])}{more}, but only {able[zone]} of its {nodes[zone]} data "
+            f"nodes can accept replicas, so the replicas are concentrated in other zones; {remedy}add a data node "
+            "to the zone"
         )
 
 

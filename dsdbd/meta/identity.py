@@ -26,7 +26,10 @@ FORMAT = 2
 
 The first release would quarantine such segments as corrupt, so this value prevents it from starting.
 """
-MOVE_ASIDE = "move its meta, data, wal and hh directories to another place (never delete what may be the only copy)"
+MOVE_ASIDE = (
+    "move its meta, data, wal and hh directories elsewhere (do not delete them: they may hold the only copy of "
+    "some data)"
+)
 """The advice on what to do with the directories of a host that will rejoin as a new node."""
 _WRITING = threading.Lock()
 """Serializes writes of the identity file, which share one temporary file and continue after task cancellation."""

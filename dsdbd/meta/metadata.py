@@ -192,7 +192,7 @@ class Metadata:
             pause_s = min(pause_s * 2, _MAX_PAUSE_S)
         if outcome_unknown:
             raise OutcomeUnknown(f"the metadata change was not confirmed within {timeout_s:g}s: {reason}")
-        raise NoLeader(f"the metadata cannot change now: {reason}")
+        raise NoLeader(f"the metadata cannot be changed at the moment: {reason}")
 
     async def barrier(self, timeout_s: float) -> None:
         """Wait until this node's state includes every change that was committed before the call. Raises NoLeader."""
@@ -201,6 +201,6 @@ class Metadata:
         try:
             index = await self.backend.barrier(timeout_s)
         except ProposalFailed as error:
-            raise NoLeader(f"cannot read the newest metadata: {error.reason}") from error
+            raise NoLeader(f"cannot read the latest metadata: {error.reason}") from error
         if not await self.wait_index(index, timeout_s):
             raise NoLeader(f"this node did not catch up with the metadata within {timeout_s:g}s")

@@ -104,8 +104,8 @@ class RaftBackend:
     def _failure(self, error: NotCommitted) -> DiskFull | ProposalFailed:
         if error.reason == "DISK_FULL":
             return DiskFull(
-                f"the metadata cannot change: the disk of the leader, meta node {self.leader()}, is full; free "
-                "space on that node, or drop data that is not needed"
+                f"the metadata cannot be changed: the disk of the leader, meta node {self.leader()}, is full; "
+                "free space on that node, or drop data that is not needed"
             )
         return ProposalFailed(self._reason(error), outcome_unknown=error.outcome_unknown)
 

@@ -160,7 +160,9 @@ class SessionSettings:
 
     def _checked(self, key: str, value: str) -> str:
         if key in ("role", "session_authorization") and value not in (self._user, SETTINGS[key] or self._user):
-            message = f'cannot switch to the user "{value}": a session always has the privileges of its login'
+            message = (
+                f'cannot switch to the user "{value}": a session always has the privileges of the user who logged in'
+            )
             raise PgsqlError(SqlState.NOT_SUPPORTED, message, "Open a connection as that user.")
         return checked_value(key, value)
 

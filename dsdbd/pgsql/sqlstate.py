@@ -19,8 +19,8 @@ from dsdbd.query import QueryCancelled
 from dsdbd.sql.interface import SqlError
 
 READ_ONLY_HINT = (
-    "SQL only reads. Write points with POST /write in line protocol, and change databases, policies and users with "
-    "InfluxQL at /query."
+    "SQL is read-only. Write points with POST /write in line protocol, and manage databases, retention policies "
+    "and users with InfluxQL at /query."
 )
 
 
@@ -151,7 +151,7 @@ def pgsql_error(error: DSDBError, offset: int = 0) -> PgsqlError:
 
 
 def _state_of(error: SqlError) -> SqlState:
-    if error.kind == "Permission" and "SQL only reads" in error.message:
+    if error.kind == "Permission" and "SQL is read-only" in error.message:
         return SqlState.READ_ONLY
     if error.message.startswith("unrecognized configuration parameter"):
         return SqlState.UNKNOWN_SETTING

@@ -228,7 +228,7 @@ class StatementRunner:
                 return Outcome(await self._change_transaction(command))
             case commands.Unsupported(word, writes):
                 if writes:
-                    raise PgsqlError(SqlState.READ_ONLY, f"cannot execute {word} here: SQL only reads", READ_ONLY_HINT)
+                    raise PgsqlError(SqlState.READ_ONLY, f"cannot execute {word}: SQL is read-only", READ_ONLY_HINT)
                 raise PgsqlError(SqlState.NOT_SUPPORTED, f"{word} is not supported")
             case _:
                 return Outcome(await self._change_session(command))

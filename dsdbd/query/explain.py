@@ -49,7 +49,7 @@ def explain_plan(
             yield f"subquery {number + 1}: not read"
             continue
         filtered = any(_is_filtered(plan, number))
-        yield f"subquery {number + 1}: its rows are read here{', those that WHERE holds for' if filtered else ''}"
+        yield f"subquery {number + 1}: read by this query{(' and filtered by WHERE' if filtered else '')}"
         for line in explain_plan(inner, schemas, shards):
             yield _INDENT + line
 

@@ -118,7 +118,7 @@ def parse(argv: Sequence[str]) -> Invocation:
             break
         if not word.startswith("-") or word in ("-", "--"):
             extra = args[0] if word == "--" else word
-            raise _unexpected(f'{command} takes no argument "{extra}"', extra)
+            raise _unexpected(f'unexpected argument "{extra}" for {command}', extra)
         match = re.fullmatch(r"--?([^-=][^=]*)(?:=(.*))?", word, re.DOTALL)
         if match is None:
             raise UsageError(f"bad flag syntax: {word}\n{_USAGE}")
@@ -134,7 +134,7 @@ def parse(argv: Sequence[str]) -> Invocation:
                 value = args.pop(0)
             texts[name] = value
         else:
-            raise _unexpected(f"{command} has no flag -{name}", name)
+            raise _unexpected(f"unknown flag -{name} for {command}", name)
     return Invocation(
         command,
         config_path=_path(texts.get("config")),

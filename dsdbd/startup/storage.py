@@ -137,7 +137,7 @@ async def monitor_disks(services: Services) -> None:
 async def _accept_loss(services: Services) -> None:
     """Give up the replicas that other nodes also own, and record the remaining shards as incomplete."""
     node, storage = services.node, services.storage
-    storage.progress = "giving up the replicas that other nodes also own"
+    storage.progress = "dropping the local replicas of shards that other nodes also own"
     lost = await drop_replicas(node)
     if lost:
         log.warning("points are lost: this node had the only copy of these shards", shards=lost)

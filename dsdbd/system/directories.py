@@ -40,7 +40,8 @@ def reject_unmounted(directories: Iterable[Path], fstab: Path = _FSTAB) -> None:
         for place in places:
             if real.is_relative_to(place) and not os.path.ismount(place):
                 raise StartError(
-                    f"{directory} belongs on {place}, which is listed in {fstab} but not mounted: mount it"
+                    f"{directory} is under the mount point {place}, which is listed in {fstab} but not mounted: "
+                    "mount it"
                 )
 
 
@@ -79,8 +80,8 @@ def _directory_error(path: Path, own: Path, directories: Iterable[Path], number:
         return StorageFull(f"there is no space for {path}: free disk space or inodes (df -h, df -i)")
     if number == errno.EROFS:
         return StartError(
-            f"{path} is read-only: mount its disk read-write, or give the service write access, under systemd "
-            "with ReadWritePaths= in `systemctl edit`"
+            f"{path} is read-only: mount its disk read-write, or give the service write access (with systemd, set "
+            "ReadWritePaths= using `systemctl edit`)"
         )
     account = _account()
     closed = next((one for one in reversed(own.parents) if one.exists() and not os.access(one, os.X_OK)), None)

@@ -72,12 +72,13 @@ class Disk(NamedTuple):
         where, left = ", ".join(map(str, self.directories)), _size(self.space.free)
         if self.is_short:
             return (
-                f"the disk of {where} has {left} left, and {_size(self.reserve)} are reserved for deletes: writes "
-                "are rejected until space is freed; enlarge the disk, or drop or delete data that is not needed"
+                f"the disk that holds {where} has {left} left, and {_size(self.reserve)} are reserved for "
+                "deletes: writes are rejected until space is freed; enlarge the disk, or drop or delete data "
+                "that is not needed"
             )
         return (
-            f"the disk of {where} has {left} left; below {_size(self.reserve)} writes are rejected: free space "
-            "before then"
+            f"the disk that holds {where} has {left} left; free up space, because writes are rejected below "
+            f"{_size(self.reserve)}"
         )
 
 

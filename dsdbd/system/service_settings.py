@@ -120,13 +120,13 @@ def lost_settings(environ: Mapping[str, str]) -> Iterator[str]:
         assignment = _ASSIGNMENT.match(plain)
         if assignment is None:
             if _FLAG.match(plain):
-                yield f'{path}:{number}: an option without a variable; write {_OPTIONS[0]}="{plain}"'
+                yield f'{path}:{number}: the option is not assigned to a variable; write {_OPTIONS[0]}="{plain}"'
             continue
         name, value = assignment[1], _value(assignment[2])
         if not value or re.search(r"[$`\\]", value):
             continue  # only the shell can evaluate this value
         if name in given and name in _OPTIONS and _loses_options(given[name][1], value):
-            yield f"{path}:{given[name][0]}: line {number} replaces {name}; put all options on one line"
+            yield f"{path}:{given[name][0]}: {name} is overridden on line {number}; put all options on one line"
         given[name] = number, value
     for name, (number, value) in given.items():
         if name in _OPTIONS and environ.get(name, "").split() != value.split():

@@ -130,7 +130,7 @@ def decode_text(content: bytes, *, comments: re.Pattern[bytes] | None = None) ->
         byte = content[error.start]
         meant = bytes((byte,)).decode("cp1252", "replace")
         line = content.count(b"\n", 0, error.start) + 1
-        cause = f"not UTF-8 text: the byte {byte:02X}, which is {meant!r} in Windows-1252; save it as UTF-8"
+        cause = f"not UTF-8 text: found byte {byte:02X}, which is {meant!r} in Windows-1252; save it as UTF-8"
         raise TextError(line, cause) from None
 
 

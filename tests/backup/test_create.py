@@ -38,7 +38,7 @@ def test_an_unchanged_file_is_reused_and_checked_after_the_lease(address: str, n
     assert node.requests.count(file) == 1
     # Another file with the same name, size and rows, written later.
     node.modified_ns += 1
-    assert any("copied now 1 files" in line for line in back_up(address, kept))
+    assert any("newly copied: 1 files" in line for line in back_up(address, kept))
     assert node.requests.count(file) == 2
     # A copy that is damaged is found, and taken again.
     (copy,) = kept.glob("*.02/m/*.parquet")
@@ -135,7 +135,9 @@ def test_a_place_that_has_lost_its_backups_is_not_written_to(address: str, tmp_p
     place = tmp_path / "mounted"
     # The stand-in node says that it is five nanoseconds after 1970.
     for _ in range(2):
-        with pytest.raises(ShellError, match="does not contain the backup of 1970-01-01T00:00:00Z: mount the same backup disk"):
+        with pytest.raises(
+            ShellError, match="does not contain the backup of 1970-01-01T00:00:00Z: mount the same backup disk"
+        ):
             back_up(address, "-after", "1970-01-01T00:00:00.000000005Z", place)
         assert not place.exists()
     back_up(address, place)
@@ -163,7 +165,7 @@ def test_retention_makes_room_on_a_full_disk(address: str, tmp_path: Path, monke
     limit_disk(monkeypatch, kept, 3)
     for _ in range(4):
         report = back_up(address, "-full", "-keep", "3", kept)
-    assert f"{kept} is full: removed meta.00 early, and retrying" in report
+    assert f"{kept} is full: removed meta.00 early to free space; retrying" in report
     with pytest.raises(ShellError, match="is full; retention keeps all remaining backups"):
         back_up(address, "-full", "-keep", "4", kept)
     assert manifests(kept) == ["meta.01", "meta.02", "meta.03"]

@@ -25,7 +25,7 @@ def test_backups_are_numbered_and_the_manifest_is_private(tmp_path: Path) -> Non
     directory = BackupDirectory(LocalFiles(tmp_path / "new"))
     assert directory.numbers() == []
     (tmp_path / "new").mkdir()
-    with pytest.raises(NotFound, match="holds no backup"):
+    with pytest.raises(NotFound, match="contains no backup"):
         directory.newest()
     assert directory.begin() == 0
     directory.finish(0, manifest())

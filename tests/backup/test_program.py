@@ -9,4 +9,4 @@ from dsdb_tools.backup.program import run
 
 def test_a_name_does_not_command_the_terminal(capsys: pytest.CaptureFixture[str]) -> None:
     assert run(["restore", "-verify", "/nowhere/\x1b[31mred"], {}) == 1
-    assert "/nowhere/\\x1b[31mred holds no backup" in capsys.readouterr().err
+    assert "/nowhere/\\x1b[31mred contains no backup" in capsys.readouterr().err

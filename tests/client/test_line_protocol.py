@@ -118,7 +118,7 @@ def test_empty_write_sends_no_request() -> None:
         ({"v": [1]}, {"tags": "host"}, "there is no column 'host'; the columns are 'v'"),
         ({"at": [NOON], "v": [1]}, {}, "If this column holds the timestamps, pass time='at'"),
         ({"time": ["noon"], "v": [1]}, {}, "column 'time' must contain timestamps, but has type string"),
-        ({"host": ["a"], "time": [1]}, {"tags": ["host"]}, "there is no field"),
+        ({"host": ["a"], "time": [1]}, {"tags": ["host"]}, "has no field columns"),
         ({"host": ["a", "b", "a"], "v": [1, 2, 3]}, {"tags": ["host"]}, "have no timestamps"),
         ({"v": [[1, 2]], "w": [1]}, {}, "column 'v' has type list<.*fields must be numbers, strings or booleans$"),
     ],

@@ -113,7 +113,7 @@ def test_a_file_that_cannot_be_read_is_named(tmp_path: Path) -> None:
     binary.write_bytes(b"a = 1\n\xff\xfe")
     huge.write_bytes(b"#" * (MAX_FILE_BYTES + 1))
     expected = {
-        missing: "there is no such file",
+        missing: "no such file",
         tmp_path: "is a directory",
         binary: "not UTF-8 text",
         huge: "exceeds the maximum configuration size",

@@ -33,8 +33,8 @@ def test_a_zone_is_named_where_its_replicas_lie_elsewhere(
 def test_the_sentence_says_what_to_do() -> None:
     (told,) = shortages(cluster("aabbcc", 1, 3).state, (3, 4))
     assert told == (
-        "zone b has space for replicas on 0 of its 2 data nodes, but should hold 1 of the replicas of each shard of "
-        "d.autogen, so those replicas are concentrated in other zones; free disk space on data node 3, 4, or add a "
+        "zone b should hold 1 of the replicas of each shard of d.autogen, but only 0 of its 2 data nodes can accept "
+        "replicas, so the replicas are concentrated in other zones; free disk space on data node 3, 4, or add a "
         "data node to the zone"
     )
 

@@ -23,7 +23,7 @@ def test_a_node_does_not_start_on_an_unmounted_disk(tmp_path: Path) -> None:
     reject_unmounted([tmp_path / "meta", Path("/proc/meta")], fstab)
     (tmp_path / "link").symlink_to(disk)
     for directory in (disk / "meta", tmp_path / "link" / "new"):
-        with pytest.raises(StartError, match=f"{directory} belongs on {disk}, .*not mounted"):
+        with pytest.raises(StartError, match=f"{directory} is under the mount point {disk}, .*not mounted"):
             reject_unmounted([directory], fstab)
     disk.rename(tmp_path / "gone")
     with pytest.raises(StartError, match=f"link leads to {disk}, which does not exist"):

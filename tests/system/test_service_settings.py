@@ -39,7 +39,7 @@ def test_options_that_arrived_are_not_lost(tmp_path: Path, content: str) -> None
         (f"\ufeffINFLUXD_OPTS=“{JOIN}”", "INFLUXD_OPTS was not parsed as intended; write "),
         (f'INFLUXDB_OPTS="{JOIN}"', "nothing reads INFLUXDB_OPTS; write "),
         (f"influxd_opts='{JOIN}'", "nothing reads influxd_opts; write "),
-        (f"–{JOIN.removeprefix('-')}", "an option without a variable; write "),
+        (f"–{JOIN.removeprefix('-')}", "the option is not assigned to a variable; write "),
     ],
 )
 def test_an_order_to_join_that_got_lost_is_named(tmp_path: Path, line: str, sentence: str) -> None:
@@ -49,7 +49,7 @@ def test_an_order_to_join_that_got_lost_is_named(tmp_path: Path, line: str, sent
 def test_a_second_line_that_replaces_the_first_is_named(tmp_path: Path) -> None:
     text = f'INFLUXD_OPTS="{JOIN}"\nINFLUXD_OPTS="-hostname a"\n'
     assert lost(tmp_path / "dsdb", text, INFLUXD_OPTS="-hostname a") == [
-        "FILE:1: line 2 replaces INFLUXD_OPTS; put all options on one line"
+        "FILE:1: INFLUXD_OPTS is overridden on line 2; put all options on one line"
     ]
 
 

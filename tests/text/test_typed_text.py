@@ -62,7 +62,11 @@ def test_plain_bytes_are_not_copied() -> None:
 @pytest.mark.parametrize(
     ("content", "line", "words"),
     [
-        (b"a = 1\nb = 'Z\xfcrich'\n", 2, "not UTF-8 text: the byte FC, which is 'ü' in Windows-1252; save it as UTF-8"),
+        (
+            b"a = 1\nb = 'Z\xfcrich'\n",
+            2,
+            "not UTF-8 text: found byte FC, which is 'ü' in Windows-1252; save it as UTF-8",
+        ),
         ("a\nb\nc".encode("utf-16")[:-1], 3, "starts as UTF-16 but is invalid or truncated here"),
         ("a\nb".encode("utf-16") + b"\x00\xd8a\x00", 2, "starts as UTF-16"),
     ],
@@ -76,7 +80,7 @@ def test_bytes_that_are_no_text_are_named_with_their_line(content: bytes, line: 
 def test_comments_may_be_in_another_encoding() -> None:
     text = "# für Zürich\na = 1\n  # schön\n".encode("cp1252")
     assert decode_text(text, comments=COMMENT_LINES) == "# f\ufffdr Z\ufffdrich\na = 1\n  # sch\ufffdn\n"
-    with pytest.raises(TextError, match="line 3: not UTF-8 text: the byte FC"):
+    with pytest.raises(TextError, match="line 3: not UTF-8 text: found byte FC"):
         decode_text(text.replace(b"  # sch", b"b = '\xfc' # sch"), comments=COMMENT_LINES)
 
 

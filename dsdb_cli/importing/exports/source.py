@@ -81,7 +81,7 @@ class ExportSource:
     def _notes(self) -> Iterator[Note]:
         origins = {(file.database, file.policy.name, file.measurement) for file in self._contents.files}
         measurements = counted(len(origins), "measurement")
-        yield Note(f"{self._path}: an export of DSDB with {self._total_points:,} points in {measurements}")
+        yield Note(f"{self._path}: a DSDB export with {self._total_points:,} points in {measurements}")
         for target, count in Counter(self._target(*origin) for origin in sorted(origins)).items():
             if count > 1:
                 yield Note(
@@ -118,8 +118,8 @@ class ExportSource:
             return
         database = self._options.database or database
         yield Note(
-            f"{database}.{policy.name} has fields whose type changed. Its shard duration follows the exported shard "
-            f"groups during the import and is then set to {_shard_duration(policy)}."
+            f"{database}.{policy.name} has fields whose type changed. During the import, its shard duration is "
+            f"adjusted to match the exported shard groups; afterwards it is set to {_shard_duration(policy)}."
         )
         for duration_ns in sorted({period.shard_duration_ns for period in policy.periods}):
             yield Definition(alter_shard_duration(database, policy.name, f"{duration_ns}ns"))

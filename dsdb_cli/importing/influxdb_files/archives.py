@@ -31,7 +31,7 @@ def database_and_policy(archive: Path) -> tuple[str, str] | None:
         return None
     parts = first.name.split("/")
     if len(parts) < 4:
-        raise tarfile.ReadError(f"{first.name} is not a file of a shard")
+        raise tarfile.ReadError(f"{first.name} is not a shard file")
     return parts[0], parts[1]
 
 
@@ -48,7 +48,7 @@ def unpack(archive: Path, opened: ExitStack, report: Report) -> Iterator[OpenFil
             # tarfile stops without an error at a truncated or corrupt header.
             stream.read(_CHUNK_BYTES)
             if not _END_BYTES <= stream.tell() - members.offset <= _END_BYTES + tarfile.RECORDSIZE:
-                raise tarfile.ReadError("it does not end after its last readable file")
+                raise tarfile.ReadError("the end-of-archive marker is missing or is followed by unreadable data")
     except ARCHIVE_ERRORS as error:
         report(str(archive), 0, f"the archive is corrupt, and the rest of its contents cannot be read: {error}")
     except OSError as error:

@@ -136,8 +136,9 @@ def _empty_shards(
     is_incremental = bool(numbers) and (len(numbers) >= len(filled) or min(numbers) < min(filled))
     for place, found in empty.items():
         text = (
-            f"no backup has any file for {shard_list(found)} of {'.'.join(place)}. Unless all points of that time were "
-            "deleted, the backup was made with -since or -start: add the full backup to this directory"
+            f"no backup contains files for {shard_list(found)} of {'.'.join(place)}. Unless all points in that "
+            "time range were deleted, the backup was made with -since or -start: add the full backup to this "
+            "directory"
         )
         yield Remark(InputProblem(str(path), text) if is_incremental else Note(f"{path}: {text}."), *place)
 
@@ -147,7 +148,7 @@ def _check_manifests(path: Path, names: Sequence[str]) -> Iterator[InputProblem]
     present = set(names)
     for stamp in sorted({found[1] for name in names if (found := _PORTABLE.fullmatch(name))}):
         if stamp + _MANIFEST not in present:
-            cause = "the manifest is missing, so this backup may have been interrupted before it had all shards"
+            cause = "the manifest is missing, so this backup may have been interrupted before all shards were copied"
             yield InputProblem(str(path / (stamp + _MANIFEST)), cause)
     for manifest in (name for name in names if name.endswith(_MANIFEST)):
         try:
@@ -158,7 +159,7 @@ def _check_manifests(path: Path, names: Sequence[str]) -> Iterator[InputProblem]
             continue
         for name in map(str, listed):
             if name not in present:
-                yield InputProblem(str(path / name), "this file of the backup is missing")
+                yield InputProblem(str(path / name), "this backup file is missing")
 
 
 def _ignored(path: Path) -> Iterator[Note]:

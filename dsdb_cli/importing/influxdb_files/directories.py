@@ -24,7 +24,8 @@ def find_files(path: Path) -> InfluxdbFiles | None:
         return backups
     if (path / "influxd.bolt").exists() or (path / "engine" / "data").is_dir():
         raise SourceError(
-            f"{path} is a data directory of InfluxDB 2. Export it with 'influxd inspect export-lp', and import that."
+            f"{path} is an InfluxDB 2 data directory. Export it with 'influxd inspect export-lp', and import the "
+            "exported file."
         )
     return _data_directory(path)
 

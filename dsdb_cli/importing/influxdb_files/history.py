@@ -235,7 +235,11 @@ def _report_gaps(held: Sequence[_File], generations: set[int], orphans: dict[Ord
     for order, archive in orphans.items():
         if not any(file.order == order or (file.order > order and file.order[1] > order[1]) for file in held):
             name = "{:09}-{:09}.tsm".format(*order)
-            report(str(archive.path), 0, f"it has deletes for {name}, but no backup has that file: {_ADD_BACKUP}")
+            report(
+                str(archive.path),
+                0,
+                f"it contains tombstones for {name}, but no backup contains that file: {_ADD_BACKUP}",
+            )
             return
     previous_archive = -1
     for file in held:

@@ -39,7 +39,11 @@ def read_files(
         name = PurePath(each.name).name
         if found := _TSM.fullmatch(name):
             if tsm_files.setdefault((int(found[1]), int(found[2])), each) is not each:
-                report(each.name, 0, "the file is not read, because another file has the same generation and sequence")
+                report(
+                    each.name,
+                    0,
+                    "the file was skipped because another file has the same generation and sequence number",
+                )
         elif found := _LOG.fullmatch(name):
             log[int(found[1])] = each
         elif found := _TOMBSTONE.fullmatch(name):
@@ -47,7 +51,7 @@ def read_files(
             if not whole:
                 report(each.name, 0, "this tombstone file is corrupt, so deleted points may reappear")
         elif _UNKNOWN_DATA.fullmatch(name):
-            report(each.name, 0, "the file is not read, because InfluxDB does not use this name")
+            report(each.name, 0, "the file was skipped because its name is not a valid InfluxDB file name")
     opened = {}
     for order, each in sorted(tsm_files.items()):
         try:

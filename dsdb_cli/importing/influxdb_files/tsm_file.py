@@ -123,7 +123,7 @@ class TsmFile:
         data = self._read(place.offset, place.size_bytes)
         content = memoryview(data)[_CHECKSUM_BYTES:]
         if len(data) != place.size_bytes or zlib.crc32(content) != int.from_bytes(data[:_CHECKSUM_BYTES]):
-            raise CorruptTsmFile("its checksum is wrong", place.offset)
+            raise CorruptTsmFile("checksum mismatch", place.offset)
         try:
             length, start = read_varint(data, _CHECKSUM_BYTES + 1)
             times = data[start : start + length]

@@ -50,7 +50,7 @@ class Server:
         rows = []
         for result in self.stream([statement], database, policy):
             if error := result.get("error"):
-                raise QueryFailed(f"{self.url} rejects {statement}: {error}. {_advice(error)}", error)
+                raise QueryFailed(f"{self.url} rejected {statement}: {error}. {_advice(error)}", error)
             for series in result.get("series") or ():
                 name, columns = series.get("name", ""), series.get("columns") or ()
                 rows += [(name, dict(zip(columns, row, strict=True))) for row in series.get("values") or ()]
@@ -81,8 +81,8 @@ class Server:
             for message in result.get("messages") or ():
                 if STALE_RESULT in (warning := message["text"]):
                     raise QueryFailed(
-                        f"{self.url} cannot be copied completely: {warning}. If its other nodes cannot be started, "
-                        "copy what it has with `dsdb export -allow-stale`.",
+                        f"{self.url} cannot be copied completely: {warning}. If its other nodes cannot be "
+                        "started, export the available data with `dsdb export -allow-stale`.",
                         warning,
                     )
             is_partial = result.get("partial") or any(one.get("partial") for one in (result.get("series") or ())[-1:])
@@ -112,11 +112,11 @@ class Server:
             try:
                 for document in documents(client.pieces(response), response.headers.get_content_type(), self._recode):
                     if error := document.get("error"):
-                        raise QueryFailed(f"{self.url} rejects the query: {error}. {_advice(error)}", error)
+                        raise QueryFailed(f"{self.url} rejected the query: {error}. {_advice(error)}", error)
                     yield from document["results"]
             except (ValueError, TypeError, KeyError, AttributeError) as error:
                 client.close()
-                raise BadResponse(f"{self.url} returns a response that is not a query result: {error}") from error
+                raise BadResponse(f"{self.url} returned a response that is not a query result: {error}") from error
             except BaseException:
                 client.close()  # otherwise the unread data would be taken for the next response
                 raise

@@ -73,6 +73,6 @@ class Overlaps:
         values = []
         for result in complete_results(self._server, [select]).values():
             if isinstance(result, str):
-                raise SourceError(f"{self._server.url} rejects {select.text}: {result}")
+                raise SourceError(f"{self._server.url} rejected {select.text}: {result}")
             values += [row[1] for series in result for row in series["values"]]
         return values

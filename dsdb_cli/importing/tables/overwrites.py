@@ -140,10 +140,18 @@ def _message(table: Table, groups: _Groups) -> str:
     tags = _separating_tags(table, groups)
     remedies = [f"Use -tags {flag_value([*table.tags, *tags])} to store them as separate series."] if tags else []
     if timed := next((tag for tag in tags if _has_times(groups, tag)), ""):
-        remedies = [f"Column {timed} separates them and contains times: select it, or add it to the date, with -time."]
+        remedies = [
+            (
+                f"Column {timed} distinguishes the rows and contains times: use -time to select it, alone or together "
+                "with the date column."
+            )
+        ]
     if not table.zone and all(_is_near_clock_change(group) for group in groups):
         remedies.append("If the clocks went back at this time, specify the time zone, as in -timezone Europe/Berlin.")
-    remedy = " ".join(remedies) or "No column separates them. If the time has more columns, list them with -time."
+    remedy = (
+        " ".join(remedies)
+        or "No column distinguishes the rows. If the timestamp spans several columns, list them with -time."
+    )
     return (
         f"{later.prefix}{later.number}: this row has {same} ({format_rfc3339nano(later.time_ns)}) as {place}, but a "
         f"different value for {field}, so one would overwrite the other. Nothing was written. {remedy} "

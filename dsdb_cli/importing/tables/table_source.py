@@ -79,7 +79,7 @@ class TableSource:
                 yield [item]
             number += isinstance(item, Rows)
         if not has_values:
-            yield [InputProblem(str(self._path), "no row has both a time and a value in a column that is not a tag")]
+            yield [InputProblem(str(self._path), "no row has both a timestamp and a field value")]
 
     def _check(self, table: Table, local_times: LocalTimes) -> None:
         """Collect warnings about times and tags. Raises SourceError if rows would overwrite each other."""

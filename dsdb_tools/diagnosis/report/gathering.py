@@ -193,7 +193,7 @@ def _gather(options: ReportOptions, environ: Mapping[str, str]) -> tuple[Report,
         if not on_this_machine or isinstance(error, NeedsTls):
             raise
         source = "this host, whose node is unreachable"
-        report.missing["state of the cluster, metrics"] = error.message.splitlines()[0]
+        report.missing["cluster state, metrics"] = error.message.splitlines()[0]
     else:
         source = f"node {client.endpoint.url}"
         try:
@@ -224,7 +224,7 @@ def _add_node(report: Report, client: Client) -> None:
     try:
         report.files |= msgspec.json.decode(_page(client, NODE_FILES_PATH))
     except ShellError as error:
-        report.missing["configuration, log, machine"] = error.message.splitlines()[0]
+        report.missing["configuration, log, host details"] = error.message.splitlines()[0]
 
 
 def _page(client: Client, path: str) -> str:
@@ -240,7 +240,7 @@ def _page(client: Client, path: str) -> str:
 
 def _add_local_files(report: Report, options: ReportOptions, environ: Mapping[str, str]) -> Config | None:
     """Add the local files that the node did not provide. Return the configuration, or None if it is unavailable."""
-    report.missing.pop("configuration, log, machine", None)
+    report.missing.pop("configuration, log, host details", None)
     try:
         log = last_lines(options.log)
     except OSError as error:

@@ -145,7 +145,7 @@ def is_accepted(situation: Situation, number: int, accepted: frozenset[int]) -> 
 def problem(paths: Mapping[Kind, str], situation: Situation, mark: Mark | None, number: int, uuid: str) -> str:
     """Return the problem and remedy for directories in the same situation, or "" if they are usable."""
     where, many = _listed(paths), len(paths) > 1
-    flag = f"start once with {FLAG}={number} (with the package, in DSDB_OPTS in /etc/default/dsdb)"
+    flag = f"start once with {FLAG}={number} (for a package installation, add it to DSDB_OPTS in /etc/default/dsdb)"
     match situation:
         case Situation.EMPTY:
             disk, given = ("their disks", "the disks are") if many else ("its disk", "the disk is")
@@ -157,8 +157,8 @@ def problem(paths: Mapping[Kind, str], situation: Situation, mark: Mark | None, 
             assert mark is not None
             if mark.uuid == uuid:
                 return (
-                    f"{where} is this node's {mark.directory} directory: two directories are swapped, in the "
-                    "settings or where they are mounted; swap them back"
+                    f"{where} is this node's {mark.directory} directory: two directories are swapped, either in "
+                    "the configuration or in their mount points; swap them back"
                 )
             whose = f"the {mark.directory} directory of node {mark.uuid} of cluster {mark.cluster_id}"
             return (
@@ -213,9 +213,9 @@ def foreign_data_message(
     owner = next((mark for mark in marks.values() if mark is not None), None)
     if owner is None and of_influxdb:
         return (
-            f"{_listed(paths)} {'holds' if len(paths) == 1 else 'hold'} the files of InfluxDB, which DSDB neither "
-            "reads nor changes. Set other directories in the configuration, start the node, and copy the databases "
-            f"with: {import_command(paths.get(Kind.DATA, 'DIRECTORY'))}"
+            f"{_listed(paths)} {('holds' if len(paths) == 1 else 'hold')} InfluxDB files, which DSDB neither "
+            "reads nor changes. Set other directories in the configuration, start the node, and copy the "
+            f"databases with: {import_command(paths.get(Kind.DATA, 'DIRECTORY'))}"
         )
     whose = "another node" if owner is None else f"node {owner.uuid} of cluster {owner.cluster_id}"
     return (

@@ -31,8 +31,8 @@ class ByteBudget:
         """
         if self.held_bytes > own_bytes and self.held_bytes + size_bytes > self._limit_bytes:
             raise Overloaded(
-                f"this node has reached its limit with {self.held_bytes >> 20} MB of {self._what}; retry the "
-                "request shortly, using fewer connections"
+                f"this node has reached its buffer limit with {self.held_bytes >> 20} MB of {self._what}; retry "
+                "the request shortly, using fewer connections"
             )
         self.held_bytes += size_bytes
 

@@ -368,14 +368,17 @@ class Admission:
         if reason is not None:
             raise reason
         if (moved := self._node.peers.current(request.tcp_addr)) != request.tcp_addr:
-            raise Unavailable(f"the node that had the address {request.tcp_addr} is still moving to {moved}")
+            raise Unavailable(
+                f"the address {request.tcp_addr} is not free yet: the node that used it is still changing its "
+                f"address to {moved}"
+            )
         try:
             answer = await hello(self._node.peers, request.tcp_addr)
         except ForeignCluster:
             raise
         except DSDBError as error:
             raise Unavailable(
-                f"cannot call {request.tcp_addr} back: {error.message}. A node's advertised address must be "
+                f"cannot connect back to {request.tcp_addr}: {error.message}. A node's advertised address must be "
                 "reachable from every member: set hostname (or -hostname) and [meta] bind-address on that node "
                 "accordingly."
             ) from error

@@ -273,7 +273,7 @@ class FailureDetector:
     def down_reasons(self) -> dict[str, str]:
         """Return the reason why each unreachable node is considered down, keyed by address."""
         return {
-            one.address: f"{one.state.reason or 'it is unreachable'}, for {self._age_s(one):.0f}s"
+            one.address: f"{one.state.reason or 'it is unreachable'} (down for {self._age_s(one):.0f}s)"
             for one in self._watched.values()
             if one.state.is_down
         }
@@ -598,8 +598,8 @@ class FailureDetector:
             self._node.fail(
                 StartError(
                     f"{watched.address} has seen a newer state of this node's directories: the current "
-                    "directories are older copies, so this node must not store or read data. Restart it for "
-                    "instructions"
+                    "directories are older copies, so this node must not store or read data. Restart the node to "
+                    "see recovery instructions"
                 )
             )
             marks.is_refuted = True

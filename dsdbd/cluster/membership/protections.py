@@ -18,13 +18,14 @@ if TYPE_CHECKING:
 
 _MESSAGES = {
     "https": (
-        "TLS for clients is enabled on {enabled} but not on {disabled}, where passwords and data cross the network "
-        "unencrypted. Set [http] https-enabled = true and https-certificate there, then run: "
-        "sudo service dsdb restart"
+        "TLS for clients is enabled on {enabled} but not on {disabled}, where passwords and data cross the "
+        "network unencrypted. On each affected node, set [http] https-enabled = true and https-certificate, then "
+        "run: sudo service dsdb restart"
     ),
     "encryption": (
-        "TLS between nodes is enabled on {enabled} but not on {disabled}, from where replicated data crosses the "
-        'network unencrypted. Remove [cluster] encryption = "never" there, then run: sudo service dsdb restart'
+        "TLS between nodes is enabled on {enabled} but not on {disabled}, so replicated data crosses the network "
+        'unencrypted. On each affected node, remove [cluster] encryption = "never", then run: sudo service '
+        "dsdb restart"
     ),
 }
 

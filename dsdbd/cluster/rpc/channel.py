@@ -196,7 +196,7 @@ class Channel:
                 await self._slots.acquire()
         except TimeoutError:
             raise PeerUnreachable(
-                f"{self.address} was too busy with earlier requests for {timeout_s:g}s", sent=False
+                f"timed out after {timeout_s:g}s waiting for earlier requests to {self.address} to finish", sent=False
             ) from None
         finally:
             self._waiting -= 1

@@ -150,7 +150,9 @@ class Keyring:
                 f"that file to {secret_file}, remove [meta] cluster-secret-file, restart the node, and {_REPEAT}"
             )
         if self._coordinating:
-            raise MembershipRejected(f"{here} is already renewing the cluster secret; one renewal is enough")
+            raise MembershipRejected(
+                f"{here} is already renewing the cluster secret; there is no need to start another renewal"
+            )
         file = config.cluster_file
         if file is None or not await asyncio.to_thread(current_file_secret, file):
             return StepResponse(self._process)
@@ -178,7 +180,7 @@ class Keyring:
         if request.process != self._process:
             raise MembershipRejected(f"{here} has restarted during the renewal; {_REPEAT}")
         if request.renewal < self._renewal:
-            raise MembershipRejected("a later renewal has superseded it; one renewal is enough")
+            raise MembershipRejected("a later renewal has superseded it; there is no need to repeat it")
         joining = next(iter(self._admitting), "" if request.step is Step.BEGIN else self._cancelled_by)
         if joining:
             raise MembershipRejected(f'{joining} is joining the cluster; when "dsdb node list" shows it, {_REPEAT}')

@@ -133,7 +133,7 @@ class _Reader:
         if len(founders) > 1:
             self._problem(
                 self._key_of(founders[1], "master"),
-                f"{' and '.join(founders)} are both master, but only one host can bootstrap the cluster; set "
+                f"{' and '.join(founders)} both have master set, but only one host can bootstrap the cluster; set "
                 "master on one host only",
             )
         taken: dict[str, str] = {}

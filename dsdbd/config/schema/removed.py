@@ -7,7 +7,7 @@ _PROFILES = "DSDB has no profiling endpoints"
 _OLD_ENGINE = "it belongs to an older storage engine"
 _INDEX = "the series index needs no tuning"
 _SERIES_LIMIT = "to limit the number of series, set [data] series-limit"
-_RESAMPLE = "RESAMPLE in the statement replaces it"
+_RESAMPLE = "use RESAMPLE in CREATE CONTINUOUS QUERY instead"
 _QUEUE = "writes are rejected when the node is at capacity, and the client retries them"
 _SOCKET = "the API listens on TCP only"
 _TLS = "DSDB uses TLS 1.2 or later, with the system's ciphers"
@@ -50,25 +50,25 @@ WITHOUT_EFFECT: dict[str, dict[str, str]] = {
     "subscriber": _all(_NONE, "certificate private-key insecure-certificate")
     | {
         "root-ca": "ca-certs sets the trusted certificate authorities",
-        "total-buffer-bytes": "write-buffer-size is the limit",
+        "total-buffer-bytes": "use write-buffer-size to set the limit",
     },
     "http": _all(_PROFILES, "pprof-enabled pprof-auth-enabled debug-pprof-enabled")
     | _all(_FLUX, "flux-enabled flux-log-enabled flux-testing")
     | _all(_SOCKET, "unix-socket-enabled unix-socket-permissions unix-socket-group bind-socket")
     | _all(_QUEUE, "max-concurrent-write-limit max-enqueued-write-limit enqueued-write-timeout")
-    | _all("DSDB writes one log", "access-log-path access-log-status-filters suppress-write-log")
+    | _all("DSDB has no separate access log file", "access-log-path access-log-status-filters suppress-write-log")
     | _all("client certificates are not supported", "https-client-auth-type https-client-ca")
     | _all(_NONE, "user-query-bytes-enabled user-write-bytes-enabled ping-auth-enabled https-insecure-certificate")
     | {
         "headers": "custom response headers are not supported",
         "json-write-enabled": "points are written as line protocol only",
         "prom-read-auth-enabled": "auth-enabled applies to every endpoint",
-        "write-tracing": "the bodies of writes are not logged",
+        "write-tracing": "write request bodies are not logged",
     },
-    "graphite": _all("templates replace it", "name-separator name-schema ignore-unnamed name-position"),
+    "graphite": _all("use templates instead", "name-separator name-schema ignore-unnamed name-position"),
     "opentsdb": _all("client certificates are not supported", "insecure-certificate client-auth-type client-ca")
     | {"log-point-errors": "rejected points are counted, and logged once a minute with an example"},
-    "udp": _all(_NONE, "writers") | {"udp-payload-size": "datagrams of every size are read"},
+    "udp": _all(_NONE, "writers") | {"udp-payload-size": "datagrams of any size are accepted"},
     "logging": _all("the environment variable DSDB_LOG_FORMAT selects the log format", "format suppress-logo"),
     "continuous_queries": _all(_RESAMPLE, "recompute-previous-n recompute-no-older-than")
     | _all(_RESAMPLE, "compute-runs-per-interval compute-no-more-than"),

@@ -327,7 +327,7 @@ class SqlConfig(msgspec.Struct, frozen=True, kw_only=True):
 class MetaConfig(msgspec.Struct, frozen=True, kw_only=True):
     """``[meta]``: this node's role in replicating the cluster metadata."""
 
-    enabled: Annotated[bool, boolean("enabled", True, "This node may vote on the cluster's metadata.")]
+    enabled: Annotated[bool, boolean("enabled", True, "Allow this node to vote on the cluster's metadata.")]
     dir: Annotated[
         Path, directory("dir", "{base}/meta", "Directory with the node's identity, the metadata and the Raft log.")
     ]

@@ -168,21 +168,21 @@ def parse_value(setting: Setting, raw: object) -> Value:
             return _string_list(raw)
         case Kind.JOIN if isinstance(raw, list):
             return values.parse_join(",".join(_string_list(raw)))
-    raise BadValue(f"{_type_name(raw)} where {_NEEDED[setting.kind]}")
+    raise BadValue(f"found {_type_name(raw)}, expected {_NEEDED[setting.kind]}")
 
 
 _NEEDED = {
-    Kind.BOOLEAN: "true or false is needed; write true or false without quotes",
-    Kind.INTEGER: "a whole number is needed; write it without quotes",
-    Kind.STRING: 'a string is needed; write it in quotes, like "text"',
-    Kind.CHOICE: 'a string is needed; write it in quotes, like "text"',
-    Kind.PATH: 'a path is needed; write it in quotes, like "/var/lib/dsdb"',
-    Kind.ADDRESS: 'an address is needed; write it in quotes, like ":8088"',
-    Kind.HOST: 'a host name is needed; write it in quotes, like "dsdb1"',
-    Kind.DURATION: 'a duration is needed; write it with its unit, like "10s"',
-    Kind.SIZE: 'a size is needed; write bytes, or a string such as "25m"',
-    Kind.LIST: 'a list of strings is needed; write ["one", "two"]',
-    Kind.JOIN: 'a list of addresses is needed; write it in quotes, like "dsdb1:8091"',
+    Kind.BOOLEAN: "a boolean; write true or false without quotes",
+    Kind.INTEGER: "an integer; write it without quotes",
+    Kind.STRING: 'a string; write it in quotes, like "text"',
+    Kind.CHOICE: 'a string; write it in quotes, like "text"',
+    Kind.PATH: 'a path; write it in quotes, like "/var/lib/dsdb"',
+    Kind.ADDRESS: 'an address; write it in quotes, like ":8088"',
+    Kind.HOST: 'a host name; write it in quotes, like "dsdb1"',
+    Kind.DURATION: 'a duration; write it with its unit, like "10s"',
+    Kind.SIZE: 'a size; write bytes, or a string such as "25m"',
+    Kind.LIST: 'a list of strings; write ["one", "two"]',
+    Kind.JOIN: 'a list of addresses; write it in quotes, like "dsdb1:8091"',
 }
 _BOOLEANS = dict.fromkeys(("1", "t", "true", "y", "yes", "on"), True) | dict.fromkeys(
     ("0", "f", "false", "n", "no", "off"), False
@@ -219,11 +219,11 @@ def _parse_word(setting: Setting, word: str) -> Value:
             return values.parse_address(word)
         case Kind.BOOLEAN:
             if word.lower() not in _BOOLEANS:
-                raise ValueError("not true or false; write true or false")
+                raise ValueError("not a boolean; write true or false")
             return _BOOLEANS[word.lower()]
         case Kind.INTEGER:
             if not re.fullmatch(r"[+-]?[0-9][0-9_]*(?:\.0+)?", word):
-                raise ValueError("not a whole number; write digits only")
+                raise ValueError("not an integer; write digits only")
             return _bounded(setting, int(word.partition(".")[0]))
         case Kind.SIZE:
             return _size(setting, word)
@@ -286,7 +286,7 @@ def _format_bound(setting: Setting, bound: float) -> str:
 
 
 def _type_name(raw: object) -> str:
-    names = {bool: "a boolean", int: "a whole number", float: "a number", str: "a string", list: "a list"}
+    names = {bool: "a boolean", int: "an integer", float: "a number", str: "a string", list: "a list"}
     return names.get(type(raw), "a table" if isinstance(raw, dict) else f"a {type(raw).__name__}")
 
 

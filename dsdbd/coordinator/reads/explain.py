@@ -96,9 +96,9 @@ async def explain(
     ended_s = clock.monotonic_s()
     lines += [
         f"  total: {_milliseconds(ended_s - started_s)}",
-        f"  looking up fields and tags: {_milliseconds(schemas_s - started_s)}",
+        f"  schema lookup: {_milliseconds(schemas_s - started_s)}",
         f"  planning: {_milliseconds(planned_s - schemas_s)}",
-        f"  reading and computing: {_milliseconds(ended_s - planned_s)}",
+        f"  execution: {_milliseconds(ended_s - planned_s)}",
         f"  result: {rows} rows of {series} series in {parts} parts",
     ]
     lines += [

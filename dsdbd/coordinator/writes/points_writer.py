@@ -450,7 +450,9 @@ class PointsWriter:
                 if one.check_version and batch.version < floor:
                     behind_s, seen = (self.clock.last - batch.version) / 1e9, self.clock.last
                     raise VersionBehind(
-                        f"data node {node.data_id} has seen versions that are {behind_s:.1f}s newer", seen
+                        f"data node {node.data_id} has already seen write versions that are {behind_s:.1f}s newer "
+                        "than this write",
+                        seen,
                     )
                 store.number_series(key, batch.points)
                 decoded.append(LocalBatch(key, batch, one.encoded))

@@ -162,5 +162,5 @@ def _token(request: web.Request) -> str:
 def _database_and_policy(request: web.Request) -> tuple[str, str]:
     database, policy = request.query.get("database", ""), request.query.get("retention", "")
     if not database or not policy:
-        raise RequestError("database and retention are required")
+        raise RequestError('parameters "database" and "retention" are required')
     return database, policy

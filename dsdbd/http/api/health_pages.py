@@ -102,7 +102,7 @@ class HealthPages:
         """Report whether a load balancer should route requests to this node; ``for=query`` needs no leader."""
         wanted = request.query.get("for", "write")
         if wanted not in ("write", "query"):
-            raise RequestError('for must be "write" or "query"')
+            raise RequestError('parameter "for" must be "write" or "query"')
         reason = self._services.health.why_not_ready(wanted)
         page = {"status": "not ready" if reason else "ready", "message": reason}
         return json_response(page, status=503 if reason else 200)

@@ -33,7 +33,7 @@ class FormLogin:
     def __init__(self, auth: Authorizer, memory: MemoryBudget) -> None:
         self._memory = memory
         self._auth = auth
-        self._budget = ByteBudget(MAX_LOGIN_FORM_BYTES_HELD, "forms from clients that are not authenticated yet")
+        self._budget = ByteBudget(MAX_LOGIN_FORM_BYTES_HELD, "form data from unauthenticated clients")
         self._budget.fit_into(memory, Share.REQUESTS)
 
     async def authenticate(self, request: web.Request, body: web.Request) -> tuple[str | None, dict[str, str]]:

@@ -36,7 +36,7 @@ class NodeSignatures:
         """The node-to-node routes. A request for any other route is treated as a client request, even if signed."""
         self.bodies = ByteBudget(limits.MAX_INTERNAL_BYTES_HELD, "requests from other nodes")
         self.bodies.fit_into(node.memory, Share.REQUESTS)
-        self._unsigned = ByteBudget(limits.MAX_UNSIGNED_BYTES_HELD, "requests that may come from other nodes")
+        self._unsigned = ByteBudget(limits.MAX_UNSIGNED_BYTES_HELD, "node-to-node requests that are not verified yet")
         self._secret_file = own_secret_file(node.config)
         self._older: set[str] = set()
         """The addresses from which nodes running the first release have sent signed requests."""
@@ -115,7 +115,8 @@ class NodeSignatures:
         elif request.content_length is None or request.content_length > max_bytes:
             # BodyTooLarge would be a permanent error. Overloaded lets the node retry once its address is known.
             raise Overloaded(
-                f"a request larger than {max_bytes} bytes must have headers that prove it comes from a node"
+                f"a request larger than {max_bytes} bytes must have signed headers that identify it as a "
+                "node-to-node request"
             )
         with budget.held() as hold:
             body = await read_body(request, max_bytes, hold)

@@ -45,7 +45,7 @@ class LossHandlers:
         try:
             directory = str(await asyncio.to_thread(store.set_aside, shards))
         except OSError as error:
-            raise ShardUnavailable(f"the shards cannot be set aside: {error}") from error
+            raise ShardUnavailable(f"the shards cannot be quarantined: {error}") from error
         shard_ids = sorted(shard.shard_id for shard in shards)
         log.warning("unknown shards set aside", shards=shard_ids, directory=directory)
         return json_response({"shards": shard_ids, "directory": directory})

@@ -49,7 +49,7 @@ class MetadataHandlers:
             raise Unavailable(f"{self._node.addresses.tcp} is not a cluster member yet")
         text = request.query.get("index", "")
         if not text.isdigit():
-            raise RequestError("index must be a number")
+            raise RequestError('parameter "index" must be a number')
         metadata = self._node.metadata
         # A follower needs a leader to be ready, so hold the poll open only while both nodes know the same leader.
         # Earlier versions do not send the leader parameter.

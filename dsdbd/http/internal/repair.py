@@ -27,7 +27,7 @@ class RepairHandlers:
 
     def _repair(self) -> AntiEntropy:
         if not self._has_shards:
-            raise Unavailable("this node stores no points")
+            raise Unavailable("this node is not a data node and does not store points")
         return self._services.repair
 
     async def summaries(self, request: web.Request, body: bytes) -> web.StreamResponse:

@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 
 log = structlog.get_logger("http")
 CLIENT_GONE = 499
-INTERNAL_ERROR = "internal error; the daemon's log has the details"
+INTERNAL_ERROR = "internal error; see the daemon log for details"
 _LONG_PATHS = tuple(f"{path}?" for path in (*QUERY_PATHS, *WRITE_PATHS))
 """The paths whose URLs get a higher length limit in the log, because operators search for statements and databases."""
 

@@ -40,8 +40,8 @@ class _Budget:
         self._left_bytes -= size_bytes
         if self._left_bytes < 0:
             raise BodyTooLarge(
-                f"nothing is stored: the attributes of all data points exceed {MAX_NEW_KEY_BYTES >> 20} MiB; send "
-                "smaller batches, or omit long resource attributes"
+                f"nothing was stored: the attributes of all data points exceed {MAX_NEW_KEY_BYTES >> 20} MiB; "
+                "send smaller batches, or omit long resource attributes"
             )
 
 

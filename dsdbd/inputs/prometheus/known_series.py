@@ -28,7 +28,7 @@ class BadSeries(Exception):
 def too_many_labels() -> BodyTooLarge:
     """Return the error for a request whose new series exceed the per-request memory limit."""
     return BodyTooLarge(
-        f"nothing is stored: the labels of all series exceed {MAX_NEW_KEY_BYTES >> 20} MB; send them in several "
+        f"nothing was stored: the labels of all series exceed {MAX_NEW_KEY_BYTES >> 20} MB; send them in several "
         "requests"
     )
 

@@ -268,7 +268,7 @@ def _no_receiver(cluster: ClusterLoad, policy: str, shard_ids: list[int], receiv
     remedies += [f"cancel a drain (dsdb node cancel {draining[0]})"] if draining else []
     left = f"{len(receivers)} data node{'' if len(receivers) == 1 else 's'}"
     return (
-        f"retention policy {policy} would lose replicas: {left} would be left{aside} for {copies} replicas of "
+        f"retention policy {policy} would lose replicas: {left} would remain{aside} for {copies} replicas of "
         f"shards {listed}; first {', '.join([*remedies, 'add a node'])}, or lower its REPLICATION"
     )
 
@@ -361,7 +361,7 @@ def _cannot_receive(cluster: ClusterLoad, node_id: int) -> str:
 
 
 def _unknown(node_id: int) -> str:
-    return f"there is no data node {node_id}"
+    return f"data node {node_id} does not exist"
 
 
 def _all_owners_down(shard_ids: list[int]) -> str:

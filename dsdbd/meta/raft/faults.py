@@ -41,7 +41,7 @@ def read_file(path: Path) -> bytes:
 def storage_error(what: str, error: Exception) -> DSDBError:
     """Return the fatal error to report after a journal or snapshot failure."""
     if is_disk_full(error):
-        return StorageFull(f"{what}: the disk is full; free space and start again")
+        return StorageFull(f"{what}: the disk is full; free up space and restart the node")
     if isinstance(error, OSError):
         return StorageFailed(f"{what}: {error}; check the disk (sudo dmesg), then run: sudo service dsdb start")
     return StorageCorrupt(

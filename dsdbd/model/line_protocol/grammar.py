@@ -193,7 +193,7 @@ def _scan_string(line: str, start: int, key: str) -> tuple[int, str]:
         text = _STRING_ESCAPE.sub(r"\1", text)
     if len(text) > limits.MAX_STRING_BYTES // 4 and len(text.encode()) > limits.MAX_STRING_BYTES:
         size = len(text.encode())
-        raise LineProblem(f'string of field "{key}" is too long: {size} > {limits.MAX_STRING_BYTES} bytes')
+        raise LineProblem(f'string value of field "{key}" is too long: {size} > {limits.MAX_STRING_BYTES} bytes')
     return end, text
 
 

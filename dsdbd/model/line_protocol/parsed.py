@@ -83,7 +83,7 @@ def reserved_name(kind: str, measurement: str) -> str:
 def too_many_fields() -> BodyTooLarge:
     """Return the error for a request body that has too many distinct sets of fields or tag keys."""
     return BodyTooLarge(
-        f"nothing is stored: the body has more than {MAX_FIELD_SETS_PER_WRITE} different sets of fields or of tag "
-        f"keys, or more than {MAX_COLUMNS_PER_WRITE} fields or tag keys in them; send it in several "
-        "requests, and put what differs into the values of tags, not into names"
+        f"nothing was stored: the request has more than {MAX_FIELD_SETS_PER_WRITE} distinct sets of field or tag "
+        f"keys, or more than {MAX_COLUMNS_PER_WRITE} keys in these sets; send it in several requests, and put "
+        "variable data in tag values, not in key names"
     )

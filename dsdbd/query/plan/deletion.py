@@ -115,7 +115,7 @@ def _row_condition(condition: ast.Expr | None, scope: _Scope) -> RowCondition:
     rows = split_row_condition(_resolve(condition, scope), scope.schema)
     if rows.filter is not None and any(_is_measurement_name(ref, scope) for ref in _references(condition)):
         raise RequestError(
-            "nothing was deleted: _name cannot be combined with a condition on fields; name the measurement in FROM"
+            "nothing was deleted: _name cannot be combined with a condition on fields; specify the measurement in FROM"
         )
     return rows
 
@@ -162,8 +162,8 @@ def _tag_comparison(comparison: ast.BinaryExpr, scope: _Scope) -> ast.Expr:
             names_measurement = re2.search(pattern, scope.measurement) is not None
         case _:
             raise RequestError(
-                "invalid tag comparison operator: a delete can compare a tag with a string by = or !=, "
-                "and with a regular expression by =~ or !~"
+                "invalid tag comparison operator: a delete supports = and != with a string, and =~ and !~ with a "
+                "regular expression"
             )
     if ref.name.lower() in _RESERVED_NAMES:
         raise RequestError(f"{ref.name} is not supported in WHERE clause during deletion")

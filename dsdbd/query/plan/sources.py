@@ -79,8 +79,8 @@ def split_by_types(select: ast.Select, schemas: Schemas) -> list[ast.Select]:
         return [select]
     if select.slimit or select.soffset:
         raise RequestError(
-            "SLIMIT and SOFFSET cannot count the series of measurements in which a field has different types; "
-            "name measurements in FROM whose fields have the same types"
+            "SLIMIT and SOFFSET are not supported across measurements in which a field has different types; list "
+            "only measurements with the same field types in FROM"
         )
     return [replace(select, sources=tuple(sources)) for _, sources in parts]
 

@@ -50,7 +50,7 @@ def check_cardinality(statement: Cardinality, *, has_time: bool) -> None:
         raise RequestError(f"SHOW {_NAMES[type(statement)]} CARDINALITY doesn't support time in WHERE clause")
     for dimension in statement.dimensions:
         if isinstance(dimension, ast.Call):
-            raise RequestError("a cardinality can only be grouped by tags, not by time")
+            raise RequestError("cardinality queries can be grouped only by tags, not by time")
     if statement.dimensions and isinstance(statement, show.ShowFieldKeyCardinality):
         raise RequestError(
             "SHOW FIELD KEY CARDINALITY does not support GROUP BY: fields are tracked per measurement, not per series"

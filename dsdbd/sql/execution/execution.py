@@ -95,7 +95,7 @@ class Execution:
     def close(self) -> None:
         """Free the slot immediately, and the remaining resources as soon as no thread uses them."""
         if self._has_worker or self._spool:
-            self._cancelled.cancel("the client left")
+            self._cancelled.cancel("the client disconnected")
         self._free_worker()
         if self._work is None:
             self._spool.close()

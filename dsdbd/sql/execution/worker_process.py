@@ -129,7 +129,7 @@ class WorkerProcess:
                 self._on_start(protocol.Ready(f"the worker failed while it loaded the file ({cause})", ""))
                 advice = "Check [sql] functions-file"
             return SqlError(
-                f"the SQL worker process failed to start ({cause}); the daemon's log may have the reason. {advice}",
+                f"the SQL worker process failed to start ({cause}); see the daemon log for details. {advice}",
                 "Crash",
             )
         return SqlError(

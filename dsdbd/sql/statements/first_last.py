@@ -108,7 +108,8 @@ def _edits(call: Mapping[str, Any], source: Source, order: str) -> list[Edit]:
 def _needs_order(call: Mapping[str, Any], source: Source) -> SqlError:
     name = call["function_name"].lower().removesuffix("_value")
     return SqlError(
-        f"{name}() needs an order here: write {name}(value, time), or any_value(value) if any row will do",
+        f"{name}() requires an ordering column here: write {name}(value, time), or any_value(value) if the order "
+        "does not matter",
         "Binder",
         source.position(call["query_location"]),
     )

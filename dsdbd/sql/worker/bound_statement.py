@@ -74,8 +74,8 @@ class BoundStatement(msgspec.Struct, kw_only=True):
         for table in self.tables:
             if table.schema.mixed_fields and (omitted := omitted_columns(table.columns, used)):
                 return (
-                    f'a field of "{table.measurement.name}" has had several types, and its column is NULL for values '
-                    f"of another type; these values are in {', '.join(map(quoted, omitted))}"
+                    f'a field of "{table.measurement.name}" has values of several types, and its column is NULL '
+                    f"where the type differs; the omitted values are in {', '.join(map(quoted, omitted))}"
                 )
         return ""
 

@@ -102,5 +102,5 @@ def _type(annotation: Any) -> str:
 def _reason(error: BaseException, path: str) -> str:
     """Describe a load error, including its line number in the functions file."""
     lines = [frame.lineno for frame in traceback.extract_tb(error.__traceback__) if frame.filename == path]
-    where = f" in line {lines[-1]}" if lines else ""
+    where = f" at line {lines[-1]}" if lines else ""
     return f"{type(error).__name__}{where}: {error}"

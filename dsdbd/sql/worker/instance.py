@@ -191,4 +191,4 @@ class Instance:
         match self._connection.extract_statements(text):
             case [statement] if statement.type in (duckdb.StatementType.SELECT, duckdb.StatementType.EXPLAIN):
                 return statement
-        raise SqlError("the statement is not allowed: SQL only reads", "Permission")
+        raise SqlError("the statement is not allowed: SQL is read-only", "Permission")

@@ -33,7 +33,7 @@ def parse(parser: duckdb.DuckDBPyConnection, text: str) -> Statement:
         _reject(parser, text, tree)
     if len(tree["statements"]) != 1:
         is_empty = not tree["statements"]
-        raise SqlError("there is no statement" if is_empty else "only one statement can be run at a time", "Parser")
+        raise SqlError("the statement is empty" if is_empty else "only one statement can be run at a time", "Parser")
     statement = read_statement(tree)
     for node in statement.typed_nodes:
         if "class" not in node:  # expressions need no check
@@ -76,4 +76,4 @@ def _check(node: dict[str, Any]) -> None:
 
 
 def _read_only_error(name: str) -> SqlError:
-    return SqlError(f"{name} is not allowed: SQL only reads; write points through the API", "Permission")
+    return SqlError(f"{name} is not allowed: SQL is read-only; write points through the API", "Permission")

@@ -114,8 +114,8 @@ class LogWriter:
                 raise
             self._abandon(fd)
             raise DiskFull(
-                f"write-ahead log in {self.directory} is full; the points were not stored, writes resume when there is "
-                "space"
+                f"write-ahead log in {self.directory} is full; the points were not stored, and writes resume when "
+                "space is freed"
             ) from error
         sizes = [sum(map(len, buffers)) for buffers in encoded]
         self.ends = list(itertools.accumulate(sizes, initial=self._good))[1:]

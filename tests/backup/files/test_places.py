@@ -120,7 +120,7 @@ def test_backups_in_a_bucket_are_made_listed_read_and_removed(
     place = f"s3://backups/all{options}"
     assert "backing up metastore to s3://backups/all/meta.00" in back_up(address, place)
     again = back_up(address, "-keep", "1", place)
-    assert any("copied now 0 files" in line for line in again)
+    assert any("newly copied: 0 files" in line for line in again)
     assert "removed older backups, keeping the newest 1: meta.00" in again
     assert program.run(["restore", "-list", place], {}) == program.run(["restore", "-verify", place], {}) == 0
     shown = capsys.readouterr()

@@ -89,7 +89,7 @@ def test_a_cluster_is_complete_when_show_servers_lists_every_node() -> None:
         )
 
     assert missing_servers(servers(3, 3), 3) is None
-    assert missing_servers(servers(2, 3), 3) == "SHOW SERVERS lists 2 data nodes and 3 meta nodes of 3"
+    assert missing_servers(servers(2, 3), 3) == "SHOW SERVERS lists 2 data nodes and 3 meta nodes, expected 3 of each"
     assert missing_servers(Response([Result()]), 1) is not None
     assert missing_servers(Response(error="no leader"), 1) == "no leader"
 

@@ -91,7 +91,7 @@ def test_everything_arrives(old: tuple[Influxd, Path], kind: str, dsdb: Any, clu
     ]
     for omission in ('the subscription "alerts" on home.copies', "passwords", "replication factors"):
         assert f"Not copied: {omission}" in done.stderr
-    assert "home.copies had 2." in done.stderr
+    assert "home.copies had replication factor 2." in done.stderr
 
 
 @pytest.mark.parametrize("kind", ["server", "backup"])

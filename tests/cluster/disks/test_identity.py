@@ -102,6 +102,6 @@ def test_a_node_without_an_identity_is_told_whose_points_it_would_begin_beside()
     assert "[data] dir /d and [hinted-handoff] dir /h hold points" in said
     assert f"node {NODE} of cluster {CLUSTER}" in said and "directories elsewhere" in said
     assert "another node" in foreign_data_message({Kind.DATA: "/d"}, {Kind.DATA: None}, "/m")
-    assert "/d holds the files of InfluxDB" in foreign_data_message(
+    assert "/d holds InfluxDB files" in foreign_data_message(
         {Kind.DATA: "/d"}, {Kind.DATA: None}, "/m", of_influxdb=True
     )

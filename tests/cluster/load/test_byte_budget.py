@@ -12,7 +12,7 @@ def test_requests_share_the_budget_and_give_it_back() -> None:
         one.grow(6)
         two.grow(4)
         for hold in (one, two):
-            with pytest.raises(Overloaded, match=r"has reached its limit with .* MB of points"):
+            with pytest.raises(Overloaded, match=r"has reached its buffer limit with .* MB of points"):
                 hold.grow(1)
         two.release()
         one.grow(4)

@@ -111,7 +111,7 @@ def test_what_waits_for_a_slow_peer_is_bounded(monkeypatch: pytest.MonkeyPatch) 
             with pytest.raises(PeerUnreachable, match="3 requests are already queued for ") as refused:
                 await call(client, peer, WRITE)
             assert not refused.value.sent
-            with pytest.raises(PeerUnreachable, match="too busy") as late:
+            with pytest.raises(PeerUnreachable, match="waiting for earlier requests") as late:
                 writes.pop().cancel()
                 await asyncio.sleep(0)
                 await call(client, peer, WRITE, timeout_s=0.05)

@@ -32,6 +32,6 @@ def test_an_error_of_a_peer_is_of_the_class_that_its_code_names(kind: type[DSDBE
 
 
 def test_an_error_that_shares_a_code_is_told_as_the_one_that_has_it() -> None:
-    unreachable = PeerUnreachable("no answer from third:8088", sent=True)
+    unreachable = PeerUnreachable("no response from third:8088", sent=True)
     body = msgspec.json.encode({"error": unreachable.message, "code": unreachable.code})
     assert type(error_from_body(503, body, "other:8088")) is errors.ShardUnavailable

@@ -126,7 +126,7 @@ def test_files_of_the_machine_environment_and_flags_count_more(tmp_path: Path) -
 
 
 def test_a_missing_file_is_named(tmp_path: Path) -> None:
-    with pytest.raises(ConfigError, match="there is no such file; copy the cluster file from another host"):
+    with pytest.raises(ConfigError, match="no such file; copy the cluster file from another host"):
         load_config(None, HOME, Flags(cluster=str(tmp_path / "cluster.toml")))
 
 
@@ -139,11 +139,17 @@ def test_the_name_may_come_from_the_environment(tmp_path: Path) -> None:
     [
         (
             "[machines.a]\nmaster = true\n[machines.b]\nmaster = true\n",
-            "FILE:4: a and b are both master, but only one host can bootstrap the cluster; set master on one host only",
+            (
+                "FILE:4: a and b both have master set, but only one host can bootstrap the cluster; "
+                "set master on one host only"
+            ),
         ),
         (
             '{\n"a": {"master": true},\n"b": {"backend": true, "master": true}}',
-            "FILE:3: a and b are both master, but only one host can bootstrap the cluster; set master on one host only",
+            (
+                "FILE:3: a and b both have master set, but only one host can bootstrap the cluster; "
+                "set master on one host only"
+            ),
         ),
         (
             '[machines.a]\nroles = ["dat"]\n',
@@ -164,7 +170,7 @@ def test_the_name_may_come_from_the_environment(tmp_path: Path) -> None:
         (
             "[machines.a]\n[settings.cluster]\nquery-timeout = 5\n",
             (
-                "FILE:3: [cluster] query-timeout = 5: a whole number where a duration is needed; write it with its "
+                "FILE:3: [cluster] query-timeout = 5: found an integer, expected a duration; write it with its "
                 'unit, like "10s"'
             ),
         ),
@@ -190,7 +196,10 @@ def test_the_name_may_come_from_the_environment(tmp_path: Path) -> None:
         ),
         (
             "[machines.b1]\n[machines.b2]\n[machines.a1]\n",
-            'FILE: flag -hostname: "a" is not one of the listed hosts: a1, b1, b2; use one of these names, or add the host to the file',
+            (
+                'FILE: flag -hostname: "a" is not one of the listed hosts: a1, b1, b2; use one of these names, '
+                "or add the host to the file"
+            ),
         ),
     ],
 )

@@ -3,7 +3,7 @@
 ``test_messages.py`` finds each in the source of the product, so that a message with new words fails there first.
 """
 
-DOWN = "peers: 10.77.0.3:8088 is down: it is unreachable, for Ns"
+DOWN = "peers: 10.77.0.3:8088 is down: it is unreachable (down for Ns)"
 CUT_OFF = (
     "partition: this node can reach only 0 of 2 other nodes: "
     "either the network is partitioned or the remaining nodes are down"
@@ -21,7 +21,9 @@ SLOW_LINK = "network: 10.77.0.3:8088: high latency: the round-trip time is 80 ms
 LOSSY_LINK = "network: 10.77.0.3:8088: packet loss: 9 of the last 40 packets were retransmitted"
 CLOCK_AHEAD = "clock: the clock of 10.77.0.3:8088 is Ns ahead of this node's"
 CLOCK_BEHIND = "clock: this node's clock is Ns behind the clocks of 2 of 2 other nodes"
-DISK_FULL = "disk: the disk of /n3/data has 0.1 GB left; below 0.2 GB writes are rejected: free space before then"
+DISK_FULL = (
+    "disk: the disk that holds /n3/data has 0.1 GB left; free up space, because writes are rejected below 0.2 GB"
+)
 DISK_STALLS = "10.77.0.3:8088: the disk that holds /n3/wal has not responded for Ns; writes are blocked until it does"
 OPENING = "10.77.0.3:8088: the storage is still opening: 3 shards found in /n3/disk/data"
 COPY_BLOCKED = "moves: shard 1 of 'f0' cannot be copied to this node yet: 10.77.0.3:8088 is down: x"

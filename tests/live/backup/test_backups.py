@@ -188,7 +188,7 @@ def test_second_backup_is_incremental(source: Source) -> None:
     now = {file["path"] for shard in second["shards"] for file in shard["files"]}
     assert held & now, "nothing was shared"
     assert now - held, "nothing is new"
-    copied = int(re.search(r"copied now (\d+) files", source.outputs[1])[1])
+    copied = int(re.search(r"newly copied: (\d+) files", source.outputs[1])[1])
     assert copied == len(now - held)
     assert (source.path / "meta.00").stat().st_mode & 0o077 == 0
 
@@ -280,7 +280,7 @@ def test_points_beyond_retention_policy_are_counted(source: Source, single: Daem
     assert single.rows("SELECT count(idle) FROM short.cpu", db="brief") != []
     done = run(*place, "-retention", "long", source.path)
     assert done.code == 1
-    assert "no row was stored" in done.output
+    assert "no rows were stored" in done.output
 
 
 def test_corrupt_file_is_reported_before_anything_is_restored(source: Source, single: Daemon, tmp_path: Path) -> None:
@@ -310,12 +310,12 @@ def test_errors_are_reported_without_traceback(source: Source, single: Daemon, t
         (("backup", "-host", single.address, "-database", "nosuch", tmp_path / "x"), "database not found: nosuch"),
         (("backup", "-host", single.address, source.path), "holds backups of cluster"),
         (("backup", "-host", "127.0.0.1:1", tmp_path / "x"), "Failed to connect"),
-        (("restore", "-host", single.address, tmp_path), "holds no backup"),
+        (("restore", "-host", single.address, tmp_path), "contains no backup"),
         (
             ("restore", "-host", single.address, "-database", "nosuch", source.path),
             'does not contain database "nosuch"',
         ),
-        (("restore", "-host", single.address, "-number", "9", source.path), "there is no backup"),
+        (("restore", "-host", single.address, "-number", "9", source.path), "meta.09 does not exist"),
     ):
         done = run(*words)
         assert done.code == 1, done.output

@@ -137,7 +137,9 @@ def test_rejected_rows_are_reported_and_remaining_rows_stored(db: dsdb.Client) -
         note=pl.when(pl.col("count") == 12_345).then(pl.lit("x" * 70_000)).otherwise("note"),
         degrees=pl.when(pl.col("count") == 17).then(float("inf")).otherwise("degrees"),
     )
-    with pytest.raises(dsdb.WriteError, match="row 17: 'degrees' is infinite; row 12345: string of field") as refused:
+    with pytest.raises(
+        dsdb.WriteError, match="row 17: 'degrees' is infinite; row 12345: string value of field"
+    ) as refused:
         db.write(bad, "notes", tags=["city"])
     assert refused.value.rows.keys() == {17, 12_345}
     assert db.influxql("SELECT count(note) FROM notes").rows()[0]["count"] == 19_998

@@ -52,7 +52,7 @@ def test_a_defect_leaves_the_outcome_open() -> None:
     outcome = client_error(ZeroDivisionError("secret detail"))
     assert isinstance(outcome, errors.OutcomeUnknown)
     assert "secret" not in outcome.message
-    assert "harmless" in outcome.message
+    assert "it is safe to retry" in outcome.message
 
 
 @pytest.fixture(scope="module")

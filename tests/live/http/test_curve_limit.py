@@ -26,7 +26,7 @@ HOSTS, ROWS = 2, 150_000
 PEAK = 77_777
 MESSAGE = {
     "level": "info",
-    "text": "thinned to max_points=100: showing the minimum and maximum values of equal time intervals",
+    "text": "thinned to max_points=100: showing the minimum and maximum value of each time interval",
 }
 
 

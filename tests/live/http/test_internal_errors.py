@@ -26,7 +26,7 @@ def broken(*_, **__):
 
 SelectedSeries.scan = SelectedSeries.scan_small = broken
 """
-INTERNAL = "internal error; the daemon's log has the details"
+INTERNAL = "internal error; see the daemon log for details"
 
 
 @pytest.fixture(scope="module")

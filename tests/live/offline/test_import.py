@@ -179,7 +179,7 @@ def test_older_copy_does_not_undo_later_changes(cluster: Cluster, monkeypatch: p
     with monkeypatch.context() as patch:
         patch.setattr(limits, "LATE_BATCH_NS", 0)
         output = run_import(node, aside.parents[1], code=1)
-    assert "lacks 1 of its 3 rows" in output
+    assert "is missing 1 of its 3 rows" in output
     assert "this cluster has dropped it" in output
     assert points(node) == {("m", 1, "v"): 10}
     assert node.rows("SHOW DATABASES") == [["d"]]

@@ -106,12 +106,12 @@ def test_no_state_passes_between_users(node):
 @pytest.mark.parametrize(
     ("text", "reason"),
     [
-        ("EXPLAIN ANALYZE CREATE MACRO round(x) AS 1", "only reads"),
-        ("/* /* */ EXPLAIN SELECT 1 */ EXPLAIN (ANALYZE) SET TimeZone = 'Asia/Tokyo'", "only reads"),
+        ("EXPLAIN ANALYZE CREATE MACRO round(x) AS 1", "SQL is read-only"),
+        ("/* /* */ EXPLAIN SELECT 1 */ EXPLAIN (ANALYZE) SET TimeZone = 'Asia/Tokyo'", "SQL is read-only"),
         ("EXPLAIN EXPLAIN ANALYZE CREATE TABLE t (a INT)", "Only SELECT"),
-        ("EXPLAIN SELECT 1; CREATE TABLE t (a INT)", "only reads"),
-        ("WITH w AS (INSERT INTO t VALUES (1) RETURNING *) SELECT * FROM w", "only reads"),
-        ("CALL enable_logging()", "only reads"),
+        ("EXPLAIN SELECT 1; CREATE TABLE t (a INT)", "SQL is read-only"),
+        ("WITH w AS (INSERT INTO t VALUES (1) RETURNING *) SELECT * FROM w", "SQL is read-only"),
+        ("CALL enable_logging()", "SQL is read-only"),
         ("SELECT (SELECT 1 FROM system.main.GLOB('*'))", "glob is not available"),
         ("DESCRIBE FROM query('SELECT 1')", "query is not available"),
         ("FROM duckdb_settings()", "not available"),

@@ -325,7 +325,7 @@ def test_a_refusal_names_the_nodes_that_do_not_count_and_a_remedy():
     shards = ", ".join(str(shard) for shard, nodes in owners(machine.state).items() if {2, 3} <= {*nodes})
     (refusal,) = move_plans.plan_drain(machine.state, {}, (1,), 2).refusals
     assert refusal == (
-        "retention policy d.autogen would lose replicas: 1 data node would be left (not counting data "
+        "retention policy d.autogen would lose replicas: 1 data node would remain (not counting data "
         f"node 1, which is unreachable, data node 4, which is draining) for 3 replicas of shards {shards}; first start "
         "the unreachable node, cancel a drain (dsdb node cancel 4), add a node, or lower its REPLICATION"
     )
@@ -372,10 +372,10 @@ def test_a_plan_says_how_much_it_copies():
 @pytest.mark.parametrize(
     ("arguments", "sentence"),
     [
-        ((move_plans.plan_add, 9), "there is no data node 9"),
-        ((move_plans.plan_drain, 9), "there is no data node 9"),
-        ((move_plans.plan_replace, 9, 1), "there is no data node 9"),
-        ((move_plans.plan_replace, 1, 9), "there is no data node 9"),
+        ((move_plans.plan_add, 9), "data node 9 does not exist"),
+        ((move_plans.plan_drain, 9), "data node 9 does not exist"),
+        ((move_plans.plan_replace, 9, 1), "data node 9 does not exist"),
+        ((move_plans.plan_replace, 1, 9), "data node 9 does not exist"),
         ((move_plans.plan_replace, 1, 1), "data node 1 cannot replace itself"),
         ((move_plans.plan_add, 2), "data node 2 is unreachable: start it first"),
         ((move_plans.plan_replace, 1, 3), "data node 3 is draining and does not accept shards"),

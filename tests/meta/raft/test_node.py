@@ -337,7 +337,7 @@ def test_the_ballast_file_makes_space_for_drops_on_a_full_disk(tmp_path):
 def test_storage_errors_say_what_to_do():
     full = storage_error("x", OSError(errno.ENOSPC, "No space"))
     assert isinstance(full, StorageFull)
-    assert "free space" in str(full)
+    assert "free up space" in str(full)
     assert "check the disk" in str(storage_error("x", OSError(errno.EIO, "broken")))
 
 

@@ -228,11 +228,11 @@ def test_body_with_too_many_distinct_fields_is_rejected() -> None:
     most = limits.MAX_FIELD_SETS_PER_WRITE
     body = b"\n".join(b"m%d f%d=1" % (row % 2, row // 2) for row in range(most))
     assert parse(body + b"\nm0 f0=2\nm1 f0=2").rows == most + 2
-    with pytest.raises(BodyTooLarge, match=f"more than {most} different sets of fields"):
+    with pytest.raises(BodyTooLarge, match=f"more than {most} distinct sets of field or tag keys"):
         parse(body + b"\nm0 f0=2,f1=2")
     line = b"m a=1," + b",".join(b"f%d=1" % number for number in range(50_000))
     assert parse(b"\n".join(line.replace(b"m ", b"m%d " % row) for row in range(3))).rows == 3
-    with pytest.raises(BodyTooLarge, match="more than 200000 fields or tag keys"):
+    with pytest.raises(BodyTooLarge, match="more than 200000 keys in these sets"):
         parse(b"\n".join(line.replace(b"m ", b"m%d " % row) for row in range(4)))
 
 
@@ -241,11 +241,11 @@ def test_body_with_too_many_distinct_tag_keys_is_rejected() -> None:
     most = limits.MAX_FIELD_SETS_PER_WRITE
     body = b"\n".join(b"m,k%d=x v=1" % row for row in range(most))
     assert parse(body + b"\nm v=1\nm,k7=y v=1\nn,k7=y v=1\nm,k=x v=bad").rows == most + 3
-    with pytest.raises(BodyTooLarge, match=f"more than {most} different sets of fields or of tag keys"):
+    with pytest.raises(BodyTooLarge, match=f"more than {most} distinct sets of field or tag keys"):
         parse(body + b"\nm,k=x v=1")
     tags = [b",".join(b"t%d_%d=x" % (row, number) for number in range(5_000)) for row in range(41)]
     assert parse(b"\n".join(b"m,%s v=1" % tag for tag in tags[:40])).rows == 40
-    with pytest.raises(BodyTooLarge, match="more than 200000 fields or tag keys"):
+    with pytest.raises(BodyTooLarge, match="more than 200000 keys in these sets"):
         parse(b"\n".join(b"m,%s v=1" % tag for tag in tags))
 
 

@@ -62,9 +62,9 @@ def test_functions_with_types_are_those_of_sql(tmp_path: Path, future: str) -> N
 @pytest.mark.parametrize(
     ("text", "problem"),
     [
-        ("x = 1\nx.y()", "AttributeError in line 2: "),
+        ("x = 1\nx.y()", "AttributeError at line 2: "),
         ("def f(:", "SyntaxError"),
-        ("import sys\nsys.exit(3)", "SystemExit in line 2"),
+        ("import sys\nsys.exit(3)", "SystemExit at line 2"),
         ("def f(a: 'NIX') -> int: return a", "NIX"),
         ("def round(a: int) -> int: return a", "already exists"),
     ],

@@ -76,8 +76,12 @@ class AnnotatedCsv:
 
     def notes(self) -> Iterator[str]:
         """Describe the format, and list the columns that are neither tags nor the value."""
-        lines = [f"  {name}: not a string and not _value, not imported" for name in self._omitted]
-        yield "\n".join([f"{self._path}: annotated CSV of InfluxDB 2, with its types and tags", *lines])
+        lines = [
+            f"  {name}: not imported, because only string columns and _value are supported" for name in self._omitted
+        ]
+        yield "\n".join(
+            [f"{self._path}: InfluxDB 2 annotated CSV; types and tags are taken from the annotations", *lines]
+        )
 
     def can_be_tag(self, field: str) -> bool:  # noqa: ARG002 - part of the Table protocol
         """Return False, because the file determines the tags."""
@@ -135,9 +139,9 @@ class AnnotatedCsv:
             try:
                 time_ns, value = parse_time(row[places["_time"]]), _value(row[places["_value"]], kind)
                 if not MIN_TIME_NS <= time_ns <= MAX_TIME_NS:
-                    raise ValueError("the time is out of range")
+                    raise ValueError("the timestamp is out of range")
             except ValueError as error:
-                yield InputProblem(f"{self._path}:{line}", "a time or value cannot be read", 1, str(error))
+                yield InputProblem(f"{self._path}:{line}", "a timestamp or value cannot be parsed", 1, str(error))
             else:
                 groups[row[places["_measurement"]], row[places["_field"]]].append((line, time_ns, value, row))
         for (measurement, key), own in groups.items():

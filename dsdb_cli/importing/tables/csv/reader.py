@@ -73,8 +73,8 @@ class CsvReader:
         layout = find_layout(text, options)
         if layout is None:
             raise SourceError(
-                f"{path}: cannot find a header above rows with times. Specify the line number of the header with "
-                "-header (0 if there is none) and the delimiter with -delimiter."
+                f"{path}: cannot find a header followed by rows with timestamps. Specify the line number of the "
+                "header with -header (0 if there is none) and the delimiter with -delimiter."
             )
         if layout.stray_lines and options.header is None:
             raise SourceError(

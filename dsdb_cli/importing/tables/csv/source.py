@@ -105,7 +105,7 @@ class CsvTable:
                 "use -header or -delimiter. To replace the header, list all columns, as in -header 'time,a,b'."
             )
         if not self._rows:
-            raise SourceError(f"{self._path} has a header, but no time in any row.")
+            raise SourceError(f"{self._path} has a header, but no row has a timestamp.")
         names = list(dict.fromkeys(name for plan in self._plans.values() for name in plan.names))
         require_columns(self._path, "-tags", names, self._options.tags)
         for columns, times in self._times.items():
@@ -129,7 +129,9 @@ class CsvTable:
         yield "\n".join(lines)
         if self._short_rows:
             rows = counted(self._short_rows, "row")
-            yield f"{self._path}: fewer cells than the header in {rows}; the last columns are empty in these rows."
+            yield (
+                f"{self._path}: found {rows} with fewer cells than the header; the missing cells are treated as empty."
+            )
         if not self.zone and any(times.has_local_times for times in self._times.values()):
             names = [name for columns in self._times for name in columns]
             if warning := zone_warning(names, self._reader.preamble):
@@ -169,7 +171,9 @@ class CsvTable:
                 if is_text.any():
                     yield Skipped("of text only", int(is_text.sum()))
                 is_wrong = ~is_valid & ~is_text
-                yield from rejected_rows(prefix, lines[is_wrong], "the row has no valid time", cells.filter(is_wrong))
+                yield from rejected_rows(
+                    prefix, lines[is_wrong], "the row has no valid timestamp", cells.filter(is_wrong)
+                )
                 columns = [one.filter(is_valid) for one in columns]
                 time_ns, is_local, lines = time_ns[is_valid], is_local[is_valid], lines[is_valid]
             for measurement, rows in plan.measurements(columns):

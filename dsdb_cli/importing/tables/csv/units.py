@@ -51,7 +51,9 @@ def unit_factors(units: Collection[str], column: str) -> tuple[dict[str, float],
     is_temperature = named == ["K"] and _TEMPERATURE_NAME.search(column)
     if all(unit in _MAGNITUDES for unit in named) and not is_temperature:
         if len(units) > 1 or _COUNT_NAME.search(column) or named[0] not in ("K", "B", "T"):
-            return {"": 1.0} | {unit: _MAGNITUDES[unit] for unit in named}, f"with {', '.join(named)} multiplied out"
+            return {"": 1.0} | {
+                unit: _MAGNITUDES[unit] for unit in named
+            }, f"with {', '.join(named)} applied as a multiplier"
         if named == ["K"]:
             return None  # It may mean kelvin or thousands.
     if len(named) > 1 and all(unit in _SECONDS for unit in named):

@@ -222,7 +222,7 @@ class ColumnValues:
     def word_description(self) -> str:
         """Describe the additional string field that stores the non-numeric cells of the column."""
         example = f', such as "{self._examples["word"]}"' if "word" in self._examples else ""
-        return f"string, for {counted(self.word_count, 'cell')} of {self._name} without a number{example}"
+        return f"string, for {counted(self.word_count, 'non-numeric cell')} in {self._name}{example}"
 
     def convert(self, cells: Any, decimal_separator: str) -> tuple[Any, Any]:
         """Convert a block, and return one array of values and one of non-numeric words.

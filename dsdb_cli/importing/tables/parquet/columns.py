@@ -98,7 +98,7 @@ class ParquetColumns:
         elif finder:
             found = finder.find() or (TimeColumns(((named[0], "date"),)) if named else None)
         if found is None:
-            raise SourceError(f"{self.path} has no column of times. Select one with -time: {', '.join(names)}.")
+            raise SourceError(f"{self.path} has no timestamp column. Select one with -time: {', '.join(names)}.")
         parts = tuple((index, role) for index, (_, role) in enumerate(found.parts))
         return TimeColumns(parts), [names[position] for position in found.positions]
 

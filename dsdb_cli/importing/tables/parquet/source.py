@@ -103,7 +103,7 @@ class ParquetTable:
                     numbers = np.arange(start, start + count)
                     start += count
                     time_ns, is_valid, is_local = columns.times(batch)
-                    yield from rejected_rows(prefix, numbers[~is_valid], "the row has no valid time")
+                    yield from rejected_rows(prefix, numbers[~is_valid], "the row has no valid timestamp")
                     tags = {key: pa.repeat(value, count) for key, value in self._partition_tags(path).items()}
                     tags |= columns.tag_values(batch)
                     fields = columns.field_values(batch) if with_fields else {}

@@ -57,10 +57,10 @@ class Magnitudes:
         if self.units():
             return ""
         if self.excel_days == self.count:
-            return "contains numbers that may be the day numbers of a spreadsheet. If they are, use -time-format excel"
+            return "contains numbers that may be spreadsheet day numbers. If they are, use -time-format excel"
         return (
-            "contains numbers whose unit cannot be determined. If they count from 1970, use -precision s, ms, u "
-            "or ns; if they are dates, use -time-format, as in -time-format %d%m%Y"
+            "contains numbers whose unit cannot be determined. If they are Unix timestamps, use -precision s, "
+            "ms, u or ns; if they are dates, use -time-format, as in -time-format %d%m%Y"
         )
 
 

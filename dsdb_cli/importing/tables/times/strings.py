@@ -167,7 +167,7 @@ class TimeStrings:
         """Return why the column cannot be read and which flag resolves it, or an empty string."""
         examples, numbers = self._examples, self._magnitudes.count
         if "first" not in examples:
-            return "has no time in any row"
+            return "has no timestamp in any row"
         if not numbers and not self._counts["dates"]:
             if self._given_format:
                 return f'starts with "{examples["first"]}", which does not match -time-format'
@@ -187,8 +187,8 @@ class TimeStrings:
             if self._counts["short year"] == numbers and (numbers > 1 or self._magnitudes.modern < numbers):
                 digits = "%y%m%d%H%M%S"[: len(examples["first"])]
                 return (
-                    f'has numbers such as "{examples["first"]}", which may be dates. If they are, use -time-format '
-                    f"{digits}; if they count from 1970, use -precision s or ms"
+                    f'has numbers such as "{examples["first"]}", which may be dates. If they are, use '
+                    f"-time-format {digits}; if they are Unix timestamps, use -precision s or ms"
                 )
             return self._magnitudes.problem()
         return "" if self._options.dates else self._order_problem()

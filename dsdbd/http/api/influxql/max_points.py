@@ -37,7 +37,10 @@ def _messages(thinner: SeriesDownsampler, max_points: int) -> _Messages:
     if not thinner.has_thinned:
         return ()
     return (
-        ("info", f"thinned to max_points={max_points}: showing the minimum and maximum values of equal time intervals"),
+        (
+            "info",
+            f"thinned to max_points={max_points}: showing the minimum and maximum value of each time interval",
+        ),
     )
 
 

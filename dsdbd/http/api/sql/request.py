@@ -144,7 +144,7 @@ def _shards(text: str) -> frozenset[int]:
     try:
         return frozenset(int(number) for number in text.split(",")) if text else frozenset()
     except ValueError:
-        raise RequestError(f'shards: not a list of numbers such as 4,7: "{text}"') from None
+        raise RequestError(f'invalid shards "{text}": expected a list of shard IDs such as 4,7') from None
 
 
 def _format(name: str, accept: str) -> str:

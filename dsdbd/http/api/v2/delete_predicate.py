@@ -35,7 +35,7 @@ def deletion(request: DeleteRequest) -> ast.Delete:
     """
     start_ns, stop_ns = _time(request.start, "start"), _time(request.stop, "stop")
     if start_ns >= stop_ns:
-        raise RequestError(f"delete - start {request.start} is not before stop {request.stop}; nothing is deleted")
+        raise RequestError(f"delete - start {request.start} is not before stop {request.stop}; nothing was deleted")
     time = ast.VarRef("time")
     condition: ast.Expr = ast.BinaryExpr(
         "AND",

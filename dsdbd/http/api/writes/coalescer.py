@@ -190,4 +190,4 @@ def _after_unknown_outcome(error: Exception) -> Exception:
     """Convert a retry's server error to OutcomeUnknown, because the earlier combined write may have succeeded."""
     if not isinstance(error, DSDBError) or isinstance(error, OutcomeUnknown) or client_error(error).http_status < 500:
         return error
-    return OutcomeUnknown(f"{error.message}; an earlier attempt may have stored the points, a retry is harmless")
+    return OutcomeUnknown(f"{error.message}; an earlier attempt may have stored the points, and it is safe to retry")

@@ -164,7 +164,7 @@ class SnapshotStore:
         """Load the stored snapshot into the state machine."""
         stored = self.read()
         if stored is None:
-            raise CorruptData(f"the Raft snapshot {self.path} has vanished")
+            raise CorruptData(f"the Raft snapshot {self.path} no longer exists")
         header, state = stored
         self._owner.load_state(state)
         self.voters = header.voters

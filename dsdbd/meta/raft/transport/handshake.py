@@ -162,7 +162,7 @@ def _explain(kind: RefusalKind, ours: Credentials, peer: str, their_cluster: str
                 else "it was addressed by another name"
             )
             return (
-                f"{peer} was dialed by {ours.address}, but {where} (clusters {their_cluster!r} and "
+                f"{ours.address} connected to {peer}, but {where} (clusters {their_cluster!r} and "
                 f"{ours.cluster_id!r}); correct the advertised address or the name resolution"
             )
         case "identity":

@@ -123,7 +123,7 @@ def test_incomplete_backups_are_reported(server: Influxd, tmp_path: Path) -> Non
         items = _read(tmp_path / kind)
         assert list(_values(items).values()) == [2]
         empty, gap = (item.cause for item in items if isinstance(item, InputProblem))
-        assert empty.startswith("no backup has any file for shards 1, 2 of d.autogen")
+        assert empty.startswith("no backup contains files for shards 1, 2 of d.autogen")
         assert gap.startswith("no backup has the files that precede this file")
 
     shutil.copytree(tmp_path / "full/portable", tmp_path / "portable", dirs_exist_ok=True)

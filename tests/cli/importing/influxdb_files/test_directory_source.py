@@ -199,7 +199,7 @@ def test_damage_is_named_and_the_rest_comes_in(data_directory: Path) -> None:
     assert _mistakes(items) == [
         f"{shard}/000000002-000000001.tsm, byte {len(whole) - 100}: the file is damaged: {lost}",
         f"{data_directory}/wal/home/autogen/1/_00004.wal, byte {len(log)}: the log ends in the middle of an entry",
-        f"{shard}/000000001-000000001.tsm, byte 5: a block is corrupt: its checksum is wrong. It contained {block}",
+        f"{shard}/000000001-000000001.tsm, byte 5: a block is corrupt: checksum mismatch. It contained {block}",
     ]
     assert _lines(items)[0] == b"m,t=a v=50 100"
     assert _lines(items)[-1] == b"n v=9i 9"
@@ -312,7 +312,7 @@ def test_missing_and_foreign_files_of_a_backup_are_reported(tmp_path: Path) -> N
     assert "20260101T000000Z.manifest: the manifest is missing" in _mistakes(_read(tmp_path))[0]
     manifest.rename(tmp_path / "20260101T000000Z.manifest")
     (tmp_path / "20260102T000000Z.s1.tar.gz").unlink()
-    assert _mistakes(_read(tmp_path)) == [f"{tmp_path}/20260102T000000Z.s1.tar.gz: this file of the backup is missing"]
+    assert _mistakes(_read(tmp_path)) == [f"{tmp_path}/20260102T000000Z.s1.tar.gz: this backup file is missing"]
 
 
 def test_of_a_damaged_archive_the_first_files_come_in(tmp_path: Path) -> None:

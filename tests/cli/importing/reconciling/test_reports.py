@@ -42,7 +42,7 @@ def test_every_row_of_a_table_is_accounted_for(run):
     status, lines = run("t.csv", text, "table", "-since", "2026-01-01")
     assert (status, lines[-2:]) == (
         1,
-        ["t.csv:7: the row has no valid time: 2026-02-30", f"t.csv: {summary.format('stored')}"],
+        ["t.csv:7: the row has no valid timestamp: 2026-02-30", f"t.csv: {summary.format('stored')}"],
     )
 
 

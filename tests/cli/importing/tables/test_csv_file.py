@@ -93,7 +93,7 @@ def test_what_has_two_meanings_is_refused_with_the_option_that_decides_it(
     [
         ("time,v\n2026-01-01,21,5\n", "decimal comma needs quotes"),
         ("time,v\n46053.5,1\n", "day numbers"),
-        ("time,v\n", "no time in any row"),
+        ("time,v\n", "no row has a timestamp"),
         ("time,v\n2026-01-01,x\n", 'such as "x", so it cannot be float'),
         ("time,v\n31/01/2026,1\n01/31/2026,2\n", "the order of day and month is inconsistent"),
     ],
@@ -110,7 +110,7 @@ def test_rows_without_a_time_are_named_with_their_lines(tmp_path: Path) -> None:
     path.write_text('time,v,s\n2026-01-01,1,"a\nb"\n\nTotal,1,\n,,\n2026-01-02,2,c,d\n2026-01-03,3\n')
     lines, mistakes, _ = read(path)
     assert lines == ['t v=1i,s="a', 'b" 1767225600000000000', "t v=3i 1767398400000000000"]
-    assert mistakes == ["7: the row has more cells than the header", "5: the row has no valid time: Total"]
+    assert mistakes == ["7: the row has more cells than the header", "5: the row has no valid timestamp: Total"]
 
 
 def test_types_are_those_of_the_whole_column_and_told(tmp_path: Path) -> None:

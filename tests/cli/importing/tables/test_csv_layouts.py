@@ -88,7 +88,7 @@ def test_ragged_rows(tmp_path):
     lines, mistakes, notes = read_text(tmp_path, text)
     assert [line.split()[1] for line in lines] == ["a=1i", "a=2i,b=3i", "a=7i,b=8i"]
     assert mistakes == ["4: the row has more cells than the header"]
-    assert "fewer cells than the header in 1 row" in notes
+    assert "found 1 row with fewer cells than the header" in notes
 
 
 def test_a_column_that_the_header_omits_is_stored(tmp_path):
@@ -104,7 +104,10 @@ def test_columns_with_unusable_names_are_renamed(tmp_path):
 
 
 def test_a_first_row_without_a_time_is_not_mistaken_for_units(tmp_path):
-    assert read_text(tmp_path, f"time,level,pumps\n,0.5,6\n{ROWS}")[:2] == (POINTS, ["2: the row has no valid time"])
+    assert read_text(tmp_path, f"time,level,pumps\n,0.5,6\n{ROWS}")[:2] == (
+        POINTS,
+        ["2: the row has no valid timestamp"],
+    )
 
 
 @pytest.mark.parametrize("end", ["", '2026-03-04,5" pipe\n'])

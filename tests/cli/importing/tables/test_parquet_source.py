@@ -84,7 +84,7 @@ def test_every_column_is_stored_or_listed(tmp_path):
     )
     fields = 'view="a",text="truck",raw="ff01",gps.lat=48.5,gps.fix.ok=true,price=0.3,big=9.223372036854776e+18'
     assert lines == [f"m {fields} {SECOND}000000000"]
-    assert [text.rpartition("row 2: ")[2] for text in mistakes] == ["the row has no valid time"]
+    assert [text.rpartition("row 2: ")[2] for text in mistakes] == ["the row has no valid timestamp"]
     omitted = [line.split(":")[0].strip() for line in notes.splitlines() if line.endswith("not imported")]
     assert omitted == ["gps.seen", "list", "nothing", "__index_level_0__"]
     assert "nan: float, 1 cell read as missing" in notes

@@ -119,7 +119,7 @@ def test_an_interval_is_not_a_utc_offset(tmp_path):
 def test_invalid_times_are_rejected_and_never_wrap_around(tmp_path):
     for cells in (["1737277200", "1737277201", "99999999999"], ["2025011900", "2025011901", "2025013200"]):
         lines, mistakes, _ = read_text(tmp_path, column(cells))
-        assert (len(lines), mistakes) == (2, [f"4: the row has no valid time: {cells[2]}"])
+        assert (len(lines), mistakes) == (2, [f"4: the row has no valid timestamp: {cells[2]}"])
 
 
 @pytest.mark.parametrize(

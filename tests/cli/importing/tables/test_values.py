@@ -28,8 +28,8 @@ def fields(tmp_path, cells, *flags, name="v"):
         (["21.5 °C", "-3°C"], ["21.5", "-3"], 'without the unit "°C"'),
         (["45%", "0", "7 %"], ["45i", "0i", "7i"], 'without the unit "%"'),
         (["900 W", "1.1 kW", "2 MW"], ["900", "1100", "2000000"], "converted from MW, W, kW to W"),
-        (["950", "1.2K", "3.4M"], ["950", "1200", "3400000"], "multiplied out"),
-        (["1.5M", "2.5M"], ["1500000", "2500000"], "multiplied out"),
+        (["950", "1.2K", "3.4M"], ["950", "1200", "3400000"], "applied as a multiplier"),
+        (["1.5M", "2.5M"], ["1500000", "2500000"], "applied as a multiplier"),
         (["300 K", "0", "301 K"], ['"300 K"', '"0"', '"301 K"'], "v: string"),
         (["59 s", "1.5 min", "1 hour"], ["59", "90", "3600"], "to s"),
         (["+1.5", "1e3", ".5", "1 234 567.5"], ["1.5", "1000", "0.5", "1234567.5"], "v: float"),
@@ -53,7 +53,7 @@ def test_values(tmp_path, cells, expected, note):
 def test_words_among_numbers_are_stored_in_a_second_field(tmp_path, word, flags):
     found, notes = fields(tmp_path, ["20.5", word, "21", word, word], *flags)
     assert found == ["v=20.5", f'v_text="{word}"', "v=21", f'v_text="{word}"', f'v_text="{word}"']
-    assert f'v_text: string, for 3 cells of v without a number, such as "{word}"' in notes
+    assert f'v_text: string, for 3 non-numeric cells in v, such as "{word}"' in notes
 
 
 @pytest.mark.parametrize("odd", ["<0.5", "1.5A", "1,5", "1e999", "(1.5"])

@@ -79,7 +79,7 @@ def test_another_cluster_is_reported_with_both_ids():
 
 def test_the_wrong_node_is_reported_with_both_addresses():
     near, far = refusals(A, B, "x:1")
-    assert "x:1 was dialed by a:1" in near
+    assert "a:1 connected to x:1" in near
     assert "b:1" in near
     assert "a:1 dialed x:1" in far
     assert "b:1" in far
