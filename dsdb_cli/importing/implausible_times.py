@@ -9,7 +9,10 @@ _UNITS_PER_SECOND = {"s": 1, "ms": 10**3, "u": 10**6, "ns": 10**9}
 _DAY_NS = 86_400 * 10**9
 _YEAR_NS = 366 * _DAY_NS
 _WRONG_UNIT_BEFORE_NS = 31 * _DAY_NS
-"""A current timestamp that is read in a unit at least 1,000 times too small falls in January 1970."""
+"""The bound below which a timestamp suggests a wrong unit.
+
+A current timestamp that is read in a unit at least 1,000 times too small falls in January 1970.
+"""
 _EARLIEST_PLAUSIBLE_NS = -220 * _YEAR_NS
 MODERN_EPOCHS = {unit: (10**9 * scale, 4 * 10**9 * scale) for unit, scale in _UNITS_PER_SECOND.items()}
 """The range of the timestamps from 2001 to 2096 in each unit."""

@@ -77,7 +77,7 @@ class _Run:
         except ShellError as error:
             self._print(summary(progress, None, "accepted"))
             self._print(f"warning: the stored points could not be verified: {error.message}")
-            # Importing requires only the WRITE privilege, and works with servers that have no Arrow responses.
+            # Verification is optional: an import needs only the WRITE privilege, and the server may not support Arrow.
             is_forbidden = isinstance(error, RequestRejected) and error.status in (401, 403)
             is_verified = ledger is not None and (is_forbidden or isinstance(error, BadResponse))
         return is_verified and not progress.rejected and not progress.errors

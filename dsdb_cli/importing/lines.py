@@ -32,7 +32,7 @@ class Line(NamedTuple):
 def parse_plain(block: bytes, precision: str) -> Sequence[Points] | None:
     """Return the points of a block in which every line is one valid point with a timestamp; otherwise return None."""
     try:
-        # A timestamp that really is 0 only makes the caller take the slower path.
+        # Timestamp 0 marks a line without a timestamp. A real timestamp of 0 only sends the caller to the slower path.
         parsed = parse_lines(block, precision=precision, default_time_ns=0)
     except DSDBError:
         return None

@@ -16,7 +16,7 @@ _SECOND_NS = 1_000_000_000
 _DAY_NS = 86_400 * _SECOND_NS
 _HOUR_NS = 3_600 * _SECOND_NS
 _YEAR_ONE_NS = -62_135_596_800 * _SECOND_NS
-"""Shard groups start at multiples of their duration after this time."""
+"""The start of year 1 in Unix nanoseconds. Shard groups are aligned to multiples of their duration from this time."""
 _NOT_COPIED = frozenset({"_internal"})
 """The databases that contain the source server's own metrics, which are not imported."""
 

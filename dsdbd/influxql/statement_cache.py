@@ -30,7 +30,7 @@ _Statements: TypeAlias = tuple[ast.Statement, ...]
 _Binder: TypeAlias = Callable[[Sequence[str]], Any]
 """Builds a node of the syntax tree from the parameters of a query. Raises ValueError if a parameter is invalid."""
 
-# Each alternative starts with a character, which lets the search skip to the candidates.
+# Each alternative starts with a single-character match, so the regex engine can skip quickly to candidates.
 _PARAMETER: Final = re.compile(
     r"""(
         '(?<![Zz]\(')(?<!\w')[^'\\\n]*'
@@ -42,7 +42,7 @@ _PARAMETER: Final = re.compile(
 )
 _DIGITS: Final = "0123456789"
 _KINDS: Final = str.maketrans(_DIGITS + "u", "0" * len(_DIGITS) + "s")
-"""The last character of a parameter identifies its kind."""
+"""The kind of each parameter, keyed by the last character of its text."""
 _FIRST_MARKER: Final = 9_100_000_000_000_000_001
 _MAX_INT64: Final = 2**63 - 1
 _SCALARS: Final = frozenset({str, int, float, bool})

@@ -24,9 +24,15 @@ if TYPE_CHECKING:
     from dsdbd.model.line_protocol.parsed import Parsed
 
 INLINE_BYTES = 4 << 10
-"""Bodies up to this size are decoded on the event loop, which takes under a millisecond and avoids a thread hop."""
+"""The maximum size of a body that is decoded on the event loop.
+
+Decoding such a body takes under a millisecond and avoids a handoff to a thread.
+"""
 INLINE_COMPILED_BYTES = 64 << 10 if IS_COMPILED else INLINE_BYTES
-"""The inline size limit for compiled parsers. Bodies that arrive together can then share a WAL sync."""
+"""The maximum size of a body that a compiled parser decodes on the event loop.
+
+Bodies that arrive together and are decoded on the event loop can share a WAL sync.
+"""
 _MEMO_FRACTION = 0.03
 """The fraction of the cache memory budget for the parser's and listeners' series caches and series hashes."""
 _THREADS = max(2, cpu_count())
@@ -98,7 +104,10 @@ class Intake:
     async def store_together(
         self, parsed: Parsed, destination: Destination, requests: Sequence[tuple[str, int]]
     ) -> CombinedWriteOutcome:
-        """Call ``PointsWriter.store_together``. ``requests`` has the sender and the row count of each request."""
+        """Store the points of several requests as one write; see ``PointsWriter.store_together``.
+
+        ``requests`` holds the sender and the row count of each request.
+        """
         database, policy, level = destination
         result = await self._writer.store_together(
             database=database, policy=policy, points=parsed.points, consistency=level, requests=len(requests)

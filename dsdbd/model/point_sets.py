@@ -24,7 +24,7 @@ _MAX_FEW_COLUMNS = 2_000
 """The maximum number of table columns whose types can be checked without noticeably blocking the event loop."""
 _MAX_SMALL_SAMPLES = 16_384
 _MAX_SMALL_TABLES, _MAX_SMALL_ROWS = 8, 1_000
-"""Splitting and encoding a write of up to these sizes takes less than a millisecond."""
+"""The maximum numbers of tables and rows in a small write, which is split and encoded in under a millisecond."""
 
 
 def count_rows(points: Iterable[Points]) -> int:

@@ -20,7 +20,7 @@ from dsdbd.model.row_parts import Part, points_of
 from dsdbd.model.words import NO_TEXTS, column_of, words_of
 
 _MIN_COLUMNS, _MAX_VALUES_PER_COLUMN = 8, 64
-"""A write uses ``Samples`` if it has at least this many columns and at most this many values per column."""
+"""The minimum number of columns, and the maximum number of values per column, for a write to use ``Samples``."""
 _MAX_BODIES = 8
 
 

@@ -20,9 +20,9 @@ if TYPE_CHECKING:
 
 log = structlog.get_logger("pgsql")
 _SEND_BYTES = 1 << 16
-"""Output is buffered until it reaches this size or is flushed explicitly."""
+"""The size of buffered output at which it is sent without an explicit flush."""
 _MAX_BUSY_S = 0.005
-"""A session with pipelined statements yields to the event loop after this time."""
+"""The time after which a session that runs pipelined statements yields to the event loop."""
 _CLOSE_TIMEOUT_S = 10.0
 """How long a client can take to read the last bytes of a closed session."""
 

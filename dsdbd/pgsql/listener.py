@@ -40,9 +40,9 @@ if TYPE_CHECKING:
 log = structlog.get_logger("pgsql")
 _COUNTERS = ("authFail", "bytesTx", "connsActive", "connsHandled", "errors", "rowsTx", "statements")
 _FILE_LIMIT_DIVISOR = 4
-"""Sessions may use only a quarter of the open file limit, because storage and the HTTP API also need files."""
+"""The share of the open file limit that sessions may use is a quarter, because storage and HTTP also need files."""
 _MAX_ENCRYPTION_REQUESTS = 4
-"""A client sends one request for each encryption method that it supports."""
+"""The maximum number of encryption requests per connection. A client sends one for each method that it supports."""
 
 
 class PgsqlListener:

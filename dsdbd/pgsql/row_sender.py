@@ -19,7 +19,10 @@ if TYPE_CHECKING:
 _SLICE_BYTES = 1 << 20
 """The approximate amount of data that is encoded and sent at a time."""
 _MAX_INLINE_BYTES = 1 << 16
-"""Larger batches are encoded in a thread even if they have few values, because one value can be a long array."""
+"""The maximum size of a batch that is encoded on the event loop.
+
+Larger batches are encoded in a thread even if they have few values, because one value can be a long array.
+"""
 
 
 async def send_rows(link: ClientLink, portal: Portal, max_rows: int | None, zone: str) -> int:

@@ -72,7 +72,7 @@ class RowStream:
         self._session = session
         self._verify = verify
         self._failure: DSDBError | None = None
-        """Why the statement failed while the client was not reading."""
+        """The error with which the statement failed while the client was not reading, or None."""
 
     async def next(self, max_rows: int | None) -> Any:
         """Return the next batch, or None after the last row. Raises DSDBError."""

@@ -43,10 +43,10 @@ if TYPE_CHECKING:
 log = structlog.get_logger("pgsql")
 _Result = TypeVar("_Result")
 _INLINE_CHARS = 2_000
-"""Statements and parameters up to this length are parsed on the event loop, in a millisecond or two."""
+"""The maximum length of statements and parameters that are parsed on the event loop, in about two milliseconds."""
 _LARGE_CHARS = 64 << 10
 _LARGE_PARSER = ThreadPoolExecutor(1, thread_name_prefix="dsdb-pgsql")
-"""Larger input can take seconds to parse, so it must not occupy the threads that the rest of the node shares."""
+"""A dedicated thread for parsing large input, which can take seconds and must not block the node's shared threads."""
 _UNKNOWN = (0, 705)
 """The type OIDs with which a client asks the server to infer a parameter's type."""
 

@@ -31,7 +31,7 @@ REPORTED = (
     "standard_conforming_strings",
     "TimeZone",
 )
-"""Clients receive these settings in ParameterStatus messages, at startup and after each change."""
+"""The settings that are reported to clients in ParameterStatus messages, at startup and after each change."""
 _WITHOUT_EFFECT = re.compile(
     r"enable_\w+|\w+_timeout|max_parallel_\w+|row_security|synchronous_commit|check_function_bodies|xmloption|.*\..*"
 )

@@ -150,4 +150,4 @@ _CHECKS: dict[str, tuple[Callable[[str], str | None], str]] = {
     "timezone_abbreviations": _one_of("Default"),
     "transform_null_equals": _one_of("off"),
 }
-"""The check and the error hint of each restricted setting."""
+"""The validator and the error hint for each setting that accepts only certain values."""

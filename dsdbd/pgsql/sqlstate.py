@@ -123,7 +123,10 @@ _TEXTS = (
 )
 """Message patterns for errors that share a DuckDB error type but have different SQLSTATE codes."""
 _MAX_SEARCHED_CHARS = 2_000
-"""Messages quote the statement, and these patterns take quadratic time."""
+"""The number of characters of an error message that are matched against the patterns.
+
+Messages can quote a long statement, and the patterns take quadratic time.
+"""
 _CLASSES: tuple[tuple[type[DSDBError], SqlState], ...] = (
     (ReadOnly, SqlState.READ_ONLY),
     (Forbidden, SqlState.FORBIDDEN),

@@ -35,13 +35,16 @@ _COUNTED = frozenset(("SELECT", "FETCH", "MOVE", "COPY"))
 
 
 def result_schema(evaluated: Any, names: Sequence[str]) -> Any:
-    """Return the schema that the client sees: one text column in place of the arguments of each call."""
+    """Return the result schema of a ``set_config`` query, with one text column replacing each call's arguments."""
     kept = list(evaluated)[: -_ARGUMENTS * len(names)]
     return pa.schema([*kept, *(pa.field(name, pa.string()) for name in names)])
 
 
 async def apply_calls(rows: RowStream, names: Sequence[str], set_config: Callable[[str, str | None, bool], str]) -> Any:
-    """Call ``set_config`` for each call in the only row, and return the result as a batch. Raises DSDBError."""
+    """Apply the ``set_config`` calls whose arguments are in the query's single row, and return the result batch.
+
+    Raises DSDBError.
+    """
     schema = result_schema(rows.schema, names)
     try:
         row = await rows.next(1)
@@ -61,7 +64,7 @@ async def apply_calls(rows: RowStream, names: Sequence[str], set_config: Callabl
 
 
 class Outcome(msgspec.Struct):
-    """The command tag and result rows of a statement. ``left`` limits the rows still to send, unless None."""
+    """The command tag and result rows of a statement. ``left`` is the number of rows still to send, or None for all."""
 
     tag: str
     rows: RowStream | None = None
@@ -98,11 +101,17 @@ class Portal(msgspec.Struct):
     declared: tuple[str, ...] = ()
     """The type that the client declared for each parameter, or an empty string."""
     depth: int = 0
-    """The number of savepoints and open transactions whose rollback closes the portal."""
+    """The transaction nesting depth at which the portal was created, or 0 outside a transaction.
+
+    Rolling back to this depth closes the portal.
+    """
 
 
 class StatementRunner:
-    """Runs the statements of ``login``. ``notify`` sends the client a message that is not part of a result."""
+    """Runs the statements of one session as the user ``login``.
+
+    ``notify`` sends the client a message that is not part of a result.
+    """
 
     def __init__(
         self,

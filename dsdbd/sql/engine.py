@@ -32,7 +32,11 @@ if TYPE_CHECKING:
     from dsdbd.sql.interface import SqlSession
 
 _THREADS_PER_SLOT = 4
-"""The thread of a cancelled statement may still be scanning when the next statement takes over the slot."""
+"""The number of threads per execution slot.
+
+A slot needs several, because the thread of a cancelled statement may still be scanning when the next statement takes
+over the slot.
+"""
 
 
 class SqlEngine:

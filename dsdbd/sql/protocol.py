@@ -222,7 +222,7 @@ class Channel:
         """Send a message with an optional buffer."""
         encoded = msgspec.msgpack.encode(message)
         head = _HEADER.pack(len(encoded), len(payload)) + encoded
-        # One system call, so that the other process is woken once. A signal can interrupt it.
+        # Send with one system call, so that the other process wakes only once. A signal can cause a partial send.
         sent = self._link.sendmsg([head, payload])
         for rest in (head[sent:], memoryview(payload)[max(sent - len(head), 0) :]):
             if rest:

@@ -17,19 +17,22 @@ from dsdbd.storage.shard.shard import Shard
 
 _RELEASE_INTERVAL_S = 1.0
 _INACTIVE_AFTER_S = 120.0
-"""A shard is inactive after this long without a write, which is longer than the interval of most agents."""
+"""The time without a write after which a shard is inactive. It exceeds the write interval of most agents."""
 _SUPERSEDED_S = 10.0
-"""A shard is also inactive if another shard of its retention policy was last written this many seconds later."""
+"""The time by which a shard's last write must trail another shard of its retention policy for it to be inactive."""
 _MIN_RESIDENCE_S = 10.0
-"""A shard that a query has loaded is kept at least this long, unless the index exceeds its limit."""
+"""The minimum time that a shard loaded by a query stays loaded, unless the series index exceeds its limit."""
 _MIN_CATALOG_BYTES = 1 << 20
-"""Catalogs below this size are rebuilt only under memory pressure."""
+"""The minimum size of a series catalog that is rebuilt when there is no memory pressure."""
 _UNUSED_FRACTION, _UNUSED_FRACTION_LOW_MEMORY = 0.5, 0.1
-"""A catalog is rebuilt when this fraction of it is unused. The second value applies under memory pressure."""
+"""The unused fraction of a series catalog that triggers a rebuild, normally and under memory pressure."""
 _SERIES_PER_FIELD = 4
-"""A field takes about as much memory as this many series."""
+"""The approximate memory usage of one field, expressed as an equivalent number of series."""
 _RECOUNT_DELAY_FACTOR, _RECOUNT_DELAY_FACTOR_LOW_MEMORY = 200, 10
-"""The unused series of a catalog are recounted after a delay of this multiple of the previous count's CPU time."""
+"""The delay before a catalog's unused series are recounted, as a multiple of the previous count's CPU time.
+
+The second value applies under memory pressure.
+"""
 _COLLECT_INTERVAL_S = 10.0
 
 

@@ -10,7 +10,7 @@ from __future__ import annotations
 import threading
 
 _LOCK_WAIT_S = 0.002
-"""Time to wait for a lock on the event loop. The holder usually needs only the GIL, which waiting releases."""
+"""The time that the event loop waits for a lock. The holder usually needs only the GIL, which the wait releases."""
 
 
 class WouldBlock(Exception):

@@ -33,7 +33,7 @@ _PREFETCHED_RECORDS = 16
 """Maximum number of decoded records queued for insertion."""
 _LARGE_RECORD_BYTES = 8 << 20
 _MAX_KEYS_DECODED_EAGERLY = 64
-"""Up to this many series keys are looked up individually, which is faster than hashing the encoded list."""
+"""The maximum number of series keys to look up individually, which is faster than hashing the encoded key list."""
 
 
 class _DecodedRecord(msgspec.Struct, frozen=True):

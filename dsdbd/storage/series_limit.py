@@ -14,7 +14,7 @@ from dsdbd.storage.index.hash_table import INDEX_BATCH_SIZE, HashTable
 from dsdbd.storage.shard.shard import Shard
 
 _RESERVATION_S = 60.0
-"""An admitted series counts towards the limit for this long. If it is not stored by then, its write has failed."""
+"""How long an admitted series counts towards the limit. If it is not stored by then, its write has failed."""
 
 
 def _hashes(keys: Iterable[bytes]) -> Int64s:

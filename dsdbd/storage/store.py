@@ -342,8 +342,8 @@ class Store:
             for key, tombstones in deletes:
                 self._delete_in_shard(key, tombstones)
                 self.index.release_if_over_limit()
-                # The tombstones are already in the shard's file. This record marks where replay lets field types
-                # change.
+                # The tombstones are already in the shard's file. This WAL record marks the point after which replay
+                # lets field types change.
                 record = Record(RecordKind.DELETE, key, encode_tombstones(tombstones))
                 logged.append(PendingRecord(record, deleted_from=frozenset(one.measurement for one in tombstones)))
         finally:
@@ -477,7 +477,7 @@ class Store:
         for shard in shards:
             self._flusher.flush(shard)
         names = (time.strftime("%Y%m%dT%H%M%SZ", time.gmtime(at_s)) for at_s in itertools.count(int(time.time())))
-        # This is one level deeper than ``find_shards`` searches.
+        # The destination is one level deeper than ``find_shards`` searches, so startup ignores these shards.
         destination = next(
             path for name in names if not (path := self._data_dir / QUARANTINED_SHARDS_DIR / name / "data").exists()
         )

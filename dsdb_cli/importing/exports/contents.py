@@ -33,7 +33,7 @@ class Contents:
 
 
 def is_export(path: Path, *, is_parquet: bool) -> bool:
-    """Return True if ``path`` is a file that can still be read as an export, or a directory that contains one."""
+    """Return True if ``path`` is a readable file of a DSDB export, or a directory that contains an export."""
     if not path.is_dir():
         return bool(read_contents(path, is_parquet=is_parquet).files)
     if any(manifest.format == "csv" or folder.is_relative_to(path) for folder, manifest in _manifests(path)):

@@ -98,7 +98,8 @@ class ExportSource:
         """Yield the statements that create a database and its retention policies, starting with the default."""
         policies = sorted(self._contents.policies[database].values(), key=lambda policy: not policy.is_default)
         if self._options.database:
-            # Points that are imported into another database do not expire, and the cluster chooses their replication.
+            # When importing into a different database, use infinite retention and the cluster's default replication
+            # factor.
             for number, policy in enumerate(policies):
                 options = f"DURATION INF SHARD DURATION {_shard_duration(policy)}"
                 yield create_statement(self._options.database, policy.name, options, is_default=number == 0)
@@ -111,7 +112,11 @@ class ExportSource:
             yield f"CREATE DATABASE {quote_identifier(database)}"
 
     def _read_policy(self, database: str, policy: ExportedPolicy, files: Sequence[ExportedFile]) -> Iterator[Item]:
-        """Yield the points of a retention policy, in shard groups that keep the types of a field separate."""
+        """Yield the points of a retention policy, preceded by any statements that change its shard duration.
+
+        If a field changed its type, the exported shard groups are reproduced, so that each type is stored in a separate
+        shard group.
+        """
         if not policy.periods or self._options.retention_policy:
             for file in files:
                 yield from self._read_file(file, policy, 0)

@@ -189,7 +189,7 @@ class DirectorySource:
         self._recoded = ""
         self._tally = Tally()
         self._tallied: dict[ShardFiles, int] = {}
-        """The size of each shard whose indexed fields are all included in ``_tally``."""
+        """The size in bytes of each shard that was copied in full, so that ``_tally`` includes all of its fields."""
 
     def read(self, after: str = "") -> Iterator[Item]:
         """Yield the DDL statements and then the points, shard by shard, resuming after the position ``after``."""

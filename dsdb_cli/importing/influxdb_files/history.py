@@ -27,7 +27,7 @@ from dsdb_cli.importing.influxdb_files.tsm_file import BlockLocation, CorruptTsm
 from dsdb_cli.importing.influxdb_files.write_ahead_log import Report
 
 _TOP_LEVEL = 4
-"""Files with this or a higher sequence number are not necessarily merged with their neighbours."""
+"""The lowest TSM sequence number at which a compaction may skip a file instead of merging it with its neighbours."""
 _SMALLEST_GROUP = 4
 """The minimum number of generations that a regular compaction merges."""
 _VALUES_PER_BLOCK = 1000
@@ -227,7 +227,7 @@ def _is_merged(older: _File, successor: _File, newer: _Coverage) -> bool:
     (generation, sequence), later_generation = older.order, successor.order[0]
     if generation == later_generation:
         return True
-    # At a greater distance, the file may have been merged into another file that no backup has.
+    # If the generations are further apart, the older file may have been merged into a file that is not in any backup.
     return (sequence < _TOP_LEVEL and later_generation - generation < _SMALLEST_GROUP) or newer.continues(older.tsm)
 
 

@@ -72,7 +72,7 @@ def read_metadata(data: bytes) -> Metadata:
     if data.startswith(_BACKUP_HEADER):  # influxd backup without -portable: the length follows, then the message
         data = data[16 : 16 + int.from_bytes(data[8:16])]
     message = _read(data)
-    # Influxd backup -portable wraps the metadata in another message
+    # `influxd backup -portable` wraps the metadata in another message.
     if message.get(1) and isinstance(message[1][0], bytes):
         message = _read(message[1][0])
     if _CLUSTER_ID not in message:

@@ -18,7 +18,10 @@ from dsdbd.model.field_type import field_of
 from dsdbd.model.samples import Samples
 
 _RECOUNT_DELAYS_S = (0.5, 2.0, 8.0)
-"""At consistency level any or one, an acknowledged write may not have reached the replica that is queried yet."""
+"""The delays before missing points are queried again.
+
+At consistency level any or one, an acknowledged write may not have reached the queried replica yet.
+"""
 
 
 @dataclass(frozen=True, slots=True)

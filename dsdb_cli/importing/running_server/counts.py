@@ -16,7 +16,10 @@ from dsdb_cli.shell.command_parser import quote_identifier
 from dsdbd.model.field_type import FieldType
 
 MAX_MEASUREMENTS_PER_STATEMENT = 50
-"""Measurements are counted in groups, because a statement costs about ten times as much as an extra measurement."""
+"""The maximum number of measurements that one statement counts.
+
+A separate statement costs about ten times as much as an extra measurement in the same statement.
+"""
 NUMBERS = frozenset({FieldType.FLOAT, FieldType.INTEGER})
 
 Sums = Literal["none", "native", "float"]

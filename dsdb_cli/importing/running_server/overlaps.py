@@ -63,7 +63,7 @@ class Overlaps:
         longest = max(self._covering(interval), key=lambda group: group.end_ns - group.start_ns)
         for own in (one for one in self._intervals if self._covering(one) == [longest]):
             if any(type(value) is int for value in self._values(replace(sample, span=own))):
-                return FieldType.FLOAT  # the float that the sample showed belongs to the shorter shard group
+                return FieldType.FLOAT  # the sampled float came from the shorter shard group
         number = f"{name}::float"
         fraction = f"({number} % 1 != 0 OR {number} > {_INTEGER_BOUND} OR {number} < -{_INTEGER_BOUND})"
         counts = self._values(replace(sample, columns=f"count({number})", conditions=(fraction,)))

@@ -22,7 +22,7 @@ _ASCII_SYMBOL = re.compile(r"[^\w\x80-\U0010ffff]")
 _SERIES_LIMIT = "max-select-series limit"
 _SIZE_LIMITS = ("max-select-point limit", "query-timeout limit")
 _MIN_SPLIT_NS = 1_000_000_000
-"""A statement whose time range is shorter than this is split by series before it is split by time."""
+"""The duration below which a failed statement is split by series in preference to splitting it by time."""
 
 _TagValues = tuple[tuple[str, tuple[str, ...]], ...]
 
@@ -155,7 +155,7 @@ def _by_series(server: Server, select: Select) -> list[Select]:
     if not tags:
         return []
     (key, values), *others = sorted(tags, key=lambda tag: -len(tag[1]))
-    # The series without this tag are in the second half, which therefore can be split until it has no value left.
+    # Series without this tag fall into the second half, so that half can still be split when only one value remains.
     middle = (len(values) + 1) // 2
     first, second = values[:middle], values[middle:]
     pattern = f"/^(?:{'|'.join(map(_pattern, first))})$/"

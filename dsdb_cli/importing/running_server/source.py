@@ -41,9 +41,9 @@ from dsdb_cli.server.endpoint import split_address
 from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
 
 _EXPIRY_MARGIN_NS = 60_000_000_000
-"""Points that expire within this time are not copied, because the cluster would reject them when they arrive."""
+"""The margin before expiry within which points are not copied, because the cluster would reject them on arrival."""
 _CLOCK_MARGIN_NS = 60_000_000_000
-"""The assumed maximum by which client clocks run ahead."""
+"""The maximum time by which the clocks of the source server's clients are assumed to run ahead."""
 
 
 def policy_totals(
@@ -250,7 +250,8 @@ class RunningServer:
         for stage in todo:
             share = len(stage.spans) / sum(len(one.spans) for one in todo)
             if after is None or not any(stage.span.within(span) == stage.span for span in after.finished):
-                # The position applies unless the server has new shard groups before the stage of the position.
+                # Resume from the saved position, unless the server has gained shard groups that precede the saved
+                # stage.
                 resumes = after and after.stage.start_ns <= stage.span.start_ns < after.stage.end_ns
                 start = _Position(self._started_ns, content.target, finished, stage.span, CopyProgress(stage.span))
                 yield from durations.switch_to(stage.shard_duration_ns)

@@ -39,7 +39,7 @@ class _Row:
 
 
 _Groups = list[list[_Row]]
-"""Lists of rows that have the same series and time."""
+"""Groups of rows, in each of which all rows have the same series and timestamp."""
 
 
 class Overwrites:

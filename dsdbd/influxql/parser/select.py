@@ -277,6 +277,7 @@ def _timezone_clause(cursor: Cursor) -> str | None:
         raise cursor.error("expected string argument in tz()")
     try:
         zoneinfo.ZoneInfo(name.value or "UTC")
-    except (zoneinfo.ZoneInfoNotFoundError, OSError, ValueError):  # unknown; a directory; not a relative path
+    # The zone is unknown, names a directory, or is not a relative path
+    except (zoneinfo.ZoneInfoNotFoundError, OSError, ValueError):
         raise cursor.error(f"unable to find time zone {name.value}") from None
     return name.value or "UTC"

@@ -15,7 +15,10 @@ HEAD = struct.Struct(">HH")
 
 _TEXTS = frozenset((HOST, PLUGIN, PLUGIN_INSTANCE, TYPE, TYPE_INSTANCE))
 _MAX_TEXT_BYTES: Final = 255
-"""collectd limits names to 127 bytes. Names are repeated for every value in a packet, so they must be short."""
+"""The maximum length of a name in a packet.
+
+collectd limits names to 127 bytes. Names are repeated for every value in a packet, so they must be short.
+"""
 _BYTES_PER_VALUE = 35
 _UNSIGNED = struct.Struct(">Q")
 _VALUE_KINDS = {0: _UNSIGNED, 1: struct.Struct("<d"), 2: struct.Struct(">q"), 3: _UNSIGNED}

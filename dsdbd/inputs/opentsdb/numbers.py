@@ -9,7 +9,7 @@ from dsdbd.inputs.samples import BadSample
 from dsdbd.model.timestamps import MAX_TIME_NS
 
 _FIRST_MILLISECONDS = 10**10
-"""Timestamps of at least this value are in milliseconds; as seconds, they would be in the year 2286 or later."""
+"""The smallest timestamp that is read as milliseconds. As seconds, it would be in the year 2286."""
 _TIME = re.compile(rb"([0-9]{1,19})(?:\.([0-9]+))?")
 
 

@@ -64,7 +64,10 @@ _MAX_TABLE_BYTES_TO_COMPRESS = 8 << 10
 _MIN_SAMPLES_BYTES_TO_COMPRESS = 4 << 10
 """The minimum encoded size for compressing samples. They shrink by 75% or more because series share most tags."""
 _MAX_BYTES_TO_COMPRESS = 1 << 20
-"""The maximum batch size for compression. The encoded size of larger batches is what bounds queue memory."""
+"""The maximum size of a batch to compress.
+
+Larger batches remain uncompressed, because queues rely on the encoded size to bound their memory.
+"""
 _lz4 = pa.Codec("lz4")
 
 

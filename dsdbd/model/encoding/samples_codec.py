@@ -54,7 +54,7 @@ _encoder = msgspec.msgpack.Encoder()
 _samples_decoder = msgpack_decoder(_WireSamples)
 _numbers_decoder = msgpack_decoder(_WireNumbers)
 _new_tuple = tuple.__new__
-"""Creates a named tuple in a third of the time of its constructor."""
+"""A shortcut that creates a named tuple three times faster than the tuple's own constructor."""
 _TYPE_INDICES = {kind: place for place, kind in enumerate(TYPES)}
 
 

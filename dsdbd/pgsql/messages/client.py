@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
 PROTOCOL = 3 << 16
-"""Version 3.0."""
+"""The protocol version number for version 3.0 of the PostgreSQL wire protocol."""
 _CANCEL, _TLS, _GSS = 80_877_102, 80_877_103, 80_877_104
 
 

@@ -8,7 +8,7 @@ from dsdbd.limits import MAX_SQL_MESSAGE_BYTES
 from dsdbd.pgsql.sqlstate import PgsqlError, SqlState
 
 _MAX_STARTUP_BYTES = 10_000
-"""PostgreSQL has the same limit."""
+"""The maximum size of a startup message, which is the same as in PostgreSQL."""
 MAX_LOGIN_BYTES = 65_535
 """The maximum size of a message before the client has authenticated."""
 _LENGTH = struct.Struct(">I")

@@ -36,7 +36,10 @@ _TRUE, _FALSE = ("true", "yes", "on", "1"), ("false", "no", "off", "0")
 _STRING_TYPES = frozenset(("bpchar", "char", "cstring", "json", "name", "text", "unknown", "varchar", "xml"))
 """The types whose binary format is their text format."""
 _MAX_NUMERIC_DIGITS = 2_000
-"""On each side of the decimal point. The exact value of any double fits."""
+"""The maximum number of digits on each side of the decimal point in a numeric parameter.
+
+The exact value of any double fits within this limit.
+"""
 _MAX_PADDING_DIGITS = 40
 _ESCAPED_BYTES = re.compile(rb"(?:[^\\]++|\\\\|\\[0-3][0-7]{2})*+")
 
@@ -81,7 +84,7 @@ def _bytes(text: str) -> bytes:
         return bytes.fromhex(text[2:])
     if not _ESCAPED_BYTES.fullmatch(text.encode()):
         raise ValueError(text)
-    # The remaining escapes, for a backslash and for octal numbers, are also Python's.
+    # The remaining escapes, for a backslash and for octal numbers, are the same as in Python.
     return text.encode().decode("unicode_escape").encode("latin-1")
 
 
@@ -94,7 +97,10 @@ def _float4(text: str) -> float:
 
 
 def _in_range(value: float, text: str) -> float:
-    """Return ``value``. Raises OverflowError if a number has become zero or infinite."""
+    """Return the float parsed from ``text``.
+
+    Raise OverflowError if it underflowed to zero or overflowed to infinity.
+    """
     if (value == 0 or math.isinf(value)) and any(digit in text.lower().partition("e")[0] for digit in "123456789"):
         raise OverflowError(text)
     return value
@@ -151,7 +157,7 @@ def _numeric_from_binary(data: bytes) -> Decimal:
     digits = "".join(f"{group:04}" for group in groups)
     value = Decimal(f"{'-' if sign else ''}{digits or '0'}E{(weight + 1 - count) * 4}")
     if (weight + 1) * 4 + places > len(digits) + _MAX_PADDING_DIGITS:
-        return _numeric(str(value))  # padding would let a few bytes occupy kilobytes
+        return _numeric(str(value))  # padding with zeros would expand a few input bytes to kilobytes
     exact = decimal.Context(prec=decimal.MAX_PREC, rounding=decimal.ROUND_DOWN)
     return _numeric(str(value.quantize(Decimal(f"1E-{places}"), context=exact)))
 

@@ -18,7 +18,7 @@ DATA_ROW, COPY_DATA = b"D", b"d"
 _ROW_HEADER = np.dtype([("kind", "S1"), ("length", ">i4"), ("columns", ">i2")])
 _LINE_HEADER = np.dtype([("kind", "S1"), ("length", ">i4")])
 _LENGTH_BYTES = 4
-"""The length of a message includes the length field but not the type byte."""
+"""The size of a message's length field. The length includes this field but not the type byte."""
 
 
 def encode_rows(columns: Sequence[pa.Array], is_binary: Sequence[bool], zone: str, kind: bytes = DATA_ROW) -> pa.Buffer:

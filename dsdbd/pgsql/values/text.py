@@ -25,7 +25,10 @@ _DAY_US = 86_400 * SECOND_US
 _FIRST_US, _LAST_US = -62_135_596_800 * SECOND_US, 253_402_300_800 * SECOND_US
 """The range of the years 1 to 9999, which are written with four digits."""
 _ZONE_RANGE_US = 9 * 10**15
-"""Timestamps outside this range (the years 1684 to 2255) use the UTC offset at the nearest end of the range."""
+"""The bound of the timestamps whose UTC offset is looked up, which covers the years 1684 to 2255.
+
+Timestamps outside this range use the offset at the nearest end of the range.
+"""
 INFINITY_US, INFINITY_DAYS = (1 << 63) - 1, (1 << 31) - 1
 _INTERVAL = np.dtype([("months", "<i4"), ("days", "<i4"), ("ns", "<i8")])
 _PLAIN = (pa.types.is_integer, pa.types.is_floating, pa.types.is_decimal, pa.types.is_boolean)

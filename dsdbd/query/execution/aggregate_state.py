@@ -162,7 +162,11 @@ def concat_states(parts: Sequence[AggregateStates]) -> AggregateStates:
 
 
 def _state_of(part: AggregateStates, name: str) -> Column:
-    """Return a state column of ``part``. A missing per-call count defaults to the row count, and wraps to 0."""
+    """Return the aggregate state column ``name`` of ``part``.
+
+    If the column is absent, a per-call count defaults to the row count, and an overflow count (``wraps``) defaults to
+    0.
+    """
     if name.endswith(":wraps") and name not in part.columns:
         return _integer_column(np.zeros(len(part), dtype=np.int64))
     return part.columns.get(name, part.columns["n"])

@@ -18,7 +18,10 @@ Points usually arrive at regular intervals, so most estimates are close.
 """
 
 BucketStarts = tuple[Int64s, Int64s, Int64s]
-"""The first row, the run and the start time of every non-empty bucket of every run, in row order; int64[s] each."""
+"""Three int64 arrays that hold the first row, the run index and the start time of each non-empty time bucket.
+
+The buckets of all series runs are listed in row order.
+"""
 
 
 def split_into_buckets(
@@ -66,7 +69,10 @@ def _split_at_changes(numbers: Int64s, run_starts: Int64s) -> BucketStarts:
 
 
 def _split_at_edges(times: Int64s, run_starts: Int64s, edges: Int64s) -> BucketStarts:
-    """Split the runs at the sorted timestamps ``edges``, which cover all rows. The third array indexes ``edges``."""
+    """Split the series runs into buckets at the sorted timestamps ``edges``, which must cover all rows.
+
+    The third array of the result holds indexes into ``edges`` instead of start times.
+    """
     if len(times) >= _MIN_ROWS:
         ends = np.append(run_starts[1:], len(times))
         lowest = np.searchsorted(edges, times[run_starts], side="right") - 1
@@ -93,7 +99,7 @@ def find_bucket_starts(times: Int64s, run_starts: Int64s, interval_ns: int, offs
 
 
 def _list_buckets(lowest: Int64s, counts: Int64s) -> tuple[Int64s, Int64s]:
-    """Return the run and the number of every bucket, given the lowest number and the bucket count of each run."""
+    """Return the run index and bucket number of every bucket, given each run's first bucket and bucket count."""
     run = np.repeat(np.arange(len(counts)), counts)
     return run, np.arange(len(run)) + (lowest - (np.cumsum(counts) - counts))[run]
 

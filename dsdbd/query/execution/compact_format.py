@@ -21,7 +21,7 @@ from dsdbd.query.tables.groups import GroupSet, single_group
 from dsdbd.query.tables.table import Table
 
 MAGIC: Final = b"\xc1"
-"""MessagePack never uses this byte, so it distinguishes the two formats."""
+"""The first byte of the compact format. MessagePack never uses this byte, so it distinguishes the two formats."""
 _MAX_STRINGS: Final = 512
 _INT32, _INT64 = np.dtype("<i4"), np.dtype("<i8")
 _DTYPES: Final[dict[FieldType, np.dtype[Any]]] = {

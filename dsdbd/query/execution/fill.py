@@ -134,7 +134,7 @@ def fill_calls(plan: SelectPlan, calls: Sequence[CallPlan], table: Table) -> Tab
         return table
     layout = _lay_out_rows(plan, plan.ranges, table, most=_rows_shown(plan))
     if layout.bucket is table.bucket and all(column.valid is None for column in table.columns.values()):
-        return table  # every bucket has all values
+        return table  # no bucket or value is missing
     columns = {}
     for position, call in enumerate(calls):
         value = table.columns[f"v{position}"]

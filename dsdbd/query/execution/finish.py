@@ -74,7 +74,7 @@ def _finish_calls_together(plan: SelectPlan, states: AggregateStates) -> tuple[T
         columns[f"v{position}"] = value = final_values(call, position, states)
         has_gaps = has_gaps or value.valid is not None
     if has_gaps and (plan.limit or plan.offset or plan.slimit or plan.soffset or not plan.bounded_below):
-        return None  # Limits and the first bucket differ per call.
+        return None  # With missing values, LIMIT, OFFSET and the first bucket can differ between calls.
     rows = _table_of_states(states, columns)
     rows = fill_calls(plan, plan.calls, rows) if plan.interval_ns else _at_range_start(plan, rows)
     rows = _apply_limits(plan, _in_result_order(plan, rows))

@@ -48,7 +48,7 @@ def integral(plan: SelectPlan, call: CallPlan, table: Table) -> Table:
     left, right = np.where(inside, left, 0.0), np.where(inside, right, 0.0)
     heads = np.flatnonzero(crossing | ~same)
     tails = np.append(heads[1:], len(table)) - 1
-    # The part up to the edge belongs to the rows before the crossing.
+    # The area up to a bucket edge belongs to the earlier bucket.
     own = np.add.reduceat(right, heads)
     own += np.where(np.append(crossing[heads[1:]], False), np.append(left[heads[1:]], 0.0), 0.0)
     final = np.append(~same[heads[1:]], True)

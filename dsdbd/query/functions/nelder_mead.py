@@ -14,7 +14,7 @@ from operator import add
 
 MAX_STEPS = 1000
 _UNBOUNDED = math.nan
-"""A bound that no value reaches, not even infinity."""
+"""The bound that disables early termination. It is NaN, so no value reaches it, not even infinity."""
 Function = Callable[[list[float], float], float]
 
 

@@ -24,7 +24,7 @@ from dsdbd.query.tables.sorting import run_lengths
 _VALUES = b',"values":['
 _END, _PARTIAL_END = b"]}", b'],"partial":true}'
 PARTIAL_MARK_ROWS = 10_000
-"""A SELECT series with more rows than this is marked ``partial`` even if it is complete, as in InfluxDB 1.x."""
+"""The row count above which a SELECT series is marked ``partial`` even if it is complete, as in InfluxDB 1.x."""
 _NEVER_PARTIAL = -(1 << 62)
 
 

@@ -28,7 +28,7 @@ try:
 except ImportError:
     _compiled = None
 _SERIES_START = b',{"name":'
-"""Precedes each series of a block. It cannot occur in a JSON string, in which quotes are escaped."""
+"""The bytes that precede each series in a block's JSON. They cannot occur in a string, where quotes are escaped."""
 _CHUNK_BYTES = 1 << 22
 _COMMAS = np.full(ENCODE_ROWS, ord(","), dtype=np.uint8)
 

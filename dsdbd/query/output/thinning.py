@@ -25,9 +25,15 @@ from dsdbd.query.tables.series_rows import SeriesBlock, SeriesRows
 from dsdbd.query.tables.sorting import run_lengths, run_starts, stable_order
 
 _MAX_CELLS_PER_BUCKET = 8
-"""The maximum number of cells per bucket. More cells give a more exact bucket count but buffer more rows."""
+"""The maximum number of time cells (aligned power-of-two intervals) per downsampling bucket.
+
+More cells bring the number of buckets closer to the target, but require more buffered rows.
+"""
 _BUFFERED_ROWS_FACTOR = 16
-"""The number of rows to buffer per series, as a multiple of ``max_rows``: twice what per-cell sampling can keep."""
+"""The number of rows to buffer per series, as a multiple of ``max_rows``.
+
+This is twice the number of rows that can remain after downsampling per cell.
+"""
 
 
 class SeriesDownsampler:

@@ -22,7 +22,7 @@ from dsdbd.query.paging.steps import Emit, Fetch, RowEstimate, Steps
 from dsdbd.query.schema import Schemas
 
 _MAX_SLICES_TO_TRY = 16
-"""A query with selective filters is first tried as a single fetch if it would need at most this many slices."""
+"""The maximum estimated number of slices for which a query with selective filters is first tried as a single fetch."""
 
 _MAX_ROWS_FOR_SINGLE_AGGREGATE_FETCH = 16_384
 """The number of rows that can be aggregated in the time that one additional fetch would take."""

@@ -43,7 +43,10 @@ class Emit(msgspec.Struct, frozen=True):
 
 
 Steps: TypeAlias = Generator[Fetch | Emit, PartialResult | None, None]
-"""Steps of a paged query: the caller sends the result of a ``Fetch``, and None after an ``Emit``."""
+"""The generator type of a paged query.
+
+The caller replies to a ``Fetch`` with its result and to an ``Emit`` with None.
+"""
 
 
 class RowEstimate:

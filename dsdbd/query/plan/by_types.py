@@ -73,12 +73,15 @@ def _planners(resolved: ResolvedSelect) -> Iterator[Planner]:
 
 
 def _ambiguous_names(schema: MeasurementSchema) -> set[str]:
-    """Return the fields that also have an incompatible type, or are also tags."""
+    """Return the names of the fields that have incompatible types, or that are also tag keys."""
     return {*schema.mixed_fields, *(schema.fields.keys() & schema.tags)}
 
 
 def _own_kind(name: str, schema: MeasurementSchema, whole: MeasurementSchema) -> str | None:
-    """Return the type of a field or tag in ``schema``, or None if absent. Numbers take their type in ``whole``."""
+    """Return the type of a field or tag in one measurement's ``schema``, or None if the name is absent.
+
+    A field that can be cast to its type in the merged schema ``whole`` takes that type.
+    """
     kind, common = schema.fields.get(name), whole.fields.get(name)
     if kind is not None:
         return common.value if common is not None and can_cast(kind, common) else kind.value
@@ -88,10 +91,11 @@ def _own_kind(name: str, schema: MeasurementSchema, whole: MeasurementSchema) ->
 
 
 class _Retyping:
-    """Rewrites a select list so that references use their type in ``own`` instead of the common type, if possible.
+    """Rewrites a select list so that references use their measurement-specific type from ``own``, if possible.
 
-    Other references keep the common type, so that ``mean(value)`` returns nothing for a measurement in which ``value``
-    is a string. ``marked`` holds the name and the aggregate ("" for none) of each rewritten reference.
+    Other references keep the type that is common to all measurements, so that ``mean(value)`` returns nothing for a
+    measurement in which ``value`` is a string. ``marked`` holds the name and the aggregate ("" for none) of each
+    rewritten reference.
     """
 
     def __init__(self, planner: Planner, own: Mapping[str, str]) -> None:

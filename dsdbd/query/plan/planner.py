@@ -46,7 +46,7 @@ from dsdbd.query.plan.validation import check_select, group_by_time
 from dsdbd.query.schema import MeasurementSchema, Schemas, SubqueryColumns, matching_names, merge_schema
 
 OWN_TYPE = "own"
-"""Internal cast: the reference has the type that ``Planner.own_types`` lists for its name."""
+"""An internal cast that gives a reference the measurement-specific type listed in ``Planner.own_types``."""
 _NUMBERS = (FieldType.FLOAT, FieldType.INTEGER)
 _BYTES_PER_ENCODED_BYTE = 10
 """The estimated memory use of a plan or syntax tree per byte of its MessagePack encoding."""
@@ -87,10 +87,10 @@ def _identity(schema: MeasurementSchema) -> tuple[int, ...]:
 
 
 class _SelectList(NamedTuple):
-    """The part of a plan that depends on neither the condition nor the names of the measurements.
+    """The cacheable part of a plan, which depends on neither the WHERE clause nor the measurement names.
 
-    ``select`` keeps the objects alive whose IDs are in the cache key. ``with_offset`` is the simplified ``time()``
-    dimension if it has an offset, which can depend on the current time.
+    ``select`` keeps alive the objects whose ``id()`` is part of the cache key. ``with_offset`` is the simplified
+    ``time()`` dimension if it has an offset, which can depend on the current time.
     """
 
     select: ast.Select
@@ -135,7 +135,7 @@ class Planner:
         self.source_schema = _NO_SCHEMA
         """The union of the schemas of all measurements that the statement references."""
         self.own_types: Mapping[str, str] = {}
-        """The types of the names whose type in ``measurements`` differs from their type in ``source_schema``."""
+        """Type overrides for the names whose type in ``measurements`` differs from their type in ``source_schema``."""
         self._in_subquery = False
         """True when planning a subquery, in which a type mismatch yields missing values instead of an error."""
         self._refs: list[Ref] = []
@@ -466,9 +466,9 @@ class Planner:
         return planned
 
     def _partition_ref(self, ref: ast.VarRef) -> Ref:
-        """Resolve an extra argument of ``top`` or ``bottom``.
+        """Resolve an argument of ``top`` or ``bottom`` that partitions the points.
 
-        A subquery is grouped by it, so it is then always a tag.
+        If the source is a subquery, the subquery is grouped by this argument, which is therefore always a tag.
         """
         return self._ref(ref) if self.source_schema.subquery is None else Ref(ref.name, "tag")
 

@@ -21,11 +21,11 @@ from dsdbd.storage.index.series_index import SeriesIndex
 from dsdbd.system import query_memory
 
 _MAX_PLAIN_LIST = 4_096
-"""Up to this many strings are sent as a list; more are sent as a compressed Arrow stream."""
+"""The maximum number of strings that are sent as a plain list instead of a compressed Arrow stream."""
 _STRING_BYTES = 64
 """The estimated memory of a string in a list."""
 _SET_BYTES = 32 << 10
-"""Merging the series of a measurement takes as long as merging this many bytes of strings."""
+"""The fixed cost of merging one measurement's series, expressed as the equivalent number of bytes of strings."""
 _ROWS_PER_BATCH = 1 << 16
 _EncodedStrings: TypeAlias = list[str] | bytes
 Strings: TypeAlias = Any

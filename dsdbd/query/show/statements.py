@@ -52,9 +52,9 @@ from dsdbd.storage.nonblocking import check_may_scan, check_may_wait
 
 Listing = NameListing | SeriesListing
 _MEASUREMENT_COST = 30
-"""Listing a measurement takes about as long as scanning this many values."""
+"""The cost of listing one measurement, expressed as the number of values that can be scanned in the same time."""
 _MAX_SMALL_ARRAY = 256
-"""Arrow arrays up to this length are sorted as Python strings, which is faster."""
+"""The maximum length of an Arrow array to sort as Python strings, which is faster for short arrays."""
 _SMALL_LISTING_BYTES = 256 << 10
 _EXPANSION = 16
 """The approximate maximum ratio of a listing's memory use to its encoded size."""
@@ -111,7 +111,7 @@ def _new_listing(statement: show.SchemaStatement) -> Listing:
 def are_small_listings(statement: show.SchemaStatement, parts: Sequence[Listing | bytes]) -> bool:
     """Return True if the listings are small enough for ``show_finish`` to take at most a few milliseconds."""
     size_bytes = sum(_EXPANSION * len(part) if isinstance(part, bytes) else part.size_bytes() for part in parts)
-    # Counts and conditions on measurements need much more work for each measurement.
+    # Cardinality statements and SHOW MEASUREMENTS with a WHERE clause need much more work per measurement.
     has_facts = isinstance(statement, show.ShowMeasurements) and statement.condition is not None
     return not isinstance(statement, Cardinality) and size_bytes <= _SMALL_LISTING_BYTES // (32 if has_facts else 1)
 
@@ -129,7 +129,7 @@ def show_finish(
 
 
 def _rows(statement: show.SchemaStatement, listing: Listing) -> Iterator[SeriesRows | SeriesBlock]:
-    """Yield the result for a listing of all shards."""
+    """Yield the result rows of a SHOW statement from the merged listing of all shards."""
     if not isinstance(statement, Cardinality):
         assert isinstance(listing, NameListing)
         yield from _listing(statement, listing)

@@ -27,7 +27,7 @@ _ARRAY_TYPE = re.compile(
     r"(?:: :|(?P<as>as)) (?:pg_catalog \. )?\w+ (?:precision |varying )?(?:\( \d+ (?:, \d+ )?\) )?"
     r"(?:with(?:out)? time zone )?(?:\[ (?:\d+ )?\]|array\b)"
 )
-"""A cast to an array type, with a space after each token."""
+"""Matches a cast to an array type, in text that has a space after each token."""
 _NUMBER = re.compile(r"[+-]?\d++(?:\.\d++)?")
 _MEMBERSHIP = {("=", "any"): "IN", ("=", "some"): "IN", ("<>", "all"): "NOT IN", ("!=", "all"): "NOT IN"}
 

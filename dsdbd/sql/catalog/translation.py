@@ -46,7 +46,10 @@ _ARRAY_LITERAL = r"['$]\s*\{"
 _IS_CATALOG = re2.compile(
     rf'(?i)\b(?:pg_|(?:{_WORDS})\b|(?:{_CALLS})"?\s*(?:\(|/\*|--))|{_SHOW.pattern}|{_ARRAY_LITERAL}'
 )
-"""Compiled with RE2, because every statement is searched and ``re`` takes ten times as long."""
+"""Matches statements that may use PostgreSQL's catalogs or other features that need translation.
+
+The pattern is compiled with RE2, because every statement is searched and ``re`` takes ten times as long.
+"""
 _AFTER_COLUMNS = frozenset(
     (
         *("except", "fetch", "from", "group", "having", "intersect", "into"),
@@ -66,7 +69,7 @@ class Translation(msgspec.Struct, frozen=True):
     @property
     def needs_tables(self) -> bool:
         """Whether ``relations()`` needs the list of tables in the database."""
-        # A measurement can hide a relation without rows, such as pg_stat_activity, unless the schema is written.
+        # Unless the name is schema-qualified, a measurement can shadow an empty relation such as pg_stat_activity.
         return any(
             name.rpartition(".")[2] in TABLE_RELATIONS
             or ("." not in name and name not in FIXED and name not in SESSION_RELATIONS)
@@ -152,7 +155,7 @@ class _Translator:
         if schema:
             self._has_postgres = True
             self._output.write(first, ".".join(map(quoted, path)))
-        elif len(path) > 1 and path[-1] == "tableoid":  # pg_description, which this is joined with, is empty
+        elif len(path) > 1 and path[-1] == "tableoid":  # clients join tableoid with pg_description, which is empty
             self._output.write(first, "0")
         else:
             start = len(self._output)

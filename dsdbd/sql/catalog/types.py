@@ -10,7 +10,7 @@ import msgspec
 import pyarrow as pa
 
 POSTGRESQL = "PostgreSQL"
-"""The vendor name of an opaque Arrow type whose values are strings in the text format of the named type."""
+"""The vendor name for opaque Arrow types that hold values of a PostgreSQL type in its text format."""
 _FIRST_FUNCTION_OID = 15_000
 _ARROW = {
     "bool": pa.bool_(),

@@ -25,7 +25,10 @@ log = structlog.get_logger("sql")
 _Result = TypeVar("_Result")
 _CHECK_INTERVAL_S = 0.02
 _SMALL_STATEMENT_BYTES = 24 << 20
-"""The minimum memory growth of a statement to cancel. Cancelling a smaller one would free too little."""
+"""The memory growth above which a statement is cancelled when the node's memory budget is exhausted.
+
+Cancelling a smaller statement would free too little memory.
+"""
 _SPOOL_AFTER_S = 1.0
 _CANCEL_AFTER_S = 5.0
 _PAUSED = (

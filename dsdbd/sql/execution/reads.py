@@ -52,7 +52,7 @@ class Reads:
                 cancellation.cancel()
 
     def _cancellation(self) -> Cancellation:
-        """Return a cancellation for one read. A read that fails or is abandoned triggers its own cancellation."""
+        """Return a new cancellation token for one read, so that a failed or abandoned read cancels only itself."""
         with self._lock:
             if self._is_cancelled:
                 raise QueryCancelled("query interrupted")
@@ -102,7 +102,10 @@ class Reads:
         return self.wait(self._rows.aggregate(plan, cancelled, self._shards)) if found is None else found
 
     def _check_allowed(self, plan: SelectPlan) -> Sequence[Extent]:
-        """Return the extents of the plan's only measurement. A plan from a worker is not trusted."""
+        """Check that the statement may scan the plan's only measurement, and return the measurement's extents.
+
+        Plans come from a worker process and are not trusted. Raises Forbidden.
+        """
         names = [(source.database, source.policy, one.name) for source in plan.sources for one in source.measurements]
         if len(plan.sources) != 1 or len(names) != 1 or names[0] not in self._extents:
             raise Forbidden("the statement reads a measurement that it does not reference")

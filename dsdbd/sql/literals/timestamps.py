@@ -13,7 +13,7 @@ from dsdbd.sql.literals.zones import literal_offset_s, named_zone, zone_offset_s
 _EPOCH = datetime(1970, 1, 1)
 _EPOCH_JULIAN_DAY = 2_440_588
 _CYCLE_YEARS, _CYCLE_DAYS = 400, 146_097
-"""The Gregorian calendar repeats after this period, which extends Python's dates beyond the years 1 to 9999."""
+"""The period after which the Gregorian calendar repeats, used to handle dates outside Python's years 1 to 9999."""
 _HOUR_US = 3600 * SECOND_US
 _MONTH_NAMES = "january february march april may june july august september october november december"
 _MONTHS = {word: number for number, name in enumerate(_MONTH_NAMES.split(), 1) for word in (name, name[:3])}
@@ -23,7 +23,11 @@ _RELATIVE_DAYS = {"yesterday": -1, "today": 0, "tomorrow": 1}
 _OTHER_ISO_FORMS = re.compile(
     r"\d{4}-?(?:W\d\d-?\d?|\d\d-?\d\d)(?:[T ]\d\d(?::?\d\d){0,2}(?:[.,]\d++)? ?(?:Z|[+-][\d:]++)?)?", re.ASCII
 )
-"""Includes week dates, decimal commas and hours without minutes, which DSDB accepts although PostgreSQL does not."""
+"""Matches ISO 8601 dates and timestamps.
+
+The pattern includes week dates, decimal commas and hours without minutes, which DSDB accepts although PostgreSQL does
+not.
+"""
 _MONTH = "(?:" + "|".join(sorted(_MONTHS, key=len, reverse=True)) + ")"
 _FIELD = re.compile(
     rf"""[\s,]*+(?:

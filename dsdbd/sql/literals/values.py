@@ -13,12 +13,12 @@ from dsdbd.sql.literals.timestamps import Context, date_text, parse_date, parse_
 TEMPORAL_TYPES = frozenset(("date", "interval", "time", "timestamp", "timestamptz"))
 """The types that ``parse_temporal`` reads. PostgreSQL and DuckDB both know them by these names."""
 MAX_LITERAL_CHARS = 256
-"""PostgreSQL also rejects longer dates, times and intervals."""
+"""The maximum length of a date, time or interval literal. PostgreSQL also rejects longer literals."""
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _PYTHON_DAYS = range(-719_162, 2_932_897)
 """The years 1 to 9999, in days since 1970: the range of Python's dates."""
 _MIN_DAYS = -2_440_588
-"""4714-11-24 BC, the earliest date that PostgreSQL supports."""
+"""The earliest date that PostgreSQL supports (4714-11-24 BC), in days since 1970."""
 _MAX_DATE_DAYS, _MAX_TIMESTAMP_DAYS = 2_145_042_905, 106_751_990
 
 

@@ -15,7 +15,7 @@ from dsdbd.sql.catalog.types import postgres_type
 from dsdbd.sql.output.batch_texts import RowLayout, batch_texts, json_arrays
 
 _ROW_GROUP_BYTES = 32 << 20
-"""Parquet readers work best with row groups of tens of thousands of rows, so the writer buffers this much."""
+"""The amount of data to buffer per Parquet row group. Readers work best with tens of thousands of rows per group."""
 
 
 class TableDocument:

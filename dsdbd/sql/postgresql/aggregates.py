@@ -57,7 +57,7 @@ class Call(msgspec.Struct, frozen=True):
     suffix: str
 
     def of(self, function: str, *arguments: object) -> str:
-        """Return the call of a DuckDB aggregate with these clauses."""
+        """Return the SQL for a call of a DuckDB aggregate with these DISTINCT, ORDER BY, FILTER and OVER clauses."""
         listed = ", ".join(map(format, arguments))
         return f"{function}({'DISTINCT ' * self.is_distinct}{listed}{self.order}){self.suffix}"
 
@@ -181,7 +181,7 @@ def ordered_set(name: str, arguments: Sequence[Expr], value: Expr, call: Call, *
 
 
 def _percentile(name: str, fraction: Expr, kind: Type) -> str:
-    """Return PostgreSQL's formula for a percentile of the list ``sorted``, whose NULLs are at its end."""
+    """Return SQL that computes a percentile as PostgreSQL does, from a DuckDB list ``sorted`` with NULLs last."""
     if fraction.literal is not None and not 0 <= float(fraction.literal) <= 1:
         raise bad_argument(f"percentile value {fraction.literal} is not between 0 and 1")
     if name == "percentile_disc":

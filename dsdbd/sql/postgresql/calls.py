@@ -236,7 +236,10 @@ def sort_term(expr: Expr) -> str:
 
 
 def direction(sort: Node) -> str:
-    """Return the direction and NULL order of a ``SortBy``. The default NULL order is a setting of the instance."""
+    """Return the SQL for the direction and NULL order of a ``SortBy`` node.
+
+    The default NULL order is omitted, because it is configured on the DuckDB instance.
+    """
     if sort["sortby_dir"] == "SORTBY_USING":
         raise unsupported("ORDER BY with USING")
     nulls = {"SORTBY_NULLS_FIRST": " NULLS FIRST", "SORTBY_NULLS_LAST": " NULLS LAST"}.get(sort["sortby_nulls"], "")

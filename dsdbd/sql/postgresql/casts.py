@@ -141,7 +141,7 @@ def digits(expr: Expr) -> str:
 
 
 def sort_key(expr: Expr) -> str:
-    """Return an expression that DuckDB compares, sorts and groups in the same way as PostgreSQL does ``expr``."""
+    """Return SQL that makes DuckDB compare, sort and group the values of ``expr`` as PostgreSQL would."""
     if expr.type == NUMERIC:
         return f"postgres_numeric_key({digits(expr)})"
     if expr.type == NUMERIC.array:

@@ -176,7 +176,8 @@ def series(start: Expr, stop: Expr, step: Expr) -> Expr:
     has_clock = step.literal is not None and parse_interval(step.literal).microseconds
     if start.type.name != "timestamptz" or values.CONTEXT.get().time_zone == "UTC" or has_clock:
         return Expr(render(template, start, stop, step), start.type.array)
-    # In an hour that occurs twice, DuckDB's steps of days keep the UTC offset. A lambda cannot contain a subquery.
+    # When stepping by days, DuckDB keeps the previous UTC offset in an hour that occurs twice, so correct each result.
+    # The arguments are passed in a struct, because a lambda cannot contain a subquery.
     first, last, stride = (f"struct_extract(series, 'a{index}')" for index in range(3))
     moved = f"CASE WHEN place = 1 OR {_CLOCK_US.format(stride)} <> 0 THEN moment ELSE {_in_local_time('moment')} END"
     rows = f"list_transform({template.format(first, last, stride)}, lambda moment, place: {moved})"
@@ -291,7 +292,7 @@ def _extract(unit: Expr, value: Expr) -> Expr:
         raise unsupported(f"extracting '{field}' from a value of type {kind}")
     scale = 3 if field == "millisecond" else 6
     sql = f"(CAST({micros} AS {whole.duckdb}) * CAST('1e-{scale}' AS DECIMAL(38,{scale})))"
-    # A double has microsecond precision only for the years that stored points can have
+    # A double has microsecond precision only in the time range of stored points, and a literal may be outside it.
     double = double if value.literal is None else ""
     return Expr(sql, Type(NUMERIC.name, scale), as_double=double, as_floor=double)
 
@@ -340,6 +341,6 @@ def _date_bin(stride: Expr, value: Expr, origin: Expr) -> Expr:
 
 
 def _format_numeric(value: Expr, pattern: Expr) -> Expr:
-    if value.type == NUMERIC:  # truncation does not change how a format with fewer digits rounds
+    if value.type == NUMERIC:  # truncating to 18 decimals does not affect rounding to fewer decimals
         value = represent(compute("trunc", value, string("18")), Type("numeric", 18))
     return Expr(f"to_char({value}, {pattern})", TEXT)

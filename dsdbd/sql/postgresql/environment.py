@@ -29,7 +29,7 @@ class Table(msgspec.Struct, frozen=True):
 
 
 FindTable: TypeAlias = Callable[[tuple[str, ...]], Table]
-"""Returns the table with a possibly qualified name. Raises SqlError if it does not exist."""
+"""A callback that looks up a table by its possibly qualified name, and raises SqlError if it does not exist."""
 UserFunctions: TypeAlias = Mapping[str, tuple[Sequence[str], str]]
 """The DuckDB types of the parameters and of the result of each user-defined function."""
 

@@ -111,7 +111,7 @@ def _integer_operator(operator: str, result: Type, left: Expr, right: Expr) -> E
 
 def _float_operator(operator: str, left: Expr, right: Expr) -> Expr:
     result = Type(max(left.type.name, right.type.name))
-    # An overflow in a divisor would be lost in the quotient.
+    # Check the divisor separately, because dividing by infinity would hide its overflow.
     operands = [left.unchecked or left.sql, right.sql if operator == "/" else right.unchecked or right.sql]
     plain = Expr(f"({operands[0]} {operator} {operands[1]})", result)
     if {left.literal, right.literal} & {"inf", "-inf"}:

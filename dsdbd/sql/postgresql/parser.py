@@ -15,7 +15,10 @@ Node: TypeAlias = dict[str, Any]
 
 _MAX_NAME_BYTES = 63
 _MAX_DEPTH = 2_000
-"""libpg_query serializes its tree recursively, and a much deeper tree overflows the C stack."""
+"""The maximum nesting depth of a statement.
+
+libpg_query serializes its tree recursively, and a much deeper tree would overflow the C stack.
+"""
 _CHAINED_WORDS = frozenset(("at", "between", "collate", "ilike", "in", "is", "isnull", "like", "not", "notnull"))
 _CHAINED_QUERIES = frozenset(("except", "intersect", "join", "union"))
 
@@ -44,7 +47,9 @@ def too_complex() -> SqlError:
 
 def _depth(text: str) -> int:
     """Return an upper bound of the number of nested operators in a statement."""
-    levels = [[0, 0, 0]]  # for each open bracket: operators in this list item, its deepest operand, the deepest item
+    # Each open bracket tracks the operator count of its current list item, the depth of that item's deepest operand,
+    # and the depth of its deepest item.
+    levels = [[0, 0, 0]]
     queries = in_between = 0
     for token in tokens(text, 0, len(text)):
         level = levels[-1]

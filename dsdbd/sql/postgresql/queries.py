@@ -235,7 +235,8 @@ class _Select:
                 raise unsupported("grouping sets of numeric values that differ in scale", _VARYING_SCALE)
             self._grouped[expr.sql] = Expr(f"any_value({repeatable(expr)})", expr.type)
             return sort_term(expr)
-        # Drop the cheaper forms, so that DuckDB recognizes the expression wherever it is used.
+        # Drop the optimized variants of the expression, so that every use has the same SQL and DuckDB matches it to the
+        # GROUP BY key.
         self._grouped[expr.sql] = Expr(expr.sql, expr.type, expr.literal)
         return sort_term(expr) if index is None or expr.type == INTERVAL else str(index + 1)
 
@@ -249,7 +250,7 @@ class _Select:
             index = next((place for place in range(len(self._targets)) if self._value(place).sql == expr.sql), None)
         if casts.needs_key(expr):
             return sort_term(expr if index is None else repeatable(expr))
-        # Limit pushdown needs the column itself.
+        # Limit pushdown requires ORDER BY to use the column name instead of its position.
         return sort_term(expr) if index is None or _COLUMN.fullmatch(expr.sql) else str(index + 1)
 
     def _distinct(self, columns: Sequence[Column]) -> str:

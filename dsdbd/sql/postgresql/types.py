@@ -14,7 +14,7 @@ from dsdbd.sql.postgresql.errors import unsupported
 INTEGERS = ("int2", "int4", "int8")
 FLOATS = ("float4", "float8")
 NUMBERS = (*INTEGERS, "numeric", *FLOATS)
-"""Each numeric type can be cast implicitly to the types after it. ``DATETIMES`` is ordered in the same way."""
+"""The numeric types, ordered so that each casts implicitly to the later ones. ``DATETIMES`` has the same ordering."""
 DATETIMES = ("date", "timestamp", "timestamptz")
 STRINGS = ("text", "varchar", "name")
 MAX_FIXED_SCALE = 20

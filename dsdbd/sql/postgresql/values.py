@@ -18,7 +18,10 @@ from dsdbd.sql.postgresql.types import FLOATS, INTEGERS
 CONTEXT: contextvars.ContextVar[Context] = contextvars.ContextVar("literal context")
 """The time zone and date style of the session whose statement is being translated."""
 INTERVALS: contextvars.ContextVar[dict[int, dict[str, int]]] = contextvars.ContextVar("interval constants")
-"""A variant number for each spelling of an interval constant, grouped by length in microseconds."""
+"""The interval literals of the statement, grouped by total length in microseconds.
+
+Each literal has a variant number that distinguishes it from equally long ones, such as '1 month' and '30 days'.
+"""
 _SPACE = " \t\n\r\f\v"
 _INTEGER = re.compile(r"[+-]?[0-9]++")
 _NUMBER = re.compile(r"(?i)[+-]?(?:(?:[0-9]++\.?[0-9]*+|\.[0-9]++)(?:e[+-]?[0-9]{1,9})?|inf|infinity|nan)")

@@ -187,7 +187,8 @@ class _Rewriter:
     def _modifier_expressions(self, modifier: Node) -> list[Node | None]:
         match modifier:
             case {"type": "ORDER_MODIFIER", "orders": orders}:
-                # A key that is just an alias always means that alias. ORDER BY ALL means the select list.
+                # A sort key that is a bare alias always refers to that alias, and ORDER BY ALL refers to the select
+                # list.
                 keys = [order["expression"] for order in orders]
                 return [key for key in keys if not self._select.is_alias(key) and not _is_all(key)]
             case {"type": "DISTINCT_MODIFIER", "distinct_on_targets": [*targets]}:
@@ -228,7 +229,7 @@ class _Rewriter:
         if name == "count_star" and not arguments:
             text = _COUNT.format(n=quoted(ROWS))
         elif name in _AGGREGATES and len(arguments) == 1:
-            # The position of (v).sum() does not include its argument.
+            # In method syntax such as (v).sum(), the call's reported location does not include its argument.
             if not node["query_location"] < arguments[0]["query_location"]:
                 raise _Unsupported
             text = self._merged(name, arguments[0])
@@ -259,8 +260,10 @@ class _Rewriter:
         if clause == "result" and self._select.is_alias(step.column):
             raise _Unsupported  # DuckDB may prefer the alias in HAVING and ORDER BY
         if len(self._select.node["group_sets"]) > 1:
-            raise _Unsupported  # the tree has only the first of equal GROUP BY expressions, so others cannot be edited
-        self._columns[column] = None  # for such an expression in a single grouping set
+            # The syntax tree keeps only the first of several equal GROUP BY expressions, so the duplicates cannot be
+            # edited.
+            raise _Unsupported
+        self._columns[column] = None  # a duplicate GROUP BY expression that was not edited still needs the column
         self._interval_s = math.gcd(self._interval_s, step.seconds)
         self._zones |= step.zones
         self._replace(step.column, quoted(BUCKET))

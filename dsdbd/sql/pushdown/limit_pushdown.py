@@ -151,5 +151,6 @@ def _conditions(select: TableSelect) -> tuple[frozenset[TagPredicate], frozenset
             case _:
                 raise _Unsupported
     if len(set(bounds)) < len(bounds):
-        raise _Unsupported  # the plan does not show whether the scan received both bounds of one side
+        # With two lower or two upper bounds, the plan does not show whether both were pushed down to the scan.
+        raise _Unsupported
     return frozenset(tags), frozenset(bounds)

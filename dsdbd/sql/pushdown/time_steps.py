@@ -20,15 +20,21 @@ from dsdbd.sql.statements.statement import folded
 
 _DAY_S = 86_400
 _ZONE_STEP_S = 900
-"""Current UTC offsets and their transition times are multiples of this step. Some historical ones are not."""
+"""The step, in seconds, to which all current UTC offsets and their transitions are aligned.
+
+Some historical ones are not.
+"""
 _MAX_CONVERSIONS = 4
 _MAX_SHIFT_S = 31 * _DAY_S
 _MAX_DISTANCE_S = _MAX_CONVERSIONS * _MAX_SHIFT_S + 2 * _DAY_S
 """The maximum distance between ``time`` and a timestamp derived from it by shifts and zone conversions."""
 _MAX_EXACT_EPOCH_S = 2**32
-"""Further from 1970, ``extract(epoch …)`` can round the last microsecond of a bucket up into the next bucket."""
+"""The maximum distance from 1970, in seconds, at which ``extract(epoch …)`` is exact enough for time buckets.
+
+Beyond it, the last microsecond of a bucket can be rounded up into the next bucket.
+"""
 _FIRST_ALIGNED_YEAR = 1980
-"""Every time zone's offset has been a multiple of ``_ZONE_STEP_S`` since this year."""
+"""The first year since which the UTC offset of every time zone has been a multiple of ``_ZONE_STEP_S``."""
 _UTC = frozenset(("UTC", "Etc/UTC"))
 _TIMESTAMP_TYPES = frozenset(("timestamp", "timestamptz", "timestamp with time zone"))
 _PARTS_S = {"second": 1, "minute": 60, "hour": 3600} | dict.fromkeys(

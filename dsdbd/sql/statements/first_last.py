@@ -12,7 +12,10 @@ from dsdbd.sql.statements.statement import Edit, Statement, quoted
 from dsdbd.sql.statements.tokens import Kind
 
 ORDERED = {"first": "argmin", "last": "argmax"}
-"""Rarely used aliases of ``arg_min`` and ``arg_max``, so that ``restore_name`` can recognize them."""
+"""The DuckDB functions that replace ``first`` and ``last``.
+
+They are rarely used aliases of ``arg_min`` and ``arg_max``, so that ``restore_name`` can recognize the rewritten calls.
+"""
 _WINDOWS = ("WINDOW_FIRST_VALUE", "WINDOW_LAST_VALUE")
 _ADDED_ORDER = re.compile(r', coalesce\((?:"(?:[^"]|"")*+"\.|[^".,]++\.)?"?time(?:_ns)?(?:_\d+)?"?\)', re.IGNORECASE)
 
@@ -49,7 +52,8 @@ def order_by_time(statement: Statement, source: Source, time_columns: Mapping[in
                 continue
             if _is_unordered(call) and time_columns:
                 time = _time_of(select["from_table"], call, source, time_columns)
-                edits += _edits(call, source, f", coalesce({time})")  # coalesce marks it for restore_name
+                # Coalesce lets restore_name recognize the added argument
+                edits += _edits(call, source, f", coalesce({time})")
             elif len(call["arguments"]) == 2:
                 edits += _edits(call, source, "")
     return edits

@@ -25,7 +25,10 @@ from dsdbd.sql.statements.statement import nodes
 
 Node: TypeAlias = dict[str, Any]
 FRACTION = "dsdb_probe_fraction"
-"""The marker that is coalesced with function results that are integers in DuckDB but not in PostgreSQL."""
+"""The placeholder that tags function results which are integers in DuckDB but fractional in PostgreSQL.
+
+The probe statement wraps such a result in ``coalesce`` together with this placeholder.
+"""
 _MARKER = re.compile(r"\$(dsdb_probe_\w++)")
 _ARITHMETIC = frozenset(("+", "-", "*", "/", "//", "%"))
 _INEQUALITIES = frozenset(
@@ -47,7 +50,7 @@ class Use(msgspec.Struct, kw_only=True):
     offset: int
     """The position of the first occurrence in the statement."""
     role: int
-    """Identifies a group of uses that have the same position in expressions differing only in their parameters."""
+    """The ID shared by all parameter uses at the same position in expressions that differ only in their parameters."""
     depth: int = 0
     reached: str = ""
     """The marker that the binder resolves just before this use. It is empty if the use is not in an expression."""
@@ -57,7 +60,7 @@ class Use(msgspec.Struct, kw_only=True):
     is_beside_time: bool = False
     """Whether the other operand is the time column, the current time or a rounded time."""
     is_list: bool = False
-    """Whether the marker has the type of the parameter's elements."""
+    """Whether the parameter is a list, in which case its marker has the element type."""
     table_function: int = 0
     """Identifies the table function of which this use is an argument; 0 for none."""
 

@@ -12,7 +12,7 @@ from dsdbd.sql.statements.tokens import Kind, Token, Unterminated, tokens
 
 _TO_ASCII = bytes(range(128)) + b"a" * 128
 _BEFORE_TABLE = frozenset(("desc", "describe", "show", "summarize", "table"))
-"""The parser does not report the location of a table name after these words."""
+"""The keywords after which DuckDB's parser does not report the location of a table name."""
 
 
 class Source:

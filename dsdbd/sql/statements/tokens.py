@@ -21,7 +21,7 @@ _PATTERN = r"""
 TOKEN = re.compile(_PATTERN, re.VERBOSE | re.DOTALL)
 _PLAIN = r"""(?P<plain>(?:[^'"$;/eE-]++|(?<=\w)[eE$]|[eE](?!')|-(?!-)|/(?!\*))++)|"""
 TOKEN_OR_PLAIN = re.compile(_PLAIN + _PATTERN, re.VERBOSE | re.DOTALL)
-"""Like TOKEN, but skips text that cannot end a statement in one match, which is faster for large input."""
+"""A faster variant of ``TOKEN`` for large input, which consumes any text that cannot end a statement in one match."""
 _COMMENT_EDGE = re.compile(r"/\*|\*/")
 _ESCAPE = re.compile(r"\\(.)|''", re.DOTALL)
 _ESCAPED = {"b": "\b", "f": "\f", "n": "\n", "r": "\r", "t": "\t"}

@@ -23,7 +23,10 @@ _COMPARISONS = {"equal": "=", "not_equal": "!=", "less": "<", "less_equal": "<="
 MICROSECOND_NS = 1_000
 _CONNECTIVES = {"and_kleene": "AND", "or_kleene": "OR"}
 _MAX_DEPTH = 16
-"""A condition with more levels of nesting is left to pyarrow, because plans are processed recursively."""
+"""The maximum nesting depth of a translated condition.
+
+Deeper conditions are left to pyarrow, because plans are processed recursively.
+"""
 _TOKEN = re.compile(r"^(call|field_ref|literal|options|end): '([^']*)'$")
 
 

@@ -97,9 +97,10 @@ def _numbered(columns: Sequence[Column], renamed: Mapping[str, str]) -> tuple[Co
 
 
 def renamed_columns(tables: Sequence[Sequence[Column]], *, across_tables: bool) -> dict[str, str]:
-    """Return a new name for each tag or field that collides with another column of its table, or of any table.
+    """Return a new name for each tag or field whose name collides with another column of its table.
 
-    The new name is the numbered name, unless that name means a different column in any of the tables.
+    If ``across_tables`` is true, collisions between tables count too. The new name has a numeric suffix, extended with
+    underscores if that name already refers to a different column.
     """
     collisions = {one.stored_name: one.name for columns in tables for one in columns if one.name != one.stored_name}
     if across_tables and len(tables) > 1:

@@ -38,7 +38,7 @@ if TYPE_CHECKING:
     from dsdbd.sql.worker.instance import Instance, Parameters
 
 _FIRST_TABLE = re.compile(r'\b(?:FROM|from) "?((?!time\b)\w++)"?+(?![.()])')
-"""Guesses the first table name, so that its lookup can overlap with parsing. A wrong guess is harmless."""
+"""Matches the likely first table name, so that its lookup can overlap with parsing. A wrong guess is harmless."""
 _MAX_GUESSED_CHARS = 2_000
 
 
@@ -162,7 +162,7 @@ class Binder:
         )
 
     def _exactly_quoted(self, names: Sequence[TableName], source: Source) -> Iterator[TableName]:
-        """Yield the quoted names for which a measurement has exactly that spelling."""
+        """Yield the quoted table names that are not all lowercase and exactly match the name of a measurement."""
         for name in names:
             token = next(source.tokens(name.start), None)
             # PostgreSQL folds the unquoted name of a CTE, so a quoted lowercase name is likely to mean the CTE.
@@ -189,7 +189,7 @@ class Binder:
         if not self._client.database:
             message += ' No database is selected: select one, or write "database"."public"."table"'
         else:
-            with contextlib.suppress(RequestFailed):  # the error is certain even if a node is down
+            with contextlib.suppress(RequestFailed):  # the hint is optional, so ignore an unreachable node
                 message += "\n" + table_advice(name.path[-1], table_names(self._daemon))
         return SqlError(message, "Catalog", position)
 

@@ -47,7 +47,7 @@ class BoundStatement(msgspec.Struct, kw_only=True):
     edits: dict[int, Edit]
     """The edits that replace table names with views, by offset."""
     order_edits: list[Edit] = []
-    """The edits that order ``first`` and ``last``."""
+    """The edits that make the aggregates ``first`` and ``last`` order their input by time."""
     renamed: Mapping[str, str] = {}
     """The replacements of identifiers and literals, by their original text."""
     translation: Translation | None = None

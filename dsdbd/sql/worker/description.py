@@ -64,7 +64,7 @@ _CLOSEST = {
 """Substitutes for types that PostgreSQL lacks. Other types, such as JSON and TIMESTAMP_NS, are sent as text."""
 _DECLARED = {postgres_type(kind.arrow).name: name for name, kind in _TYPES.items() if name != TEXT}
 _DECLARED |= {f"_{postgresql}": f"{name}[]" for postgresql, name in _DECLARED.items()}
-"""DuckDB's types by PostgreSQL's names. Strings are omitted, because DuckDB converts them to the type it needs."""
+"""Maps PostgreSQL type names to DuckDB types. Strings are omitted, because DuckDB converts them as needed."""
 
 
 def describe(bound: BoundStatement, instance: Instance, declared_types: Sequence[str]) -> Description:

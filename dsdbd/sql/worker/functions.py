@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 _MODULE = "dsdb_functions"
 _TYPES = {"float": "DOUBLE", "int": "BIGINT", "str": "VARCHAR", "bool": "BOOLEAN"}
-"""SQL types by Python type. Any other annotation is the name of an SQL type."""
+"""Maps Python type annotations to SQL types. Any other annotation is taken as the name of an SQL type."""
 
 
 class Function(msgspec.Struct, frozen=True):

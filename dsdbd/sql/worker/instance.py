@@ -30,7 +30,7 @@ warnings.filterwarnings("ignore", "Arrow output on a DB-API result makes an extr
 Parameters: TypeAlias = Sequence[object] | Mapping[str, object]
 SCHEMA_PREFIX = "dsdb_table_"
 _UNCOUNTED_BYTES_PER_THREAD = 16 << 20
-"""Each thread holds scanned rows and result rows that DuckDB does not count toward its memory limit."""
+"""The memory per DuckDB thread for scanned rows and result rows, which DuckDB does not count toward its limit."""
 _MAX_CACHED_STATEMENTS = 256
 _MAX_CACHED_CHARS = 4_096
 _MAX_CACHED_VIEWS = 256

@@ -50,7 +50,10 @@ EMPTY_UNIT, SAMPLE_UNIT = 'extract specifier "" not recognized', "epoch"
 """
 _MAX_BINDS = 64
 _MAX_BOUND_CHARS = 400_000
-"""Type inference stops at either limit, so its cost is linear in the size of the statement."""
+"""The maximum number of characters that type inference binds, summed over all attempts.
+
+Together with ``_MAX_BINDS``, this keeps the cost of inference linear in the size of the statement.
+"""
 
 
 def infer_types(instance: Instance, query: str, declared: Mapping[str, str]) -> dict[str, str]:
@@ -66,7 +69,8 @@ def infer_types(instance: Instance, query: str, declared: Mapping[str, str]) -> 
     """
     statement = instance.parse(query)
     found = _attempt(instance.parameter_types, query) or {}
-    # An integer may be too narrow if it is combined with a declared fraction, or with a function such as extract.
+    # An inferred integer type may be too narrow if the parameter is combined with a fractional parameter, or with a
+    # function such as extract.
     may_be_fraction = declared or not statement.functions.isdisjoint(FRACTIONAL_IN_POSTGRESQL)
     is_narrow = may_be_fraction and any(kind in _INTEGERS for name, kind in found.items() if name not in declared)
     if not is_narrow and all(name in found or name in declared for name in parameter_names(statement.tree)):
@@ -106,7 +110,7 @@ class _Search:
         self._text = instance.unparse(probe.tree)
         self._binds_left = min(_MAX_BINDS, max(_MAX_BOUND_CHARS // len(self._text), 4))
         self._chosen = {marker: declared[use.parameter] for marker, use in self._uses.items() if _is_in(use, declared)}
-        """The type of each marker that is replaced by a sample value."""
+        """The type chosen for each parameter marker that is replaced with a sample value in the probe statement."""
         self._resolved: dict[str, str] = {}
         """The type of each marker that the binder has resolved."""
 
@@ -149,7 +153,10 @@ class _Search:
         return {one: use for one, use in self._uses.items() if one not in self._resolved and one not in self._chosen}
 
     def _blocked(self) -> list[str]:
-        """Return the markers of the role at which the binder has stopped, or an empty list if it has not stopped."""
+        """Return the parameter markers at which DuckDB's binder has stopped, or an empty list if it has not stopped.
+
+        All returned markers have the same ``Use.role``.
+        """
         unknown = self._unknown()
         reached = [use for use in unknown.values() if use.reached in self._resolved]
         waiting = reached or [use for use in unknown.values() if not use.reached and not use.is_list]

@@ -25,10 +25,10 @@ if TYPE_CHECKING:
 _FRACTION = re.compile(r"[+-]?+(?:\d{0,38}+\.\d{1,38}+(?:[eE][+-]?\d\d?)?|\d{1,38}+[eE]-\d\d?)", re.ASCII)
 _MAX_DIGITS, _DOUBLE_DIGITS = 38, 17
 _DEFAULT_DECIMAL = Decimal("999999999999999.999")
-"""The maximum of DuckDB's ``numeric`` without a precision, which is DECIMAL(18, 3)."""
+"""The largest value of DuckDB's default ``numeric`` type, DECIMAL(18, 3)."""
 _IMPRECISE_TYPES = {b"dec": "DECIMAL", b"decimal": "DECIMAL", b"numeric": "DECIMAL", b"float": "FLOAT"}
 _DOUBLE = "Float8"
-"""An unusual spelling, so that the original type can be restored in column names."""
+"""The type name for widened float casts. Its unusual spelling lets the original type be restored in column names."""
 
 
 def duckdb_values(parameters: Parameters, bound: BoundStatement, instance: Instance, context: Context) -> Parameters:

@@ -34,7 +34,7 @@ BATCH_ROWS = 2_048
 """The number of rows per batch. It is small because rows can be wide and DuckDB has no byte limit."""
 _CHUNK_ROWS = 65_536
 _DUCKDB_ERRORS = (duckdb.Error, OSError, ValueError, pa.ArrowException)
-"""Includes the exceptions to which Arrow's reader converts errors that occur while DuckDB computes rows."""
+"""The exceptions that a DuckDB query can raise, including those into which Arrow's reader converts DuckDB errors."""
 
 
 def pushed_down(bound: BoundStatement, instance: Instance, daemon: DaemonLink) -> str | None:

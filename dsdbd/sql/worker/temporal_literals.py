@@ -22,12 +22,15 @@ if TYPE_CHECKING:
 _COMMON = re.compile(
     r"\d{1,5}+|\d{4}-\d\d-\d\d(?:[T ]\d\d:\d\d:[0-5]\d(?:\.\d{1,6}+)?+(?:Z|[+-]\d\d(?::\d\d)?+)?+)?+", re.ASCII
 )
-"""Frequent strings that DuckDB and PostgreSQL read in the same way."""
+"""Matches common date and number strings that DuckDB and PostgreSQL interpret identically."""
 _COMMON_INTERVAL = re.compile(r"\d++ ?(?:[smhdw]|(?:second|minute|hour|day|week|month|year)s?)", re.ASCII)
 _POSSIBLE = re.compile(r"[^\d]{0,40}+\d|\s*+(?:now|today|tomorrow|yesterday|allballs|\+infinity)", re.ASCII | re.I)
 _TYPE_NAMES = TEMPORAL | {name.upper(): name for name in TEMPORAL_TYPES} | {"DATETIME": "timestamp"}
 _MAX_UNTYPED = 100
-"""If a statement has more untyped time-like strings than this, they are assumed to be ordinary data."""
+"""The maximum number of uncast time-like strings whose type is inferred.
+
+If there are more, they are treated as data.
+"""
 
 
 def is_unusual_temporal(text: str, context: Context) -> bool:

@@ -12,7 +12,7 @@ from dsdbd.storage.settings import StoreSettings
 from dsdbd.storage.shard.shard import Shard
 
 _ROW_GROUP_COPIES_PER_INPUT = 4
-"""A compaction keeps about this many copies of one row group per input segment in memory."""
+"""The approximate number of copies of a row group that a compaction holds in memory for each input segment."""
 _RETRY_S = 3.0
 """Delay before a failed compaction is retried."""
 _IDLE_ROUND_S = 60.0

@@ -25,7 +25,7 @@ _HEAD_SIZE_MAX_AGE_S = 0.01
 _MIN_MEASUREMENTS_FOR_ESTIMATE = 50
 """Number of measurements that must be flushed before the remaining flush time is estimated."""
 _MIN_FREED_BYTES_TO_RETRY = 1 << 20
-"""A flush that failed on a full disk is retried once free space has grown by this many bytes."""
+"""The growth in free disk space, in bytes, after which a flush that failed on a full disk is retried."""
 _RETRY_S = 2.0
 """Delay before the next round after a flush has failed."""
 _LOW_DISK_FLUSH_AGE_S = 10.0
@@ -36,19 +36,19 @@ _MAX_FLUSH_AGE_FACTOR, _MAX_UNFLUSHED_AGE_S = 10, 3600.0
 This bounds WAL replay after a crash and keeps the files current for external readers.
 """
 _MAX_CONCURRENT_FLUSH_HEAD_BYTES = 4 << 20
-"""Shards whose head is at most this size are flushed concurrently."""
+"""The maximum head size of a shard that may be flushed concurrently with other shards."""
 SHUTDOWN_FLUSH_THREADS, _BACKGROUND_THREADS = 8, 2
 """Number of concurrent flushes at shutdown and in the background.
 
 More background threads would compete with requests for the GIL.
 """
 _MEMORY_PRESSURE_HEAD_DIVISOR = 8
-"""Under memory pressure, the head size limit is divided by this number. Flushing less would only create tiny files."""
+"""The divisor that lowers the head size limit under memory pressure. A lower limit would only create tiny files."""
 _IDLE_AFTER_S = 5.0
 _IDLE_FLUSH_THRESHOLD_BYTES = 16 << 20
-"""Shards without a write for ``_IDLE_AFTER_S`` are flushed once their heads exceed this total size.
+"""The total head size of idle shards (no write for ``_IDLE_AFTER_S``) above which they are flushed.
 
-An import has probably finished, and a shutdown may follow.
+In that situation an import has probably finished, and a shutdown may follow.
 """
 
 

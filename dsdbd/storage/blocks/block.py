@@ -13,7 +13,7 @@ from dsdbd.model.columns import Bools, Column, Int64s
 from dsdbd.model.field_type import FieldType
 
 Decoded = tuple[int, Any, Bools | None]
-"""The first row of a decoded part of a column, its values, and its validity mask."""
+"""A decoded part of a column: the index of its first row, its values, and its validity mask."""
 
 
 class Runs(msgspec.Struct, frozen=True):

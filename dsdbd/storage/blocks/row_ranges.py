@@ -12,12 +12,12 @@ from dsdbd.model.columns import Column, Int64s
 from dsdbd.model.field_type import FieldType
 
 _MIN_MEAN_ROWS_TO_SLICE = 256
-"""Ranges with at least this mean length are copied as slices; shorter ranges use fancy indexing.
+"""The minimum mean length of row ranges that are copied as slices. Shorter ranges use fancy indexing.
 
 A slice costs about a microsecond, and an indexed row one to two nanoseconds.
 """
 _MAX_SCALAR_SEARCHES = 12
-"""Up to this many ranges are searched individually. More ranges use one vectorised binary search."""
+"""The maximum number of row ranges to search individually. More ranges use one vectorised binary search."""
 
 
 class _LastExpanded(threading.local):
@@ -30,7 +30,7 @@ class _LastExpanded(threading.local):
 
 _last = _LastExpanded()
 _MAX_CACHED_ROWS = 65_536
-"""Longer expansions are not cached, which limits the cache to 512 KiB per thread."""
+"""The maximum number of rows in a cached range expansion, which limits the cache to 512 KiB per thread."""
 
 
 def _expand_cached(starts: Int64s, stops: Int64s) -> Int64s:

@@ -22,17 +22,17 @@ from dsdbd.storage.index.known_keys import EncodedKeys
 from dsdbd.storage.index.series_index import SeriesIndex
 
 MAX_CATALOG_SERIES = 1 << 18
-"""A catalog with more series than this accepts no new shards, because query time grows with catalog size."""
+"""The series count above which a catalog accepts no new shards, because query time grows with catalog size."""
 _MAX_UNINDEXED_SERIES = 4_096
 """Maximum number of unindexed series per measurement. Indexing this many takes tens of milliseconds."""
 _KEY_BYTES = 120
 """Memory used by an unindexed series, excluding the bytes of its key."""
 _MAX_SERIES_TO_PARSE_DIRECTLY = 8
-"""For up to this many series, tags are parsed from the series keys instead of building an index."""
+"""The maximum number of series whose tags are parsed directly from their keys instead of building an index."""
 _MAX_CACHED_COLUMN_LISTS = 16
 """Number of column lists to cache. Files of consecutive shards usually have the same columns."""
 _MAX_CACHED_LIST_COLUMNS = 1 << 16
-"""Longer column lists are not cached, because they would still use memory after their files are replaced."""
+"""The maximum length of a cached column list. Longer lists would waste memory after their files are replaced."""
 _PLAIN_KEY = re.compile(rb"[^,\\]*+(?:,[^,=\\]++=[^,\\]++)*+")
 """Matches valid series keys without escapes. ASCII keys that match do not need to be validated by ``parse_key``."""
 _changes = itertools.count(1)

@@ -10,13 +10,13 @@ from dsdbd.errors import Overloaded
 from dsdbd.storage.index.accounting import KeyCaches, Meter
 
 _RELEASE_FRACTION = 0.6
-"""Above this fraction of the limit, shards that are not being written are unloaded."""
+"""The fraction of the series index memory limit above which shards that are not being written are unloaded."""
 FULL_FRACTION = 0.8
-"""The index is full when the shards that are being written need this fraction of the limit."""
+"""The fraction of the memory limit that actively written shards must use for the series index to count as full."""
 _QUERY_LIMIT_FACTOR = 2
-"""Queries may grow the index to this multiple of its limit.
+"""The multiple of its memory limit to which queries may grow the series index.
 
-One full shard can then be read while another is written.
+The headroom lets one full shard be read while another is written.
 """
 _USAGE_MAX_AGE_S = 0.02
 

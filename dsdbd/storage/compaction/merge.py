@@ -64,7 +64,7 @@ def choose_segments(segments: Sequence[Segment], settings: StoreSettings, *, ful
 
 
 def has_disk_space(directory: Path, size_bytes: int, reserve_bytes: int = 0) -> bool:
-    """Return True if a new file of ``size_bytes`` leaves the reserve free, plus as much again for the WAL.
+    """Return True if the disk has space for a new file of ``size_bytes``, as much for the WAL, and the reserve.
 
     Raises OSError.
     """
@@ -157,7 +157,7 @@ class _Source:
         self._next_group = 0
         self.rows: Rows | None = None
         self.refill_rows = max(segment.rows // segment.row_groups // 2, 1)
-        """The next row group is read when fewer than this many rows are buffered."""
+        """The number of buffered rows below which the next row group is read."""
 
     @property
     def more(self) -> bool:

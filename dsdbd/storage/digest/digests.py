@@ -40,7 +40,7 @@ class Digester:
 def digest(snapshot: MeasurementSnapshot, ranges: TimeRanges, below: int | None) -> Grid | None:
     """Return the digest grid of a measurement snapshot, or None if the snapshot has no rows.
 
-    The per-block digests and the overall digest are cached on the measurement. Raises DamagedBlock or OSError.
+    The per-block digests and the overall digest are cached on the measurement. Raises CorruptBlock or OSError.
     """
     scan, measurement = snapshot.scan, snapshot.measurement
     hashes = snapshot.hashes()
@@ -79,7 +79,7 @@ def digest(snapshot: MeasurementSnapshot, ranges: TimeRanges, below: int | None)
 def digest_since(snapshot: MeasurementSnapshot, ranges: TimeRanges, since: int, coordinator: int) -> Grid | None:
     """Return the digest grid of the rows selected by ``Rows.since``, or None if there are no such rows.
 
-    Blocks that contain only older versions are not read. Raises DamagedBlock or OSError.
+    Blocks that contain only older versions are not read. Raises CorruptBlock or OSError.
     """
     rows = snapshot.scan.read_all(None, snapshot.sources_since(since))
     cells = Digester(snapshot.hashes(), ranges, None).sums(batch.since(since, coordinator) for batch in rows)

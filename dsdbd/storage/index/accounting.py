@@ -9,7 +9,10 @@ _DEFAULT_CACHE_BYTES = 40 << 20
 _CACHE_ENTRY_BYTES = 130
 """Overhead per cache entry: the dictionary slot, the key's object header and the series ID."""
 _CLEAR_AFTER_OVERFLOW_FACTOR = 4
-"""Full caches are cleared once rejected keys total this multiple of the size limit, so that stale keys are replaced."""
+"""The total size of rejected keys, as a multiple of the size limit, at which full key caches are cleared.
+
+Clearing the caches lets new keys replace stale ones.
+"""
 
 
 class Meter:

@@ -19,9 +19,12 @@ from dsdbd.storage.index.series_table import SeriesTable
 from dsdbd.storage.index.tag_values import ValueDictionary
 
 _MAX_KEYS_FOR_PYTHON_SORT = 16
-"""Up to this many series keys are sorted directly as Python bytes."""
+"""The maximum number of series keys to sort directly as Python bytes."""
 _MIN_VECTORIZED_GROUP_SERIES = 32
-"""If tables average fewer series than this, keys are built one at a time to avoid Arrow's per-call overhead."""
+"""The minimum average number of series per table for building keys with Arrow.
+
+For smaller tables, keys are built one at a time to avoid Arrow's per-call overhead.
+"""
 _SERIES_BYTES, _CODE_BYTES = 40, 4
 """Memory used per series (location, hashes and hash slots) and per tag of a series."""
 _TABLE_BYTES, _COLUMN_BYTES, _DICTIONARY_BYTES, _VERBATIM_BYTES = 1_000, 350, 1_000, 150

@@ -14,7 +14,7 @@ from dsdbd.storage.index.series_table import SeriesTable
 from dsdbd.storage.index.tag_values import key_parts, large_string_scalar
 
 _PACKED_RANK_LIMIT = 1 << 62
-"""The ranks of several tags are packed into one integer, which must remain below this limit."""
+"""The exclusive upper bound of the integer into which the sort ranks of several tags are packed."""
 
 
 class TableRows(msgspec.Struct, frozen=True):

@@ -13,11 +13,11 @@ from dsdbd.storage.index.series_table import SeriesTable
 
 _ROWS_PER_CHUNK = 1 << 20
 _MAX_VALUES_MATCHED_SEPARATELY = 8
-"""If an OR lists more values than this for one tag, all of them are matched in a single pass."""
+"""The maximum number of ORed values of one tag to match separately. More values are matched in a single pass."""
 _MAX_ROWS_FOR_SINGLE_PASS = 4_096
-"""For tables with up to this many series, one pass for all values is faster than one pass per value."""
+"""The maximum number of series in a table for which one pass for all values is faster than one pass per value."""
 _MAX_LITERAL_CHARS = 1_000
-"""Patterns up to this length are cached, and matched without RE2 if they are only a list of literals."""
+"""The maximum length of a regex that is cached, and matched without RE2 if it is only a list of literals."""
 _NO_ROWS: Int64s = np.empty(0, dtype=np.int64)
 
 

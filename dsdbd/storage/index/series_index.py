@@ -33,7 +33,7 @@ Numbers = Int64s
 _EMPTY_BYTES = 2_500
 """Memory used by an empty index."""
 _MAX_SERIES_FOR_SCALAR_PATH = 16
-"""Up to this many series are processed individually instead of with vectorised operations."""
+"""The maximum number of series to process individually instead of with vectorised operations."""
 
 
 class SeriesIndex:

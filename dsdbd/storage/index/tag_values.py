@@ -16,7 +16,7 @@ from dsdbd.storage.index.accounting import Meter
 from dsdbd.storage.index.hash_table import INDEX_BATCH_SIZE, GrowingArray, HashTable
 
 _MAX_DICT_VALUES = 1 << 12
-"""Up to this many values are stored in a Python dict, which is faster than the packed buffer but uses more memory."""
+"""The maximum number of tag values in a Python dict, which is faster than the packed buffer but uses more memory."""
 _DICT_VALUE_OVERHEAD_BYTES = 180
 """Memory overhead per value in the Python dict, excluding the string's characters."""
 _PACKED_VALUE_OVERHEAD_BYTES = 32

@@ -17,7 +17,7 @@ from dsdbd.storage.reading.changed_types import summarize
 from dsdbd.storage.shard.schema import ShardSchema
 
 _MAX_PENDING_COLUMNS = 1 << 20
-"""Duplicates are removed after this many columns, because most shards contain the same ones."""
+"""The number of collected column IDs that triggers deduplication. Most shards contain the same columns."""
 _NO_NUMBERS: Int64s = np.empty(0, np.int64)
 
 

@@ -21,13 +21,13 @@ from dsdbd.storage.segment.reader import Segment
 from dsdbd.storage.shard.state import ShardState
 
 MAX_LISTED_STRINGS = 4_096
-"""The live catalog caches up to this many values per tag key and series keys per measurement."""
+"""The maximum number of values per tag key, and of series keys per measurement, that the live catalog caches."""
 _MAX_PARSED_SERIES = 8
-"""The keys of up to this many series are parsed, because a series index takes far more time and memory."""
+"""The maximum number of series whose keys are parsed directly, which is far cheaper than building a series index."""
 _MEASUREMENT_BYTES, _NAME_BYTES, _STRING_BYTES = 1_200, 120, 64
 """Memory overhead of a measurement's contents, of each field or tag key, and of each cached string."""
 _SELECTION_COST, _STRING_COST, _NAME_COST = 1_000, 10, 5
-"""Costs, measured in scanned values, of selecting series, listing a string and matching a measurement name."""
+"""The costs of selecting series, listing a string and matching a measurement name, in units of scanned values."""
 
 
 class CatalogReader:

@@ -13,7 +13,7 @@ from dsdbd.storage.nonblocking import check_may_read, check_may_scan, locked
 from dsdbd.storage.shard.state import ShardState
 
 _SHARD_COST = 1_000
-"""Inspecting a shard takes about as long as scanning this many values."""
+"""The cost of inspecting one shard, expressed as the number of values that can be scanned in the same time."""
 _Runs = tuple[Int64s, Int64s, Int64s]
 """The series ID, first timestamp and last timestamp of each run."""
 

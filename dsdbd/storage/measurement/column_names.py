@@ -25,7 +25,10 @@ Consecutive shards usually have the same columns and are flushed in sequence.
 """
 _MAX_CACHED_COLUMNS = 16_384
 _MAX_CACHED_KEY_BYTES = 2 << 20
-"""Only one list of names is cached, and only if it has at most this many columns and bytes of series keys."""
+"""The maximum size of the series keys in the cached column name list.
+
+Only one list is cached, and only if it also has at most ``_MAX_CACHED_COLUMNS`` columns.
+"""
 
 
 def number_columns(table: ColumnTable, catalog: SeriesCatalog) -> FileColumns:

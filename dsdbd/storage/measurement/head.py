@@ -18,7 +18,10 @@ from dsdbd.storage.nonblocking import check_may_scan
 from dsdbd.storage.scan.kernel import IS_COMPILED, compiled_scan
 
 _MAX_BACKLOG_VALUES = 8_192
-"""Maximum number of uncopied values that a small scan searches directly. This takes a few microseconds."""
+"""The maximum number of recent shared head values that a small scan searches in place, in a few microseconds.
+
+If there are more, they are first copied to the measurement's own table.
+"""
 
 
 class Head:
@@ -77,10 +80,11 @@ class Head:
         return [table for table in found if table is not None]
 
     def backlog(self, measurement: str, series: ShardSeries) -> Extent | None:
-        """Return the extent of a measurement's shared values that are not yet in its copy, or None if there are none.
+        """Return the extent of a measurement's values that are still only in the head's shared store, or None.
 
-        Updating the copy after every write would cost more than a small scan, which reads ``uncopied`` instead. The
-        values are copied immediately if there are many, or if one belongs to a series that is not yet in ``series``.
+        Copying them to the measurement's table after every write would cost more than a small scan, which reads
+        ``uncopied`` instead. The values are copied immediately if there are many, or if one belongs to a series that is
+        not yet in ``series``.
         """
         known, total = self._backlogs.get(measurement), len(self.values)
         if known is not None and known[0] == total:

@@ -28,34 +28,35 @@ _COLUMN_BYTES = 300
 _MAX_ROWS_FOR_PYTHON_MINMAX = 32
 _SINGLE_ROW_INDEX = np.zeros(1, np.int32)
 _MIN_UNBUFFERED_BATCH_ROWS = 256
-"""Batches with fewer rows are buffered until ``_MAX_BUFFERED_BATCHES`` have accumulated or a reader needs them.
+"""The minimum number of rows in a batch that is appended without buffering.
 
-Their cost is dominated by per-batch overhead.
+Per-batch overhead dominates the cost of smaller batches, so they are buffered until ``_MAX_BUFFERED_BATCHES`` have
+accumulated or a reader needs them.
 """
 _MAX_BUFFERED_BATCHES = 64
 _MAX_ROWS_PER_SORT = 65_536
 """Rows per sort. A sort of this size fits in the CPU cache."""
 _MAX_BLOCKS_TO_MERGE = 256
-"""No merge is attempted beyond this many blocks. Only rows with very different fields produce so many."""
+"""The number of in-memory blocks above which no merge is attempted. Only very sparse rows produce so many blocks."""
 _MERGE_FAN_IN = 4
 """Number of similarly sized blocks that triggers a merge."""
 _FIRST_TIER_ROWS = 1_024
 MAX_READER_MERGE_ROWS = 65_536
-"""Readers and digests merge blocks only up to this many rows, or an eighth of the table if larger.
+"""The maximum rows in a block that a reader or digest merges, unless an eighth of the table is larger.
 
-A reader has to wait for the merge, and a flush merges all blocks anyway.
+The limit is low because a reader has to wait for the merge, and a flush merges all blocks anyway.
 """
 _MAX_NONBLOCKING_SORT_VALUES, _MAX_NONBLOCKING_BLOCKS = 20_000, 16
-"""Limits for sorting on the event loop.
+"""The maximum numbers of new values and of blocks for sorting on the event loop.
 
-This many new values sort faster than a query can be handed to a worker thread. At this many blocks, a worker thread
-takes over and merges them.
+Sorting that many values is faster than handing the query to a worker thread. At the block limit, a worker thread takes
+over and merges the blocks.
 """
 _MAX_CELLS_PER_VALUE = 2
 _SPARSITY_CHECK_MIN_CELLS = 1 << 18
-"""A combined table with more cells than this may have at most ``_MAX_CELLS_PER_VALUE`` cells per input value.
+"""The number of cells above which a combined table may have at most ``_MAX_CELLS_PER_VALUE`` cells per value.
 
-Rows with very different fields are therefore not combined.
+This prevents rows with very different fields from being combined into a sparse table.
 """
 
 

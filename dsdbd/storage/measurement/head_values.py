@@ -17,11 +17,11 @@ from dsdbd.storage.scan.run_selection import MAX_NS, MIN_NS
 _PARTS_PER_TIER = 64
 """Number of similarly sized parts that are concatenated. This keeps both copying and the number of parts low."""
 _MAX_LINEAR_SEARCH_VALUES = 16_384
-"""Up to this many unsorted values are searched linearly for a reader's fields. More are sorted first."""
+"""The maximum number of unsorted values to search linearly for a reader's fields. More values are sorted first."""
 _MAX_CONCATENATED_VALUES, _MAX_SMALL_PARTS = 2_048, 8
-"""A reader concatenates the newest parts, up to this many values, once there are more than this many parts."""
+"""The maximum number of values that a reader concatenates, and the number of small parts above which it does so."""
 _MAX_RESORTED_PART_VALUES = 262_144
-"""Sorted parts larger than this are not sorted again with new values, because writes wait during the sort."""
+"""The maximum size of a sorted part that is sorted again with new values. Writes are blocked during the sort."""
 
 
 class _Sorted(NamedTuple):

@@ -17,7 +17,10 @@ from dsdbd.storage.shard.shard import Shard
 
 _SLOW_COUNT_THRESHOLD_S = 0.02
 _RECOUNT_DELAY_FACTOR = 1_000
-"""A count slower than ``_SLOW_COUNT_THRESHOLD_S`` is repeated only after this multiple of its duration."""
+"""The delay before a slow series count is repeated, as a multiple of its duration.
+
+A count is slow if it takes longer than ``_SLOW_COUNT_THRESHOLD_S``.
+"""
 
 
 class SeriesCounts(NamedTuple):

@@ -35,9 +35,9 @@ _UNSORTED_ROW_BYTES = 32
 _MAX_COMPILED_SCAN_VALUES = 600_000
 """Maximum number of values for the compiled scan. It copies what it reads, whereas the general scan returns views."""
 SHARD_COST = 400
-"""Finding the rows of a measurement in one shard costs as much as reading this many values."""
+"""The cost of finding a measurement's rows in one shard, expressed as an equivalent number of values read."""
 _SERIES_PER_VALUE = 2
-"""Selecting among this many series costs as much as reading one value."""
+"""The number of series that can be tested against a predicate for the cost of reading one value."""
 
 
 class _PinnedRows(NamedTuple):

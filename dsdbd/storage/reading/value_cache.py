@@ -19,11 +19,14 @@ from dsdbd.storage.shard.shard import Shard
 from dsdbd.storage.shard.state import ShardState
 
 _MAX_SYNCHRONOUS_JOIN_BYTES = 4 << 20
-"""Up to this many bytes are combined synchronously, which is faster than searching thousands of shards individually."""
+"""The maximum size of the shard values that a query combines into a cached table synchronously.
+
+Combining this much is faster than searching thousands of shards individually.
+"""
 _BACKGROUND_JOIN_DELAY_S = 0.05
 """Delay before the background thread starts combining, so that the query that triggered it can finish first."""
 _MERGE_THRESHOLD_TABLES = 4
-"""The cached tables are merged into one once a query needs this many."""
+"""The number of cached tables needed by one query at which they are merged into a single table."""
 
 
 class ShardSpan:

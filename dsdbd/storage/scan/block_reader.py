@@ -19,7 +19,10 @@ from dsdbd.storage.blocks.tombstone import DeletionMask, without_deleted
 from dsdbd.storage.scan.run_selection import MAX_NS, RunLookup, RunSelection
 
 DEFAULT_BATCH_ROWS = 327_680
-"""Default rows per batch: twenty row groups, because the sixteen decoded together extend to series boundaries."""
+"""The default number of rows per scan batch, which equals twenty row groups.
+
+Sixteen row groups are decoded together, and the margin allows for groups that extend to the next series boundary.
+"""
 
 
 class Limits(msgspec.Struct, frozen=True):

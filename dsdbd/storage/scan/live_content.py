@@ -15,7 +15,7 @@ from dsdbd.storage.blocks.rows import Rows
 from dsdbd.storage.blocks.tombstone import DeletionMask, deleted_rows
 
 _DELETION_CHECK_BATCH_ROWS = 262_144
-"""Rows checked against tombstones per batch, which takes a few milliseconds."""
+"""The number of rows checked against tombstones per batch. A batch takes a few milliseconds."""
 _FIELD_CHECK_BATCH_ROWS = 32_768
 """Field values read per batch. The limit is lower because values may be long strings."""
 

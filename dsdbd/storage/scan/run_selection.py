@@ -15,9 +15,9 @@ from dsdbd.storage.blocks.row_ranges import expand
 MIN_NS = -(1 << 63)
 MAX_NS = (1 << 63) - 1
 _BINARY_SEARCH_RUNS_PER_SERIES = 8
-"""Binary search is used if a block has over this many runs per requested series. Otherwise, all runs are checked."""
+"""The number of runs per requested series above which a block is binary-searched instead of checking every run."""
 _MIN_ROWS_PER_SPLIT = 16_384
-"""A selection is split at a block's array boundaries only if the resulting batches average at least this many rows."""
+"""The minimum average batch size, in rows, for splitting a selection at the boundaries of a block's arrays."""
 _SINGLE_SERIES_POSITION: Int64s = np.zeros(1, dtype=np.int64)
 
 

@@ -34,14 +34,20 @@ from dsdbd.storage.scan.run_selection import (
 
 _SINGLE_RUN: Int64s = np.zeros(1, dtype=np.int64)
 _TIMESTAMPS_PER_VALUE_COST = 8
-"""Comparing this many timestamps costs about as much as reading one value."""
+"""The number of timestamps that can be compared for the cost of reading one value."""
 _STRING_COST = 16
-"""A string counts as this many values until it has been read and its size is known."""
+"""The estimated cost of reading a string of unknown length, expressed as an equivalent number of values."""
 _MAX_ROWS_FOR_FULL_EDGE_READ = 2_048
-"""Up to this many rows are read in full, which is no slower than locating the first or last rows of each series."""
+"""The maximum number of rows that are read in full even if only the first or last rows of each series are needed.
+
+At this size, a full read is no slower than locating those rows.
+"""
 _EDGE_WINDOW_GROWTH_FACTOR = 16
 _MAX_EDGE_WINDOW_ATTEMPTS = 3
-"""A first/last-rows window with too few results (due to nulls or overwrites) is tried this often before a full read."""
+"""The number of growing time windows to try for the first or last rows of a series before reading all of its rows.
+
+A window can yield too few rows because of nulls or overwritten values.
+"""
 
 
 class Scan(msgspec.Struct, frozen=True):
@@ -61,7 +67,7 @@ class Scan(msgspec.Struct, frozen=True):
     edge: Edge | None = None
 
     def pieces(self) -> Iterator[ScanChunk]:
-        """Yield the scan's rows in batches. Raises DamagedBlock or OSError."""
+        """Yield the scan's rows in batches. Raises CorruptBlock or OSError."""
         reader = self.reader
         parts = []
         for number, source in enumerate(reader.sources):

@@ -21,11 +21,14 @@ from dsdbd.storage.segment.writer import COMPRESSION
 from dsdbd.system import durable_files
 
 LIST_FILE = ".read-cache.json"
-"""This name cannot collide with a database directory, because a leading dot in a database name is escaped."""
+"""The name of the file that lists the cached columns.
+
+It cannot collide with a database directory, because a leading dot in a database name is escaped.
+"""
 _FORMAT = 1
 _WARMUP_TABLE_ROWS = 16
 _MAX_COLUMNS = 10_000
-"""Only this many recently cached columns are saved, which amounts to a few hundred kilobytes."""
+"""The maximum number of recently cached columns to list in the file, which amounts to a few hundred kilobytes."""
 
 CachedColumnList = Mapping[Path, Sequence[tuple[str, int, int]]]
 """For each file, the cached ranges as (column name, first row group, exclusive end row group)."""

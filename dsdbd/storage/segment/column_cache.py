@@ -13,7 +13,7 @@ from dsdbd.model.columns import Column
 from dsdbd.storage.blocks.rows import column_bytes
 
 _PROBATION_SIZE_DIVISOR = 4
-"""The queue of newly added columns is limited to the cache size divided by this number."""
+"""The divisor of the cache size that gives the size limit of the probationary queue, which holds new columns."""
 _file_ids = itertools.count(1)
 
 

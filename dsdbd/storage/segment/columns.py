@@ -21,7 +21,7 @@ from dsdbd.storage.segment.format import NANOS, TIME
 SPAN_GROUPS = 16
 """Number of consecutive row groups that are decoded and cached as one array, for zero-copy scans."""
 _MAX_RANGES_FOR_PYTHON_LOOP = 32
-"""Up to this many row ranges are processed in a Python loop. More ranges use vectorised operations."""
+"""The maximum number of row ranges to process in a Python loop. More ranges use vectorised operations."""
 
 
 def open_reader(path: Path, cache: ColumnCache, file_id: int) -> Any:

@@ -30,7 +30,10 @@ A group ends at the next series boundary, and a very long series is split across
 
 FORMAT = 3
 FIRST_FORMAT = 2
-"""The only format that the first release can read. It is written while such nodes may receive the files."""
+"""The only segment format that the first DSDB release can read.
+
+It is written as long as nodes that run that release may receive the files.
+"""
 METADATA_KEY = b"dsdb"
 TIME = "time"
 NANOS = "_ns"

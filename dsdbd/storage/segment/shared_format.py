@@ -29,7 +29,10 @@ SHARED_FORMAT = 2
 SHARED_KEY = b"dsdb.shared"
 """The key of DSDB's entry in the Parquet footer of a shared segment."""
 _ENTRY = SHARED_KEY + b"\x18"
-"""The key and the Thrift field header of its value. The value's length follows as a varint."""
+"""The bytes that start DSDB's footer entry: the key and the Thrift field header of the value.
+
+The value's length follows as a varint.
+"""
 _MAX_VARINT_BYTES = 4
 _DIGEST_BYTES = 16
 

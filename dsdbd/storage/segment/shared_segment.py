@@ -63,7 +63,7 @@ _ENCODINGS = {
 }
 _STRING_COLUMNS = ["measurement", "series", "field", FieldType.STRING.value]
 _CACHED_ARRAY_NAMES = (TIME, VERSION, "words", "texts")
-"""The column cache names of a ``ValueTable``'s arrays."""
+"""The names under which the arrays of a ``ValueTable`` are stored in the column cache."""
 _T = TypeVar("_T")
 
 

@@ -40,10 +40,13 @@ from dsdbd.system.free_space import reserve_of, space_of
 _File = TypeVar("_File", Segment, SharedSegment)
 SHARD_INFO_FILE = "shard.json"
 SHARED_DIR = escape_name("")
-"""The directory of the shared segments. It uses the empty measurement name, which also denotes them in file lists."""
+"""The name of the directory for shared segments.
+
+It is derived from the empty measurement name, which also identifies shared segments in file lists.
+"""
 TOMBSTONES_FILE = "tombstones.json"
 _FREE_SPACE_PER_FILE_SIZE = 8
-"""A new segment may use the disk reserve if the remaining free space is at least this multiple of its size."""
+"""The free space, as a multiple of a new segment's size, that must remain for the segment to use the disk reserve."""
 
 
 class ShardInfo(msgspec.Struct):
@@ -306,9 +309,10 @@ class ShardDirectory:
             return self.open_shared(path, low, high)
 
     def _check_space(self, path: Path) -> None:
-        """Raise OSError if a new file leaves too little free space, which deletes need. The rows remain in the WAL.
+        """Raise OSError if a new segment file leaves too little free disk space for deletes to succeed.
 
-        A small file may use more of the reserve. Its rows would otherwise pin WAL files that are full of dropped rows.
+        The rows then remain in the WAL. A small file may use more of the disk reserve, because its unflushed rows would
+        otherwise prevent the removal of WAL files that are full of dropped rows.
         """
         space = space_of(path)
         needed = reserve_of(space.total, self._resources.settings.reserve_bytes) // 2

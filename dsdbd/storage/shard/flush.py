@@ -16,7 +16,7 @@ from dsdbd.storage.shard.state import ShardState
 from dsdbd.storage.wal.checkpoint import store_checkpoint
 
 _NO_MERGE = 0
-"""Disables block merging while sorting for a flush, because writing the segment merges all blocks anyway."""
+"""The merge size limit that disables block merging during a flush. Writing the segment merges all blocks anyway."""
 
 
 class HeadFlusher:

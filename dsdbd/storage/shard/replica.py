@@ -42,7 +42,7 @@ def open_snapshot(
     """Yield a snapshot of a measurement's rows in an inclusive time range, or None if it has no rows.
 
     The snapshot is readable until the ``with`` block exits. If ``below`` is set, rows with that version or higher may
-    be omitted to avoid sorting them. If a read raises DamagedBlock, the caller should quarantine the block and open a
+    be omitted to avoid sorting them. If a read raises CorruptBlock, the caller should quarantine the block and open a
     new snapshot. Raises OSError.
     """
     state.load()

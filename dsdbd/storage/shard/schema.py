@@ -102,7 +102,10 @@ class ShardSchema:
         return MeasurementSummary(fields, measurement.index.tag_keys(np.flatnonzero(series)), _extents(parts))
 
     def only_shared(self, name: str) -> Sequence[SharedSegment] | None:
-        """Return the shared segments if only they can hold the measurement's rows, or None. Raises WouldBlock."""
+        """Return the shard's shared segments if the measurement has no rows or tombstones elsewhere, otherwise None.
+
+        Raises WouldBlock.
+        """
         state = self.state
         if not state.loaded:
             check_may_read()

@@ -14,7 +14,7 @@ from dsdbd.storage.nonblocking import check_may_read, check_may_scan, locked
 from dsdbd.storage.shard.state import ShardState
 
 _MEASUREMENT_COST = 20
-"""Inspecting a measurement takes about as long as scanning this many values."""
+"""The cost of inspecting one measurement, expressed as the number of values that can be scanned in the same time."""
 
 
 class _HeadSchema(msgspec.Struct):

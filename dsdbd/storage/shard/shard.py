@@ -394,7 +394,7 @@ class Shard:
         return self.state.damages
 
     def has_quarantined_files(self) -> bool:
-        """Return True if the shard has quarantined segments, which replicas cannot have read. Raises OSError."""
+        """Return True if the shard has quarantined segments, whose rows replication cannot read. Raises OSError."""
         return any(self.directory.glob(f"*/{CORRUPT_DIR}/*"))
 
     def sizes(self) -> ShardSizes:

@@ -22,28 +22,35 @@ from dsdbd.storage.shard.state import ShardState
 from dsdbd.system import durable_files
 
 _MAX_COMPACTION_VALUES = 8 << 20
-"""Maximum number of values in a shared-segment compaction, except for purges.
+"""The maximum number of values in a compaction of shared segments, except when purging deleted rows.
 
-It blocks the shard's other file writes.
+The size is limited because such a compaction blocks the shard's other file writes.
 """
 _MAX_SHARED_VALUES_PER_FLUSH = 16_384
-"""A measurement with more values in one flush gets a dedicated segment, whose wide layout is faster to write."""
-_MAX_DEDICATED_FILE_COLUMNS = 1_000
-"""A measurement with more tag keys than this, or with more fields and only a few rows, remains in a shared segment.
+"""The maximum number of values of a measurement that one flush writes to a shared segment.
 
-A dedicated segment needs a column for each, which is many times slower to write.
+A larger measurement gets a dedicated segment, whose wide layout is faster to write.
+"""
+_MAX_DEDICATED_FILE_COLUMNS = 1_000
+"""The maximum number of tag keys, or of fields in a measurement with few rows, for a dedicated segment.
+
+A wider measurement remains in a shared segment, because writing a column for each tag key or field would be many times
+slower.
 """
 _MIN_ROWS_FOR_WIDE_FILE = 32
 _LONG_STRING_BYTES = 256
 _MAX_LONG_STRINGS = 64
-"""A measurement with more long strings than this gets a dedicated file.
+"""The number of long strings above which a measurement gets a dedicated segment.
 
-Shared segments and their caches are sized by value count.
+Shared segments and their caches are sized by value count, which long strings would make inaccurate.
 """
 _KEY_COPIES, _KEY_OVERHEAD_BYTES = 4, 200
-"""Writing a shared segment needs about this many copies of each series key, plus this overhead per series."""
+"""The memory needed to write a shared segment: the number of copies of each series key, and the overhead per series."""
 _MIN_SERIES_TO_MOVE = 64
-"""A measurement with fewer series is not moved to a dedicated file to save memory, because an open file uses more."""
+"""The minimum number of series for moving a measurement to a dedicated segment to save memory.
+
+With fewer series, the open file would use more memory than the move saves.
+"""
 
 
 class SharedFlusher:

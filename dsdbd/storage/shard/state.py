@@ -41,7 +41,7 @@ from dsdbd.storage.shard.tombstones import ShardTombstones
 
 _T = TypeVar("_T")
 _MAX_SMALL_MEASUREMENT_DENSE_VALUES = 4_096
-"""A measurement with more values than this in its dense rows is not treated as a small measurement."""
+"""The maximum number of values in a measurement's dense in-memory rows for it to count as a small measurement."""
 _UNCHANGED = -1
 """The change counter value of a measurement that exists but has not changed since the shard was loaded."""
 _YIELD_SLEEP_S, _MAX_YIELDS_PER_SEGMENT = 0.01, 50
@@ -221,7 +221,7 @@ class ShardState:
         self.directory.quarantine(path, error)
         self.changes += 1
         assert self._inherited is not None
-        # If this load fails, the next one must not look for the file.
+        # Forget the quarantined file, so that a retry of a failed load does not look for it.
         self._inherited = self._inherited.without(path)
 
     def _check_index_limit(self) -> None:
@@ -269,7 +269,10 @@ class ShardState:
         self.tombstones.inherit(contents.tombstones)
 
     def current_contents(self) -> ShardContents:
-        """Return the files and tombstones for a predecessor that was never loaded. Requires ``files_lock``."""
+        """Return this state's files and tombstones, on behalf of a retired state that was never loaded.
+
+        The caller must hold ``files_lock``.
+        """
         if self._inherited is None:
             self.load(is_required=True)
         with self.lock:
@@ -638,7 +641,8 @@ class ShardState:
         numbers: list[Int64s] = []
         yields_left = _MAX_YIELDS_PER_SEGMENT
         for add_step in measurement.index.steps_of_columns(name, tags):
-            # SHOW can read the run tables instead, but each step would make it wait for the lock and for the GIL.
+            # Pause for SHOW statements. They can read the run tables without the index, but each indexing step would
+            # make them wait for the lock and the GIL.
             while numbers and yields_left and not self._is_index_awaited and self._resources.is_listing():
                 time.sleep(_YIELD_SLEEP_S)
                 yields_left -= 1

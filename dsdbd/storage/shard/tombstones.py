@@ -33,7 +33,10 @@ from dsdbd.storage.segment.reader import Segment
 from dsdbd.storage.shard.directory import ShardDirectory
 
 _MIN_TOMBSTONES_TO_APPEND = 1_000
-"""Up to this many tombstones, the whole file is rewritten on each change. Older versions cannot read a larger file."""
+"""The number of tombstones above which new ones are appended to the file instead of rewriting it.
+
+Older DSDB versions cannot read a file with appended tombstones.
+"""
 
 
 class ShardTombstones:

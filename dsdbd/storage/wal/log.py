@@ -34,11 +34,11 @@ _SUFFIX = ".wal"
 
 
 _STALL_THRESHOLD_S = 1.0
-"""An append that takes longer than this is reported as a problem, because it blocks all writes on the node."""
+"""The duration above which a WAL append is reported as a problem, because it blocks all writes on the node."""
 SPACE_CHECK_S = 1.0
 """Interval at which a full disk is checked for free space."""
 _MIN_FREE_BYTES_TO_RESUME = 16 << 20
-"""A full disk is considered usable again once it has this much free space."""
+"""The free space at which a full disk is considered usable again."""
 
 
 def is_disk_full(error: OSError) -> bool:

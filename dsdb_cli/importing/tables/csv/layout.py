@@ -279,7 +279,7 @@ class _Body:
             if rating is not None and (best is None or self._replaces(rows, (rating, index), best)):
                 best = rating, index
         if best is not None and any(map(self.fits, rows[: best[1]])) and not any(map(self.fits, rows[best[1] :])):
-            return None  # It is a footer.
+            return None  # The row is a footer.
         return None if best is None else best[1]
 
     def _replaces(self, rows: Sequence[_Row], later: tuple[_Rating, int], earlier: tuple[_Rating, int]) -> bool:
@@ -288,7 +288,7 @@ class _Body:
         is_comment = above.cells[0].startswith("#") and not below.cells[0].startswith("#")
         if later[1] - earlier[1] > _MAX_HEADER_LINES or (is_comment and not earlier[0].is_titled):
             return True
-        # Metadata has two columns and precedes the names. Units have all columns and follow the names.
+        # A metadata row has two columns and precedes the header. A row of units has all columns and follows the header.
         is_second_row = below.first_line == above.last_line + 1 and earlier[0].is_titled and self.width > 2
         return later[0] > earlier[0] or (later[0] == earlier[0] and not is_second_row)
 

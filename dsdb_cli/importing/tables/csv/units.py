@@ -55,7 +55,7 @@ def unit_factors(units: Collection[str], column: str) -> tuple[dict[str, float],
                 unit: _MAGNITUDES[unit] for unit in named
             }, f"with {', '.join(named)} applied as a multiplier"
         if named == ["K"]:
-            return None  # It may mean kelvin or thousands.
+            return None  # K may mean kelvin or thousands.
     if len(named) > 1 and all(unit in _SECONDS for unit in named):
         return {"": 1.0} | {unit: _SECONDS[unit] for unit in named}, f"converted from {', '.join(named)} to s"
     if len(named) == 1:

@@ -31,7 +31,10 @@ _AFFIXED = (
     r" ?(?P<suffix>[^0-9 .,)+-][^)]*|dB\(A\))?(?P<close>\))?(?P<trailing_sign>-)?$"
 )
 _UNCLEAR = r"^-?[1-9][0-9]{0,2}[.,][0-9]{3}$"
-"""1.234 and 12,345 are integers in some countries and fractions in others; 0.234 is a fraction everywhere."""
+"""Matches ambiguous numbers such as 1.234 and 12,345, which are integers or fractions depending on the locale.
+
+A number such as 0.234 is a fraction in every locale and does not match.
+"""
 
 
 def _decimal(point: str, thousands: str) -> str:

@@ -16,7 +16,7 @@ from dsdb_cli.importing.tables.times.zones import fixed_offset_s
 from dsdbd.model.columns import Bools, Int64s
 
 _FIRST_SHORT_YEAR = 1950
-"""A two-digit year is mapped to the 100-year window that starts with this year."""
+"""The first year of the 100-year window to which two-digit years are mapped."""
 
 
 class Times(NamedTuple):

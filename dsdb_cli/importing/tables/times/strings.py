@@ -25,7 +25,7 @@ _ISO = r"^(?:19|20|21)\d\d-\d\d-\d\d(?:[T ]\d\d(?::|$)|$)"
 _ZONE_NAME = r"\d(?: ?[AP]M)? ?(?P<zone>[A-Z]{2,3}[TZ])(?: \d{4})?$"
 _MAX_STEP_NS = 3 * 3_600 * 10**9
 _MIN_UNAMBIGUOUS_ROWS = 25
-"""The number of rows that distinguishes YYYYMMDDHH dates from epoch seconds.
+"""The minimum number of rows needed to distinguish YYYYMMDDHH dates from epoch seconds.
 
 This many consecutive epoch seconds cannot all end in a valid hour.
 """

@@ -126,7 +126,7 @@ def _second_occurrences(hour: Sequence[_Repeated]) -> tuple[Sequence[_Repeated],
     steps_back = [index for index, (a, b) in enumerate(pairwise(hour), 1) if b.local_ns < a.local_ns]
     if len(steps_back) == 1:
         return hour[steps_back[0] :], True
-    # There is one row per hour, or the rows were sorted by local time.
+    # The local time did not step back exactly once, as happens with hourly rows or rows sorted by local time.
     first = {row.local_ns: row for row in reversed(hour)}
     second = [row for row in hour if row is not first[row.local_ns]]
     return second, not steps_back and len(second) == len(first)

@@ -14,7 +14,7 @@ from dsdbd.sql.catalog.formatting.templates import FormatError, Part, ordinal_su
 _LETTERS = {"9": "9", "0": "9", ".": ".", "D": ".", ",": ",", "G": ",", "S": "s", "PR": "p", "TH": "t"}
 _LETTERS |= {"MI": "m", "SG": "m", "PL": "+", "L": "_", "": "_"}
 _LAYOUT = re.compile(r"(?P<before>[_sm+]*+)(?P<digits>(?:[,_]*+9)++(?:\.9++)?|\.9++)(?P<after>[_smpt+]*+)")
-"""The supported formats, with one letter for each pattern."""
+"""Matches the supported number formats, after each pattern has been replaced with its character from ``_LETTERS``."""
 _EXACT = Context(prec=2_000, rounding=ROUND_HALF_UP)
 
 

@@ -33,7 +33,7 @@ _DAY_US = _DAY_S * _SECOND_US
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _EPOCH_JULIAN_DAY = 2_440_588
 _ZONE_RANGE_S = (-719_160 * _DAY_S, 2_932_894 * _DAY_S)
-"""The years 1 to 9999, the range in which Python supports time zones."""
+"""The range in which Python supports time zones (the years 1 to 9999), in seconds since 1970."""
 _INFINITY_US, _INFINITY_DAYS = 2**63 - 1, 2**31 - 1
 _INTERVAL = np.dtype([("months", "<i4"), ("days", "<i4"), ("ns", "<i8")])
 _ROMAN = ("I", "II", "III", "IV", "V", "VI", "VII", "VIII", "IX", "X", "XI", "XII")
@@ -63,7 +63,7 @@ class _Fields:
 
     @functools.cached_property
     def iso(self) -> _Fields:
-        """The Thursday of the same week, which determines the ISO year and week."""
+        """The date fields of the Thursday in the same week, which determines the ISO year and week."""
         return _calendar((self.days - (self.days + 3) % 7 + 3) * _DAY_US)
 
 
@@ -153,7 +153,7 @@ _NUMBERS: dict[str, tuple[int, Callable[[_Fields], Any]]] = {
     "DD": (2, lambda f: f.day),
     "DDD": (3, lambda f: f.day_of_year),
 }
-"""The width and the values of the numeric patterns that also apply to intervals."""
+"""The width and the value function of each numeric format pattern that also applies to intervals."""
 _CALENDAR_NUMBERS: dict[str, tuple[int, Callable[[_Fields], Any]]] = {
     **{"I" + "Y" * (digits - 1): _year(digits, is_iso=True) for digits in range(1, 5)},
     "CC": (2, lambda f: np.sign(2 * f.year - 1) * ((f.shown_year + 99) // 100)),
@@ -172,7 +172,10 @@ _NAMES: dict[str, tuple[int, tuple[str, ...], Callable[[_Fields], Any]]] = {
     **dict.fromkeys(("A.M.", "P.M."), (0, ("A.M.", "P.M."), lambda f: np.fmod(f.hour, 24) >= 12)),
     "FX": (0, ("",), lambda f: f.hour * 0),
 }
-"""The padded width, the names, and the index of the name for the textual patterns that also apply to intervals."""
+"""The textual format patterns that also apply to intervals.
+
+Each entry holds the padded width, the possible names, and a function that returns the index of the name.
+"""
 _CALENDAR_NAMES: dict[str, tuple[int, tuple[str, ...], Callable[[_Fields], Any]]] = {
     **dict.fromkeys(("AD", "BC"), (0, ("AD", "BC"), lambda f: f.year <= 0)),
     **dict.fromkeys(("A.D.", "B.C."), (0, ("A.D.", "B.C."), lambda f: f.year <= 0)),
@@ -193,7 +196,8 @@ def format_times(values: Any, template: str) -> Any:
     if pa.types.is_date(values.type) and (part := next((one for one in parts if _is_zone(one)), None)):
         raise unsupported(part, "for dates; cast the value to timestamptz")
     texts = [_texts(part, fields) if part.pattern else part.text for part in parts]
-    # The first column makes infinite values NULL, and gives the result its length if the format is only text.
+    # The first operand turns infinite values into NULL, and ensures one result per row even if the format is only
+    # literal text.
     return pc.binary_join_element_wise(pc.if_else(is_infinite, pa.scalar(None, pa.string()), ""), *texts, "")
 
 
