@@ -42,7 +42,7 @@ _PARAMETER: Final = re.compile(
 )
 _DIGITS: Final = "0123456789"
 _KINDS: Final = str.maketrans(_DIGITS + "u", "0" * len(_DIGITS) + "s")
-"""The kind of each parameter, keyed by the last character of its text."""
+"""A translation table that normalizes a parameter's last character, which identifies the kind of parameter."""
 _FIRST_MARKER: Final = 9_100_000_000_000_000_001
 _MAX_INT64: Final = 2**63 - 1
 _SCALARS: Final = frozenset({str, int, float, bool})

@@ -40,7 +40,7 @@ if TYPE_CHECKING:
 log = structlog.get_logger("pgsql")
 _COUNTERS = ("authFail", "bytesTx", "connsActive", "connsHandled", "errors", "rowsTx", "statements")
 _FILE_LIMIT_DIVISOR = 4
-"""The share of the open file limit that sessions may use is a quarter, because storage and HTTP also need files."""
+"""The divisor of the open file limit that caps the number of sessions. Storage and the HTTP API also need files."""
 _MAX_ENCRYPTION_REQUESTS = 4
 """The maximum number of encryption requests per connection. A client sends one for each method that it supports."""
 

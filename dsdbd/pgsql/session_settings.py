@@ -35,7 +35,7 @@ REPORTED = (
 _WITHOUT_EFFECT = re.compile(
     r"enable_\w+|\w+_timeout|max_parallel_\w+|row_security|synchronous_commit|check_function_bodies|xmloption|.*\..*"
 )
-"""PostgreSQL settings that do not change results here, and custom settings, whose names contain a dot."""
+"""Matches PostgreSQL settings that do not affect DSDB's results, and custom settings, whose names contain a dot."""
 _ARGUMENT = re.compile(r"(?:\\.|[^\\\s])++", re.DOTALL)
 _ENTRY_BYTES = 100
 """The approximate overhead of a savepoint or a saved value."""

@@ -141,7 +141,10 @@ class CallPlan(msgspec.Struct, array_like=True, frozen=True):
 
     @property
     def counted_lead(self) -> int:
-        """The number of extra buckets that earlier versions read: one per transformation that looks back."""
+        """The number of buckets before the time range that earlier DSDB versions read.
+
+        They read one bucket for each transformation that needs previous values.
+        """
         return sum(transform.name not in _NO_LEAD_BUCKETS for transform in self.transforms)
 
 

@@ -140,7 +140,7 @@ class _Retyping:
 
 
 def _mark_argument(expr: ast.Expr) -> tuple[ast.VarRef, ast.Expr]:
-    """Return the field that nested calls read, and the calls with that field marked."""
+    """Return the field argument of nested calls, and a copy of the calls with that field cast to ``OWN_TYPE``."""
     if isinstance(expr, ast.Distinct):
         expr = ast.Call("distinct", (ast.VarRef(expr.name),))
     if isinstance(expr, ast.Call):

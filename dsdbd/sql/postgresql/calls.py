@@ -77,7 +77,7 @@ def _numeric_series(*arguments: Expr) -> Expr:
 
 
 def _sets() -> Signatures:
-    """Return the set-returning functions, as functions that return an array."""
+    """Return the signature table of the set-returning functions, which are implemented as returning arrays."""
     table = Signatures()
     zero_step = bad_argument("step size cannot equal zero")
     step = f"CASE WHEN {{2}} = 0 THEN {fail(zero_step, 'BIGINT')} ELSE {{2}} END"

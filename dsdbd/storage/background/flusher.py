@@ -31,9 +31,10 @@ _RETRY_S = 2.0
 _LOW_DISK_FLUSH_AGE_S = 10.0
 """Age at which rows are flushed when disk space is low. Segments are smaller than the WAL files that they replace."""
 _MAX_FLUSH_AGE_FACTOR, _MAX_UNFLUSHED_AGE_S = 10, 3600.0
-"""A shard that is written continuously is flushed after this multiple of ``flush_age_s``, capped at this many seconds.
+"""The maximum age of unflushed rows in a continuously written shard.
 
-This bounds WAL replay after a crash and keeps the files current for external readers.
+The age is a multiple of ``flush_age_s``, capped at a number of seconds. It bounds WAL replay after a crash and keeps
+the files current for external readers.
 """
 _MAX_CONCURRENT_FLUSH_HEAD_BYTES = 4 << 20
 """The maximum head size of a shard that may be flushed concurrently with other shards."""

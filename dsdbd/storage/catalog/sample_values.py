@@ -12,7 +12,10 @@ from dsdbd.storage.blocks.value_table import ValueTable, column_numbers
 from dsdbd.storage.catalog.series_catalog import SeriesCatalog
 
 _PREASSIGN_THRESHOLD_KEYS = 1_024
-"""IDs are assigned ahead of time for batches with more series or fields than this, which takes milliseconds."""
+"""The number of series or fields in a batch above which IDs are assigned before the batch is applied.
+
+Assigning that many IDs takes milliseconds.
+"""
 
 
 def field_numbers(samples: Samples, catalog: SeriesCatalog) -> Int64s:

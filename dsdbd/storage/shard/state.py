@@ -45,7 +45,7 @@ _MAX_SMALL_MEASUREMENT_DENSE_VALUES = 4_096
 _UNCHANGED = -1
 """The change counter value of a measurement that exists but has not changed since the shard was loaded."""
 _YIELD_SLEEP_S, _MAX_YIELDS_PER_SEGMENT = 0.01, 50
-"""Duration and maximum number of the sleeps with which background indexing of a segment yields to SHOW statements."""
+"""The length of a pause, and the maximum pauses per segment, when background indexing yields to SHOW statements."""
 _MEASUREMENT_BYTES, _SEGMENT_BYTES, _RUN_BYTES, _COLUMN_BYTES = 1_500, 4_000, 56, 48
 """Memory used per measurement, per open segment, per series in a segment, and per column of a shared segment."""
 
