@@ -1,4 +1,7 @@
-"""Stores the prepared statements or portals of a session by name, within a memory limit. Pure."""
+"""Stores the prepared statements or portals of a session by name, within a memory limit.
+
+This module performs no I/O.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Encodes result rows as DataRow messages or as the output of COPY. Pure."""
+"""Encodes result rows as DataRow messages or as the output of COPY. This module performs no I/O."""
 
 from __future__ import annotations
 

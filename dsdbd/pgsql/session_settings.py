@@ -1,4 +1,4 @@
-"""The settings of one session, and how transactions and savepoints restore them. Pure."""
+"""The settings of one session, and how transactions and savepoints restore them. This module performs no I/O."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Validates and normalizes the values of session settings. Pure.
+"""Validates and normalizes the values of session settings. This module performs no I/O.
 
 A setting that changes results in PostgreSQL or DuckDB is either implemented or restricted to the value that describes
 what DSDB does. It is ignored, with a warning, only if that cannot cause a wrong result.

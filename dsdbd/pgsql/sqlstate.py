@@ -1,4 +1,4 @@
-"""Converts errors to PostgreSQL errors with a SQLSTATE code, a hint and a position. Pure."""
+"""Converts errors to PostgreSQL errors with a SQLSTATE code, a hint and a position. This module performs no I/O."""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Encodes the parameter values of a statement for a worker process, preserving their Python types. Pure."""
+"""Encodes the parameter values of a statement for a worker process, preserving their Python types.
+
+This module performs no I/O.
+"""
 
 from __future__ import annotations
 

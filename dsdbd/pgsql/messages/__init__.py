@@ -1,1 +1,4 @@
-"""PostgreSQL protocol messages: ``reader`` and ``client`` decode input, and ``server`` encodes output. Pure."""
+"""PostgreSQL protocol messages: ``reader`` and ``client`` decode input, and ``server`` encodes output.
+
+This package performs no I/O.
+"""

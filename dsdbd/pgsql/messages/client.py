@@ -1,4 +1,4 @@
-"""Decodes the messages that PostgreSQL clients send. Pure."""
+"""Decodes the messages that PostgreSQL clients send. This module performs no I/O."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Splits the byte stream from a client into messages. Pure."""
+"""Splits the byte stream from a client into messages. This module performs no I/O."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Encodes the messages that the server sends, except row data (see ``values/rows.py``). Pure."""
+"""Encodes the messages that the server sends, except row data (see ``values/rows.py``). This module performs no I/O."""
 
 from __future__ import annotations
 

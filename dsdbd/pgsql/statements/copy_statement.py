@@ -1,4 +1,7 @@
-"""Parses ``COPY … TO STDOUT`` and its options, including the syntax used before PostgreSQL 9.0. Pure."""
+"""Parses ``COPY … TO STDOUT`` and its options, including the syntax used before PostgreSQL 9.0.
+
+This module performs no I/O.
+"""
 
 from __future__ import annotations
 

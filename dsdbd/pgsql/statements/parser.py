@@ -1,4 +1,4 @@
-"""Splits a query string into statements and classifies each by its first keywords. Pure."""
+"""Splits a query string into statements and classifies each by its first keywords. This module performs no I/O."""
 
 from __future__ import annotations
 

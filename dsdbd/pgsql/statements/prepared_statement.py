@@ -1,4 +1,4 @@
-"""Parses the SQL commands PREPARE and EXECUTE. Pure."""
+"""Parses the SQL commands PREPARE and EXECUTE. This module performs no I/O."""
 
 from __future__ import annotations
 

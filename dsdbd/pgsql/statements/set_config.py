@@ -1,4 +1,4 @@
-"""Recognizes a SELECT that calls ``set_config``. Pure.
+"""Recognizes a SELECT that calls ``set_config``. This module performs no I/O.
 
 The engine cannot change a session, so it only evaluates the arguments of the calls, and the session applies them. That
 is equivalent if the calls are the last columns of a SELECT that returns at most one row, and if nothing is evaluated

@@ -1,4 +1,4 @@
-"""Reads the tokens of statements from PostgreSQL clients. Pure."""
+"""Reads the tokens of statements from PostgreSQL clients. This module performs no I/O."""
 
 from __future__ import annotations
 

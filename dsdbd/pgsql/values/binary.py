@@ -1,4 +1,4 @@
-"""Encodes Arrow columns in PostgreSQL's binary format. Pure."""
+"""Encodes Arrow columns in PostgreSQL's binary format. This module performs no I/O."""
 
 from __future__ import annotations
 

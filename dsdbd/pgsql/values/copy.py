@@ -1,4 +1,4 @@
-"""Encodes the rows of ``COPY … TO STDOUT`` as text or CSV lines. Pure."""
+"""Encodes the rows of ``COPY … TO STDOUT`` as text or CSV lines. This module performs no I/O."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Decodes the text and binary parameters of PostgreSQL clients into values for DuckDB. Pure."""
+"""Decodes the text and binary parameters of PostgreSQL clients into values for DuckDB. This module performs no I/O."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Encodes a batch of result rows as one message per row, in a single buffer. Pure."""
+"""Encodes a batch of result rows as one message per row, in a single buffer. This module performs no I/O."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Encodes Arrow columns in PostgreSQL's text format, with ``DateStyle`` ISO. Pure.
+"""Encodes Arrow columns in PostgreSQL's text format, with ``DateStyle`` ISO. This module performs no I/O.
 
 Arrow formats whole columns. Only the values that Arrow formats differently from PostgreSQL are formatted individually.
 """

@@ -1,4 +1,4 @@
-"""Looks up PostgreSQL types by OID and computes type modifiers. Pure."""
+"""Looks up PostgreSQL types by OID and computes type modifiers. This module performs no I/O."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Maps the database and schema in a table name to a retention policy. Pure."""
+"""Maps the database and schema in a table name to a retention policy. This module performs no I/O."""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Serializes SQL results: ``documents`` implements the formats, and ``batch_texts`` formats rows. Pure."""
+"""Serializes SQL results: ``documents`` implements the formats, and ``batch_texts`` formats rows.
+
+This package performs no I/O.
+"""
 
 from dsdbd.sql.output.documents import DOCUMENTS, SpreadsheetTable, TableDocument
 

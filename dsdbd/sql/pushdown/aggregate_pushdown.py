@@ -1,4 +1,4 @@
-"""Finds the aggregates that shard owners can compute, and rewrites them to merge the partial results. Pure.
+"""Finds the aggregates that shard owners can compute, and rewrites them to merge the partial results.
 
 ``SELECT host, avg(v) FROM cpu WHERE … GROUP BY host`` becomes ``SELECT host, sum(s) / sum(n) FROM parts WHERE …``.
 A row of ``parts`` (``aggregate_table``) summarizes rows that no expression of the SELECT can distinguish.
@@ -9,6 +9,8 @@ DuckDB still filters, groups, sorts and limits. The result is unchanged because 
 - everything else in it is a deterministic scalar expression.
 
 Anything that is not listed here or in ``table_select`` leaves the SELECT as it was written.
+
+This module performs no I/O.
 """
 
 from __future__ import annotations

@@ -1,7 +1,9 @@
-"""Finds statements that need only the newest or oldest rows of each series, so that a scan can skip the rest. Pure.
+"""Finds statements that need only the newest or oldest rows of each series, so that a scan can skip the rest.
 
 The two forms are ``ORDER BY time LIMIT n`` and ``DISTINCT ON (tags) … ORDER BY tags, time``. Skipping rows is only
 correct if every row of the scan reaches the sort, so the scan itself must evaluate the whole WHERE clause.
+
+This module performs no I/O.
 """
 
 from __future__ import annotations

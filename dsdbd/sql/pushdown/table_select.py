@@ -1,4 +1,7 @@
-"""Helpers for the pushdown rules that analyse a single-table SELECT and its expressions. Pure."""
+"""Helpers for the pushdown rules that analyse a single-table SELECT and its expressions.
+
+This module performs no I/O.
+"""
 
 from __future__ import annotations
 

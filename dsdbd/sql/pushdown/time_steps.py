@@ -3,7 +3,9 @@
 Clients write them in many ways: Grafana as ``floor(extract(epoch from time)/300)*300``, Metabase as
 ``CAST(time AS date)``. A step truncates a *moment*, which is ``time`` after a few casts, time zone conversions and
 constant shifts. These only move a timestamp, so they map buckets to buckets if the bucket length divides every
-distance. Pure.
+distance.
+
+This module performs no I/O.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Makes column names that differ only in case refer to the column with the exact spelling. Pure.
+"""Makes column names that differ only in case refer to the column with the exact spelling. This module performs no I/O.
 
 DuckDB ignores case, so a table with the fields ``Temp`` and ``temp`` has the columns ``Temp`` and ``temp_1``. Replacing
 every identifier ``temp`` with ``temp_1``, including aliases, preserves the statement's meaning in all scopes.

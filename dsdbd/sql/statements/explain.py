@@ -1,4 +1,7 @@
-"""Separates EXPLAIN from its query, because DuckDB's parser only returns the syntax tree of a query. Pure."""
+"""Separates EXPLAIN from its query, because DuckDB's parser only returns the syntax tree of a query.
+
+This module performs no I/O.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Orders the aggregates ``first`` and ``last`` by time. In DuckDB they return an arbitrary row. Pure."""
+"""Orders the aggregates ``first`` and ``last`` by time. In DuckDB they return an arbitrary row.
+
+This module performs no I/O.
+"""
 
 from __future__ import annotations
 

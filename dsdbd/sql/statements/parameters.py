@@ -1,4 +1,4 @@
-"""Rewrites a statement into a probe, from which DuckDB's binder can determine the types of the parameters. Pure.
+"""Rewrites a statement into a probe, from which DuckDB's binder can determine the types of the parameters.
 
 The binder resolves a parameter that is compared with a typed expression or cast, but it stops at the first parameter
 that several overloads of a function or operator would accept, and it reports no type for a parameter whose uses
@@ -11,6 +11,8 @@ disagree. The probe is only bound, never run. It differs from the statement in t
   it then stops at another parameter.
 - Unused common table expressions are referenced, because the binder would skip them.
 - A parameter in a row, in ``VALUES``, in a ``UNION`` or in ``ANY`` moves into a ``coalesce`` with its counterpart.
+
+This module performs no I/O.
 """
 
 from __future__ import annotations

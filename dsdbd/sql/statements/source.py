@@ -1,4 +1,7 @@
-"""Finds tokens and names in a statement's text, given the byte offsets that DuckDB's parser reports. Pure."""
+"""Finds tokens and names in a statement's text, given the byte offsets that DuckDB's parser reports.
+
+This module performs no I/O.
+"""
 
 from __future__ import annotations
 

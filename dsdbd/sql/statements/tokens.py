@@ -1,4 +1,4 @@
-"""Tokenizes SQL by PostgreSQL's lexical rules, skipping whitespace and comments. Pure."""
+"""Tokenizes SQL by PostgreSQL's lexical rules, skipping whitespace and comments. This module performs no I/O."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Hints for rejected statements that use InfluxQL syntax or omit quotes. Pure."""
+"""Hints for rejected statements that use InfluxQL syntax or omit quotes. This module performs no I/O."""
 
 from __future__ import annotations
 

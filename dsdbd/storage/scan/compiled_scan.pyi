@@ -23,7 +23,7 @@ def read(
     is a non-empty, ascending array of the selected series IDs. Tombstones are not applied. Returns None if the general
     scan is needed: there are more than ``max_values`` values, a value was overwritten, or many row groups are uncached.
 
-    Raises DamagedBlock, OSError and WouldBlock.
+    Raises CorruptBlock, OSError and WouldBlock.
     """
 
 def extent(tables: list[ValueTable], fields: Sequence[int], known_series: Bools) -> tuple[int, int, int] | None:

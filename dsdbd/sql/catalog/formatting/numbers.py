@@ -1,4 +1,4 @@
-"""``to_char`` for numbers. Pure."""
+"""``to_char`` for numbers. This module performs no I/O."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""``to_timestamp`` and ``to_date`` with a format. Pure.
+"""``to_timestamp`` and ``to_date`` with a format. This module performs no I/O.
 
 PostgreSQL guesses when the input does not match the format. This parser reports an error instead, except that it also
 accepts input that ends early, and ignores input after the last pattern.

@@ -1,4 +1,7 @@
-"""Splits the format argument of the formatting functions into patterns and literal text. Pure."""
+"""Splits the format argument of the formatting functions into patterns and literal text.
+
+This module performs no I/O.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""``to_char`` for columns of timestamps, dates, times and intervals. Pure.
+"""``to_char`` for columns of timestamps, dates, times and intervals. This module performs no I/O.
 
 Each pattern is computed for the whole column as integers, and only the distinct integers are formatted in Python.
 """
