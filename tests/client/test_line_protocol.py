@@ -129,5 +129,5 @@ def test_unwritable_table_is_rejected(columns: dict[str, list[object]], options:
 
 
 def test_non_table_input_is_rejected() -> None:
-    with pytest.raises(TypeError, match="no rows: str"):
+    with pytest.raises(TypeError, match="cannot read rows from str"):
         dsdb.connect("nowhere", database="d").write("m v=1", "m")

@@ -86,7 +86,7 @@ close = [days[0] + pandas.Timedelta(number) for number in (1, 2)]
 assert stored([{"time": time, "v": 1} for time in close])["time"] == close
 gap = frame.assign(time=[days[0], pandas.NaT, days[2]])
 for data in gap, gap.set_index("time").rename_axis(None), gap.to_dict("records"), gap.to_dict("list"):
-    rejected(data, dsdb.WriteError, "has no time")
+    rejected(data, dsdb.WriteError, "has no timestamp")
 """
 
 

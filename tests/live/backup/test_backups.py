@@ -293,15 +293,15 @@ def test_corrupt_file_is_reported_before_anything_is_restored(source: Source, si
     damaged.write_bytes(bytes(content))
     looked = run("restore", "-verify", copy)
     assert looked.code == 1
-    assert f"{damaged} is damaged" in looked.output
+    assert f"{damaged} is corrupt" in looked.output
     done = run("restore", "-host", single.address, "-database", "telegraf", "-newdb", "damaged", copy)
     assert done.code == 1
-    assert f"{damaged} is damaged" in done.output
+    assert f"{damaged} is corrupt" in done.output
     assert "nothing was restored" in done.output
     assert ["damaged"] not in single.rows("SHOW DATABASES")
     # The next backup also detects the corruption, and copies the file again.
     report = must_run("backup", "-host", source.node.address, copy)
-    assert "is damaged" in report
+    assert "is corrupt" in report
     must_run("restore", "-host", single.address, "-database", "telegraf", "-newdb", "mended", copy)
 
 

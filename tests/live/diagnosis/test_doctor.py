@@ -64,7 +64,7 @@ def test_doctor_before_during_and_after_node_runs(cluster: Cluster, examine: Exa
     assert found["this node"]["state"] == "pass"
     process.send_signal(signal.SIGSTOP)
     try:
-        assert examine(config)["this node"]["measured"] == f"process {process.pid} does not answer"
+        assert examine(config)["this node"]["measured"] == f"process {process.pid} does not respond"
     finally:
         process.send_signal(signal.SIGCONT)
     assert node.get("/ready").status == 200

@@ -58,7 +58,7 @@ def error_of(answer: Answer) -> str:
         ("SELECT v FROM m WHERE h =~ /(\\pL?){300}/", "pattern too large"),
         ("SELECT v FROM m WHERE h =~ /" + "a?" * 20_000 + "/", "more than 1000 optional repetitions"),
         ("SELECT v FROM m WHERE h =~ /" + "a{0,1000}" * 3 + "/", "more than 1000 optional repetitions"),
-        ("SELECT v FROM m WHERE h =~ /" + "a" * 100_000 + "/", "at most 65536 are read"),
+        ("SELECT v FROM m WHERE h =~ /" + "a" * 100_000 + "/", "characters, the limit is 65536"),
         (f"SELECT mean(v) FROM m WHERE {YEAR} GROUP BY time(1ns)", "31536000000000000 buckets"),
         (f"SELECT mean(v) FROM m WHERE {YEAR} GROUP BY time(1ns) fill(none)", ""),
         ("SELECT mean(v) FROM m GROUP BY time(1ns)", "rows of groups and buckets"),

@@ -112,7 +112,7 @@ def test_response_format_matches_request(daemon: Daemon) -> None:
     assert (empty.status, empty.body, empty.headers["Content-Type"]) == (200, b"", PROTOBUF["Content-Type"])
     packed = post(daemon, path, gzip.compress(body(POINT, {"asInt": "1"})), {**JSON, "Content-Encoding": "gzip"})
     assert packed.status == 200
-    partial = {"rejectedDataPoints": "1", "errorMessage": "m: a data point has no time"}
+    partial = {"rejectedDataPoints": "1", "errorMessage": "m: a data point has no timestamp"}
     assert packed.json == {"partialSuccess": partial}
 
 
