@@ -1,4 +1,4 @@
-"""WHERE with times joined by AND and OR: the rows are those for which the condition is true, in every statement."""
+"""Time conditions joined by AND and OR select exactly the matching rows in every kind of statement."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ ROWS = [
 ]
 NODES = [[MemoryShard(ROWS[:10]), MemoryShard(ROWS[10:20])], [MemoryShard(ROWS[20:])]]
 Condition = tuple[str, Callable[[int, str, int], bool]]
-"""A text, and whether it holds for a time in seconds, a host and a value."""
+"""The condition's text, and a predicate on the timestamp in seconds, the host and the value."""
 
 
 def comparison(rng: random.Random, *, fields: bool) -> Condition:
@@ -120,7 +120,7 @@ def test_a_thousand_known_times_are_looked_up_and_not_more() -> None:
 
 
 def test_today_begins_at_midnight_in_the_zone_of_the_statement() -> None:
-    # Berlin, noon of 26 March 2018: its clock was set forward on the day before.
+    # Noon on 26 March 2018 in Berlin, the day after daylight saving time started.
     noon_s = 1_522_058_400
     nodes = [[MemoryShard([Row("m", (), (noon_s - hours * 3600) * S, (("ago", hours),)) for hours in range(60)])]]
 

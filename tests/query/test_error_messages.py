@@ -1,4 +1,4 @@
-"""Error messages name the user's field, value or type, and no type of an implementation language."""
+"""Error messages mention the user's field, value or type, and never a type of the implementation language."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Queries over a stored shard, from its head and from its segments, answer like queries over rows in memory."""
+"""Queries over a stored shard's head and segments return the same results as queries over in-memory rows."""
 
 from __future__ import annotations
 
@@ -77,7 +77,7 @@ def test_many_small_measurements_answer_like_rows_in_memory(tmp_path: Path, shar
     rows = []
     for shard, number in itertools.product(range(shards), range(40)):
         tags, at = (("room", f"r{number % 3}"),), shard * day + number * S
-        # One has text where others have numbers, and one a whole number.
+        # One measurement has a string value and one has an integer value; the rest have floats.
         value = "on" if number == 7 else number if number == 9 else number * 1.5
         rows.append(Row(f"item-{number}", tags, at, (("value", value),)))
         if number % 5 == 0:

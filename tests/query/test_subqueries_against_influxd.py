@@ -1,4 +1,4 @@
-"""Compares statements with subqueries with Debian's InfluxDB 1.x: a table of them, and random ones."""
+"""Compares listed and random statements that have subqueries with Debian's InfluxDB 1.x."""
 
 from __future__ import annotations
 

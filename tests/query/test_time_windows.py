@@ -1,4 +1,4 @@
-"""Windows of GROUP BY time: functions that look back, subqueries, days in local time, and ranges without points."""
+"""GROUP BY time windows: look-back functions, subqueries, local calendar days and empty ranges."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from tests.query.query_engine import MemoryShard, Row, json_answer
 S = 1_000_000_000
 HOUR_S, DAY_S = 3_600, 86_400
 METER = [[MemoryShard([Row("meter", (), hour * HOUR_S * S, (("litres", 10 * hour),)) for hour in range(24 * 6)])]]
-"""Ten litres an hour, for six days."""
+"""A meter that advances by ten litres per hour for six days."""
 
 
 def rows(statement: str, nodes: Any = METER, now_s: int = 10 * DAY_S) -> list[list[Any]]:
@@ -31,9 +31,9 @@ def test_steps_between_points_are_summed_within_the_range(function: str, order: 
     statement = f"SELECT sum(used) FROM ({inner}) WHERE time >= 46h AND time < 94h GROUP BY time(1d){order}"
     found = {time[:10]: abs(used or 0) for time, used in rows(statement)}
     if order and function == "non_negative_difference":
-        assert found == {}  # from the newest on every step is negative
+        assert found == {}  # in descending order, every difference is negative
         return
-    # The first step has no point before it in the range.
+    # The first point has no predecessor within the range.
     first = "1970-01-04" if order else "1970-01-02"
     whole = {"1970-01-02": 20, "1970-01-03": 240, "1970-01-04": 220}
     assert found == whole | {first: whole[first] - 10}
@@ -122,7 +122,7 @@ def test_days_from_any_hour_have_their_own_values_in_all_months(zone: str, hours
     found = rows(statement, nodes, begins[-1] + DAY_S)
     assert [count for _, count in found] == [1] * len(days)
     late = [time for time, _ in found if int(time[11:13]) != hours % 24]
-    assert len(late) <= 1  # only an hour that the clock skips
+    assert len(late) <= 1  # only for an hour skipped by daylight saving time
 
 
 def test_weeks_from_monday_begin_at_midnight_there() -> None:
@@ -133,7 +133,7 @@ def test_weeks_from_monday_begin_at_midnight_there() -> None:
         ["2017-03-06T00:00:00-05:00", 7],
         ["2017-03-13T00:00:00-04:00", 7],
     ]
-    # Each day is compared with the whole day before, which had 23 hours.
+    # The day is compared with the entire previous day, which had 23 hours.
     change = "SELECT difference(count(closed)) FROM till WHERE time >= '2017-03-13' AND time < '2017-03-14'"
     assert rows(f"{change} GROUP BY time(1d) tz('America/New_York')", nodes) == [["2017-03-13T00:00:00-04:00", 0]]
 

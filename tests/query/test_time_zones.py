@@ -1,4 +1,4 @@
-"""UTC offsets of arrays agree with zoneinfo, and buckets in local time cover all times without overlap."""
+"""Vectorized UTC offsets match zoneinfo, and local-time buckets cover all timestamps without overlap."""
 
 from __future__ import annotations
 
@@ -68,7 +68,7 @@ def test_buckets_contain_their_times_and_do_not_overlap(
     begin, end = bucket_bounds(moments, hours * HOUR, offset_hours * HOUR, zone)
     assert bool((begin <= moments).all()) and bool((moments < end).all())
     assert bool((np.diff(begin) >= 0).all())
-    # A window ends where the next begins, or before it where time was skipped.
+    # A window ends at the start of the next window, or earlier if local time was skipped.
     later = np.flatnonzero(np.diff(begin))
     assert bool((end[later] <= begin[later + 1]).all())
 
@@ -97,18 +97,20 @@ def test_texts_of_offsets() -> None:
 
 def test_ambiguous_and_skipped_local_times() -> None:
     berlin = ZoneInfo("Europe/Berlin")
-    # Go's choice: of two the later, and a skipped one by the offset before the change.
+    # As in Go, an ambiguous time resolves to the later instant, and a skipped time uses the offset before the
+    # transition.
     assert parse_time("2018-10-28 02:30:00", berlin) == parse_time("2018-10-28T02:30:00+01:00")
     assert parse_time("2019-03-31 02:30:00", berlin) == parse_time("2019-03-31T02:30:00+01:00")
     assert parse_time("2019-03-31 03:30:00", berlin) == parse_time("2019-03-31T01:30:00Z")
 
 
 def test_bucket_start_where_a_clock_is_set_back() -> None:
-    # Berlin, 28 October 2018: 02:00 to 04:00 has three hours. 1.x lets the window begin with its first point's hour.
+    # In Berlin on 28 October 2018, 02:00 to 04:00 lasts three hours. InfluxDB 1.x starts the window at the hour of its
+    # first point.
     late, start_ns = 1_540_690_200 * S, 1_540_684_800 * S
     begin, end = bucket_bounds(np.array([late]), 2 * HOUR, 0, "Europe/Berlin")
     assert (begin.tolist(), end.tolist()) == ([start_ns], [start_ns + 3 * HOUR])
-    # In descending order its windows are two, as in 1.x.
+    # In descending order the period is split into two windows, as in InfluxDB 1.x.
     begin, _ = bucket_bounds(np.array([late]), 2 * HOUR, 0, "Europe/Berlin", ascending=False)
     assert begin.tolist() == [start_ns + HOUR]
 

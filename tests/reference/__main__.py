@@ -1,7 +1,8 @@
-"""Compares DSDB with InfluxDB on all statements of the tables, on random ones, and over random histories.
+"""Compare DSDB with InfluxDB on all listed statements, on random statements, or on random histories.
 
-``python -m tests.reference --seed 7 --count 5000`` prints every unintended difference, and reduces a random statement
-to the words that cause it. ``--histories 20`` replays as many histories of many small measurements instead.
+``python -m tests.reference --seed 7 --count 5000`` prints every unintended difference, and shrinks each differing
+random statement to the tokens that cause the difference. ``--histories 20`` instead replays 20 histories with many
+small measurements.
 """
 
 from __future__ import annotations
@@ -19,7 +20,7 @@ from tests.reference.statements.notation import tables
 
 
 def compare_tables(pair: Pair) -> int:
-    """Run every statement of the tables on both servers; returns the number of differences."""
+    """Run every listed statement on both servers and return the number of differences."""
     count = differences = 0
     for rule in tables():
         for statement in rule.statements:

@@ -1,4 +1,4 @@
-"""A sample of the reference statements on each node of a cluster of three, with one and with two replicas."""
+"""Runs a sample of the reference statements on every node of a three-node cluster, with one and two replicas."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from tests.reference.statements.intended_table import is_intended
 from tests.reference.statements.notation import tables
 
 ELSEWHERE = frozenset({"statements_ddl", "show_cardinality", "parse_errors", "forecasts"})
-"""Tables that read no points, change metadata, or take long."""
+"""Statement tables that are skipped because they read no points, change metadata, or are slow."""
 SAMPLE = 300
 NODES = 3
 
@@ -41,7 +41,7 @@ def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[Connection]
 
 
 def fill(nodes: list[Connection], copies: int) -> None:
-    """Create the databases again with ``copies`` replicas of each shard; the last node coordinates the writes."""
+    """Recreate the databases with ``copies`` replicas of each shard. The last node coordinates the writes."""
     for database in ("d", "e"):
         assert nodes[0].query(f"drop database {database}").status == 200
     nodes[-1].fill([f"{SETUP[0]} WITH DURATION INF REPLICATION {copies} NAME autogen", *SETUP[1:]])

@@ -1,4 +1,4 @@
-"""A sample of the reference statements in other answer formats: CSV, numeric times, indented JSON, chunks."""
+"""Runs a sample of the reference statements with CSV, epoch timestamps, pretty-printed JSON and chunking."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.debian, needs_influxd]
 @pytest.mark.parametrize("number", range(len(FORMS)), ids=lambda number: f"{FORMS[number]}")
 def test_answers_are_equal_in_every_format(pair: Pair, number: int) -> None:
     accept, parameters = FORMS[number]
-    # Without statements whose answers differ in JSON: intended differences are defined for JSON only.
+    # Skip statements whose JSON responses differ, because intended differences are defined only for JSON.
     sample = [statement for statement in STATEMENTS[number::EVERY] if not difference(*pair.ask(statement))]
     assert len(sample) > 50
     found = {statement: pair.difference(statement, accept, **parameters) for statement in sample}

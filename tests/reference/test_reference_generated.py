@@ -1,4 +1,4 @@
-"""Random statements have the same answers as in InfluxDB."""
+"""Random statements return the same results as in InfluxDB."""
 
 from __future__ import annotations
 

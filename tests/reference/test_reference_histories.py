@@ -1,4 +1,4 @@
-"""Many small measurements over many weeks have the same answers as in InfluxDB, before and after each change."""
+"""Queries over many small measurements and many weeks match InfluxDB before and after each change."""
 
 from __future__ import annotations
 

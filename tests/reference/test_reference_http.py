@@ -1,6 +1,6 @@
-"""HTTP requests have the same status, headers and body as in InfluxDB, in every answer format.
+"""HTTP responses have the same status, headers and body as in InfluxDB, in every response format.
 
-Intended differences are in docs/reference/http.md, and no request here touches them.
+The requests here avoid the intended differences, which are listed in docs/reference/http.md.
 """
 
 from __future__ import annotations
@@ -146,7 +146,7 @@ def upload(name: str, content: str, *, file: bool) -> bytes:
     return f"{head}{kind}\r\n{content}\r\n--b--\r\n".encode()
 
 
-# These bodies are part of test names, which must be equal in all workers: so they have no timestamp.
+# These bodies appear in test IDs, which must be identical in all workers, so they omit the gzip timestamp.
 PACKED = gzip.compress(b"w v=1 1\n" * 50, mtime=0)
 TWO_MEMBERS = gzip.compress(b"w v=3 3", mtime=0) + gzip.compress(b"\nw v=4 4", mtime=0)
 BROKEN = (

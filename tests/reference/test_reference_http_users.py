@@ -105,12 +105,12 @@ def test_bearer_tokens(users: HttpPair) -> None:
 
 
 def without_hint(reply: Reply) -> Reply:
-    """The reply as InfluxDB gives it: ours also says which token works, where no token could be read."""
+    """Remove the hint about valid tokens that DSDB appends when it cannot parse a token."""
     return replace(reply, body=re.sub(rb': send user:password as the token[^"]*', b"", reply.body))
 
 
 def test_tokens_that_are_no_json_are_refused(users: HttpPair) -> None:
-    """The error texts differ, because those of influxd come from Go's JSON parser."""
+    """The error messages differ, because influxd's messages come from Go's JSON parser."""
     for token in ("%%%.%%%.%%%", "bm9qc29u.bm9qc29u.x", "W10.W10.x"):
         theirs, ours = users.answers(query("SHOW DATABASES", headers=bearer(token)))
         assert (ours.status, ours.headers) == (theirs.status, theirs.headers)

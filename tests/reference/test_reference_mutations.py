@@ -17,7 +17,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.debian, needs_influxd]
 
 
 def write_difference(pair: Pair, body: Body) -> str:
-    """Write to both servers; returns the first difference of the answers."""
+    """Write to both servers and return the first difference between the responses."""
     ours, theirs = pair.ours.try_write(body), pair.theirs.try_write(body)
     return difference(ours, theirs)
 

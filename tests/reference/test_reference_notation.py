@@ -1,4 +1,4 @@
-"""Tests of the reference suite's own tools: notation of the tables, comparison of answers, random statements."""
+"""Tests of the reference suite's tools: the table notation, response comparison and the statement generator."""
 
 from __future__ import annotations
 
@@ -57,7 +57,7 @@ def test_differences_are_located() -> None:
     assert difference(one, one) == ""
     assert difference(one, other) == "[0].results[0].v[1]: ours 2 theirs 3"
     assert difference(one, Answer(400, {}, b"{}")).startswith("status 200")
-    # Errors have a code in DSDB and only a text in InfluxDB.
+    # DSDB errors have a code, while InfluxDB errors have only a message.
     coded = Answer(400, {}, b'{"error":"no","code":"c"}\n')
     assert difference(coded, Answer(400, {}, b'{"error":"no"}\n')) == ""
 

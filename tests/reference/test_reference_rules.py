@@ -1,4 +1,4 @@
-"""The statements of the tables in rules/ have the same answers as in InfluxDB; one test for each rule."""
+"""The statements in rules/ return the same results as in InfluxDB. There is one test per rule."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from tests.reference.statements.notation import RULES, Rule, tables
 
 LEAST_STATEMENTS = 1500
 MOST_OF_A_RULE = 24
-"""Statements of a rule that are tested here; ``python -m tests.reference`` runs all of them."""
+"""The maximum number of statements tested per rule; ``python -m tests.reference`` runs all statements."""
 TABLES = tables()
 
 pytestmark = [pytest.mark.slow, pytest.mark.debian, needs_influxd]

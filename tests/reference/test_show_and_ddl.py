@@ -1,4 +1,4 @@
-"""SHOW statements and metadata changes have the same answers as in InfluxDB, byte for byte."""
+"""SHOW statements and metadata changes return the same responses as in InfluxDB, byte for byte."""
 
 from __future__ import annotations
 
@@ -33,14 +33,16 @@ POINTS = {
     "rp2": ("net,if=eth0,host=a rx=1i 1000000000", "cpu,host=zz usage=7 1000000000"),
 }
 ERROR_CODE = re.compile(rb',"code":"[a-z_]+"')
-"""The error code in answers of DSDB, which InfluxDB does not have."""
+"""Matches the error code in DSDB responses, which InfluxDB does not send."""
 
 pytestmark = [pytest.mark.slow, pytest.mark.debian, needs_influxd]
 
 
 class Row(NamedTuple):
-    """A statement of a table. Prefixes in the table: ``!`` for an intended difference, ``@nodb`` for a request without
-    a database, ``@csv`` for an answer in CSV."""
+    """A statement from a table file.
+
+    The prefix ``!`` marks an intended difference, ``@nodb`` omits the database, and ``@csv`` requests a CSV response.
+    """
 
     statement: str
     differs: bool
@@ -67,7 +69,7 @@ class Servers(NamedTuple):
     theirs: str
 
     def ask(self, row: Row) -> tuple[Answer, Answer]:
-        """Run a statement on both servers; returns the answers, the first without its error code."""
+        """Run a statement on both servers and return the responses, with DSDB's error code removed."""
         parameters = urllib.parse.urlencode({"db": row.database} if row.database else {})
         body = urllib.parse.urlencode({"q": row.statement}).encode()
         ours, theirs = (

@@ -1,4 +1,4 @@
-"""The rows of the schema ``system``, from what the cluster knows."""
+"""The tables of the ``system`` schema, built from the cluster state."""
 
 from __future__ import annotations
 

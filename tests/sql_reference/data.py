@@ -139,7 +139,7 @@ class Table:
             yield "s::boolean", self._values("s", bool)
 
     def hidden_columns(self) -> Iterator[tuple[str, Any]]:
-        """Yield the columns that a statement has to name."""
+        """Yield the columns that exist only if a statement references them explicitly."""
         yield "time_ns", pa.array([time_ns for _, time_ns in self.points], pa.int64())
         if "s" in self.changes:
             yield "s::integer", self._values("s", int, float)

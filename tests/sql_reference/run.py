@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 _STATEMENTS_PER_CHANGE = 100
 _SHOWN_ROWS = 4
 _HIDDEN = ("time_ns", "s::integer")
-"""The columns whose names start like this exist only in statements that name them."""
+"""Columns with these name prefixes exist only in statements that reference them."""
 
 
 class Result(NamedTuple):
@@ -37,7 +37,7 @@ class Result(NamedTuple):
 
 @dataclass
 class Report:
-    """``counts``: the statements by outcome; ``aggregates`` and ``limits`` were answered without a full row scan."""
+    """``counts`` counts statements by outcome; ``aggregates`` and ``limits`` ran without a full row scan."""
 
     counts: Counter[str] = field(default_factory=Counter)
     differences: list[str] = field(default_factory=list)

@@ -1,8 +1,8 @@
-"""A process that writes through a Store until it is killed; it prints the number of every acknowledged batch.
+"""A process that writes to a Store until it is killed, printing the number of every acknowledged batch.
 
-Arguments: directory, first number, crash point or ``none``, and ``stop`` for a process that writes a little, all of it
-in memory, and reaches the crash point in the stop that follows. A crash point is ``call:when:count``: the process kills
-itself with SIGKILL before or after the count-th call of a file operation, as a power cut of the process would.
+The arguments are the directory, the first batch number, a crash point or ``none``, and optionally ``stop``. With
+``stop``, the process writes a few batches without flushing and reaches the crash point during shutdown. A crash point
+is ``call:when:count``: the process sends itself SIGKILL before or after the count-th call of a file operation.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ KEYS = (KEY, ShardKey("db", "autogen", 2))
 
 @contextmanager
 def crash_child(*arguments: object) -> Iterator[tuple[ForkedProcess, BinaryIO]]:
-    """This program in a process of its own, which has ended afterwards, and what it prints."""
+    """Run this module in a child process, yield the process and its output, and kill it on exit."""
     reading, writing = os.pipe()
     with open(reading, "rb") as printed:
         with open(writing, "wb") as output:
@@ -95,7 +95,7 @@ def main() -> None:
     for number in range(first, first + 400):
         put(store, number, rows_of(number), KEYS[number % 2])
         os.write(1, b"%d\n" % number)
-        # The second shard stays in memory for longer: most log files hold rows that are on disk and rows that are not.
+        # The second shard is flushed less often, so most WAL files contain both flushed and unflushed rows.
         if number % 7 == 6:
             store.flush(None if number % 70 == 69 else 1)
             for shard in store.shards():

@@ -1,8 +1,7 @@
-"""Random histories of many small measurements over many weeks, repeatable by seed: writes, deletions, restarts and
-questions.
+"""Seeded random histories of writes, deletes, restarts and queries on many small measurements over many weeks.
 
-Each series has points at its own fractions of a second, so that no two points of a measurement have the same time, and
-the order of rows is always defined.
+Each series uses a distinct fraction of a second, so timestamps are unique within a measurement and the row order is
+always defined.
 """
 
 from __future__ import annotations
@@ -15,9 +14,9 @@ from tests.helpers.line_text import escape, field_text
 from tests.reference.histories.questions import COPIES, WEEK_S, Questions, week_start_s
 
 FIRST_WEEK = 2_600
-"""In 2019."""
+"""A week in 2019, counted from the epoch."""
 FAR_WEEKS = (-3_390, -1, 6_785)
-"""In 1905, before the epoch, and in 2100."""
+"""Weeks in 1905, just before the epoch, and in 2100."""
 STEP_S = 1_800
 SERIES_NS = 1_000_000
 TYPES = ("float", "integer", "string", "boolean")
@@ -25,7 +24,7 @@ TYPES = ("float", "integer", "string", "boolean")
 
 @dataclass(frozen=True)
 class Write:
-    """A request that both servers answer alike."""
+    """A write request for which both servers must return the same response."""
 
     lines: tuple[str, ...]
 
@@ -39,21 +38,21 @@ class Change:
 
 @dataclass(frozen=True)
 class DropShard:
-    """``DROP SHARD`` for the shard of a time; the servers number their shards differently."""
+    """``DROP SHARD`` for the shard that contains a timestamp, because shard IDs differ between the servers."""
 
     time_s: int
 
 
 @dataclass(frozen=True)
 class Restart:
-    """A restart of the daemon; ``kill``: with SIGKILL."""
+    """A daemon restart, using SIGKILL if ``kill`` is true."""
 
     kill: bool
 
 
 @dataclass(frozen=True)
 class Ask:
-    """Statements that must have equal answers. ``is_typed``: fields have several types, which InfluxDB omits."""
+    """Statements whose results must match. ``is_typed`` means that fields have mixed types, which InfluxDB omits."""
 
     statements: tuple[str, ...]
     is_typed: bool = False
@@ -64,7 +63,7 @@ Step = Write | Change | DropShard | Restart | Ask
 
 @dataclass(frozen=True)
 class Item:
-    """A series. ``fields``: each with its usual type."""
+    """A series. ``fields`` lists each field with its usual type."""
 
     measurement: str
     tags: tuple[tuple[str, str], ...]
@@ -78,7 +77,7 @@ class Item:
 
 
 def household(rng: random.Random, items: int, *, is_typed: bool) -> list[Item]:
-    """Series as home automation, brokers and agents name them; ``is_typed``: ``value`` is not always a float."""
+    """Return series named as in home automation, MQTT and Telegraf. If ``is_typed``, the type of ``value`` varies."""
     rooms, things = ("Bath", "Cellar", "Hall", "Attic"), ("Temp", "Light", "Door", "Power")
     made: list[Item] = []
     for number in range(items):
@@ -101,11 +100,11 @@ def household(rng: random.Random, items: int, *, is_typed: bool) -> list[Item]:
 
 
 class History:
-    """Makes the steps of one seed.
+    """Generates the steps of a history from a seed.
 
-    ``is_typed``: the types of fields differ between measurements and weeks, and points are only deleted by measurement
-    and shard. For InfluxDB does not forget the type of points that were deleted in another way, and then leaves out
-    those of other types.
+    If ``is_typed`` is true, field types differ between measurements and weeks, and points are deleted only by dropping
+    a measurement or shard. After other kinds of delete, InfluxDB remembers the type of the deleted points and omits
+    points of other types.
     """
 
     def __init__(self, seed: int, *, is_typed: bool, items: int = 40, weeks: int = 30) -> None:
@@ -118,7 +117,7 @@ class History:
         self._types: dict[tuple[str, str, int], str] = {}
 
     def steps(self, count: int) -> Iterator[Step]:
-        """Questions before and after each change, some of them the same."""
+        """Yield changes with queries before and after each change, repeating some of the queries."""
         yield self._write(self.items, self._weeks, 2)
         asked: tuple[str, ...] = ()
         for _ in range(count):
@@ -171,7 +170,7 @@ class History:
         return f"{item.head} {values} {time_s * 10**9 + item.number * SERIES_NS}"
 
     def _value(self, measurement: str, field: str, usual: str, week: int) -> str:
-        """A value of the type that the field has in this week."""
+        """Return a value of the type that the field has in this week."""
         key = measurement, field, week
         if key not in self._types:
             self._types[key] = self._rng.choice(TYPES) if self._is_typed and self._rng.random() < 0.04 else usual
@@ -183,10 +182,10 @@ class History:
             return field_text(number)
         return field_text(number > 1 if kind == "boolean" else self._rng.choice(("ON", "OFF", "", "half open", "ü")))
 
-    # --- copies and deletions
+    # --- SELECT INTO and deletes
 
     def _copy(self) -> str:
-        """Values of a week by day, copied as a continuous query does it; a field has one type in a week."""
+        """Return a SELECT INTO that downsamples one week by day. A field has a single type within a week."""
         name, week = self._rng.choice(self.items).measurement, self._rng.choice(self._weeks)
         span = f"time >= {week_start_s(week)}s AND time < {week_start_s(week + 1)}s"
         return (

@@ -1,4 +1,4 @@
-"""What dashboards and people ask of many small measurements."""
+"""Generates typical dashboard and ad hoc queries over many small measurements."""
 
 from __future__ import annotations
 
@@ -7,9 +7,9 @@ from collections.abc import Sequence
 
 WEEK_S = 7 * 24 * 3600
 MONDAY_S = 4 * 24 * 3600
-"""Shard groups of a week begin on Mondays, and 1970 did on a Thursday."""
+"""The offset of the first Monday: weekly shard groups start on Mondays, and the epoch was a Thursday."""
 COPIES = "copies"
-"""Another retention policy."""
+"""The name of a non-default retention policy."""
 PATTERNS = ("/./", "/^Bath_/", "/_Temp_/", "/_(Temp|Power)_/", "/home/", "/^(cpu|mem)$/", "/_Door_|untagged/", "/1$/")
 FIELDS = ("value", "value", "value", "value", "*", "quality", "state", "ok", "idle", "used", '"count"', "other")
 OF_ALL_TYPES = ("count", "first", "last", "mode")
@@ -37,12 +37,12 @@ SHOWS = (
 
 
 def week_start_s(week: int) -> int:
-    """First second of a week."""
+    """Return the first second of a week."""
     return week * WEEK_S + MONDAY_S
 
 
 class Questions:
-    """Statements about some measurements in some weeks."""
+    """Generates queries over the given measurements and weeks."""
 
     def __init__(self, rng: random.Random, names: Sequence[str], weeks: Sequence[int]) -> None:
         self._rng = rng
@@ -50,10 +50,10 @@ class Questions:
         self._weeks = weeks
 
     def some(self, count: int) -> list[str]:
-        """Random statements."""
+        """Return ``count`` random statements."""
         kinds = (self._newest, self._raw, self._aggregate, self._aggregate, self._windows, self._windows, self._show)
         made = [self._rng.choice((*kinds, self._nested, self._cast))() for _ in range(count)]
-        # In another policy than the default one InfluxDB also gives tags that only the others have.
+        # For a non-default retention policy, InfluxDB also returns tags that exist only in other retention policies.
         return [text.replace(f"SELECT * FROM d.{COPIES}", f"SELECT value FROM d.{COPIES}") for text in made]
 
     def pattern(self) -> str:

@@ -1,4 +1,4 @@
-"""Replays a history on a dsdbd and an influxd, and compares all answers."""
+"""Replays a history on dsdbd and influxd, and compares all responses."""
 
 from __future__ import annotations
 
@@ -25,19 +25,19 @@ SETTINGS = {
 }
 _POINTS_A_BODY = 4_000
 _PANIC = b'"statement_id":-1'
-"""In answers of InfluxDB to some aggregates of texts and booleans."""
+"""Appears in InfluxDB's response when it panics on certain aggregates of strings and booleans."""
 
 
 @dataclass
 class Replay:
-    """Two servers, of which ours is restarted."""
+    """Replays steps on both servers. Only dsdbd is restarted."""
 
     daemon: Daemon
     pair: Pair
     database: str = "d"
 
     def begin(self) -> None:
-        """Create the database, again if it exists."""
+        """Create the database, dropping it first if it exists."""
         for statement in (
             "DROP DATABASE d",
             "CREATE DATABASE d",
@@ -46,7 +46,7 @@ class Replay:
             assert self.pair.difference(statement) == ""
 
     def run(self, steps: Iterable[Step]) -> Iterator[str]:
-        """Do all steps in an empty database; gives a description of each difference."""
+        """Run all steps in an empty database and yield a description of each difference."""
         self.begin()
         for number, step in enumerate(steps):
             for found in self._do(step):
@@ -79,7 +79,7 @@ class Replay:
                     yield f"{statement}\n    {found}"
 
     def _shard(self, server: Connection, time_s: int) -> int | None:
-        """The shard that a server has for a time."""
+        """Return the ID of the server's shard that contains a timestamp, or None."""
         answer = json.loads(server.query("SHOW SHARDS").body)
         for series in answer["results"][0]["series"]:
             for row in series.get("values", ()):

@@ -1,4 +1,4 @@
-"""Comparison of two answers: equality within a tolerance for floats, and the place of the first difference."""
+"""Compares two responses with a tolerance for floats, and locates the first difference."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ RELATIVE_TOLERANCE = 1e-12
 ABSOLUTE_TOLERANCE = 1e-12
 """The last digits of an aggregate may differ, because the servers add floats in a different order."""
 EXACT_INTEGERS = 2**53
-"""A greater float is printed as an integer that ends with zeros."""
+"""Floats above this value are printed as integers with trailing zeros."""
 
 
 def _same_numbers(ours: float, theirs: float) -> bool:
@@ -25,7 +25,7 @@ def _same_numbers(ours: float, theirs: float) -> bool:
 
 
 def same(ours: object, theirs: object) -> bool:
-    """Whether two documents are equal: members in the same order, floats within the tolerance."""
+    """Return True if two documents have the same keys in the same order, and equal values within the tolerance."""
     if isinstance(ours, bool) or isinstance(theirs, bool):
         return ours is theirs
     if isinstance(ours, int | float) and isinstance(theirs, int | float):
@@ -49,7 +49,7 @@ def _json(text: str) -> list[Any]:
 
 
 def _cell(text: str) -> object:
-    """Parse a cell of CSV; numbers become numbers, so that the tolerance applies to them, too."""
+    """Parse a CSV cell, converting numbers so that the float tolerance applies."""
     try:
         return float(text) if "." in text or "e" in text else int(text)
     except ValueError:
@@ -57,9 +57,9 @@ def _cell(text: str) -> object:
 
 
 def documents(answer: Answer) -> list[Any]:
-    """Parse an answer as JSON documents or rows of CSV; anything else stays a text.
+    """Parse a response as JSON documents or CSV rows. Any other body is returned as a string.
 
-    The ``code`` of an error of the whole request is removed, because InfluxDB does not have it.
+    The ``code`` of a request-level error is removed, because InfluxDB does not send it.
     """
     text = answer.body.decode(errors="replace")
     if answer.headers.get("Content-Type", "").startswith("text/csv"):
@@ -75,7 +75,7 @@ def documents(answer: Answer) -> list[Any]:
 
 
 def same_answer(ours: Answer, theirs: Answer) -> bool:
-    """Whether status and bodies are equal, except for the last digits of floats."""
+    """Return True if the statuses and bodies are equal, except for the last digits of floats."""
     if ours.status != theirs.status:
         return False
     return ours.body == theirs.body or same(documents(ours), documents(theirs))
@@ -100,7 +100,7 @@ def _short(value: Any, length: int = 300) -> str:
 
 
 def difference(ours: Answer, theirs: Answer) -> str:
-    """Describe the first difference of two answers in one line; empty for equal answers."""
+    """Describe the first difference between two responses in one line, or return an empty string."""
     if same_answer(ours, theirs):
         return ""
     if ours.status != theirs.status:

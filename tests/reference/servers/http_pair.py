@@ -1,4 +1,4 @@
-"""A dsdbd and an influxd with equal settings: sends HTTP requests to both, and compares status, headers and body."""
+"""Sends HTTP requests to identically configured dsdbd and influxd, and compares status, headers and body."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ COMPARED = ("Content-Type", "Content-Encoding", "X-Influxdb-Error", "X-Influxdb-
 COMPARED += tuple(f"Access-Control-{name}" for name in ("Allow-Origin", "Allow-Methods", "Allow-Headers"))
 COMPARED += ("Access-Control-Expose-Headers", "X-Content-Type-Options")
 LATER = {"OPTIONS", "PATCH", "User-Agent"}
-"""What browsers may do since InfluxDB 1.12."""
+"""CORS methods and headers that InfluxDB allows only since version 1.12."""
 
 
 @dataclass(frozen=True)

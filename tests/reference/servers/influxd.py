@@ -1,4 +1,4 @@
-"""The InfluxDB 1.x of Debian as the reference for answers: starts a private influxd for each use."""
+"""Starts a private instance of Debian's InfluxDB 1.x as the reference implementation."""
 
 from __future__ import annotations
 
@@ -63,11 +63,11 @@ class Influxd:
         return dict(self.query(statement, **parameters).json["results"][0])
 
     def try_write(self, database: str, body: bytes) -> Answer:
-        """POST /write; returns answers of any status."""
+        """POST /write and return the response, whatever its status."""
         return request("POST", f"http://{self.address}/write?{urllib.parse.urlencode({'db': database})}", body)
 
     def backup(self, target: Path, *flags: str) -> None:
-        """Run `influxd backup`; each backup also moves what the log has into files."""
+        """Run `influxd backup`, which also flushes the WAL to data files."""
         address = f"{self.host}:{self.backup_port}"
         subprocess.run(
             [str(_PROGRAM), "backup", "-host", address, *flags, str(target)], check=True, capture_output=True
@@ -83,9 +83,10 @@ class Influxd:
 def influxd(
     directory: Path, *, auth: bool = False, host: str = "127.0.0.1", http: Sequence[str] = (), sections: str = ""
 ) -> Iterator[Influxd]:
-    """Run an influxd with its files in ``directory``; skips the test if it is not installed.
+    """Run an influxd with its files in ``directory``, or skip the test if it is not installed.
 
-    ``http``: further lines of the section ``[http]``; ``sections``: further sections.
+    ``http`` lists additional lines for the ``[http]`` section, and ``sections`` holds additional configuration
+    sections.
     """
     if _PROGRAM is None:
         pytest.skip(_MISSING)

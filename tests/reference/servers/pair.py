@@ -1,4 +1,4 @@
-"""A dsdbd and an influxd with the same points: runs statements on both, and compares the answers."""
+"""Runs statements on a dsdbd and an influxd that hold the same points, and compares the responses."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ class Connection:
     _connection: http.client.HTTPConnection | None = None
 
     def request(self, method: str, path: str, body: bytes, headers: Mapping[str, str]) -> Answer:
-        """Send one request; if the server has closed the connection meanwhile, connect again and repeat it once."""
+        """Send a request. If the server has closed the connection, reconnect and retry once."""
         for last in (False, True):
             connection = self._connection or http.client.HTTPConnection(self.host, self.port, timeout=TIMEOUT_S)
             self._connection = connection
@@ -44,14 +44,14 @@ class Connection:
         raise AssertionError("unreachable")
 
     def query(self, statement: str, accept: str = "application/json", **parameters: str) -> Answer:
-        """POST /query in database ``d``, unless ``parameters`` name another."""
+        """POST /query against database ``d``, unless ``parameters`` specify a different database."""
         body = urllib.parse.urlencode({"q": statement}).encode()
         path = "/query?" + urllib.parse.urlencode({"db": "d", **parameters})
         headers = {"Content-Type": "application/x-www-form-urlencoded", "Accept": accept}
         return self.request("POST", path, body, headers)
 
     def try_write(self, body: Body) -> Answer:
-        """POST /write; returns answers of any status."""
+        """POST /write and return the response, whatever its status."""
         path = "/write?" + urllib.parse.urlencode({"db": body.database, "rp": body.policy})
         return self.request("POST", path, "\n".join(body.lines).encode(), {})
 
@@ -77,20 +77,19 @@ class Connection:
 
 @dataclass
 class Pair:
-    """The two servers: ``ours`` is the dsdbd, ``theirs`` the influxd. A second thread lets both work at the same
-    time."""
+    """The two servers, queried concurrently: ``ours`` is dsdbd and ``theirs`` is influxd."""
 
     ours: Connection
     theirs: Connection
     threads: ThreadPoolExecutor = field(default_factory=lambda: ThreadPoolExecutor(1))
 
     def ask(self, statement: str, accept: str = "application/json", **parameters: str) -> tuple[Answer, Answer]:
-        """Run a statement on both servers; returns the answers of dsdbd and influxd."""
+        """Run a statement on both servers and return the responses of dsdbd and influxd."""
         theirs = self.threads.submit(self.theirs.query, statement, accept, **parameters)
         return self.ours.query(statement, accept, **parameters), theirs.result()
 
     def difference(self, statement: str, accept: str = "application/json", **parameters: str) -> str:
-        """Run a statement on both servers; returns the first unintended difference, or an empty text."""
+        """Run a statement on both servers and return the first unintended difference, or an empty string."""
         ours, theirs = self.ask(statement, accept, **parameters)
         found = difference(ours, theirs)
         return "" if is_intended(statement, ours, theirs) else found

@@ -1,4 +1,4 @@
-"""Error messages in which InfluxDB names Go types or functions, and the messages that DSDB uses instead."""
+"""InfluxDB error messages that mention Go types or functions, and their DSDB equivalents."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ _EQUIVALENT = (
     (r"(unable to parse .*)strconv\.ParseInt: parsing \"-\": invalid syntax(.*)", r"{}bad timestamp{}"),
     (r"strconv\.ParseInt: parsing \"(.*)\": invalid syntax", r"invalid value \"{}\" for parameter .*"),
 )
-"""Patterns of InfluxDB's message and of DSDB's; each ``{}`` is the text of the next group of InfluxDB's message."""
+"""Pairs of InfluxDB and DSDB message patterns. Each ``{}`` is replaced by the next group of the InfluxDB match."""
 
 
 def same_error(ours: object, theirs: object) -> bool:

@@ -1,8 +1,8 @@
-"""Points on both servers of the reference suite: few enough to reason about, with all edge cases of the data model.
+"""The dataset of the reference suite: small enough to reason about, but covering the data model's edge cases.
 
-Times are seconds or weeks from the epoch, so that a statement can use ``time >= 10m AND time < 1w``. Points of
-different weeks are in different shards. Except in measurements for equal times, no two points of a measurement have the
-same time, so that the order of rows is always defined.
+Timestamps are seconds or weeks from the epoch, so that a statement can use ``time >= 10m AND time < 1w``. Points from
+different weeks are in different shards. Except in the measurements that test ties, timestamps are unique within a
+measurement, so the row order is always defined.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ Tags = dict[str, str]
 
 @dataclass(frozen=True)
 class Body:
-    """One write request: database, retention policy ("" for the default policy) and lines."""
+    """A write request: the database, the retention policy ("" for the default) and the lines."""
 
     database: str
     policy: str
@@ -94,7 +94,7 @@ def two_types() -> list[str]:
 
 
 def extremes() -> list[str]:
-    """Greatest and smallest numbers of each type, and times in the far past and future."""
+    """Return the maximum and minimum numbers of each type, and timestamps in the far past and future."""
     large = 2**53 + 1
     integers = (large, -large, 2**63 - 1, -(2**63), 0, large + 1, 1234567890123456789)
     floats = (1e300, -1e300, 1e-300, 1e21, 123456789.12345679, 0.1, 9007199254740993.0)
@@ -106,7 +106,7 @@ def extremes() -> list[str]:
 
 
 def equal_times() -> list[str]:
-    """Four series with points at the same seconds: ties of values and of times."""
+    """Return four series with identical timestamps, to test ties on values and on time."""
     lines = []
     for second in range(6):
         for number in range(4):
@@ -131,7 +131,7 @@ ODD_TEXTS = (
 
 
 def odd_names() -> list[str]:
-    """Strings, names and tags that need quotes or escapes in a request or an answer."""
+    """Return strings, names and tags that need quoting or escaping in a request or response."""
     lines = [line("odd", {"k": str(number % 2)}, number, {"s": text}) for number, text in enumerate(ODD_TEXTS)]
     lines += [
         line("two words", {"tag key": "tag value", "comma,": "a,b"}, 1, {"field key": 1, "eq=": 2.5}),
@@ -168,7 +168,7 @@ def sequences() -> list[str]:
 
 
 def random_hour() -> list[str]:
-    """Two hundred points of four hosts with unique times."""
+    """Return 200 points from four hosts, with unique timestamps."""
     rng = random.Random(1)
     lines = []
     for moment in rng.sample(range(3600 * 8), 200):
@@ -189,14 +189,14 @@ def random_hour() -> list[str]:
 
 
 def overwritten() -> tuple[list[str], list[str]]:
-    """Points that are written twice: the second request has earlier times, adds fields and overwrites others."""
+    """Return two writes of the same points. The second is out of order, adds fields and overwrites values."""
     first = [line("dup", {"k": "x"}, second, {"v": second, "w": 1.5}) for second in range(10)]
     second_time = [line("dup", {"k": "x"}, second, {"v": -second, "z": "new"}) for second in range(8, 0, -2)]
     return [*first, line("dup", {"k": "x"}, 3, {"v": 30})], [*second_time, line("dup", {"k": "x"}, 0.5, {"v": 5})]
 
 
 def policies() -> list[Body]:
-    """Points in another retention policy and in another database, some with the same names."""
+    """Return points for a second retention policy and a second database, reusing some measurement names."""
     long = [line("cpu", {"host": "a"}, second, {"f": 100.0 + second, "i": second}) for second in range(0, 50, 10)]
     long += [line("archive", {"host": "a"}, 7 * WEEK_S * step, {"v": step}) for step in range(4)]
     long += [line("num", {"k": "x"}, 10 * step + 5, {"v": step, "w": step / 4}) for step in range(5)]

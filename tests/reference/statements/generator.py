@@ -52,7 +52,7 @@ FILLS = ("", "", "", "fill(null)", "fill(none)", "fill(0)", "fill(-2)", "fill(pr
 
 @dataclass
 class Generator:
-    """Generates statements. ``nested``: also statements with subqueries."""
+    """Generates random statements, including subqueries if ``nested`` is true."""
 
     rng: random.Random
     nested: bool = True
@@ -121,7 +121,7 @@ class Generator:
         return f"({inner})"
 
     def range(self, shape: Shape, *, both: bool = False) -> list[str]:
-        """Time bounds: both, one or none."""
+        """Return zero, one or two time bounds."""
         low, high = shape.span_s
         length = high - low
         start = low + self.rng.choice((0, 0, length // 10, length // 3, -length // 4, 7))
@@ -161,7 +161,7 @@ class Generator:
         return "".join(f" {part}" for part in parts)
 
     def grouping(self, shape: Shape, *, windows: float = 0.6) -> tuple[str, str]:
-        """WHERE, and GROUP BY with fill; time windows get bounds."""
+        """Return the WHERE clause and the GROUP BY clause with fill(). Time windows always have both bounds."""
         timed = self.chance(windows)
         dimensions = ([self.interval(shape)] if timed else []) + self.tags(shape)
         self.rng.shuffle(dimensions)
@@ -295,9 +295,9 @@ class Generator:
         )
 
     def broken(self) -> str:
-        """A statement with a word removed, doubled, moved or replaced, mostly to compare the texts of errors."""
+        """Return a statement with a token removed, duplicated, moved or replaced, mainly to compare error messages."""
         words = words_of(self.rng.choice((self.raw, self.aggregates, self.sequence, self.show))())
-        # A condition without its comparison is a number, which InfluxDB sometimes takes for true.
+        # Without its comparison operator a condition is a number, which InfluxDB sometimes treats as true.
         where = self.rng.choice([place for place, word in enumerate(words) if word not in COMPARISONS])
         roll = self.rng.random()
         if roll < 0.4:
@@ -328,7 +328,7 @@ def statements(seed: int, count: int, *, nested: bool = True) -> list[str]:
 
 
 def shrink(statement: str, differs: Callable[[str], bool], most_tries: int = 300) -> str:
-    """Remove all words from a statement that its difference does not need, in at most ``most_tries`` comparisons."""
+    """Remove all tokens that are not needed to reproduce a difference, using at most ``most_tries`` comparisons."""
     words, tries = words_of(statement), 0
     if not differs(" ".join(words)):
         return statement

@@ -1,7 +1,7 @@
-"""Intended differences from the answers of InfluxDB 1.6.7, as documented in ``docs/reference/influxql.md``.
+"""Intended differences from InfluxDB 1.6.7, as documented in ``docs/reference/influxql.md``.
 
-Every entry has the first cell of its row in the documentation. A difference is intended if an entry's pattern matches
-the statement and its check accepts both answers. ``example`` is a statement whose answers really differ.
+Every entry quotes the first cell of its row in the documentation. A difference is intended if an entry's pattern
+matches the statement and its check accepts both responses. ``example`` is a statement whose responses actually differ.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ Check = Callable[[Answer, Answer], bool]
 
 
 def anything(ours: Answer, theirs: Answer) -> bool:
-    """Accept all answers: the pattern is enough."""
+    """Accept any responses, for entries whose pattern is sufficient."""
     return True
 
 
@@ -46,15 +46,15 @@ def _same_after(change: Callable[[list[Any]], list[Any]]) -> Check:
 
 
 same_in_any_order = _same_after(lambda rows: sorted(rows, key=json.dumps))
-"""The same rows, in another order."""
+"""Accepts the same rows in any order."""
 same_times = _same_after(lambda rows: [row[:1] for row in rows])
-"""The same number of rows with the same times."""
+"""Accepts the same number of rows with the same timestamps."""
 same_except_times = _same_after(lambda rows: [row[1:2] for row in rows])
-"""The same values in the first column after the time, with any times and other columns."""
+"""Accepts the same values in the first column after the timestamp, ignoring all other columns."""
 
 
 def same_rows_of_each_series(ours: Answer, theirs: Answer) -> bool:
-    """The same rows in each series, in any order of the series; one series may be divided into parts."""
+    """Return True if each series has the same rows, regardless of order and of how the series is split."""
     found = []
     for answer in (ours, theirs):
         rows: dict[str, list[Any]] = {}
@@ -78,7 +78,7 @@ def both_answer(ours: Answer, theirs: Answer) -> bool:
 
 
 def same_later_rows(ours: Answer, theirs: Answer) -> bool:
-    """Each series has all rows of InfluxDB at its end."""
+    """Return True if InfluxDB's rows are a suffix of DSDB's rows in every series."""
     found: list[dict[str, list[Any]]] = []
     for answer in (ours, theirs):
         rows: dict[str, list[Any]] = {}
@@ -90,7 +90,7 @@ def same_later_rows(ours: Answer, theirs: Answer) -> bool:
 
 
 def both_refuse_the_time(ours: Answer, theirs: Answer) -> bool:
-    """Both servers refuse a time, with other words."""
+    """Return True if both servers reject a timestamp, possibly with different messages."""
     of_influxdb = (b"invalid operation: time and *influxql.", b"invalid timestamp string")
     return any(text in theirs.body for text in of_influxdb) and any(
         text in ours.body for text in (b"time cannot be compared with ", b"invalid timestamp string '")
@@ -151,7 +151,7 @@ def _rows_of_series(answer: Answer) -> list[str]:
 
 
 def same_series_in_another_order(ours: Answer, theirs: Answer) -> bool:
-    """The same rows of the same series, in any order of series and rows."""
+    """Return True if the responses have the same rows in the same series, in any order."""
     sides = [[json.loads(row) for row in _rows_of_series(answer)] for answer in (ours, theirs)]
     return ours.status == theirs.status and bool(sides[0]) and same(*sides)
 
@@ -187,7 +187,7 @@ class Intended:
     parameters: dict[str, str] = field(default_factory=dict)
 
     def accepts(self, statement: str, ours: Answer, theirs: Answer) -> bool:
-        """Whether this entry explains the difference of two answers."""
+        """Return True if this entry explains the difference between two responses."""
         if not self.pattern or not re.search(self.pattern, statement, re.IGNORECASE | re.DOTALL):
             return False
         return self.check(ours, theirs)

@@ -1,10 +1,13 @@
-r"""Parser for the tables of statements in ``rules/*.txt`` and ``mutations/*.txt``.
+r"""Parser for the statement tables in ``rules/*.txt`` and ``mutations/*.txt``.
 
-``# text`` names a rule and begins its block. ``: name=value ...`` are request parameters of the block. ``@name = text``
-gives a text a name for the rest of the file, ``@name`` stands for it. ``{a|b|c}`` gives a statement for each
-alternative, an empty one included, also nested; several in a line give every combination. Braces without ``|`` are
-ordinary characters, and so is ``|`` outside of braces; within braces ``\|`` is one. The tables of ``mutations/*.txt``
-are sequences: there a line may come twice, and one that begins with ``>`` is line protocol to be written.
+- ``# title`` starts a rule.
+- ``: name=value ...`` sets request parameters for the rule.
+- ``@name = text`` defines a macro for the rest of the file, and ``@name`` expands it.
+- ``{a|b|c}`` produces one statement per alternative. Alternatives may be empty or nested, and several groups in a line
+  produce every combination. Braces without ``|``, and ``|`` outside braces, are literal; inside braces, write ``\|``.
+
+The tables in ``mutations/*.txt`` are sequences: a line may repeat, and a line that starts with ``>`` is line protocol
+to write.
 """
 
 from __future__ import annotations
@@ -39,7 +42,7 @@ class Rule:
 
 
 def _alternatives(text: str, start: int) -> tuple[list[str], int]:
-    """The alternatives in the braces that open at ``start``, and the position of their end; none if they stay open."""
+    """Return the alternatives in the braces at ``start`` and the end position, or no alternatives if unclosed."""
     depth, parts, begin, position = 0, [], start + 1, start
     while position < len(text):
         character = text[position]
@@ -72,7 +75,7 @@ def expand(text: str) -> Iterator[str]:
 
 
 def _tidy(statement: str) -> str:
-    """Remove the double blanks that empty alternatives leave outside of quotes."""
+    """Collapse the repeated spaces left by empty alternatives, unless the statement contains quotes."""
     return statement if any(quote in statement for quote in "'\"/") else re.sub(" +", " ", statement).strip()
 
 

@@ -1,11 +1,11 @@
-"""Questions about the catalogs in the ways in which clients ask them, and how they are asked of DuckDB here.
+"""Catalog queries as PostgreSQL clients send them, and a harness that runs them on DuckDB.
 
-``questions/*.txt`` has the statements, each below a line with ``#`` that says what it is for. In them stands
+``questions/*.txt`` contains the statements, each below a ``#`` line that describes its purpose. The notation is:
 
-- ``$1 = …`` for a parameter, ``OID(schema.table)`` for the number of a table,
-- ``columns: …`` for the names of the columns that are compared, if not all are,
-- ``-> …`` for a row as PostgreSQL gives it; ``python -m tests.sql.catalog.record`` renews them,
-- ``differs: …`` for the reason why the answer is meant to be another one.
+- ``$1 = …`` sets a parameter, and ``OID(schema.table)`` is a table's OID.
+- ``columns: …`` lists the columns to compare; the default is all columns.
+- ``-> …`` is a row as PostgreSQL returns it; ``python -m tests.sql.catalog.record`` regenerates these rows.
+- ``differs: …`` explains why DSDB intentionally returns a different result.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ DATABASE, USER = "telegraf", "dsdb"
 
 
 class Question(msgspec.Struct):
-    """A statement with its parameters. ``columns``: those that are compared; empty for all."""
+    """A statement with its parameters. ``columns`` lists the columns to compare, or is empty for all columns."""
 
     title: str
     text: str
@@ -63,13 +63,13 @@ def read_questions(path: Path) -> list[Question]:
 
 
 def row_text(values: Sequence[object], oids: dict[str, str]) -> str:
-    """A row as it stands behind ``->``."""
+    """Format a row as it appears after ``->``."""
     texts = [str(value) for value in values]
     return " | ".join(oids.get(text, text).replace("\n", "\\n") for text in texts)
 
 
 def postgres_text(value: object) -> str:
-    """A value as PostgreSQL writes it."""
+    """Format a value in PostgreSQL's text format."""
     match value:
         case None:
             return "NULL"
@@ -89,7 +89,7 @@ Rows: TypeAlias = tuple[list[str], list[Sequence[object]]]
 
 
 class Asker:
-    """Asks questions in one way. ``ask`` takes a statement and its parameters."""
+    """Runs catalog queries through ``ask``, which takes a statement and its parameters."""
 
     def __init__(self, ask: Callable[[str, Sequence[object]], Rows]) -> None:
         self.ask = ask
@@ -99,7 +99,7 @@ class Asker:
         self._oids = {f"OID({schema}.{name})": str(oid) for schema, name, oid in rows}
 
     def answer(self, question: Question) -> list[str]:
-        """The rows of the answer, written as those of PostgreSQL."""
+        """Run a query and return its rows in the format of the recorded PostgreSQL rows."""
         text, *parameters = [
             re.sub(r"OID\([^)]+\)", lambda name: self._oids[name[0]], one)
             for one in (question.text, *question.parameters)
@@ -112,7 +112,7 @@ class Asker:
 
 @contextmanager
 def duckdb_alone() -> Iterator[Asker]:
-    """Asks a DuckDB instance with the database ``telegraf`` and its TABLES, as the engine does."""
+    """Yield an ``Asker`` for a DuckDB instance with the database ``telegraf`` and TABLES, set up as in the engine."""
     with duckdb.connect(":memory:", config={"autoload_known_extensions": "false"}) as connection:
         connection.execute("ATTACH ':memory:' AS telegraf")
         connection.execute("CREATE SCHEMA telegraf.public")

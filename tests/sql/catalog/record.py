@@ -1,6 +1,6 @@
-"""``python -m tests.sql.catalog.record`` asks a PostgreSQL 15 server of its own the questions, and writes its answers.
+"""``python -m tests.sql.catalog.record`` runs the catalog queries on PostgreSQL 15 and records the results.
 
-It needs the Debian package ``postgresql``.
+It starts a private server and needs the Debian package ``postgresql``.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ QUESTIONS = Path(__file__).parent / "questions"
 
 
 def as_user(*command: str) -> None:
-    """PostgreSQL does not run as root."""
+    """Run a command as an unprivileged user, because PostgreSQL does not run as root."""
     prefix = ["setpriv", "--reuid=nobody", "--regid=nogroup", "--clear-groups"] if os.getuid() == 0 else []
     subprocess.run([*prefix, *command], check=True, stdout=subprocess.DEVNULL)
 
@@ -59,7 +59,7 @@ def server() -> Iterator[Path]:
 
 
 def ask(directory: Path, database: str, text: str) -> list[list[str]]:
-    """The names of the columns and the rows."""
+    """Run a statement with psql and return the column names followed by the rows."""
     marks = ["-F", "\x1f", "-R", "\x1e", "-P", "null=NULL", "-P", "footer=off"]
     command = ["psql", "-X", "-q", "-A", *marks, "-v", "ON_ERROR_STOP=1", "-h", str(directory), "-U", USER, database]
     done = subprocess.run(command, input=text, capture_output=True, text=True)

@@ -20,5 +20,5 @@ ALL = {
 @pytest.mark.parametrize("question", ALL.values(), ids=ALL)
 def test_the_answer_is_that_of_postgresql(server: Asker, question: Question) -> None:
     answer = server.answer(question)
-    # The order of equal rows is nobody's promise.
+    # The order of rows with equal sort keys is unspecified.
     assert question.difference or sorted(answer) == sorted(question.answer)

@@ -1,4 +1,4 @@
-"""Date, time and interval literals have the values that PostgreSQL 15 gives them."""
+"""Date, time and interval literals have the same values as in PostgreSQL 15."""
 
 from __future__ import annotations
 

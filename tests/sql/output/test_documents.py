@@ -1,4 +1,4 @@
-"""Answers in SQL as text, Arrow and Parquet."""
+"""Encoding of SQL results as JSON, CSV, Arrow and Parquet."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ VALUES: dict[str, tuple[Any, str, str]] = {
     "struct": (pa.array([{"a": 1}]), '{"a":1}', '"{""a"":1}"'),
     "nothing": (pa.nulls(1), "null", ""),
 }
-"""By column: a value, its JSON, and the end of its cell in CSV."""
+"""For each column: a value, its JSON encoding, and the suffix of its CSV cell."""
 
 
 def written(name: str, table: pa.Table, unit_ns: int = 0) -> bytes:

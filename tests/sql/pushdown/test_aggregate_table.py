@@ -1,4 +1,4 @@
-"""A rewritten statement has the same result with partial results from the owners and with single points."""
+"""A rewritten statement returns the same result from the owners' partial aggregates as from raw points."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ def shards(tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[ShardSet]]
 
 
 def run(shards: list[ShardSet], text: str, *, owners_can: bool) -> tuple[list[Any], bool]:
-    """Return the rows of a rewritten statement, and whether it read single points."""
+    """Return the rows of a rewritten statement, and whether it read raw points."""
     scans: list[SelectPlan] = []
 
     def read_aggregates(plan: SelectPlan) -> PartialResult | None:

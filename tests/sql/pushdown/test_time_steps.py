@@ -1,4 +1,4 @@
-"""An expression of time keeps its value within its step, in the forms that dashboards send."""
+"""The time expressions that dashboards send are constant within their detected step."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Edits of statements, and the places of errors in them."""
+"""Error positions in an edited statement map back to the original statement."""
 
 from __future__ import annotations
 

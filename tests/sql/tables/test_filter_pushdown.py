@@ -1,4 +1,4 @@
-"""Conditions of real statements, as DuckDB hands them to a table."""
+"""Conversion of the filters that DuckDB pushes down to a table into scan filters."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ SECOND = 10**9
 
 
 class Recorder(pyarrow.dataset.Dataset):
-    """An empty table that keeps the conditions it is given."""
+    """An empty table that records the filters pushed down to it."""
 
     def __init__(self) -> None:
         self.filters: list[Any] = []

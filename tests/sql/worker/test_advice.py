@@ -1,4 +1,4 @@
-"""Who writes InfluxQL, or forgets quotes, is told what SQL has instead."""
+"""Errors caused by InfluxQL syntax or missing quotes suggest the SQL equivalent."""
 
 from __future__ import annotations
 

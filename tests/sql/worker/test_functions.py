@@ -1,4 +1,4 @@
-"""Functions of a Python file in statements."""
+"""User-defined SQL functions loaded from a Python file."""
 
 from __future__ import annotations
 

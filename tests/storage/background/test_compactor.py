@@ -1,4 +1,4 @@
-"""The compactor: merges flushed segments, merges idle shards fully, keeps its rate, survives failures."""
+"""The compactor merges flushed segments, fully compacts idle shards, limits its rate and survives failures."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ def test_an_idle_shard_becomes_one_file(tmp_path: Path, monkeypatch: pytest.Monk
     time.sleep(0.2)
     assert len(parquet_files(tmp_path)) == 5, "a day has not passed"
     store.close()
-    # Rows that the log still has are flushed once more before the shard counts as idle.
+    # Rows that are still in the WAL are flushed again before the shard is considered idle.
     store = open_store(tmp_path, merge_files=8, full_merge_age_s=0.1, flush_age_s=0.05)
     assert len(scan(store.shard(1))) == 25
     eventually(lambda: len(parquet_files(tmp_path)) == 1 and parquet_files(tmp_path)[0].startswith("00000001-"))

@@ -1,4 +1,4 @@
-"""Which shards are flushed when."""
+"""The conditions that trigger a shard flush."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""After a start the files of all shards are opened, so that the first question about any of them need not."""
+"""The files of all shards are opened after startup, so that the first query does not have to open them."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ def test_an_unreadable_shard_is_left_to_the_question_that_needs_it(tmp_path: Pat
     for shard_id in (1, 2, 3):
         put(store, 1, [("a", shard_id, {"f": 1.0})], ShardKey("db", "autogen", shard_id))
     store.close(flush_s=60.0)
-    # A directory in place of the file gives an OSError, for root too.
+    # Replacing the file with a directory causes an OSError, even for root.
     deletions = tmp_path / "data" / "db" / "autogen" / "3" / "tombstones.json"
     deletions.mkdir()
     store = open_store(tmp_path)

@@ -1,4 +1,4 @@
-"""Deleted times, joined from many ranges, compared with the ranges themselves."""
+"""``DeletedRanges`` agrees with a direct check of the time ranges that it combines."""
 
 from __future__ import annotations
 

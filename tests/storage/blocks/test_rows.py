@@ -1,4 +1,4 @@
-"""The newest value of each field counts, in whatever steps rows are folded."""
+"""The newest value of each field wins, regardless of how rows are grouped for folding."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ def test_the_newest_version_of_each_field_counts(written: list) -> None:
 @settings(deadline=None, max_examples=examples(80))
 @given(batches, st.integers(0, 6), st.integers(0, 6))
 def test_folding_in_any_groups_changes_nothing_a_later_row_can_see(written: list, first: int, second: int) -> None:
-    """Segments are folded groups of batches; merges fold folded ones; a reader must not notice either."""
+    """A flush folds a group of batches, and a compaction folds folded rows. Neither may change what a reader sees."""
     low, high = sorted((first, second))
     parts = [make_rows(*one, HOSTS) for one in written]
     groups = [group for group in (parts[:low], parts[low:high], parts[high:]) if group]
@@ -93,7 +93,7 @@ KINDS = {
 
 @st.composite
 def parts(draw: st.DrawFn) -> list[tuple[int, dict[str, list]]]:
-    """Row counts, and the values of the fields that each part has."""
+    """Generate parts, each with a row count and the values of its fields."""
     found = []
     for rows in draw(st.lists(st.integers(1, 3) | st.just(1), min_size=1, max_size=12)):
         keys = draw(st.sets(st.sampled_from(sorted(KINDS))))

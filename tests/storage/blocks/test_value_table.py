@@ -1,4 +1,4 @@
-"""A ValueTable gives back the newest value of every field, series and time, of all types."""
+"""A ValueTable returns the newest value for each field, series and timestamp, for all field types."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The series of a measurement keep their numbers when an index takes the place of a few keys."""
+"""Series IDs remain stable when a catalog entry switches from a short key list to an index."""
 
 from __future__ import annotations
 

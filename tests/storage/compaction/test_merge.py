@@ -1,4 +1,4 @@
-"""Merging files: the result equals folding all their rows at once, whatever overlaps, and nothing half-done is left."""
+"""Compaction produces the same rows as folding all inputs together, and leaves no partial files."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ files = st.lists(st.lists(points, min_size=1, max_size=20), min_size=1, max_size
 
 
 def rows_of(made: list[tuple]) -> Rows:
-    """Rows in arrival order from (series, time, version, values)."""
+    """Build rows in arrival order from (series, timestamp, version, values) tuples."""
     fields = {}
     for key in sorted({key for *_, values in made for key in values}):
         valid = np.array([key in values for *_, values in made], dtype=np.bool_)
@@ -95,7 +95,7 @@ def test_merging_files_equals_folding_their_rows(
     assert_equal_rows(everything(result), expected)
     twice = (np.diff(expected.series) == 0) & (np.diff(expected.time_ns) == 0)
     assert result.unique == (not twice.any())
-    # Merging in two steps gives the same rows: no version that still matters was lost.
+    # Compacting in two steps must yield the same rows, which shows that no relevant version was lost.
     if len(segments) > 2:
         (tmp_path / "merged.parquet").rename(tmp_path / "first.parquet")
         half = merged(tmp_path, segments[:2])
@@ -162,7 +162,7 @@ def test_damage_names_the_file_it_was_found_in(tmp_path: Path) -> None:
 
 
 def test_many_rows_in_many_groups_are_merged_piece_by_piece(tmp_path: Path) -> None:
-    """Two halves of the same series, interleaved in time, and a third file that overwrites some rows of both."""
+    """Two files interleave the same series in time, and a third file overwrites some of their rows."""
     count = 100_000
     segments = []
     for at in range(2):

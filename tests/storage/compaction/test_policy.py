@@ -1,4 +1,4 @@
-"""The choice of segments to merge keeps their number bounded."""
+"""The compaction policy bounds the number of segments."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from tests.helpers.examples import examples
 @settings(max_examples=examples(50))
 @given(st.lists(st.integers(1, 40 << 20), min_size=1, max_size=150))
 def test_the_number_of_small_segments_stays_bounded(flushed: list[int]) -> None:
-    """Each flush adds a segment and each merge makes one of several, as the shard does it."""
+    """Simulate a shard: each flush adds a segment, and each compaction replaces several segments with one."""
     fan, max_bytes = 4, 64 << 20
     sizes: list[int] = []
     written = 0
@@ -24,6 +24,7 @@ def test_the_number_of_small_segments_stays_bounded(flushed: list[int]) -> None:
             written += sum(sizes[low:high])
             sizes[low:high] = [sum(sizes[low:high])]
     total = sum(flushed)
-    # Any ``fan`` neighbours that are still apart are together too big to be merged, or wait for their tier to fill.
+    # Any ``fan`` adjacent segments that remain are either too large to compact together or waiting for their tier to
+    # fill.
     assert len(sizes) <= fan * 8 + fan * 4 * total / max_bytes
     assert written <= 8 * total
