@@ -64,7 +64,7 @@ def second(text: str) -> int:
 
 
 @pytest.mark.parametrize("seed", range(examples(100)))
-def test_rows_are_those_that_the_condition_holds_for(seed: int) -> None:
+def test_select_returns_exactly_the_matching_rows(seed: int) -> None:
     text, holds = condition(random.Random(seed), depth=3)
     wanted = []
     for row in ROWS:
@@ -85,7 +85,7 @@ def test_rows_are_those_that_the_condition_holds_for(seed: int) -> None:
 
 
 @pytest.mark.parametrize("seed", range(examples(100)))
-def test_deletions_are_of_the_rows_that_the_condition_holds_for(seed: int) -> None:
+def test_delete_covers_exactly_the_matching_rows(seed: int) -> None:
     text, holds = condition(random.Random(seed), depth=3, fields=False)
     found = plan_deletions(
         parse_one(f"DELETE FROM m WHERE {text}"), {"m": MeasurementSchema({}, frozenset())}, {"v"}, 0
@@ -99,7 +99,7 @@ def test_deletions_are_of_the_rows_that_the_condition_holds_for(seed: int) -> No
         assert len(deleted) == holds(row.time_ns // S, dict(row.tags).get("host", ""), 0), (text, row)
 
 
-def test_windows_between_the_ranges_are_not_in_the_answer() -> None:
+def test_windows_between_time_ranges_are_omitted() -> None:
     ranges = "(time >= 0 AND time < 10s OR time >= 40s AND time < 50s)"
     filled = rows(f"SELECT count(v) FROM m WHERE {ranges} AND host = 'a' GROUP BY time(5s)")
     assert [[second(time), count] for time, count in filled] == [[0, 1], [5, 1], [40, 1], [45, 1]]
@@ -110,7 +110,7 @@ def test_windows_between_the_ranges_are_not_in_the_answer() -> None:
     assert [second(time) for time, _ in changes] == [40]
 
 
-def test_a_thousand_known_times_are_looked_up_and_not_more() -> None:
+def test_number_of_time_ranges_is_limited() -> None:
     times = [f"time = {at}s" for at in range(0, 2 * MAX_TIME_RANGES, 2)]
     assert len(rows(f"SELECT v FROM m WHERE {' OR '.join(times[:100])}")) == len(ROWS)
     select: Any = parse_one(f"SELECT v FROM m WHERE {' OR '.join(times)}")
@@ -119,7 +119,7 @@ def test_a_thousand_known_times_are_looked_up_and_not_more() -> None:
     assert str(MAX_TIME_RANGES) in result["results"][0]["error"]
 
 
-def test_today_begins_at_midnight_in_the_zone_of_the_statement() -> None:
+def test_today_starts_at_midnight_in_statement_time_zone() -> None:
     # Noon on 26 March 2018 in Berlin, the day after daylight saving time started.
     noon_s = 1_522_058_400
     nodes = [[MemoryShard([Row("m", (), (noon_s - hours * 3600) * S, (("ago", hours),)) for hours in range(60)])]]

@@ -22,7 +22,7 @@ STATEMENTS = [
 
 
 @pytest.mark.slow
-def test_stored_shards_answer_like_rows_in_memory(tmp_path: Path) -> None:
+def test_stored_shard_results_match_in_memory_rows(tmp_path: Path) -> None:
     rows = ROWS + random_rows(1)
     memory = [[MemoryShard(rows)]]
     statements = [
@@ -72,7 +72,7 @@ MANY = [
 
 
 @pytest.mark.parametrize("shards", [1, 6])
-def test_many_small_measurements_answer_like_rows_in_memory(tmp_path: Path, shards: int) -> None:
+def test_many_small_measurements_match_in_memory_rows(tmp_path: Path, shards: int) -> None:
     day = 86_400 * S
     rows = []
     for shard, number in itertools.product(range(shards), range(40)):

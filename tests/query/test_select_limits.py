@@ -30,7 +30,7 @@ def planned(text, shard):
 
 
 @pytest.mark.parametrize("order", ["", " order by time desc"])
-def test_without_a_lower_bound_the_last_buckets_are_read(shard, order):
+def test_query_without_lower_bound_reads_latest_buckets(shard, order):
     plan = planned(f"select mean(one) from load where time < 8m group by time(1m){order}", shard)
     limited = decode_plan(encode_plan(limit_buckets(plan, 3)))
     assert [limited.call_range(call) for call in limited.calls] == [(5 * MINUTE, 8 * MINUTE - 1)]
@@ -46,7 +46,7 @@ def test_without_a_lower_bound_the_last_buckets_are_read(shard, order):
         ("select max(five) from load where time >= 59m group by time(1m)", 42),
     ],
 )
-def test_a_lower_bound_with_more_buckets_is_refused(shard, text, buckets):
+def test_bounded_query_exceeding_bucket_limit_is_rejected(shard, text, buckets):
     plan = planned(text, shard)
     assert limit_buckets(plan, buckets) is plan
     with pytest.raises(RequestError) as caught:

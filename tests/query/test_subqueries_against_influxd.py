@@ -25,7 +25,7 @@ OF_A_SEED = 25
 pytestmark = [pytest.mark.slow, pytest.mark.debian, needs_influxd]
 
 
-def test_the_table_answers_like_influxd(reference: Influxd) -> None:
+def test_listed_subqueries_match_influxd(reference: Influxd) -> None:
     shards = cluster(ROWS)
     different = []
     for statement in STATEMENTS:
@@ -38,7 +38,7 @@ def test_the_table_answers_like_influxd(reference: Influxd) -> None:
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_random_statements_answer_like_influxd(random_reference: Influxd, seed: int) -> None:
+def test_random_subqueries_match_influxd(random_reference: Influxd, seed: int) -> None:
     shards = cluster(random_rows(1))
     statements = RandomStatements(seed)
     some = 0

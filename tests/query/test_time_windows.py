@@ -62,7 +62,7 @@ def test_every_window_of_the_range_has_a_value(function: str, expected: list[flo
 
 
 @pytest.mark.parametrize("order", ["", " ORDER BY time DESC"])
-def test_each_of_two_ranges_is_a_sequence_of_its_own(order: str) -> None:
+def test_disjoint_time_ranges_are_separate_sequences(order: str) -> None:
     days = "(time >= 1d AND time < 2d OR time >= 4d AND time < 5d)"
     steps = f"SELECT sum(used) FROM (SELECT difference(litres) AS used FROM meter) WHERE {days}"
     assert [abs(value) for _, value in rows(f"{steps} GROUP BY time(1d){order}")] == [230, 230]
@@ -77,7 +77,7 @@ def test_each_of_two_ranges_is_a_sequence_of_its_own(order: str) -> None:
     assert area == pytest.approx(sum(value for ((_, value),) in whole))
 
 
-def test_averages_in_subqueries_look_back_too() -> None:
+def test_moving_average_in_subquery_reads_before_range() -> None:
     inner = "SELECT moving_average(max(litres), 6) AS average FROM meter GROUP BY time(1h)"
     within = "time >= 96h AND time < 100h"
     assert [value for _, value in rows(f"SELECT average FROM ({inner}) WHERE {within}")] == [935, 945, 955, 965]
@@ -92,28 +92,28 @@ def test_averages_in_subqueries_look_back_too() -> None:
         "SELECT max(litres) FROM meter {} GROUP BY time(1ms) fill(none) LIMIT 3",
     ],
 )
-def test_windows_without_a_row_cost_nothing(statement: str) -> None:
+def test_empty_windows_do_not_count_towards_bucket_limit(statement: str) -> None:
     assert rows(statement.format("WHERE time > -1s")) == rows(statement.format(""))
 
 
-def test_the_first_windows_of_a_long_range_are_those_of_the_limit() -> None:
+def test_limit_returns_first_windows_of_long_range() -> None:
     found = rows("SELECT max(litres) FROM meter WHERE time >= -1000d GROUP BY time(1m) LIMIT 2")
     assert found == [["1967-04-07T00:00:00Z", None], ["1967-04-07T00:01:00Z", None]]
 
 
-def test_a_day_that_begins_before_the_range_takes_the_place_of_the_first_hour() -> None:
+def test_subquery_window_starting_before_range_replaces_first_window() -> None:
     inner = "SELECT max(litres) AS day FROM meter GROUP BY time(1d)"
     found = rows(f"SELECT count(day) FROM ({inner}) WHERE time >= 34h AND time < 37h GROUP BY time(1h)")
     assert found == [["1970-01-02T00:00:00Z", 1], ["1970-01-02T11:00:00Z", 0], ["1970-01-02T12:00:00Z", 0]]
 
 
-def test_a_range_without_times_has_no_rows_whatever_looks_back() -> None:
+def test_empty_time_range_returns_no_rows_despite_look_back() -> None:
     assert rows("SELECT difference(max(litres)) FROM meter WHERE time >= 50h AND time < 40h GROUP BY time(1h)") == []
 
 
 @pytest.mark.parametrize("zone", ["America/New_York", "Europe/Berlin", "Australia/Lord_Howe", "America/St_Johns"])
 @pytest.mark.parametrize("hours", [-9, 1, 2, 3, 12, 23])
-def test_days_from_any_hour_have_their_own_values_in_all_months(zone: str, hours: int) -> None:
+def test_daily_windows_with_offset_follow_local_time_all_year(zone: str, hours: int) -> None:
     town = ZoneInfo(zone)
     days = [datetime(2017 + month // 12, month % 12 + 1, day, 12) for month in range(12) for day in range(1, 29)]
     begins = [int(day.replace(hour=hours % 24, tzinfo=town).timestamp()) for day in days]
@@ -125,7 +125,7 @@ def test_days_from_any_hour_have_their_own_values_in_all_months(zone: str, hours
     assert len(late) <= 1  # only for an hour skipped by daylight saving time
 
 
-def test_weeks_from_monday_begin_at_midnight_there() -> None:
+def test_weekly_windows_start_at_local_midnight_on_monday() -> None:
     noons = [int(datetime(2017, 3, day, 12, tzinfo=ZoneInfo("America/New_York")).timestamp()) for day in range(6, 20)]
     nodes = [[MemoryShard([Row("till", (), noon * S, (("closed", 1),)) for noon in noons])]]
     weeks = "WHERE time >= '2017-03-06' AND time < '2017-03-20' GROUP BY time(1w, 4d) tz('America/New_York')"
@@ -138,7 +138,7 @@ def test_weeks_from_monday_begin_at_midnight_there() -> None:
     assert rows(f"{change} GROUP BY time(1d) tz('America/New_York')", nodes) == [["2017-03-13T00:00:00-04:00", 0]]
 
 
-def test_days_of_a_subquery_are_those_of_the_statement() -> None:
+def test_subquery_inherits_time_zone() -> None:
     zone = "GROUP BY time(1d) tz('America/New_York')"
     within = "WHERE time >= '1970-01-02' AND time < '1970-01-05'"
     direct = rows(f"SELECT count(litres) FROM meter {within} {zone}")
@@ -148,7 +148,7 @@ def test_days_of_a_subquery_are_those_of_the_statement() -> None:
     assert rows(nested) == direct
 
 
-def test_the_first_difference_after_a_long_day_does_not_depend_on_the_start_of_the_range() -> None:
+def test_difference_after_25_hour_day_is_independent_of_range_start() -> None:
     nodes = [[MemoryShard([Row("m", (), (1_603_490_400 + hour * HOUR_S) * S, (("v", 1),)) for hour in range(73)])]]
     statement = (
         "SELECT difference(count(v)) FROM m WHERE time >= '2020-10-{}' AND time < '2020-10-27' "
@@ -161,9 +161,7 @@ def test_the_first_difference_after_a_long_day_does_not_depend_on_the_start_of_t
 @pytest.mark.parametrize("interval", ["7m", "25m", "50m", "90m"])
 @pytest.mark.parametrize("order", ["", " ORDER BY time DESC"])
 @pytest.mark.parametrize("fill", ["none", "null"])
-def test_buckets_where_a_clock_is_set_back_do_not_depend_on_the_number_of_series(
-    interval: str, order: str, fill: str
-) -> None:
+def test_buckets_at_dst_end_are_independent_of_series_count(interval: str, order: str, fill: str) -> None:
     statement = (
         "SELECT count(v) FROM m WHERE time >= '2020-10-24T23:00:00Z' AND time < '2020-10-25T04:00:00Z' "
         f"GROUP BY time({interval}) fill({fill}){order} tz('Europe/Berlin')"

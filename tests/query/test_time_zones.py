@@ -34,7 +34,7 @@ def offset_ns(zone: str, time_ns: int) -> int:
 
 @settings(max_examples=examples(100), deadline=None)
 @given(st.sampled_from(ZONES), st.lists(times, min_size=1, max_size=20))
-def test_offsets_are_those_of_zoneinfo(zone: str, chosen: list[int]) -> None:
+def test_offsets_match_zoneinfo(zone: str, chosen: list[int]) -> None:
     found = zone_offsets(zone, np.array(chosen, dtype=np.int64)).tolist()
     assert found == [offset_ns(zone, time_ns) for time_ns in chosen]
 
@@ -48,7 +48,7 @@ def test_offsets_are_those_of_zoneinfo(zone: str, chosen: list[int]) -> None:
         ("Australia/Lord_Howe", 11, 1_554_562_800, 10.5),
     ],
 )
-def test_offsets_change_at_the_second_of_the_change(zone: str, before: float, change_s: int, after: float) -> None:
+def test_offset_changes_exactly_at_transition(zone: str, before: float, change_s: int, after: float) -> None:
     found = zone_offsets(zone, np.array([change_s * S - 1, change_s * S]))
     assert found.tolist() == [before * HOUR, after * HOUR]
 
@@ -61,7 +61,7 @@ def test_offsets_change_at_the_second_of_the_change(zone: str, before: float, ch
     st.integers(0, 30),
     st.lists(st.integers(0, 500)),
 )
-def test_buckets_contain_their_times_and_do_not_overlap(
+def test_buckets_contain_their_timestamps_and_do_not_overlap(
     zone: str, start_ns: int, hours: int, offset_hours: int, steps: list[int]
 ) -> None:
     moments = start_ns + np.array(sorted({0, *steps}), dtype=np.int64) * (HOUR // 2)
@@ -75,7 +75,7 @@ def test_buckets_contain_their_times_and_do_not_overlap(
 
 @pytest.mark.parametrize("zone", ZONES)
 @pytest.mark.parametrize("hours", [24, 168])
-def test_days_begin_at_midnight_through_all_changes_of_a_year(zone: str, hours: int) -> None:
+def test_days_start_at_midnight_across_dst_transitions(zone: str, hours: int) -> None:
     first, _ = bucket_bounds(np.array([1_546_300_800 * S]), hours * HOUR, 0, zone)
     starts = list_bucket_starts(int(first[0]), 1_577_836_800 * S, hours * HOUR, zone)
     local = starts + zone_offsets(zone, starts)
@@ -86,7 +86,7 @@ def test_days_begin_at_midnight_through_all_changes_of_a_year(zone: str, hours: 
     assert again.tolist() == starts.tolist()
 
 
-def test_texts_of_offsets() -> None:
+def test_offset_suffix_format() -> None:
     moments = np.array([1_540_684_800 * S, 1_540_692_000 * S])
     local, texts = local_times_and_suffixes("Europe/Berlin", moments)
     assert (local - moments).tolist() == [2 * HOUR, HOUR]
@@ -104,7 +104,7 @@ def test_ambiguous_and_skipped_local_times() -> None:
     assert parse_time("2019-03-31 03:30:00", berlin) == parse_time("2019-03-31T01:30:00Z")
 
 
-def test_bucket_start_where_a_clock_is_set_back() -> None:
+def test_bucket_start_at_dst_end() -> None:
     # In Berlin on 28 October 2018, 02:00 to 04:00 lasts three hours. InfluxDB 1.x starts the window at the hour of its
     # first point.
     late, start_ns = 1_540_690_200 * S, 1_540_684_800 * S
@@ -115,7 +115,7 @@ def test_bucket_start_where_a_clock_is_set_back() -> None:
     assert begin.tolist() == [start_ns + HOUR]
 
 
-def test_time_zone_text_is_equal_in_small_and_large_answers() -> None:
+def test_zoned_timestamp_format_is_independent_of_result_size() -> None:
     rows = 20_000
     times_ns = 1_540_600_000 * S + np.arange(rows, dtype=np.int64) * 37 * S + np.arange(rows) % 3
     data = (Column(FieldType.INTEGER, times_ns), Column(FieldType.INTEGER, np.arange(rows)))

@@ -48,7 +48,7 @@ def fill(nodes: list[Connection], copies: int) -> None:
 
 
 @pytest.mark.parametrize("copies", [1, 2])
-def test_every_node_of_a_cluster_answers_as_influxdb(pair: Pair, nodes: list[Connection], copies: int) -> None:
+def test_every_cluster_node_matches_influxdb(pair: Pair, nodes: list[Connection], copies: int) -> None:
     fill(nodes, copies)
     requests = [(statement, rule.parameters) for rule in tables(exclude=ELSEWHERE) for statement in rule.statements]
     step = len(requests) // SAMPLE

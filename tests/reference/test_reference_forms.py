@@ -26,7 +26,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.debian, needs_influxd]
 
 
 @pytest.mark.parametrize("number", range(len(FORMS)), ids=lambda number: f"{FORMS[number]}")
-def test_answers_are_equal_in_every_format(pair: Pair, number: int) -> None:
+def test_responses_match_in_every_format(pair: Pair, number: int) -> None:
     accept, parameters = FORMS[number]
     # Skip statements whose JSON responses differ, because intended differences are defined only for JSON.
     sample = [statement for statement in STATEMENTS[number::EVERY] if not difference(*pair.ask(statement))]

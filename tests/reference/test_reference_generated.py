@@ -16,7 +16,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.debian, needs_influxd]
 
 
 @pytest.mark.parametrize("part", range(PARTS))
-def test_random_statements_have_equal_answers(pair: Pair, part: int) -> None:
+def test_random_statements_match_influxdb(pair: Pair, part: int) -> None:
     size = COUNT // PARTS
     report = []
     for statement in statements(SEED, COUNT)[part * size : (part + 1) * size]:

@@ -28,14 +28,14 @@ def replay(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Replay]:
 
 
 @pytest.mark.parametrize("is_typed", [False, True])
-def test_a_random_history_leaves_equal_answers(replay: Replay, is_typed: bool) -> None:
+def test_random_history_matches_influxdb(replay: Replay, is_typed: bool) -> None:
     steps = list(History(SEED, is_typed=is_typed, items=24, weeks=12).steps(STEPS))
     assert sum(isinstance(step, Write) for step in steps) > 2
     report = list(replay.run(steps))
     assert not report, f"{len(report)} differ:\n" + "\n".join(report)
 
 
-def test_a_condition_holds_for_values_of_its_own_type(replay: Replay) -> None:
+def test_condition_matches_values_of_its_type_in_mixed_field(replay: Replay) -> None:
     replay.begin()
     body = Body(
         "d", "", ("door value=1,ok=true 10", "door value=2,ok=false 20", f'door value=3,ok="yes" {2 * WEEK_NS}')

@@ -88,7 +88,7 @@ def test_statements_in_every_format(filled: HttpPair, statement: str, form: str)
 
 
 @pytest.mark.parametrize("form", ["application/json", "application/csv", "application/x-msgpack"])
-def test_compressed_answers(filled: HttpPair, form: str) -> None:
+def test_compressed_responses(filled: HttpPair, form: str) -> None:
     for statement in ("SELECT * FROM a", "SELECT v FROM"):
         reply = assert_equal_replies(
             filled, query(statement, headers={"Accept": form, "Accept-Encoding": "gzip, deflate"}, db="d")
@@ -116,7 +116,7 @@ CHANGES = (
 
 
 @pytest.mark.parametrize("method", ["GET", "POST"])
-def test_changes_by_get_have_a_warning(filled: HttpPair, method: str) -> None:
+def test_modifying_statements_sent_by_get_return_warning(filled: HttpPair, method: str) -> None:
     warned = 0
     for statement in CHANGES:
         theirs, ours = filled.answers(query(statement, method=method, db="d"))

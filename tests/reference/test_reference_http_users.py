@@ -109,7 +109,7 @@ def without_hint(reply: Reply) -> Reply:
     return replace(reply, body=re.sub(rb': send user:password as the token[^"]*', b"", reply.body))
 
 
-def test_tokens_that_are_no_json_are_refused(users: HttpPair) -> None:
+def test_tokens_with_invalid_json_are_rejected(users: HttpPair) -> None:
     """The error messages differ, because influxd's messages come from Go's JSON parser."""
     for token in ("%%%.%%%.%%%", "bm9qc29u.bm9qc29u.x", "W10.W10.x"):
         theirs, ours = users.answers(query("SHOW DATABASES", headers=bearer(token)))
@@ -198,7 +198,7 @@ OTHER_PRIVILEGES = {
 
 
 @pytest.mark.parametrize("statement", OTHER_PRIVILEGES)
-def test_privileges_that_differ_on_purpose(users: HttpPair, statement: str) -> None:
+def test_intended_privilege_differences(users: HttpPair, statement: str) -> None:
     answers = users.answers(query(statement, method="POST", headers=basic("bob", "b"), db="d"))
     for answer, text in zip(answers, OTHER_PRIVILEGES[statement], strict=True):
         assert text in str(answer.body)

@@ -16,11 +16,11 @@ REPOSITORY = Path(__file__).parents[2]
 WITH_EXAMPLE = [entry for entry in INTENDED if entry.example]
 
 
-def test_the_documentation_has_the_same_rows() -> None:
+def test_documentation_lists_the_same_differences() -> None:
     assert sorted(documented_rows()) == sorted(entry.row for entry in INTENDED)
 
 
-def test_entries_without_an_example_name_a_test() -> None:
+def test_entries_without_example_reference_a_test() -> None:
     for entry in INTENDED:
         assert bool(entry.example) != bool(entry.proof), entry.row
         assert not entry.proof or (REPOSITORY / entry.proof).exists(), entry.proof

@@ -30,7 +30,7 @@ def test_braces_expand_to_every_combination(text: str, expected: list[str]) -> N
     assert list(expand(text)) == expected
 
 
-def test_a_file_is_divided_into_rules(tmp_path: Path) -> None:
+def test_file_is_split_into_rules(tmp_path: Path) -> None:
     path = tmp_path / "some.txt"
     path.write_text(
         "@all = {f|i}\n# one\nselect @all  from m\nselect f from m\n\n# two\n: epoch=s db=e\n> m f=1\n> m f=1\n"
@@ -81,7 +81,7 @@ def test_statements_are_reduced_to_the_difference() -> None:
     assert shrink(long, lambda _: False) == long
 
 
-def test_all_names_of_the_notation_are_replaced() -> None:
+def test_all_macros_are_expanded() -> None:
     left = [
         statement
         for rule in tables()

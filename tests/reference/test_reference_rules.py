@@ -17,13 +17,13 @@ pytestmark = [pytest.mark.slow, pytest.mark.debian, needs_influxd]
 
 
 @pytest.mark.parametrize("rule", TABLES, ids=lambda rule: rule.id)
-def test_statements_have_equal_answers(pair: Pair, rule: Rule) -> None:
+def test_rule_statements_match_influxdb(pair: Pair, rule: Rule) -> None:
     found = {statement: pair.difference(statement, **rule.parameters) for statement in rule.sample(MOST_OF_A_RULE)}
     report = [f"{statement}\n    {difference}" for statement, difference in found.items() if difference]
     assert not report, f"{len(report)} of {len(found)} differ:\n" + "\n".join(report)
 
 
-def test_the_tables_are_as_many_as_promised_and_named_by_their_files() -> None:
+def test_rules_are_numerous_unique_and_cover_every_file() -> None:
     assert sum(len(rule.sample(MOST_OF_A_RULE)) for rule in TABLES) >= LEAST_STATEMENTS
     assert {rule.file for rule in TABLES} == {path.stem for path in RULES.glob("*.txt")}
     assert len({rule.id for rule in TABLES}) == len(TABLES)

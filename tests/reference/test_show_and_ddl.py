@@ -104,7 +104,7 @@ def servers(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Servers]:
 
 
 @pytest.mark.parametrize("table", ["lists", "cardinalities", "metadata"])
-def test_statements_have_equal_answers(servers: Servers, table: str) -> None:
+def test_responses_match_influxdb(servers: Servers, table: str) -> None:
     wrong = []
     for row in rows_of(table):
         ours, theirs = servers.ask(row)
@@ -127,7 +127,7 @@ def test_statements_have_equal_answers(servers: Servers, table: str) -> None:
         "SHOW CONTINUOUS QUERIES",
     ],
 )
-def test_changes_by_get_have_equal_warnings(servers: Servers, statement: str) -> None:
+def test_get_request_warnings_match_influxdb(servers: Servers, statement: str) -> None:
     query = urllib.parse.urlencode({"q": statement, "db": "e"})
     ours, theirs = (request("GET", f"http://{address}/query?{query}") for address in servers)
     assert (ours.status, ours.body) == (theirs.status, theirs.body)

@@ -30,7 +30,7 @@ def tables_of(directory: Path, state: MetaState, session: SqlSession, *names: st
     return asyncio.run(read())
 
 
-def test_every_table_can_be_made(tmp_path: Path) -> None:
+def test_every_system_table_can_be_built(tmp_path: Path) -> None:
     state = state_of(Shard(4, (1,)))
     nodes, shards, *_, settings = tables_of(tmp_path, state, SqlSession(may_read=lambda _: True), *SCHEMAS)
     assert [(one["data_id"], one["roles"], one["state"]) for one in nodes] == [(1, ["data"], "up")]
@@ -40,7 +40,7 @@ def test_every_table_can_be_made(tmp_path: Path) -> None:
     assert (limit["value"], limit["default_value"], limit["origin"]) == ("4", "4", "")
 
 
-def test_settings_have_no_secrets(tmp_path: Path) -> None:
+def test_settings_table_hides_secrets(tmp_path: Path) -> None:
     async def shown() -> str:
         node = lone_node(tmp_path, state_of())
         node.config = replace(node.config, http=replace(node.config.http, shared_secret="hush"))
@@ -52,7 +52,7 @@ def test_settings_have_no_secrets(tmp_path: Path) -> None:
     assert "hush" not in text
 
 
-def test_users_see_their_own_queries_alone(tmp_path: Path) -> None:
+def test_users_see_only_their_queries(tmp_path: Path) -> None:
     state = replace(state_of(), users={"ann": User("ann", "", admin=False, privileges={})})
     session = SqlSession(may_read=lambda _: False, user="ann", is_admin=False)
 
@@ -77,7 +77,7 @@ def test_users_see_the_shards_of_databases_that_they_may_read(tmp_path: Path) ->
         assert [one["http_addrs"] for one in shards] == owners
 
 
-def test_replicas_say_where_they_are() -> None:
+def test_replica_rows_report_node_and_state() -> None:
     state = state_of(
         Shard(4, (1, 2), (IncomingCopy(3),)), data_nodes=(DataNode(2, "2" * 32, "b:1", "b:2"), DataNode(3, "", "", ""))
     )
@@ -90,7 +90,7 @@ def test_replicas_say_where_they_are() -> None:
     ]
 
 
-def test_shards_of_endless_policies_do_not_expire() -> None:
+def test_shards_with_infinite_retention_do_not_expire() -> None:
     (row,) = shard_rows(state_of(Shard(4, (1,))))
     assert row["expiry_time"] is None
 
@@ -99,7 +99,7 @@ def test_shards_of_endless_policies_do_not_expire() -> None:
     ("ended_ns", "problem", "state"),
     [(0, "", "running"), (9 * SECOND_NS, "", "complete"), (9 * SECOND_NS, "disk full", "failed")],
 )
-def test_the_last_backup(ended_ns: int, problem: str, state: str) -> None:
+def test_backup_table_reports_last_run(ended_ns: int, problem: str, state: str) -> None:
     run = BackupRun(UUID, "/backup", SECOND_NS, SECOND_NS, ended_ns, problem)
     (row,) = backup_rows(replace(state_of(), backup=run))
     assert (row["state"], row["tcp_addr"], row["problem"]) == (state, "a:2", problem or None)

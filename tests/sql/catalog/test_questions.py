@@ -18,7 +18,7 @@ ALL = {
 
 
 @pytest.mark.parametrize("question", ALL.values(), ids=ALL)
-def test_the_answer_is_that_of_postgresql(server: Asker, question: Question) -> None:
+def test_catalog_query_matches_postgresql(server: Asker, question: Question) -> None:
     answer = server.answer(question)
     # The order of rows with equal sort keys is unspecified.
     assert question.difference or sorted(answer) == sorted(question.answer)

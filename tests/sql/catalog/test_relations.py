@@ -11,7 +11,7 @@ from dsdbd.sql.catalog.names import FIRST_OID, object_oids
 from tests.sql.catalog.asking import TABLES
 
 
-def test_every_relation_has_the_columns_of_postgresql() -> None:
+def test_relation_columns_match_postgresql() -> None:
     made = relations(
         [f"{one.schema}.{one.name}" for one in definitions().values()], "telegraf", ["telegraf"], TABLES, []
     )
@@ -20,7 +20,7 @@ def test_every_relation_has_the_columns_of_postgresql() -> None:
         assert table.column_names == [column.name for column in definitions()[name].columns]
 
 
-def test_relations_that_need_no_tables_are_the_same_without_them() -> None:
+def test_table_independent_relations_ignore_tables() -> None:
     others = [name for name in (*FIXED, *SESSION_RELATIONS) if name not in TABLE_RELATIONS]
     given = [f"{definitions()[name].schema}.{name}" if name in definitions() else name for name in others]
     with_tables = relations(given, "telegraf", ["telegraf"], TABLES, ["anna"])
@@ -28,13 +28,13 @@ def test_relations_that_need_no_tables_are_the_same_without_them() -> None:
     assert with_tables.keys() == set(others)
 
 
-def test_a_measurement_comes_before_a_relation_of_its_name() -> None:
+def test_measurement_shadows_catalog_relation() -> None:
     tables = [TableInfo("public", "pg_stat_activity", ())]
     assert not relations(["pg_stat_activity"], "telegraf", ["telegraf"], tables, [])
     assert relations(["pg_catalog.pg_stat_activity"], "telegraf", ["telegraf"], tables, [])
 
 
-def test_a_table_or_user_may_have_a_name_of_postgresql() -> None:
+def test_tables_and_users_may_reuse_builtin_names() -> None:
     tables = [TableInfo("public", "pg_class", ())]
     found = relations(["dsdb_table_oids", "pg_catalog.pg_roles"], "telegraf", ["telegraf"], tables, ["dsdb", "anna"])
     names = found["dsdb_table_oids"]["lookup_key"].to_pylist()
@@ -43,7 +43,7 @@ def test_a_table_or_user_may_have_a_name_of_postgresql() -> None:
     assert {"rolname": "dsdb", "oid": 10, "rolcanlogin": True} in roles
 
 
-def test_the_number_of_a_table_does_not_depend_on_the_others() -> None:
+def test_table_oid_is_independent_of_other_tables() -> None:
     names = [("telegraf", schema, f"m{number}") for schema in ("public", "one_week") for number in range(2_000)]
     numbers = object_oids(names)
     assert object_oids(names[:10]) == {name: numbers[name] for name in names[:10]}
@@ -52,7 +52,7 @@ def test_the_number_of_a_table_does_not_depend_on_the_others() -> None:
     assert max(numbers.values()) < 2**31
 
 
-def test_the_manual_names_the_relations_that_have_rows() -> None:
+def test_manual_lists_the_populated_relations() -> None:
     manual = (Path(__file__).parents[3] / "docs/reference/sql.md").read_text()
     table = manual.partition("| Relation | Rows |")[2].partition("\n\n")[0]
     named = {name for row in table.splitlines()[2:] for name in re.findall(r"`([\w.]+)`", row.split("|")[1])}

@@ -31,7 +31,7 @@ def rows(server: Asker, text: str, parameters: Sequence[object] = ()) -> list[Se
         'SELECT version, "user", setting, format FROM processes',
     ],
 )
-def test_a_question_about_measurements_needs_no_translation(text: str) -> None:
+def test_measurement_query_needs_no_translation(text: str) -> None:
     assert not is_catalog_statement(text)
 
 
@@ -41,7 +41,7 @@ def test_a_measurement_may_look_like_a_relation() -> None:
 
 
 @given(st.text(alphabet="aE_1$.'\"-/*()[]: \n\\é=,;"))
-def test_tokens_are_the_whole_statement(text: str) -> None:
+def test_tokens_cover_the_whole_statement(text: str) -> None:
     assert "".join(token.space + token.text for token in tokens_of(text)) == text
 
 
@@ -55,7 +55,7 @@ def test_tokens_are_the_whole_statement(text: str) -> None:
         "SELECT )(] ::",
     ],
 )
-def test_texts_names_and_comments_stay(text: str) -> None:
+def test_strings_identifiers_and_comments_are_unchanged(text: str) -> None:
     translation = translate(text, "telegraf", "anna")
     assert translation.text.startswith(text.removesuffix(" ::"))
     assert not translation.relations
@@ -106,11 +106,11 @@ def test_relations_are_found_with_and_without_their_schema() -> None:
         ("pg_catalog.obj_description(1259, 'pg_class')", None),
     ],
 )  # fmt: skip
-def test_expressions_have_the_values_of_postgresql(server: Asker, expression: str, value: object) -> None:
+def test_expression_values_match_postgresql(server: Asker, expression: str, value: object) -> None:
     assert rows(server, f"SELECT {expression} AS it, current_user") == [(value, "dsdb")]
 
 
-def test_columns_have_the_names_of_postgresql() -> None:
+def test_column_names_match_postgresql() -> None:
     text = (
         "SELECT DISTINCT version(), current_user, c.relname::text, 'cpu'::regclass, count(*), "
         'pg_get_userbyid(1) "Owner", "from", '
@@ -123,29 +123,29 @@ def test_columns_have_the_names_of_postgresql() -> None:
     assert [column["alias"] for column in columns] == named
 
 
-def test_numbers_of_functions_are_shown_as_their_names(server: Asker) -> None:
+def test_function_oids_are_displayed_as_names(server: Asker) -> None:
     text = "SELECT t.typreceive, typreceive::text, proname FROM pg_type t JOIN pg_proc p ON p.oid = typreceive "
     condition = "WHERE typreceive = 'array_recv'::regproc AND typname = '_text' AND typanalyze = 0"
     assert rows(server, text + condition) == [("array_recv", "array_recv", "array_recv")]
 
 
-def test_show_lists_what_no_statement_has_named(server: Asker) -> None:
+def test_show_lists_objects_not_yet_referenced(server: Asker) -> None:
     assert rows(server, "SHOW TABLES") == [('Odd "name".x é',), ("cpu",)]
     assert rows(server, "show databases;") == [("telegraf",)]
     assert ("one_week",) in rows(server, " SHOW SCHEMAS ")
 
 
-def test_a_parameter_of_a_function_that_says_nothing_is_still_one(server: Asker) -> None:
+def test_stub_functions_still_accept_parameters(server: Asker) -> None:
     assert rows(server, "SELECT pg_get_viewdef($1, $2), col_description($1, 1)", [1259, True]) == [(None, None)]
 
 
-def test_a_list_of_numbers_or_names_may_be_a_parameter(server: Asker) -> None:
+def test_oid_and_name_arrays_can_be_parameters(server: Asker) -> None:
     text = "SELECT relname FROM pg_class WHERE oid = ANY($1) AND relname = ANY ($2)"
     assert rows(server, text, [[1259, 1247], ["pg_class", "cpu"]]) == [("pg_class",)]
 
 
 @pytest.mark.parametrize("part", ["quote_ident(", "(", "CASE WHEN version() = ("])
-def test_a_deep_expression_does_not_grow_without_end(part: str) -> None:
+def test_translation_of_deep_expression_is_bounded(part: str) -> None:
     text = f"SELECT pg_catalog.version(), {part * 10_000}'a'{')' * 10_000}"
     try:
         assert len(translate(text, "telegraf", "anna").text) < 2 * MAX_CATALOG_EXPRESSION_CHARS
@@ -153,6 +153,6 @@ def test_a_deep_expression_does_not_grow_without_end(part: str) -> None:
         assert "too long" in str(error)
 
 
-def test_a_missing_argument_is_told_by_duckdb(server: Asker) -> None:
+def test_missing_argument_is_reported_by_duckdb(server: Asker) -> None:
     with pytest.raises(Exception, match="format_type"):
         rows(server, "SELECT pg_catalog.format_type()")

@@ -50,7 +50,7 @@ def written(name: str, table: pa.Table, unit_ns: int = 0) -> bytes:
 
 
 @pytest.mark.parametrize("name", VALUES)
-def test_every_type_has_a_text(name: str) -> None:
+def test_every_type_is_encoded_in_json_and_csv(name: str) -> None:
     array, as_json, as_csv = VALUES[name]
     table = pa.table({name: pa.concat_arrays([array, pa.nulls(1, array.type)])})
     document = written("json", table).decode()
@@ -76,7 +76,7 @@ def test_every_type_has_a_text(name: str) -> None:
     ),
     st.sampled_from([0, 1, 10**9]),
 )
-def test_compiled_rows_are_those_of_python(rows: list[tuple[Any, ...]], unit_ns: int) -> None:
+def test_compiled_encoder_matches_python(rows: list[tuple[Any, ...]], unit_ns: int) -> None:
     kinds = (pa.int64(), pa.float64(), pa.string(), pa.bool_(), pa.timestamp("us", "UTC"), pa.decimal128(38))
     columns = list(zip(*rows, strict=True))
     columns[-1] = tuple(None if value is None else Decimal(value) for value in columns[-1])
@@ -87,7 +87,7 @@ def test_compiled_rows_are_those_of_python(rows: list[tuple[Any, ...]], unit_ns:
         assert text == written("json", table, unit_ns)
 
 
-def test_rows_of_several_batches_follow_each_other() -> None:
+def test_batches_are_concatenated() -> None:
     table = pa.Table.from_batches(pa.table({"a": range(12_000), 'b"': ["x"] * 12_000}).to_batches(max_chunksize=7000))
     rows = [[number, "x"] for number in range(12_000)]
     assert json.loads(written("json", table))["rows"] == rows
@@ -97,7 +97,7 @@ def test_rows_of_several_batches_follow_each_other() -> None:
     assert written("csv", table).startswith(b'a,"b"""\n0,x\n')
 
 
-def test_no_rows_are_a_whole_document() -> None:
+def test_empty_result_is_a_valid_document() -> None:
     empty = pa.table({"a": pa.array([], pa.int64())})
     assert json.loads(written("json", empty)) == {"columns": [{"name": "a", "type": "bigint"}], "rows": []}
     assert written("jsonl", empty) == b""
@@ -106,14 +106,14 @@ def test_no_rows_are_a_whole_document() -> None:
     assert pa.parquet.read_table(io.BytesIO(written("parquet", empty))) == empty
 
 
-def test_binary_formats_keep_values() -> None:
+def test_binary_formats_preserve_values() -> None:
     kept = {name: array for name, (array, _, _) in VALUES.items() if name not in ("span", "nan", "far", "nothing")}
     table = pa.table(kept)
     assert pa.ipc.open_stream(written("arrow", table)).read_all() == table
     assert pa.parquet.read_table(io.BytesIO(written("parquet", table))).to_pylist() == table.to_pylist()
 
 
-def test_columns_of_one_name_stay_apart() -> None:
+def test_duplicate_column_names_remain_distinct() -> None:
     table = pa.table([pa.array([1]), pa.array([2]), pa.array([3])], ["a", "a", "a_1"])
     names = ["a", "a_1", "a_1_1"]
     assert json.loads(written("jsonl", table)) == dict(zip(names, (1, 2, 3), strict=True))
@@ -122,12 +122,12 @@ def test_columns_of_one_name_stay_apart() -> None:
     assert written("csv", table).startswith(b"a,a,a_1\n")
 
 
-def test_parquet_names_a_type_that_it_lacks() -> None:
+def test_parquet_error_reports_unsupported_type() -> None:
     with pytest.raises(RequestError, match="interval"):
         written("parquet", pa.table({"span": VALUES["span"][0]}))
 
 
-def test_times_are_numbers_or_local() -> None:
+def test_timestamps_are_encoded_as_epoch_or_local_time() -> None:
     table = pa.table({"time": pa.array([1_767_225_600 * SECOND_US], pa.timestamp("us", "UTC"))})
     assert written("csv", table, 10**6) == b"time\n1767225600000\n"
     for zone, text in {"Europe/Berlin": b"01:00:00+01:00", "Etc/UTC": b"00:00:00Z", "GMT+2": b"00:00:00Z"}.items():
@@ -135,7 +135,7 @@ def test_times_are_numbers_or_local() -> None:
         assert written("csv", local) == b"time\n2026-01-01T" + text + b"\n"
 
 
-def test_a_late_error_ends_the_document() -> None:
+def test_error_after_rows_terminates_the_document() -> None:
     table = pa.table({"a": [1]})
     error = {"error": "gone", "code": "unavailable"}
     document = DOCUMENTS["json"]()

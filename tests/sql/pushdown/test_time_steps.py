@@ -80,7 +80,7 @@ def test_the_value_is_constant_within_a_bucket(connection: duckdb.DuckDBPyConnec
         "floor(extract(epoch FROM time) / 0)",
     ],
 )
-def test_other_expressions_have_none(text: str) -> None:
+def test_other_expressions_have_no_step(text: str) -> None:
     assert _step(text) is None
 
 

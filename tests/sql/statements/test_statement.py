@@ -11,11 +11,11 @@ EDITS = [Edit(TEXT.encode().index(b"a.b"), 3, '"d"."a"."b"'), Edit(TEXT.encode()
 
 
 @pytest.mark.parametrize("word", ["SELECT", "FROM", "JOIN", "WHERE", "x"])
-def test_an_error_is_where_the_user_wrote_it(word: str) -> None:
+def test_error_position_maps_to_original_statement(word: str) -> None:
     found = edited(TEXT, EDITS).index(word) + 1
     assert original_position(TEXT, EDITS, found) == TEXT.index(word) + 1
 
 
-def test_an_error_within_other_text_is_at_its_begin() -> None:
+def test_error_inside_replacement_maps_to_its_start() -> None:
     found = edited(TEXT, EDITS).index('"b"') + 1
     assert original_position(TEXT, EDITS, found) == TEXT.index("a.b") + 1

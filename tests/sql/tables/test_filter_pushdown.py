@@ -88,7 +88,7 @@ def pushed() -> Any:
         ("host > 'b'", ScanFilter(predicate=EVERY_SERIES, is_exact=False)),
     ],
 )
-def test_conditions_become_what_a_scan_leaves_out(pushed: Any, condition: str, expected: ScanFilter) -> None:
+def test_conditions_become_scan_filters(pushed: Any, condition: str, expected: ScanFilter) -> None:
     assert pushed(condition) == expected
 
 

@@ -24,7 +24,7 @@ from dsdbd.sql.worker.duckdb_errors import sql_error
         ("SELECT hots FROM cpu", 'Candidate bindings: "host"'),
     ],
 )
-def test_the_second_line_says_what_to_write(text: str, advised: str) -> None:
+def test_second_line_of_error_suggests_a_fix(text: str, advised: str) -> None:
     with duckdb.connect() as connection:
         connection.execute("CREATE TABLE cpu (time TIMESTAMPTZ, host VARCHAR, v DOUBLE)")
         with pytest.raises(SqlError) as caught, sql_error(text):
@@ -32,6 +32,6 @@ def test_the_second_line_says_what_to_write(text: str, advised: str) -> None:
     assert advised in caught.value.message.split("\n")[1]
 
 
-def test_tables_with_like_names_are_advised() -> None:
+def test_similar_table_names_are_suggested() -> None:
     assert table_advice("CPUU", ["cpu", "mem"]) == 'Did you mean "cpu"?'
     assert "SHOW TABLES" in table_advice("other", ["cpu", "mem"])

@@ -51,7 +51,7 @@ def asked(path: Path, text: str) -> Any:
 
 
 @pytest.mark.parametrize("future", ["", "from __future__ import annotations"])
-def test_functions_with_types_are_those_of_sql(tmp_path: Path, future: str) -> None:
+def test_annotated_functions_are_available_in_sql(tmp_path: Path, future: str) -> None:
     path = tmp_path / "functions.py"
     path.write_text(FILE.format(future=future))
     assert [one.name for one in read_functions(path).found] == ["fahrenheit", "joined", "rounded"]
@@ -69,7 +69,7 @@ def test_functions_with_types_are_those_of_sql(tmp_path: Path, future: str) -> N
         ("def round(a: int) -> int: return a", "already exists"),
     ],
 )
-def test_a_mistake_is_told(tmp_path: Path, text: str, problem: str) -> None:
+def test_load_errors_are_reported(tmp_path: Path, text: str, problem: str) -> None:
     path = tmp_path / "functions.py"
     path.write_text(text)
     read = read_functions(path)

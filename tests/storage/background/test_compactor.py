@@ -24,7 +24,7 @@ def parquet_files(home: Path) -> list[str]:
     return sorted(path.name for path in (home / "data").rglob("*.parquet"))
 
 
-def test_an_idle_shard_becomes_one_file(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_idle_shard_is_compacted_into_one_file(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("dsdbd.storage.background.compactor._IDLE_ROUND_S", 0.05)
     store = open_store(tmp_path, merge_files=8)
     fill(store, 5)
@@ -40,7 +40,7 @@ def test_an_idle_shard_becomes_one_file(tmp_path: Path, monkeypatch: pytest.Monk
     store.close()
 
 
-def test_a_failed_merge_is_reported_and_tried_again(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_failed_compaction_is_reported_and_retried(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("dsdbd.storage.background.compactor._RETRY_S", 0.05)
     original = durable_files.replacing
 
@@ -63,7 +63,7 @@ def test_a_failed_merge_is_reported_and_tried_again(tmp_path: Path, monkeypatch:
     store.close()
 
 
-def test_a_slow_merge_delays_neither_flushes_nor_the_stop(tmp_path: Path) -> None:
+def test_slow_compaction_delays_neither_flushes_nor_shutdown(tmp_path: Path) -> None:
     store = open_store(tmp_path, merge_files=2, merge_bytes_per_s=1, flush_age_s=0.05)
     for number in range(4):
         put(store, number + 1, [("a", number, {"i": number})])

@@ -14,7 +14,7 @@ from dsdbd.storage.background import flusher
 from tests.storage.storage_model import KEY, open_store, put
 
 
-def test_a_shard_is_flushed_some_time_after_its_last_write(tmp_path: Path) -> None:
+def test_shard_is_flushed_after_idle_timeout(tmp_path: Path) -> None:
     store = open_store(tmp_path, flush_age_s=1e9)
     settings = StoreSettings(flush_age_s=60.0)
     begun_s = time.monotonic()
@@ -31,7 +31,7 @@ def test_a_shard_is_flushed_some_time_after_its_last_write(tmp_path: Path) -> No
     store.close()
 
 
-def test_a_shard_that_is_always_written_is_flushed_in_the_end(tmp_path: Path) -> None:
+def test_continuously_written_shard_is_eventually_flushed(tmp_path: Path) -> None:
     store = open_store(tmp_path, flush_age_s=1e9)
     put(store, 1, [("a", 1, {"f": 1.0})])
     shard = store.shard(KEY.shard_id)
@@ -44,7 +44,7 @@ def test_a_shard_that_is_always_written_is_flushed_in_the_end(tmp_path: Path) ->
     store.close()
 
 
-def test_much_memory_of_quiet_shards_is_flushed_soon(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_idle_shards_are_flushed_early_above_memory_threshold(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     store = open_store(tmp_path, flush_age_s=1e9)
     for key in (KEY, ShardKey("db", "autogen", 2)):
         put(store, 1, [("a", 1, {"f": 1.0})], key=key)
@@ -59,7 +59,7 @@ def test_much_memory_of_quiet_shards_is_flushed_soon(tmp_path: Path, monkeypatch
     store.close()
 
 
-def test_a_stop_syncs_the_files_of_several_shards_at_once(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_shutdown_syncs_shards_concurrently(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     store = open_store(tmp_path)
     put(store, 1, [("a", 1, {"f": 1.0})])
     store.flush()

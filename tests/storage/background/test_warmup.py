@@ -8,7 +8,7 @@ from dsdbd.storage import ShardKey
 from tests.storage.storage_model import eventually, open_store, put
 
 
-def test_files_are_opened_before_anybody_asks(tmp_path: Path) -> None:
+def test_shards_are_loaded_before_the_first_query(tmp_path: Path) -> None:
     store = open_store(tmp_path)
     for shard_id in range(1, 6):
         put(store, 1, [("a", shard_id, {"f": 1.0})], ShardKey("db", "autogen", shard_id))
@@ -21,7 +21,7 @@ def test_files_are_opened_before_anybody_asks(tmp_path: Path) -> None:
     store.close()
 
 
-def test_an_unreadable_shard_is_left_to_the_question_that_needs_it(tmp_path: Path) -> None:
+def test_warmup_skips_unreadable_shard(tmp_path: Path) -> None:
     store = open_store(tmp_path)
     for shard_id in (1, 2, 3):
         put(store, 1, [("a", shard_id, {"f": 1.0})], ShardKey("db", "autogen", shard_id))

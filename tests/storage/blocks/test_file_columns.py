@@ -8,7 +8,7 @@ from dsdbd.storage.blocks.file_columns import FileColumns
 from dsdbd.storage.blocks.value_table import column_numbers
 
 
-def test_fields_are_ascending_and_name_the_places_of_their_columns() -> None:
+def test_fields_are_sorted_and_map_to_their_column_ranges() -> None:
     fields, series = np.array([9, 9, 3, 6, 6, 6]), np.array([0, 2, 1, 0, 1, 5])
     columns = FileColumns(column_numbers(fields, series))
     found = zip(columns.fields.tolist(), columns.starts.tolist(), columns.stops.tolist(), strict=True)

@@ -14,7 +14,7 @@ ranges = st.lists(st.tuples(times, times, st.integers(1, 9)).map(lambda one: (*s
 
 
 @given(ranges, times, times)
-def test_each_time_has_the_greatest_version_of_its_ranges(
+def test_timestamp_has_highest_version_of_covering_ranges(
     many: list[tuple[int, int, int]], one: int, other: int
 ) -> None:
     hidden = DeletedRanges(*zip(*many, strict=True))

@@ -41,7 +41,7 @@ def visible(rows: Rows) -> list[tuple]:
 
 @settings(deadline=None, max_examples=examples(80))
 @given(batches)
-def test_the_newest_version_of_each_field_counts(written: list) -> None:
+def test_newest_version_of_each_field_wins(written: list) -> None:
     model = Model()
     for version, rows in written:
         model.write(version, rows)
@@ -50,7 +50,7 @@ def test_the_newest_version_of_each_field_counts(written: list) -> None:
 
 @settings(deadline=None, max_examples=examples(80))
 @given(batches, st.integers(0, 6), st.integers(0, 6))
-def test_folding_in_any_groups_changes_nothing_a_later_row_can_see(written: list, first: int, second: int) -> None:
+def test_folding_is_independent_of_grouping(written: list, first: int, second: int) -> None:
     """A flush folds a group of batches, and a compaction folds folded rows. Neither may change what a reader sees."""
     low, high = sorted((first, second))
     parts = [make_rows(*one, HOSTS) for one in written]
@@ -63,7 +63,7 @@ def test_folding_in_any_groups_changes_nothing_a_later_row_can_see(written: list
 
 @settings(deadline=None, max_examples=examples(40))
 @given(batches)
-def test_folding_leaves_no_row_without_a_value_and_no_replaced_value(written: list) -> None:
+def test_folding_removes_empty_rows_and_superseded_values(written: list) -> None:
     folded = fold_for_storage(sort_rows(concat_rows([make_rows(*one, HOSTS) for one in written], TYPES)))
     seen = set()
     for row in range(len(folded)):
@@ -75,7 +75,7 @@ def test_folding_leaves_no_row_without_a_value_and_no_replaced_value(written: li
             seen.add(cell)
 
 
-def test_a_version_that_arrives_late_replaces_the_older_field_and_not_the_newer() -> None:
+def test_late_version_overwrites_only_older_fields() -> None:
     old = make_rows(1, [("a", 0, {"i": 1})], HOSTS)
     new = make_rows(3, [("a", 0, {"f": 3.0})], HOSTS)
     stored = fold_for_storage(sort_rows(concat_rows([old, new], TYPES)))
@@ -104,7 +104,7 @@ def parts(draw: st.DrawFn) -> list[tuple[int, dict[str, list]]]:
 
 @settings(deadline=None, max_examples=examples(150))
 @given(parts(), st.booleans())
-def test_joined_fields_have_the_values_of_their_parts_in_order(written: list, other_type: bool) -> None:
+def test_concatenated_fields_preserve_value_order(written: list, other_type: bool) -> None:
     columns = [
         (rows, {key: Column.from_arrow(pa.array(values, KINDS[key][1])) for key, values in fields.items()})
         for rows, fields in written
@@ -135,7 +135,7 @@ def test_fields_that_were_written_together_are_joined() -> None:
 
 @settings(deadline=None, max_examples=examples(200))
 @given(batches, st.sets(st.sampled_from(sorted(TYPES))))
-def test_folding_a_subset_of_the_fields_keeps_every_point(written: list, keys: set[str]) -> None:
+def test_folding_a_subset_of_fields_preserves_every_point(written: list, keys: set[str]) -> None:
     model = Model()
     for version, rows in written:
         model.write(version, rows)

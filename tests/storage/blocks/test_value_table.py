@@ -48,7 +48,7 @@ def table_of(numbers: FieldNumbers, rows: list) -> ValueTable:
 
 @settings(deadline=None, max_examples=examples(150))
 @given(st.lists(st.lists(values, max_size=8), max_size=4))
-def test_the_newest_value_of_each_field_series_and_time_is_left(written: list) -> None:
+def test_newest_value_per_field_series_and_timestamp_wins(written: list) -> None:
     numbers, expected = FieldNumbers(), {}
     for batch in written:
         for field, series, time, version, value in batch:
@@ -69,7 +69,7 @@ def test_the_newest_value_of_each_field_series_and_time_is_left(written: list) -
     assert found == expected
 
 
-def test_a_field_has_a_number_for_each_type() -> None:
+def test_field_has_one_id_per_type() -> None:
     numbers = FieldNumbers()
     first = numbers.number("m", "v", FieldType.FLOAT)
     second = numbers.number("m", "v", FieldType.STRING)

@@ -17,7 +17,7 @@ KEYS = [f"m,host=h{number}{',zone=a' * (number % 2)}".encode() for number in ran
 
 
 @given(st.lists(st.sampled_from(KEYS), max_size=40), st.integers(0, 40))
-def test_numbers_follow_the_order_of_arrival(sent: list[bytes], asked_at: int) -> None:
+def test_series_ids_are_assigned_in_arrival_order(sent: list[bytes], asked_at: int) -> None:
     entry, expected = CatalogEntry(), list(dict.fromkeys(sent))
     for place, key in enumerate(sent):
         if place == asked_at:
@@ -31,7 +31,7 @@ def test_numbers_follow_the_order_of_arrival(sent: list[bytes], asked_at: int) -
     assert entry.numbers(sent or KEYS[:1]).tolist() == [expected.index(key) for key in sent] or not sent
 
 
-def test_threads_get_the_same_numbers() -> None:
+def test_concurrent_threads_get_the_same_ids() -> None:
     for _ in range(50):
         entry = CatalogEntry()
         with ThreadPoolExecutor(4) as threads:
@@ -45,7 +45,7 @@ def test_threads_get_the_same_numbers() -> None:
 
 
 @pytest.mark.parametrize("shapes", [1, 3])
-def test_many_series_keep_their_numbers_in_an_index(shapes: int) -> None:
+def test_series_ids_are_stable_when_index_is_built(shapes: int) -> None:
     entry = CatalogEntry()
     keys = [f"m,host=h{number}{',zone=a' * (number % shapes)}".encode() for number in range(5_000)]
     assert [entry.number(key) for key in keys] == list(range(5_000))
@@ -53,7 +53,7 @@ def test_many_series_keep_their_numbers_in_an_index(shapes: int) -> None:
 
 
 @given(st.text("a,= \\\\ü", max_size=8).map(str.encode) | st.binary(max_size=5))
-def test_only_series_keys_get_a_number(key: bytes) -> None:
+def test_only_valid_series_keys_get_an_id(key: bytes) -> None:
     entry = CatalogEntry()
     try:
         parse_key(key)

@@ -105,14 +105,14 @@ def test_merging_files_equals_folding_their_rows(
         assert_equal_rows(everything(merged(tmp_path, [half, *segments[2:]])), expected)
 
 
-def test_a_field_of_another_type_counts_as_absent(tmp_path: Path) -> None:
+def test_field_with_conflicting_type_is_treated_as_absent(tmp_path: Path) -> None:
     first = write(tmp_path / "1.parquet", rows_of([(0, 1, 1, {"i": 5})]), 1)
     other = Rows(np.array([0]), np.array([2]), np.array([1]), {"i": Column(FieldType.FLOAT, np.array([2.5]))})
     result = everything(merged(tmp_path, [first, write(tmp_path / "2.parquet", other, 2)]))
     assert result.fields["i"].to_arrow().to_pylist() == [5, None]
 
 
-def test_an_older_row_keeps_only_fields_that_the_newer_does_not_have(tmp_path: Path) -> None:
+def test_older_row_retains_only_fields_missing_from_newer_row(tmp_path: Path) -> None:
     old = write(tmp_path / "1.parquet", rows_of([(0, 1, 1, {"i": 5, "s": "kept"})]), 1)
     new = write(tmp_path / "2.parquet", rows_of([(0, 1, 2, {"i": 6})]), 2)
     assert not old.nullable_fields and not new.nullable_fields
@@ -143,14 +143,14 @@ def test_rows_can_be_filtered_and_an_empty_result_leaves_no_file(tmp_path: Path)
     ]  # fmt: skip
 
 
-def test_a_merge_can_be_stopped_and_leaves_nothing(tmp_path: Path) -> None:
+def test_stopped_compaction_leaves_no_file(tmp_path: Path) -> None:
     segments = [write(tmp_path / f"{at}.parquet", rows_of([(0, at, 1, {"i": at})]), at) for at in range(3)]
     with pytest.raises(CompactionStopped):
         merged(tmp_path, segments, Throttle(lambda size_bytes: None, lambda: True))
     assert sorted(path.name for path in tmp_path.iterdir()) == ["0.parquet", "1.parquet", "2.parquet"]
 
 
-def test_damage_names_the_file_it_was_found_in(tmp_path: Path) -> None:
+def test_corruption_error_identifies_the_segment(tmp_path: Path) -> None:
     segments = [write(tmp_path / f"{at}.parquet", rows_of([(0, at, 1, {"i": at})]), at) for at in range(2)]
     data = bytearray((tmp_path / "1.parquet").read_bytes())
     data[60:200] = bytes(140)
@@ -161,7 +161,7 @@ def test_damage_names_the_file_it_was_found_in(tmp_path: Path) -> None:
     assert not (tmp_path / "merged.parquet").exists()
 
 
-def test_many_rows_in_many_groups_are_merged_piece_by_piece(tmp_path: Path) -> None:
+def test_large_segments_are_compacted_incrementally(tmp_path: Path) -> None:
     """Two files interleave the same series in time, and a third file overwrites some of their rows."""
     count = 100_000
     segments = []
@@ -185,5 +185,5 @@ def test_many_rows_in_many_groups_are_merged_piece_by_piece(tmp_path: Path) -> N
     assert (found.version[count:][::1000] == 9).all()
 
 
-def test_a_merge_stays_within_its_rate() -> None:
+def test_throttle_enforces_compaction_rate() -> None:
     assert throttle_wait_s(32 << 20, 32 << 20, 0.25) == 0.75 and throttle_wait_s(1 << 20, 32 << 20, 5.0) == 0.0

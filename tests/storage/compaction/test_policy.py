@@ -11,7 +11,7 @@ from tests.helpers.examples import examples
 
 @settings(max_examples=examples(50))
 @given(st.lists(st.integers(1, 40 << 20), min_size=1, max_size=150))
-def test_the_number_of_small_segments_stays_bounded(flushed: list[int]) -> None:
+def test_number_of_small_segments_is_bounded(flushed: list[int]) -> None:
     """Simulate a shard: each flush adds a segment, and each compaction replaces several segments with one."""
     fan, max_bytes = 4, 64 << 20
     sizes: list[int] = []
