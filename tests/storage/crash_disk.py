@@ -1,7 +1,7 @@
-"""Content of a directory after a crash: all of it after a kill, only synced data after a power cut.
+"""Simulates a directory after a crash: a kill preserves everything, and a power cut only synced data.
 
-A power cut is taken at its worst: of a file the bytes of its last fsync are left, of a directory the names of its last
-fsync, whatever the kernel might have written out by itself.
+A power cut is modelled as the worst case: each file has the content of its last fsync, and each directory has the
+entries of its last fsync, regardless of any kernel writeback.
 """
 
 from __future__ import annotations
@@ -20,9 +20,10 @@ _CALLS: dict[str, Any] = {"fsync": os, "fdatasync": os, "pwrite": os, "rename": 
 
 
 class CrashDisk:
-    """Follows the file operations of this process below ``home``; ``crashed`` is called with the name of each.
+    """Tracks this process's file operations under ``home``, and calls ``crashed`` with the name of each operation.
 
-    Nothing is really synced meanwhile: what a sync would have saved is remembered. ``hold_back``: it is forgotten.
+    Syncs are not executed; the data that each sync would have persisted is recorded instead. If ``hold_back`` is set,
+    syncs are ignored.
     """
 
     def __init__(self, home: Path, patch: pytest.MonkeyPatch) -> None:
@@ -33,7 +34,7 @@ class CrashDisk:
         self._inside = False
         self._bytes: dict[int, bytes] = {}
         self._names: dict[int, dict[str, int]] = {}
-        # An open descriptor keeps the number of a file from being given to another one.
+        # Holding a descriptor open prevents the inode number from being reused.
         self._held: dict[int, int] = {}
         self.hold_back = False
         for name, owner in _CALLS.items():
@@ -47,7 +48,7 @@ class CrashDisk:
     def _watched(self, name: str, original: Callable[..., Any]) -> Callable[..., Any]:
         def call(*arguments: Any, **options: Any) -> Any:
             is_sync = name in ("fsync", "fdatasync")
-            # Other threads wait, so that no file moves while the directory is copied.
+            # Block other threads, so that no file is moved while the directory is copied.
             with self._lock:
                 result = None if is_sync else original(*arguments, **options)
                 if self._inside:
@@ -87,11 +88,11 @@ class CrashDisk:
             self._held[number] = os.open(path, os.O_RDONLY)
 
     def after_kill(self, target: Path) -> None:
-        """Write what a killed process leaves to ``target``."""
+        """Copy the files that would survive a process kill to ``target``."""
         shutil.copytree(self.home, target)
 
     def after_power_cut(self, target: Path) -> None:
-        """Write what a power cut leaves to ``target``."""
+        """Copy the files that would survive a power cut to ``target``."""
         self._restore(self.home.stat().st_ino, target)
 
     def _restore(self, number: int, target: Path) -> None:

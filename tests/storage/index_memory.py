@@ -1,7 +1,7 @@
-"""Memory and time of a series index: ``python -m tests.storage.index_memory 1000000`` prints one JSON object.
+"""Benchmark a series index: ``python -m tests.storage.index_memory 1000000`` prints a JSON object.
 
-Series have the ten tags of a TSBS host; memory is what the process grew by. Times are wall-clock seconds and tell about
-an idle machine only.
+Each series has the ten tags of a TSBS host. Memory is the growth of the resident set. Durations are wall-clock seconds
+and are meaningful only on an idle host.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ BATCH = 50_000
 
 
 def host_key(number: int) -> bytes:
-    """Key of one host; its values but the name are spread by a multiplicative hash."""
+    """Return the series key of a host. All tag values except the host name derive from a multiplicative hash."""
     spread = number * 2654435761 & 0xFFFFFFFF
     region = REGIONS[spread % 6]
     return b"cpu,arch=%s,datacenter=%s%s,hostname=host_%d,os=%s,rack=%d,region=%s,service=%d,service_environment=%s" % (
@@ -40,7 +40,7 @@ def host_key(number: int) -> bytes:
 
 
 def resident_bytes() -> int:
-    """Memory of this process."""
+    """Return the resident set size of this process."""
     for line in Path("/proc/self/status").read_text().splitlines():
         if line.startswith("VmRSS:"):
             return int(line.split()[1]) * 1024

@@ -1,4 +1,4 @@
-"""Model of a store as a plain dictionary, and helpers that make points."""
+"""A dictionary model of a store, and helpers that build points."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ TYPES = {"f": FieldType.FLOAT, "i": FieldType.INTEGER, "s": FieldType.STRING, "b
 _DTYPES = {"f": np.float64, "i": np.int64, "b": np.bool_}
 
 Row = tuple[str, int, dict[str, Any]]
-"""Value of the tag ``host`` (empty: no tag), time, values of some of the fields f, i, s, b."""
+"""The ``host`` tag value (empty for no tag), the timestamp, and values for a subset of the fields f, i, s, b."""
 
 CELLS = st.fixed_dictionaries(
     {},
@@ -38,7 +38,7 @@ CELLS = st.fixed_dictionaries(
         "b": st.booleans(),
     },
 ).filter(bool)
-"""Values of some of the fields, at least one."""
+"""A strategy for the values of a non-empty subset of the fields."""
 
 
 def series_of(host: str, measurement: str = "m") -> Series:
@@ -67,7 +67,7 @@ def make_points(rows: Iterable[Row], measurement: str = "m") -> Points:
 
 
 def make_rows(version: int, written: Iterable[Row], hosts: Sequence[str]) -> Rows:
-    """Rows of one version; a series has the number of its host."""
+    """Build rows with one version. The series ID is the index of the host in ``hosts``."""
     points = make_points(written)
     numbers = np.array([hosts.index(parse_key(key).tag("host")) for key in points.series], dtype=np.int64)
     versions = np.full(len(points), version, dtype=np.int64)
@@ -92,7 +92,7 @@ class Model:
                     cell[key] = (version, value)
 
     def rows(self, choose: Callable[[Series, int], bool] = lambda series, time_ns: True) -> list[tuple]:
-        """(series, time, values) in the order of a scan."""
+        """Return (series, timestamp, values) tuples in scan order."""
         found = [
             (series, time_ns, {key: value for key, (_, value) in cell.items()})
             for (series, time_ns), cell in self.cells.items()
@@ -102,7 +102,7 @@ class Model:
 
 
 def rows_of(points: Points) -> list[tuple]:
-    """(series, time, values) of each row."""
+    """Return a (series, timestamp, values) tuple for each row."""
     columns = {key: column.to_arrow().to_pylist() for key, column in points.fields.items()}
     return [
         (
@@ -141,7 +141,7 @@ def scan(
 
 
 def as_points(piece: ScanChunk) -> Points:
-    """A piece in the shape in which points are written; checks that it is sorted."""
+    """Check that a scan chunk is sorted, and convert it to ``Points``."""
     assert piece.run_starts[0] == 0 and (np.diff(piece.run_starts) > 0).all()
     ascending = piece.time_ns[1:] > piece.time_ns[:-1]
     ascending[piece.run_starts[1:] - 1] = True
@@ -154,7 +154,7 @@ KEY = ShardKey("db", "autogen", 1)
 
 
 def whole(shard: Shard) -> ShardSet:
-    """A shard as queries read it."""
+    """Wrap a shard in the ShardSet that queries read."""
     return ShardSet([ShardSpan(shard)])
 
 
@@ -196,6 +196,6 @@ def eventually(check: Callable[[], bool], within_s: float = 20.0) -> None:
 
 
 def files_held_open(directory: Path) -> list[str]:
-    """Files of points below a directory that this process has open, removed ones too."""
+    """Return the Parquet files under a directory that this process has open, including deleted files."""
     held = [str(link.resolve()) for link in Path("/proc/self/fd").iterdir()]
     return [path for path in held if path.startswith(str(directory)) and ".parquet" in path]

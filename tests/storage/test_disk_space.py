@@ -1,4 +1,4 @@
-"""Points leave a reserve on their disk, with which deletions free the rest."""
+"""Writes leave a reserve of free disk space, so that deletes can still run."""
 
 from __future__ import annotations
 
@@ -69,7 +69,7 @@ def test_rows_can_be_deleted_from_a_full_disk(disk: Path) -> None:
         assert disks.is_short("data")
         assert store.log_problems() == disks.warnings() != []
         assert len(scan(store.shard(1))) == stored > 0
-        # Written out they would take what deletions need; the log has them, too.
+        # A flush would consume the space that deletes need, and the rows are safe in the WAL.
         shard = store.shard(1)
         assert shard is not None
         with pytest.raises(OSError, match="No space"):
@@ -99,7 +99,7 @@ def test_live_rows_do_not_pin_the_wal_of_a_dropped_shard_on_a_full_disk(disk: Pa
         put(store, 1, [("a", 1, {"f": 1.0})], ShardKey("live", "p", 2))
         for number in range(10):
             put(store, 2, [("a", number, {"s": random.randbytes(900_000).hex()})])
-        # Another program leaves only what the Raft log's ballast file frees.
+        # Fill the disk externally, leaving only the space that the Raft log's ballast file frees.
         (disk / "filler").write_bytes(bytes(space_of(disk).free - (4 << 20)))
         store.flush(2)
         assert store.retain(lambda key: key != KEY) == 1

@@ -179,7 +179,7 @@ def test_measurements_with_many_series_keys_get_their_own_files(tmp_path: Path) 
 
 
 class History:
-    """Every content that each measurement of each shard has had. The last one can still be on its way."""
+    """Records every state of each measurement in each shard. The last state may not be acknowledged yet."""
 
     def __init__(self) -> None:
         self.models = {(shard_id, name): Model() for shard_id in SHARD_IDS for name in NAMES}

@@ -51,7 +51,7 @@ def test_replicas_converge_and_keep_both_types(tmp_path: Path, flushed: bool) ->
     put_value(second, 2, 2, "text")
     assert (pull(first, second), pull(second, first), pull(empty, second)) == (1, 1, 2)
     for store in stores:
-        # The key that a coordinator gives integers when the metadata has the string type first.
+        # This is the key that a coordinator uses for integers if the field's first type in the metadata is string.
         put_value(store, 3, 1, 8, key="f\rinteger")
         put_samples(store, 4, [("a", 3, {"f": 0.5})])
         if flushed:

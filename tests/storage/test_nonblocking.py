@@ -1,4 +1,4 @@
-"""Nonblocking reads: rows in memory are found, everything else is refused at once."""
+"""Nonblocking reads return in-memory rows, and raise immediately if they would have to wait."""
 
 from __future__ import annotations
 
@@ -89,7 +89,7 @@ def test_a_few_new_rows_are_sorted_at_once(tmp_path: Path) -> None:
             with nonblocking(1_000):
                 found = read(shard, high=100 * SECOND)
         except TemporarilyBlocked:
-            found = read(shard, high=100 * SECOND)  # merges what was sorted
+            found = read(shard, high=100 * SECOND)  # merges the sorted blocks
         assert [row[1] // SECOND for row in found] == list(range(1, version + 2))
 
 

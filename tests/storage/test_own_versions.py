@@ -1,4 +1,4 @@
-"""Rows that bring versions of their own: through the log, into memory and files, and below a deletion."""
+"""Per-row versions are honoured in the WAL, the head and segments, and are compared with tombstones."""
 
 from __future__ import annotations
 
@@ -56,7 +56,7 @@ def test_rows_below_an_erasure_do_not_count_nor_do_their_types(tmp_path: Path, r
     store = open_store(tmp_path)
     put(store, 10, [("a", 1, {"f": 1.0})])
     store.delete(KEY, [Tombstone("m", None, MIN_NS, MAX_NS, 20)])
-    # The older row has a field of another type than the newer one, which is all that is left.
+    # The two rows have different fields, and only the row that is newer than the tombstone survives.
     both = make_points([("a", 2, {"i": 7}), ("b", 3, {"f": 0.5})])
     retyped = {"x": both.fields["f"], "y": both.fields["i"]}
     points = Points("m", both.series, both.series_index, both.time_ns, retyped, np.array([19, 21]))

@@ -1,4 +1,4 @@
-"""Names of databases and measurements as names of directories."""
+"""Escaping of database and measurement names as directory names."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Replay of a log with repeated key lists, and the indexes afterwards."""
+"""Replay of a WAL with repeated series key lists, and the resulting index."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def test_a_log_of_repeated_series_is_replayed_with_its_index(tmp_path: Path) -> 
     assert scan(store.shard(1)) == before
     store.close(flush_s=20.0)
     store = open_store(tmp_path)
-    # Nobody asked: the index is built in the background.
+    # The index is built in the background, without any query.
     eventually(lambda: store.shard(1).sizes().series == 500)
     assert len(whole(store.shard(1)).series("m", EVERY_SERIES)) == 500
     assert scan(store.shard(1)) == before

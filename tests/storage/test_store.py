@@ -1,4 +1,4 @@
-"""The store as its callers see it: writes, scans, flushes, reopening, damage, removal, limits."""
+"""The Store's public behaviour: writes, scans, flushes, restarts, corruption, shard removal and limits."""
 
 from __future__ import annotations
 
@@ -250,7 +250,7 @@ def test_removed_shards_stay_removed(tmp_path: Path) -> None:
     store.close()
     store = open_store(tmp_path)
     assert [shard.key for shard in store.shards()] == [OTHER] and len(scan(store.shard(2))) == 1
-    # A shard that is moved away and back again holds only what came after.
+    # A shard that is removed and recreated contains only the later writes.
     put(store, 3, [("a", 3, {"i": 3})])
     store.flush(1)
     store.close()
@@ -282,7 +282,7 @@ def test_a_shard_id_belongs_to_one_policy(tmp_path: Path) -> None:
         put(store, 1, [("a", 1, {"i": 1})])
 
 
-# --- damage
+# --- corruption
 
 
 def damage(path: Path, at: int) -> None:
@@ -292,7 +292,7 @@ def damage(path: Path, at: int) -> None:
 
 
 def middle_of(path: Path, column: str, group: int = 0) -> int:
-    """A byte in the pages of a column."""
+    """Return the file offset of a byte in the middle of a column's data pages."""
     about = pq.read_metadata(path).row_group(group)
     (chunk,) = (one for at in range(about.num_columns) if (one := about.column(at)).path_in_schema == column)
     return chunk.data_page_offset + chunk.total_compressed_size // 2
@@ -300,7 +300,7 @@ def middle_of(path: Path, column: str, group: int = 0) -> int:
 
 @pytest.mark.parametrize("place", ["page", "footer"])
 def test_a_damaged_segment_is_quarantined_and_the_rest_served(tmp_path: Path, place: str) -> None:
-    """A page is found damaged by a read, the footer's size when the shard is opened."""
+    """A corrupt page is detected by a read, and a corrupt footer length when the shard is opened."""
     store = open_store(tmp_path, wal_segment_bytes=1)
     for number in (1, 2):
         put(store, number, [("a", number * 1_000 + row, {"f": row / 3}) for row in range(100)])
@@ -415,12 +415,12 @@ def test_writes_are_refused_during_overload_and_accepted_afterwards(tmp_path: Pa
     store.close()
 
 
-# --- many at once
+# --- concurrency
 
 
 @pytest.mark.slow
 def test_writers_readers_flushes_and_merges_at_once(tmp_path: Path) -> None:
-    """A scan sees every row that was acknowledged before it began, whole, and each exactly once."""
+    """A scan returns every row that was acknowledged before it started, complete and exactly once."""
     store = open_store(tmp_path, head_max_bytes=30_000, merge_files=2, wal_segment_bytes=20_000)
     acknowledged = [0, 0, 0]
     stop = threading.Event()
@@ -496,7 +496,7 @@ def test_many_new_series_have_their_numbers_before_the_log_gets_them(tmp_path: P
 
 @pytest.mark.parametrize("seed", range(3))
 def test_small_pieces_return_the_rows_of_large_pieces(tmp_path: Path, seed: int) -> None:
-    """Segments with gaps between them, and rows in memory that overwrite some of them and span all gaps."""
+    """The segments have time gaps between them, and the head overwrites some rows and spans all gaps."""
     rng = random.Random(seed)
     batches = [
         [(f"h{rng.randrange(3)}", low + rng.randrange(high - low), {"f": rng.random()}) for _ in range(60)]

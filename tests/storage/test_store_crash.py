@@ -1,4 +1,4 @@
-"""Processes killed at chosen points and at any moment: acknowledged writes are there, and nothing else."""
+"""After a process is killed at any point, all acknowledged writes are present and no partial batch is."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ POINTS = [f"{name}:{when}:{count}" for name in OWNERS for when in ("before", "af
 
 
 def check(home: Path, acknowledged: set[int], tried: int) -> None:
-    """Every acknowledged batch is whole and right; an unacknowledged one is whole or absent."""
+    """Check that acknowledged batches are complete and correct, and unacknowledged batches complete or absent."""
     store = open_store(home)
     try:
         assert store.problems() == []
@@ -41,7 +41,7 @@ def test_killed_at(tmp_path: Path, point: str) -> None:
     assert reached or (process.returncode == 0 and point.startswith("mkdir")), f"{point} was not reached"
     acknowledged = {int(line) for line in output.split()}
     check(tmp_path, acknowledged, 400)
-    # The next process goes on from there.
+    # A second process continues from the recovered state.
     with crash_child(tmp_path, 400, "fdatasync:after:10") as (process, printed):
         output = printed.read()
         assert process.wait(60) == -signal.SIGKILL

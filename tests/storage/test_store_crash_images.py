@@ -21,19 +21,19 @@ pytestmark = pytest.mark.slow
 
 SETTINGS = {"merge_files": 2, "wal_segment_bytes": 2_000}
 NAMES = ("m", "n")
-"""Measurements that get the same rows and deletions, each in one record."""
+"""Measurements that receive the same writes and deletes, in shared WAL records."""
 HOSTS = ("a", "b", "c")
 HOUSEKEEPING: dict[str, Callable[[Shard], object]] = {
     "flush": lambda shard: None,
     "merge": lambda shard: shard.merge(),
     "purge": lambda shard: shard.purge(1 << 62),
-    # The log may bring back everything: nothing is past.
+    # A WAL replay may restore any row, so no version is old enough to expire.
     "forget": lambda shard: shard.expire_tombstones(0),
 }
 
 
 def steps(chance: random.Random, store: Store, model: DeletingModel, count: int) -> Iterator[tuple[str, Callable]]:
-    """What is done, one after the other; the model knows of a write or a deletion before it is acknowledged."""
+    """Yield random operations. The model records each write or delete before it is acknowledged."""
     for version in range(10, 10 + count):
         name = chance.choice(["write", "write", "write", "delete", *HOUSEKEEPING, "flush"])
         shard = store.shard(KEY.shard_id)
@@ -56,7 +56,7 @@ def steps(chance: random.Random, store: Store, model: DeletingModel, count: int)
 
 
 def rows_in(store: Store) -> list[tuple]:
-    """The rows of the first measurement, which the other one has too."""
+    """Return the rows of the first measurement, after checking that the second has the same rows."""
     found, others = (scan(store.shard(KEY.shard_id), name) for name in NAMES)
     assert [row[1:] for row in found] == [row[1:] for row in others]
     return found
@@ -73,7 +73,7 @@ def found_in(image: Path, shared_values: int) -> list[tuple]:
 
 
 def live(place: Path, crash: str, seed: int, shared_values: int = 0, *, hold_back: bool = False) -> set[str]:
-    """Work on a store, and check it after a crash at every file operation; returns these operations."""
+    """Run a workload, check the store after a simulated crash at each file operation, and return the operations."""
     home = place / "home"
     home.mkdir()
     model = DeletingModel()
@@ -149,6 +149,6 @@ def test_a_crash_while_a_stop_flushes_many_shards_at_once_loses_nothing(tmp_path
 
 
 def test_a_disk_that_only_says_it_has_synced_is_found_out(tmp_path: Path) -> None:
-    """The tests above can fail: without syncs a power cut loses acknowledged writes."""
+    """Check that the tests above can fail: without syncs, a power cut loses acknowledged writes."""
     with pytest.raises(AssertionError, match="acknowledged"):
         live(tmp_path, "power cut", 0, hold_back=True)

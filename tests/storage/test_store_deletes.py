@@ -1,4 +1,4 @@
-"""Deletions through the log: in the order of versions, over restarts, with series, fields and types that are gone."""
+"""Deletes through the WAL: version ordering, restarts, and the removal of series, fields and field types."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ PREDICATES = [
     TagMatches("zone", "z[ab]"),
 ]
 TIMES = st.sampled_from([(MIN_NS, MAX_NS), (MIN_NS, 1), (2, MAX_NS), (1, 2), (0, 0)])
-# Versions are those of the model's clock, or older by some: a write or a deletion that arrives late.
+# Versions follow the model's clock, minus a random delay that simulates late writes and deletes.
 steps = st.lists(
     st.one_of(
         st.tuples(st.just("write"), batches.map(lambda many: [rows for _, rows in many]), st.integers(0, 6)),
@@ -55,7 +55,7 @@ steps = st.lists(
 
 
 class DeletingModel(Model):
-    """Every write by its version: a cell has the newest write that no deletion hides."""
+    """A model that records every write by version. Each cell has the newest value that no tombstone hides."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -89,7 +89,7 @@ def test_deletes_in_several_shards_share_one_fsync_of_the_log(tmp_path: Path) ->
     tombstones = [Tombstone("m", TagEquals("host", "a"), MIN_NS, MAX_NS, 5)]
     before = store.stats()["groups"]
     store.delete_all([(key, tombstones) for key in keys])
-    # The first may go alone, while the others come.
+    # The first record may be committed alone while the rest are queued.
     assert store.stats()["groups"] - before <= 2
     store.close()
     store = open_store(tmp_path)
@@ -131,7 +131,7 @@ def test_any_sequence_with_late_writes_and_deletions_equals_a_dictionary(
 def test_samples_are_stored_as_other_points_are(
     tmp_path_factory: pytest.TempPathFactory, sequence: list, others: set[int]
 ) -> None:
-    """``others``: the numbers of the writes that are sent as points."""
+    """``others`` holds the indices of the writes that are sent as points rather than as samples."""
     only_f = [
         ("write", [[(host, at, {"f": cells.get("f", 7.0)}) for host, at, cells in rows] for rows in step[1]], step[2])
         if step[0] == "write"
@@ -144,7 +144,7 @@ def test_samples_are_stored_as_other_points_are(
 def check_sequence(
     tmp_path_factory: pytest.TempPathFactory, sequence: list, way_of: Callable[[int], Callable[..., None]]
 ) -> None:
-    """``way_of``: how the write with a number is stored."""
+    """Run the steps against a store and the model. ``way_of`` maps a write's index to the write function."""
     home = tmp_path_factory.mktemp("store")
     model = DeletingModel()
     store = open_store(home, merge_files=2, wal_segment_bytes=2_000)
@@ -152,7 +152,7 @@ def check_sequence(
     try:
         for place, step in enumerate(sequence):
             version += 2
-            # One version for one write or deletion: equal versions of one cell have no order.
+            # Use a unique version for each write or delete, because equal versions of a cell have no defined order.
             first = version * 1_000 + place * 10
             if step[0] == "write":
                 for number, rows in enumerate(step[1]):
@@ -174,7 +174,7 @@ def check_sequence(
                 elif step[0] == "purge":
                     purge(store)
                 else:
-                    # The log may bring back everything: nothing is past.
+                    # A WAL replay may restore any row, so no version is old enough to expire.
                     shard.expire_tombstones(0)
             left = model.settle().rows()
             shard = store.shard(1)
@@ -222,7 +222,7 @@ def test_deleted_field_and_tag_stay_gone_after_the_tombstone_expires(
 
 
 def retyped(version: int, rows: list) -> Batch:
-    """A batch whose field ``f`` has the type of the field it is made from."""
+    """Build a batch from single-field rows, renaming that field to ``f`` and preserving its type."""
     (points,) = make_batch(version, rows).points
     (column,) = points.fields.values()
     return Batch(version, (Points("m", points.series, points.series_index, points.time_ns, {"f": column}),))
@@ -243,7 +243,7 @@ def test_a_field_may_come_back_with_another_type(tmp_path: Path, flushed: bool, 
     if reopened:
         store.close()
         store = open_store(tmp_path)
-    # A write from before the deletion that arrives now has the old type; nothing of it counts.
+    # A late write that predates the delete has the old type, and must be ignored entirely.
     put(store, 3, [("a", 9, {"f": 3.0})])
     store.submit(KEY, retyped(11, [("c", 1, {"s": "x"})])).result(20)
     put(store, 4, [("a", 9, {"f": 3.0})])

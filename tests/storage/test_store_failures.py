@@ -1,4 +1,4 @@
-"""The store under failures of the operating system: failed syncs, full disks."""
+"""Store behaviour on operating system errors, such as failed syncs and full disks."""
 
 from __future__ import annotations
 
@@ -67,7 +67,7 @@ def test_a_full_disk_rolls_the_log_back(tmp_path: Path, monkeypatch: pytest.Monk
                 put(store, 2, [("a", 2, {"i": 2})])
         assert sorted(path.name for path in (tmp_path / "wal").iterdir()) == before
         assert len(store.problems()) == 1
-    # Space is back: that is seen without a write, and by a write at once.
+    # Free space is detected in the background, or immediately by the next write.
     if call == "fsync":
         eventually(lambda: store.problems() == [])
     put(store, 3, [("a", 3, {"i": 3})])
@@ -89,7 +89,7 @@ def test_a_full_disk_keeps_earlier_records_of_the_log_file(
         with pytest.raises(DiskFull):
             put(store, 2, [("a", 2, {"i": 2})])
     put(store, 3, [("a", 3, {"i": 3})])
-    # The file whose sync failed is never synced again: what follows is in another one.
+    # A file whose sync failed is never synced again, so later records go to a new file.
     assert store.stats()["wal_files"] == 2
     store.close()
     store = open_store(tmp_path)
@@ -165,7 +165,7 @@ def test_a_node_with_deletions_in_its_log_starts_though_the_disk_is_full(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     store = open_store(tmp_path)
-    # Of one measurement fields get other types behind the deletion.
+    # In one measurement, a field changes type after the delete.
     put(store, 1, [("a", 1, {"i": 1}), ("b", 2, {"i": 1})])
     put(store, 2, [("a", 1, {"i": 1})], measurement="gone")
     store.flush(1)

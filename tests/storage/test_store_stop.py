@@ -1,4 +1,4 @@
-"""A clean stop leaves nothing to replay, and a crash during a stop loses nothing."""
+"""A clean shutdown leaves nothing to replay, and a crash during shutdown loses nothing."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ def test_a_start_after_a_clean_stop_replays_nothing(tmp_path: Path) -> None:
     assert "WAL replayed, 0 rows from 0 MB" in told and store.stats()["head_bytes"] == 0
     assert [len(scan(shard)) for shard in store.shards()] == [1_500, 1_500]
     put(store, 99, [("b", 1, {"f": 1.0})])
-    # Numbers of log files go on upwards.
+    # WAL file sequence numbers continue to increase.
     assert max(int(other.stem) for other in (tmp_path / "wal").glob("*.wal")) == int(path.stem) + 1
     store.close()
 

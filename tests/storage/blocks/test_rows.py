@@ -1,5 +1,3 @@
-"""The newest value of each field wins, regardless of how rows are grouped for folding."""
-
 from __future__ import annotations
 
 import numpy as np

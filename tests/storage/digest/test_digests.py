@@ -1,4 +1,4 @@
-"""Digests and exports of one shard, during writes and with damaged files; and their caches."""
+"""Shard digests and exports during writes and with corrupt files, and the digest caches."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ def total(replica: Replica, measurement: str = "m", **chosen: int) -> int:
 
 
 def copy_to(replica: Replica, store: Store, measurement: str = "m") -> None:
-    """Give another store all rows that it is missing."""
+    """Copy all missing rows to the target store."""
     other = replica_of(store)
     for points in replica.export(measurement):
         missing = other.missing(points)
@@ -66,7 +66,7 @@ def stores(tmp_path: Path) -> Iterator[tuple[Store, Store]]:
 
 
 def test_digests_during_writes_are_not_cached_for_newer_rows(stores: tuple[Store, Store]) -> None:
-    """Digests during writes, flushes, merges and deletes; afterwards they are right."""
+    """Compute digests during writes, flushes, compactions and deletes, then check that the final digest is correct."""
     store, other = stores
     replica = replica_of(store)
     failed: list[BaseException] = []
@@ -142,7 +142,7 @@ def test_unchanged_rows_are_not_read_again(stores: tuple[Store, Store], monkeypa
     assert replica.digests()["n"].total == before["n"].total
     assert replica.digests()["m"].total != before["m"].total and 10 <= hashed < 400
     assert total(replica, below=30) == before["m"].total
-    # A deletion of a part concerns the files of that part only.
+    # A delete invalidates only the digests of the files that overlap its time range.
     store.flush()
     replica.digests()
     hashed = 0
@@ -162,7 +162,7 @@ def test_a_damaged_segment_is_found_and_left_out(stores: tuple[Store, Store]) ->
     for turn in range(3):
         path = min(replica.shard.directory.glob("m/*.parquet"))
         damage(path)
-        # A shard that has read nothing of the file yet.
+        # Reopen the shard, so that nothing from the file is cached.
         again = Replica(make_shard(replica.shard.directory, notes.append), 0, END_NS)
         if turn == 0:
             assert total(again) not in (0, whole)
@@ -178,7 +178,7 @@ def test_a_damaged_segment_is_found_and_left_out(stores: tuple[Store, Store]) ->
 
 
 def damage(path: Path) -> None:
-    """Change the end of the column of times."""
+    """Corrupt the end of the timestamp column."""
     group = pq.ParquetFile(path).metadata.row_group(0)
     (column,) = [one for at in range(group.num_columns) if (one := group.column(at)).path_in_schema == "time"]
     content = bytearray(path.read_bytes())
@@ -187,7 +187,7 @@ def damage(path: Path) -> None:
 
 
 def test_different_values_of_one_version_become_one(stores: tuple[Store, Store]) -> None:
-    """It should not happen that two coordinators give one version; replicas must not differ for ever if it does."""
+    """Two coordinators should never assign the same version, but replicas must still converge if they do."""
     for store, value in zip(stores, (1.0, 2.0), strict=True):
         put(store, 5, [("a", 1, {"f": value, "i": 7}), ("b", 1, {"s": str(value)})])
         store.flush()

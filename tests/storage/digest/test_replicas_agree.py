@@ -1,6 +1,6 @@
-"""Replicas with the same writes and deletions, in any order and repeated, have equal rows and digests.
+"""Replicas that receive the same writes and deletes, in any order and with repeats, have equal rows and digests.
 
-The model is a dictionary: the set of values with versions, less those that deletions hide.
+The model is a dictionary of versioned values, minus the values that tombstones hide.
 """
 
 from __future__ import annotations
@@ -32,14 +32,14 @@ from tests.storage.storage_model import MAX_NS, MIN_NS, Row, make_points, make_s
 
 END_NS = 64
 Cell = tuple[Any, int, str]
-"""Series, time, field."""
+"""The series, the timestamp and the field key."""
 Content = dict[Cell, tuple[int, Any]]
 """Version and value of each cell."""
 
 
 @dataclass(frozen=True)
 class Write:
-    """Rows with their versions; ``common``: one for all, which the batch has."""
+    """Rows with their versions. If ``common`` is true, all rows use the version of the batch."""
 
     rows: tuple[tuple[int, Row], ...]
     common: bool
@@ -49,7 +49,7 @@ Step = Write | Tombstone
 
 
 def value_of(version: int, host: str, time_ns: int) -> dict[str, Any]:
-    """Values are made of their version: equal versions of a cell are one and the same write."""
+    """Derive the values from the version, so that equal versions of a cell always have equal values."""
     number = version * 7 + time_ns + len(host)
     return {"f": number / 2, "i": number, "s": f"v{number}" * (number % 4), "b": number % 2 == 0}
 
@@ -84,7 +84,7 @@ chores = st.lists(st.sampled_from(["", "", "flush", "merge", "purge", "reopen", 
 
 
 def content_of(taken: Iterable[Step]) -> Content:
-    """The values after all steps, in any order."""
+    """Return the values that remain after all steps, regardless of their order."""
     done = list(taken)
     found: Content = {}
     for step in done:
@@ -103,7 +103,7 @@ def hides(one: Tombstone, cell: Cell, version: int) -> bool:
 
 
 def rows_in(content: Content) -> list[tuple]:
-    """As a scan gives them."""
+    """Return the content as rows in scan order."""
     found: dict[tuple, dict[str, Any]] = {}
     for (series, time_ns, name), (_, value) in content.items():
         found.setdefault((series, time_ns), {})[name] = value
@@ -111,7 +111,7 @@ def rows_in(content: Content) -> list[tuple]:
 
 
 class Copy:
-    """One replica: a shard by itself, which can be opened again."""
+    """A replica, modelled as a standalone shard that can be reopened."""
 
     def __init__(self, home: Path) -> None:
         self.home = home
@@ -122,7 +122,7 @@ class Copy:
         self.replica = Replica(self.shard, 0, END_NS)
 
     def put(self, batch: Batch) -> None:
-        # The bytes of a batch, as nodes send them and the log stores them.
+        # Round-trip the batch through the encoding that is used between nodes and in the WAL.
         batch = decode_batch(encode_batch(batch))
         self.shard.check_types(batch)
         self.shard.insert(batch, 1, 0.0)
@@ -148,7 +148,7 @@ class Copy:
             getattr(self.shard, name)()
 
     def content(self, **chosen: Any) -> Content:
-        """By the rows that leave for other replicas; each value does so once."""
+        """Return the content as exported to other replicas, checking that each value is exported once."""
         found: Content = {}
         for points in self.replica.export("m", **chosen):
             assert points.versions is not None
@@ -161,7 +161,7 @@ class Copy:
 
 @contextlib.contextmanager
 def pieces_of(rows: int) -> Iterator[None]:
-    """Rows are read and exported in pieces of about ``rows`` rows."""
+    """Read and export rows in batches of about ``rows`` rows."""
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(versioned_rows, "_MIN_BATCH_ROWS", 1)
         patch.setattr(versioned_rows, "_MAX_BATCH_ROWS", rows)
@@ -197,7 +197,7 @@ def leaves_the_same(home: Path, sequence: list[Step], data: st.DataObject) -> No
             copy.take(step)
             copy.chore(chore)
             if chore:
-                # Caches of this state must not be used for the next one.
+                # Populate the caches, which must not be reused for the next state.
                 copy.replica.digests()
         assert scan(copy.shard) == rows_in(expected)
         assert copy.content() == expected
@@ -244,7 +244,7 @@ def become_equal(home: Path, sequence: list[Step], data: st.DataObject) -> None:
     copies = [Copy(home / name) for name in "ab"]
     for number, step in enumerate(sequence):
         for copy in copies:
-            # Deletions are exchanged by themselves, before rows are.
+            # Tombstones are exchanged separately, before rows.
             if isinstance(step, Tombstone) or data.draw(st.booleans()):
                 copy.take(step)
                 copy.chore(data.draw(chores)[number])
@@ -282,9 +282,9 @@ def become_equal(home: Path, sequence: list[Step], data: st.DataObject) -> None:
 def test_newer_versions_can_be_left_out(
     tmp_path_factory: pytest.TempPathFactory, sequence: list[Write], below: int, data: st.DataObject
 ) -> None:
-    """Replicas agree about older rows of cells while newer ones are on their way, where nothing was replaced yet."""
+    """Replicas agree on older rows while newer rows are in flight, provided that no value was overwritten."""
     home = tmp_path_factory.mktemp("replicas")
-    # Each write has one version and times of its own, so that none replaces another's value.
+    # Give each write a single version and distinct timestamps, so that no value is overwritten.
     apart = []
     for at, one in enumerate(sequence):
         version = one.rows[0][0]

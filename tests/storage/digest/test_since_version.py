@@ -28,7 +28,7 @@ rows = st.lists(
         "i": st.integers(-5, 5), "s": st.sampled_from(("x", "y"))})).filter(lambda row: bool(row[2])),
     min_size=1, max_size=6, unique_by=lambda row: row[:2],
 )  # fmt: skip
-# A coordinator gives a version once: two values of one would be decided by their hashes, not by their order.
+# Versions are unique, as coordinators guarantee. A tie would be resolved by hash rather than by write order.
 steps = st.lists(
     st.tuples(st.integers(1, 30), rows, st.booleans(), st.booleans()),
     min_size=1, max_size=8, unique_by=lambda step: step[0],
@@ -40,7 +40,7 @@ def replica_of(store: Store) -> Replica:
 
 
 def take(source: Replica, target: Store, **chosen: int) -> int:
-    """Give another store the rows of the cells that differ; returns how many were sent."""
+    """Copy the rows of differing cells to the target store, and return the number of rows sent."""
     sent, mine = 0, replica_of(target)
     own = mine.digests(**chosen)
     for name, grid in source.digests(**chosen).items():
@@ -59,7 +59,7 @@ def take(source: Replica, target: Store, **chosen: int) -> int:
 def test_older_and_newer_versions_together_are_all_rows(
     tmp_path_factory: pytest.TempPathFactory, does, bound: int
 ) -> None:
-    """Older and newer rows, exported separately, give a complete copy, flushed or not and in any order."""
+    """Exporting older and newer rows separately yields a complete copy, for any write order and flush state."""
     home = tmp_path_factory.mktemp("s")
     source, target = open_store(home / "a", merge_files=2), open_store(home / "b")
     try:
@@ -109,7 +109,7 @@ def test_files_of_older_rows_are_not_read(tmp_path: Path) -> None:
 def test_rows_can_be_selected_by_their_coordinator(
     tmp_path_factory: pytest.TempPathFactory, does, bound: int, node: int
 ) -> None:
-    """Of other nodes nothing is taken, and of this one nothing is left."""
+    """The export contains all rows of the selected coordinator and no rows of other coordinators."""
     home = tmp_path_factory.mktemp("s")
     source, target = open_store(home / "a", merge_files=2), open_store(home / "b")
     try:
@@ -149,7 +149,7 @@ def test_the_digest_of_a_file_is_known_when_it_is_adopted(tmp_path: Path, monkey
     monkeypatch.setattr(Segment, "read_group", lambda one, *rest: read.append(one.measurement) or original(one, *rest))
     assert replica.digests(["m"])["m"].total == replica_of(source).digests(["m"])["m"].total
     assert read.count("m") == 1, "only the source reads its file"
-    # A deletion hides some of the file's rows: what was made of all of them does not count.
+    # A tombstone hides some of the file's rows, so the digest of the whole file cannot be used.
     assert replica.digests(["deleted"])["deleted"].total != replica_of(source).digests(["deleted"])["deleted"].total
     source.delete(KEY, [Tombstone("deleted", None, 50, 60, 20)])
     assert replica.digests(["deleted"])["deleted"].total == replica_of(source).digests(["deleted"])["deleted"].total

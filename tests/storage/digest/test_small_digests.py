@@ -1,4 +1,4 @@
-"""Digests of all small measurements at once are those of each."""
+"""Digests of small measurements computed in bulk equal the digests computed per measurement."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Many series keys parsed at once have the tags that each has alone."""
+"""Parsing series keys in bulk yields the same tags as parsing each key individually."""
 
 from __future__ import annotations
 

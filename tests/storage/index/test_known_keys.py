@@ -1,4 +1,4 @@
-"""Lists of series keys that were seen before get their numbers without looking up each key."""
+"""Previously seen lists of series keys are resolved to series IDs without looking up each key."""
 
 from __future__ import annotations
 
@@ -41,5 +41,5 @@ def test_the_cache_of_key_lists_is_bounded() -> None:
     for keys in (first, second, third):
         index.numbers(block_of(keys, known))
     assert [block_of(keys, known).numbers() is not None for keys in (first, second, third)] == [False, True, True]
-    # The same list of another measurement is another list.
+    # The cache key includes the measurement.
     assert block_of(third, known, "other").numbers() is None

@@ -1,4 +1,4 @@
-"""The index selects and orders series as their keys and a predicate say."""
+"""The index selects series by predicate and orders them by key."""
 
 from __future__ import annotations
 

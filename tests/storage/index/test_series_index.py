@@ -51,7 +51,7 @@ def key_of(tags: dict[str, str], measurement: str = "m") -> bytes:
 
 
 def multiplied(many: list[dict[str, str]], times: int) -> list[bytes]:
-    """Keys of each of the series with one more tag of many values: enough of them to be handled as columns."""
+    """Expand each series with an extra high-cardinality tag, producing enough keys for the columnar path."""
     return [key_of({**tags, "n": f"v{number}"}) for tags in many for number in range(times)]
 
 
@@ -60,7 +60,7 @@ def as_columns(many: Sequence[Series]) -> dict[str, TagColumn]:
 
 
 def check(index: SeriesIndex, given_keys: Sequence[bytes], predicate: TagPredicate) -> None:
-    """The index has these keys, and selects and orders them as the reference does."""
+    """Check that the index contains the keys, and selects and orders them as the reference does."""
     numbers = index.numbers(given_keys).tolist()
     distinct = set(given_keys)
     assert [index.keys[number] for number in numbers] == list(given_keys)
@@ -124,7 +124,8 @@ def test_columns_give_the_same_numbers_as_keys(
     hash_of: Callable[[Any], int],
 ) -> None:
     keys = list(dict.fromkeys(key for tags, times in batches for key in multiplied([tags], times)))
-    # A tag that ends with a backslash is another series once it stands in a key; columns mean the key's.
+    # A tag value that ends in a backslash denotes a different series once it is in a key. Use the series as parsed from
+    # the key.
     series = [parse_key(key) for key in keys]
     keys = [one.key() for one in series]
     index = SeriesIndex(hash_of)

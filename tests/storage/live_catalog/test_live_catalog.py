@@ -1,4 +1,4 @@
-"""SHOW results from the live catalog equal those of a plain model, and need little work after writes and restarts."""
+"""SHOW results from the live catalog match a simple model, and need little work after writes and restarts."""
 
 from __future__ import annotations
 
@@ -60,7 +60,7 @@ def key_of(shard_id: int) -> ShardKey:
 
 
 def show(text: str, shards: Sequence[Shard], catalogs: LiveCatalogs, nodes: int = 1) -> Result:
-    """Run a statement. With several ``nodes``, the shards are divided among them and all but one listing is encoded."""
+    """Run a statement with the shards split among ``nodes`` nodes, encoding all listings but the first."""
     statement, listings = parse_one(text), []
     for node in range(nodes):
         spans = [ShardSpan(one, one.shard_id * WIDTH, (one.shard_id + 1) * WIDTH) for one in shards[node::nodes]]

@@ -1,4 +1,4 @@
-"""Values written to a shared segment come back under the numbers of whoever reads it."""
+"""Values written to a shared segment are read back under the IDs of the reader's catalog."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ from tests.helpers.examples import examples
 
 KINDS = {"f": FieldType.FLOAT, "i": FieldType.INTEGER, "s": FieldType.STRING, "b": FieldType.BOOLEAN}
 Value = tuple[str, str, str, int, int, object]
-"""Measurement, tag, field, time, version, value."""
+"""The measurement, tag value, field key, timestamp, version and value."""
 
 values = st.sampled_from("fisb").flatmap(
     lambda key: st.tuples(
@@ -65,7 +65,7 @@ def found_in(table: ValueTable, catalog: SeriesCatalog) -> list[tuple]:
 
 
 def portions_of(table: ValueTable, catalog: SeriesCatalog, fields_each: int = 99) -> list[ValueTable]:
-    """The values of so many fields at a time, in the order of a file."""
+    """Split the values into tables of ``fields_each`` fields, in file order."""
     fields = fields_in_file_order(np.unique(table.fields), catalog)
     return [in_file_order(table, fields[first : first + fields_each]) for first in range(0, len(fields), fields_each)]
 
@@ -93,7 +93,7 @@ FIRST = Path(__file__).parent / "data" / "shared-format-1.parquet"
 
 
 def test_files_of_the_first_format_are_read() -> None:
-    """The file has eight rows of each of four measurements, of which every other one has other fields."""
+    """The file has four measurements with eight rows each, and alternate rows have different fields."""
     catalog, file = SeriesCatalog(), SharedSegment(FIRST, 1, 1)
     file.number_columns(lambda columns: number_columns(columns, catalog))
     found = found_in(file.read(), catalog)

@@ -1,4 +1,4 @@
-"""Rows in memory: sealed lazily, merged like with like, counted in bytes."""
+"""The head sorts rows lazily, merges blocks with similar fields, and tracks its size in bytes."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ def held_bytes(blocks: Iterable[MemoryBlock]) -> int:
 @settings(deadline=None, max_examples=examples(60))
 @given(batches, st.lists(st.booleans(), min_size=6, max_size=6))
 def test_rows_can_be_sorted_at_any_time(written: list, seals: list[bool]) -> None:
-    """The rows of a table do not depend on when it was sorted; neither do flushed rows."""
+    """Neither the table's rows nor the flushed rows depend on when the table was sorted."""
     index, table, lock = ShardSeries(CatalogEntry()), HeadTable(), threading.Lock()
     changes: list[int] = []
     parts = []
@@ -87,7 +87,7 @@ def test_many_tiny_writes_leave_few_parts_and_few_blocks() -> None:
     table.sort_new_rows(lock, lambda change: None, MAX_READER_MERGE_ROWS)
     blocks = table.snapshot()
     assert sealed == 100 and len(blocks) < 20 and sum(block.rows for block in blocks) == 5_000
-    # Objects around a row in a block are shared by the rows of the block.
+    # The object overhead of a block is amortized over its rows.
     assert table.size_bytes < 5_000 * 40
 
 
@@ -151,7 +151,7 @@ def test_the_first_row_from_a_time_on_is_found_in_every_range(bounds: np.ndarray
 
 @pytest.mark.slow
 def test_sorting_and_merging_do_not_hold_the_interpreter_for_long() -> None:
-    """Another thread gets its turn all the time; what it misses at most is far below a stall of the event loop."""
+    """A second thread must keep running during the sort, as the event loop has to."""
     index, table, lock = ShardSeries(CatalogEntry()), HeadTable(), threading.Lock()
     rng = np.random.default_rng(5)
     keys = tuple(b"m,host=h%d" % number for number in range(1_000))
@@ -215,9 +215,9 @@ def test_rows_with_thousands_of_different_fields_take_memory_by_their_values(tmp
     )
 )
 def test_each_measurement_gets_its_samples(written: list[tuple[list[tuple[int, dict]], str]]) -> None:
-    """Each write has samples of some of eight series; then somebody may ask for a measurement."""
+    """Each write has samples for a subset of eight series, and may be followed by a read of one measurement."""
     with pytest.MonkeyPatch.context() as patch:
-        # So that a few values are joined and sorted like thousands.
+        # Lower the thresholds, so that a few values are concatenated and sorted like thousands.
         patch.setattr(head_values, "_MAX_LINEAR_SEARCH_VALUES", 5)
         patch.setattr(head_values, "_PARTS_PER_TIER", 3)
         check_samples(written)
@@ -259,7 +259,7 @@ def of_measurement(values: list[tuple], name: str) -> list[tuple]:
 
 
 def held_in(tables: Iterable[HeadTable], series: ShardSeries) -> list[tuple]:
-    """Series key, time, version, field and value of each value."""
+    """Return the series key, timestamp, version, field key and value of each stored value."""
     found = [
         (series.entry.keys(np.array([number]))[0], time, version, field, value)
         for table in tables

@@ -1,4 +1,4 @@
-"""ShardFields knows every field of a shard, also beside fields that have another type in other shards."""
+"""ShardFields tracks every field of a shard, even if a field has a different type in other shards."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from dsdbd.storage.measurement.shard_fields import ShardFields
 
 def test_fields_stay_known_beside_one_whose_type_is_contested() -> None:
     numbers = FieldNumbers()
-    numbers.number("m", "state", FieldType.STRING)  # of another shard, whose measurement may have been dropped
+    numbers.number("m", "state", FieldType.STRING)  # from a different shard, whose measurement may have been dropped
     fields = ShardFields(numbers)
     new = [("m", "value", FieldType.FLOAT), ("m", "state", FieldType.BOOLEAN), ("m", "z", FieldType.INTEGER)]
     assert fields.fix_numbers(np.array([numbers.number(*field) for field in new])) == []

@@ -52,6 +52,6 @@ def test_rows_are_divided_by_type() -> None:
         0: (0, {"v": 1.5, "w": "a"}),
         1: (0, {"v": 2, "w": "b"}),
         2: (0, {"w": "c"}),
-        3: (1, {"v": 2.5, "w": "d"}),  # stored with both types: that counts which SHOW FIELD KEYS would prefer
+        3: (1, {"v": 2.5, "w": "d"}),  # stored with both types: the type that SHOW FIELD KEYS prefers wins
         4: (1, {"v": 3, "w": "e"}),
     }

@@ -1,4 +1,4 @@
-"""The numbers of measurements and series follow the shards, and are not counted again while nothing changed."""
+"""Measurement and series counts track the shards, and are recomputed only after a change."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Several shards read as one: rows, series and schema are those of all shards, whatever was cached before."""
+"""A ShardSet returns the rows, series and schema of all its shards, regardless of what is cached."""
 
 from __future__ import annotations
 
@@ -104,7 +104,7 @@ def test_shards_read_as_one_equal_a_dictionary(tmp_path: Path, seed: int) -> Non
             store.shard(shard_id).purge(version + 1)
         elif step == "reopen":
             store.close()
-            # Earlier versions gave each measurement files of its own.
+            # Earlier versions stored each measurement in dedicated files.
             store = open_store(tmp_path, merge_files=3, shared_values=chance.choice([0, 100_000]))
         if chance.random() < 0.5:
             store.measurement_cache.values.find(everything(store).spans, 1)

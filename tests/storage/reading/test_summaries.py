@@ -1,4 +1,4 @@
-"""What a reader gets from a shard does not change during later writes, because it is used without the lock."""
+"""Metadata returned to a reader is not mutated by later writes, because readers use it without the lock."""
 
 from dsdbd.model.field_type import FieldType
 from dsdbd.storage.catalog.field_numbers import FieldNumbers

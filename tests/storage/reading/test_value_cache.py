@@ -1,4 +1,4 @@
-"""ValueCache joins the values of shards that do not change, and keeps as many as there is room for."""
+"""ValueCache combines the values of unchanged shards, up to its size limit."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ def spans_of(store: Store, first: int = 1) -> list[ShardSpan]:
 
 
 def unopened(store: Store) -> list[ShardSpan]:
-    """The shards as a start finds them: no file was opened."""
+    """Return the shards as they are at startup, with no files opened."""
     catalog, resources = SeriesCatalog(), ShardResources(StoreSettings(), ColumnCache(0), lambda _: None)
     return [
         ShardSpan(Shard(shard.key, shard.directory, resources, catalog=catalog), span.start_ns, span.end_ns)
@@ -74,7 +74,7 @@ def test_a_question_about_some_times_gets_the_values_of_these(store: Store) -> N
 
 def test_the_newest_shards_are_joined_when_there_is_no_room_for_all(store: Store) -> None:
     for shard_id in range(1, SHARDS + 1):
-        # One small measurement alone has a file of its own.
+        # Add a second measurement, because a single small measurement gets a dedicated file.
         rows = [("a", shard_id * WIDTH + offset, {"f": 1.0}) for offset in range(10)]
         put(store, 9, rows, ShardKey("db", "autogen", shard_id), "n")
     store.flush()
@@ -103,7 +103,7 @@ def test_shards_that_were_never_read_count_with_all_their_values(
     store: Store, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     for shard_id in range(1, SHARDS + 1):
-        # One small measurement alone has a file of its own.
+        # Add a second measurement, because a single small measurement gets a dedicated file.
         put(store, 9, [("a", shard_id * WIDTH, {"f": 1.0})], ShardKey("db", "autogen", shard_id), "n")
     store.flush()
     monkeypatch.setattr("dsdbd.storage.reading.value_cache._MAX_SYNCHRONOUS_JOIN_BYTES", SHARDS * 10 * VALUE_BYTES)

@@ -26,7 +26,7 @@ SHARD_NS = 1_000
 
 
 def random_rows(rng, shard, unused):
-    """Return rows that mostly have new timestamps, in any order; ``unused`` has those of each host."""
+    """Return rows in random order, mostly with new timestamps. ``unused`` holds each host's unused timestamps."""
     rows, is_dense = [], rng.random() < 0.5
     for host in rng.sample(HOSTS, rng.randint(1, 4)):
         for _ in range(rng.choice([1, 3, 25])):

@@ -1,4 +1,4 @@
-"""Parts of a block are cut into pieces that hold the same rows, and none of two portions unless they have few."""
+"""A block selection is split into chunks with the same rows, at portion boundaries unless it has few rows."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ gaps_and_lengths = st.lists(st.tuples(st.integers(0, 5), st.integers(1, 9)), min
 
 
 def part_of(runs: list[tuple[int, int]]) -> RunSelection:
-    """A part with a gap in front of each run."""
+    """Build a selection with a gap before each run."""
     bounds = np.cumsum(np.array(runs, dtype=np.int64).ravel())
     place = np.arange(len(runs), dtype=np.int64)
     return RunSelection(0, place, bounds[::2], bounds[1::2], place, place)

@@ -1,4 +1,4 @@
-"""Scans over blocks in memory, however rows are spread over them, against a dictionary."""
+"""Scans over in-memory blocks match a dictionary model for any distribution of rows over blocks."""
 
 from __future__ import annotations
 
@@ -142,7 +142,7 @@ def test_deleted_rows_are_hidden_and_later_writes_are_not(
 
 
 def far_apart(series: int, each: int, blocks: int) -> list[MemoryBlock]:
-    """Blocks of neighbouring times, as writing in order leaves them."""
+    """Return blocks with adjacent time ranges, as produced by in-order writes."""
     made = []
     for number in range(blocks):
         time_ns = np.tile(np.arange(each, dtype=np.int64) + number * each, series)
@@ -173,7 +173,7 @@ def test_only_series_in_two_blocks_at_the_same_times_are_copied() -> None:
 
 
 def test_blocks_that_overlap_without_an_equal_row_are_read_without_a_copy() -> None:
-    """Writes over several connections come a little out of order, and so do the blocks of a flush."""
+    """Writes over several connections arrive slightly out of order, so the resulting blocks overlap in time."""
     rows = np.arange(4_000, dtype=np.int64).reshape(4, 1_000)
     late = (rows % 1_000 >= 480) & (rows % 2 == 0)
     blocks = []

@@ -1,4 +1,4 @@
-"""Cached columns are decoded again after a start, before the first query; a damaged list does no harm."""
+"""Cached columns are decoded again at startup, before the first query. A corrupt column list is ignored."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ ROWS = [(host, time_ns, {"f": float(time_ns)}) for host in "ab" for time_ns in r
 
 @pytest.fixture
 def written(tmp_path: Path) -> tuple[Path, Model]:
-    """A store with one file whose columns were read, closed."""
+    """Return the directory and model of a closed store with one file whose columns were read."""
     model = Model()
     model.write(1, ROWS)
     store = open_store(tmp_path)

@@ -1,4 +1,4 @@
-"""The cache of decoded columns, and the pool of open files beside it, stay within their bounds."""
+"""The cache of decoded columns and the pool of open files respect their size limits."""
 
 from __future__ import annotations
 

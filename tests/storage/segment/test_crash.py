@@ -1,4 +1,4 @@
-"""A kill at any file operation of a flush or merge leaves a shard that opens: tested on copies of its directory."""
+"""A shard can be opened after a kill at any file operation of a flush or compaction, tested on directory copies."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ CALLS: dict[str, Any] = {
 
 
 def rows_of(turn: int) -> list[Row]:
-    """Some new rows, and some that replace a field of earlier ones."""
+    """Return new rows, plus rows that overwrite a field of earlier rows."""
     new = [(f"h{n % 3}", turn * 100 + n, {"i": n, "s": f"t{turn}"}) for n in range(6)]
     return [*new, *((f"h{n % 3}", (turn - 1) * 100 + n, {"i": -turn}) for n in range(3) if turn)]
 
@@ -96,7 +96,7 @@ def test_a_kill_at_any_file_operation_leaves_a_shard_that_opens(tmp_path: Path) 
             shard.flush()
         assert {label.split()[1] for label, _ in flushing.taken} >= {"fsync", "rename", "fsync_dir"}
         states = [found_in(copy) for _, copy in flushing.taken]
-        # What is not in a file is still in the log; a file shows all at once.
+        # Unflushed rows are still in the WAL, and a segment appears atomically.
         assert all(state in (before, model.rows()) for state in states)
         assert states[-1] == model.rows()
         with pytest.MonkeyPatch.context() as patch:
@@ -112,7 +112,7 @@ def test_a_kill_at_any_file_operation_leaves_a_shard_that_opens(tmp_path: Path) 
 
 @pytest.mark.slow
 def test_a_merge_that_the_disk_refuses_changes_nothing(tmp_path: Path) -> None:
-    """Every file operation of a merge fails once; the shard answers as before and merges the next time."""
+    """Fail each file operation of a compaction once. The shard must return the same rows and compact on retry."""
     shard = make_shard(tmp_path / "shard", pytest.fail, merge_files=2)
     model = Model()
     for turn in range(2):

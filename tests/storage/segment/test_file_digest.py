@@ -1,4 +1,4 @@
-"""Digests of segments are computed when these are written or merged, and reused by replicas that copy the files."""
+"""Segment digests are computed during flush or compaction, and reused by replicas that copy the files."""
 
 from __future__ import annotations
 
@@ -63,7 +63,7 @@ def test_rows_of_files_are_not_read_again_for_their_digests(tmp_path: Path, monk
     replica = Replica(shard, 0, END_NS)
     for turn in range(4):
         write(shard, turn + 1, rows_of(turn))
-        # The first digest makes the measurement one that is compared.
+        # The first digest request enables digest computation for the measurement.
         replica.digests()
         shard.flush()
     before = plain(replica.digests())
@@ -77,7 +77,7 @@ def test_rows_of_files_are_not_read_again_for_their_digests(tmp_path: Path, monk
 
 
 def replayed(shard: Shard, home: Path) -> Shard:
-    """The same rows in a shard without cached digests."""
+    """Return a copy of the shard that has no cached digests."""
     shard.flush()
     place = home / "fresh"
     shutil.rmtree(place, ignore_errors=True)
@@ -156,7 +156,7 @@ def test_a_file_with_known_digests_is_adopted_without_reading_its_rows(
         taken = adopted(source, tmp_path / "e", sums)
         for target in (read, other_times, taken):
             assert plain(Replica(target, 0, END_NS).digests()) == wanted
-            # It can be handed on in the same way.
+            # The adopted file's digests can be passed on to a further replica.
             (again,) = known_files(target)
             assert again is not None and again.file_digest == sums.file_digest
     assert scan(taken) == scan(source)

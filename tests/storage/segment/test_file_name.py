@@ -1,4 +1,4 @@
-"""Names of segment files, and which files a merge made superfluous."""
+"""Segment file names, and detection of the files that a compaction superseded."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Segment files: rows are read as written, in part and whole, and damage is detected."""
+"""Segment files: full and partial reads return the written rows, and corruption is detected."""
 
 from __future__ import annotations
 
@@ -69,7 +69,7 @@ def test_row_groups_cover_the_rows_and_begin_with_a_series_where_they_can(length
     while bounds[-1] < rows:
         end = group_end(starts, bounds[-1], rows, final=True)
         assert end is not None and bounds[-1] < end <= min(rows, bounds[-1] + 2 * ROW_GROUP_ROWS)
-        # What is known of the rows that came so far is enough, or is waited for; later rows change nothing.
+        # With only a prefix of the rows, the boundary is either deferred or the same as with all rows.
         for known in (end, end + 1, end + ROW_GROUP_ROWS):
             early = group_end(starts[starts < known], bounds[-1], min(known, rows), final=False)
             assert early in (None, end)
@@ -113,7 +113,7 @@ def series_of_runs(segment: Segment) -> list[Series]:
 
 
 def open_sample(path: Path, cache_bytes: int = 64 << 20) -> Segment:
-    """The segment with its series numbered 0, 1, 2 … in row order."""
+    """Open the segment and assign series IDs 0, 1, 2, … in row order."""
     segment = Segment(path, 1, 1, ColumnCache(cache_bytes))
     segment.number_series(np.arange(len(series_of_runs(segment)), dtype=np.int64))
     return segment
@@ -154,7 +154,7 @@ def test_a_segment_is_plain_parquet(tmp_path: Path) -> None:
 @pytest.mark.parametrize("file_format", [FIRST_FORMAT, FORMAT])
 @pytest.mark.parametrize("whole", [False, True], ids=["nanoseconds", "microseconds"])
 def test_times_are_whole_in_either_format(tmp_path: Path, file_format: int, whole: bool) -> None:
-    """From the least to the greatest there are, also where the microseconds in front of a time are out of range."""
+    """Cover the full int64 range, including timestamps that overflow when rounded down to microseconds."""
     most = (1 << 63) - 1
     time_ns = np.array([-most - 1, -most, -1001, -1, 0, 999, 1000, most - 1, most])
     if whole:
@@ -258,7 +258,7 @@ def test_row_groups_that_were_decoded_one_by_one_are_joined_once(
 
 
 def rows_of_length(starts: list[tuple[int, int, int]]) -> Rows:
-    """Rows from (series, first time, count)."""
+    """Build rows from (series, first timestamp, count) tuples."""
     series = np.concatenate([np.full(count, one, dtype=np.int64) for one, _, count in starts])
     time_ns = np.concatenate([np.arange(first, first + count, dtype=np.int64) for _, first, count in starts])
     values = Column(FieldType.INTEGER, time_ns * 3)
@@ -349,18 +349,18 @@ def test_series_without_tags_and_many_short_runs(tmp_path: Path) -> None:
     write_segment(tmp_path / "2.parquet", SeriesSet.of("m", names), sample_rows(count, 1))
     segment = open_sample(tmp_path / "2.parquet")
     assert series_of_runs(segment) == names and segment.runs().lengths.tolist() == [1] * count
-    # The dictionary of a row group holds the texts of that row group only.
+    # A row group's dictionary holds only the strings of that row group.
     groups = pq.read_metadata(tmp_path / "2.parquet")
     sizes = [groups.row_group(at).column(0).total_uncompressed_size for at in range(groups.num_row_groups)]
     assert len(sizes) == 3 and max(sizes[:2]) < 1.5 * min(sizes[:2]) and max(sizes) < 20 * ROW_GROUP_ROWS
 
 
-# --- damage
+# --- corruption
 
 
 @pytest.mark.slow
 def test_no_flipped_byte_is_read_as_good_data(tmp_path: Path) -> None:
-    """Damage raises CorruptData or changes nothing; it never changes a value that is handed out."""
+    """Corruption either raises CorruptData or has no effect; it never changes a returned value."""
     path = tmp_path / "00000001.parquet"
     rows = write_sample(path, 3, 40)
     data = path.read_bytes()
@@ -395,7 +395,7 @@ def test_shortage_of_memory_is_no_damage(tmp_path: Path, monkeypatch: pytest.Mon
         with pytest.raises(OSError, match="not enough memory") as caught:
             segment.read_group(0, segment.runs().series)
         assert caught.value.errno == errno.ENOMEM and caught.value.filename == str(path)
-        # No read needs so much memory: a length must be damaged.
+        # No read needs this much memory, so a length field must be corrupt.
         patch.setattr(
             pq.ParquetFile, "read_row_groups", raising(pa.ArrowMemoryError(f"malloc of size {1 << 50} failed"))
         )

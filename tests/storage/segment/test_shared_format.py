@@ -1,4 +1,4 @@
-"""The entry of DSDB is found in the end of a file without decoding the footer of Parquet."""
+"""DSDB's metadata entry is found in the tail of a file without decoding the Parquet footer."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from dsdbd.storage.segment.shared_format import SHARED_KEY, find_shared_footer
 @pytest.mark.parametrize("size", [0, 1, 127, 128, 200, 20_000])
 def test_the_entry_is_that_of_the_decoded_footer(tmp_path: Path, size: int) -> None:
     path, content = tmp_path / "a.parquet", "x" * size
-    # A text in the statistics that looks like the entry stands before it.
+    # The column statistics, which precede the entry, contain a string that looks like the entry.
     table = pa.table({"text": [SHARED_KEY.decode() + "\x18\x01y"]})
     with pq.ParquetWriter(path, table.schema) as writer:
         writer.write_table(table)

@@ -1,4 +1,4 @@
-"""ShardDirectory opens the files of a shard, and removes only what another file has replaced for certain."""
+"""ShardDirectory opens a shard's files, and removes a file only if it has definitely been superseded."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ def test_a_merged_file_with_a_damaged_footer_replaces_no_other(tmp_path: Path) -
     rows = scan(shard)
     (file,) = (tmp_path / "1").rglob("*.parquet")
     content = file.read_bytes()
-    # The table of its columns and the entry that names its place stay whole.
+    # Leave the column table, and the metadata entry that points to it, intact.
     footer_at = len(content) - 8 - int.from_bytes(content[-8:-4], "little")
     assert footer_at + 100 < content.rindex(SHARED_KEY)
     merged = file.with_name(segment_name(1, 2))

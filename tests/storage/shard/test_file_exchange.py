@@ -29,7 +29,7 @@ def rows_of(turn: int) -> list[Row]:
 
 
 def copies_of(store: Store, place: Path) -> list[tuple[str, Path]]:
-    """Copies of all files of the shard, in the directory of another one."""
+    """Copy all of the shard's files into ``place``, the directory of a different replica."""
     place.mkdir(parents=True, exist_ok=True)
     with replica_of(store).files() as held:
         found = [(one.measurement, place / f"{at}.tmp") for at, one in enumerate(held.files)]
@@ -91,7 +91,7 @@ def test_tombstones_hide_rows_of_an_adopted_file(tmp_path: Path, reopened: bool)
     files = copies_of(source, replica.shard.directory)
     for measurement, path in files:
         replica.adopt(measurement, path)
-    # The deletion is remembered for the sake of the new file, and not for that of one that was not taken.
+    # One tombstone is retained for the adopted file. The tombstone for the file that was skipped expires.
     assert replica.shard.expire_tombstones(100) == 1
     if reopened:
         target.close()
@@ -123,7 +123,7 @@ def test_a_damaged_file_or_one_of_another_measurement_is_refused(tmp_path: Path)
             refused += 1
             assert path.exists()
         else:
-            # What Parquet keeps for others beside the checked parts may differ, rows may not.
+            # Unchecked Parquet metadata that only other readers use may be corrupt, but the rows must be intact.
             assert scan(replica.shard) == scan(source.shard(1))
             path.write_bytes(whole)
     assert refused > 5
@@ -141,7 +141,7 @@ def test_a_damaged_file_or_one_of_another_measurement_is_refused(tmp_path: Path)
 
 
 def failing_behind_renames(real: Callable[[Path], None]) -> Callable[[Path], None]:
-    """Of directories only: what a rename put there is there, but nobody can say for how long."""
+    """Make directory syncs fail after a segment is renamed into place, so that the rename is not durable."""
 
     def call(path: Path) -> None:
         if any(one.suffix == ".parquet" for one in path.iterdir()):
@@ -188,7 +188,7 @@ def test_a_merge_that_fails_leaves_no_file(tmp_path: Path, monkeypatch: pytest.M
         raise OSError(errno.ENOSPC, "No space left on device")
 
     def delete_once(size_bytes: int) -> None:
-        # While the merge goes on: it has to note what it did not apply.
+        # Delete during the compaction, which must then record the tombstone that it did not apply.
         if deleted and not shard.tombstone_count:
             shard.delete(Tombstone("m", None, 0, 1, 7))
             patch.setattr(durable_files, "write_atomic", failing)
@@ -306,7 +306,7 @@ def test_a_damaged_shared_segment_is_refused_or_quarantined(tmp_path: Path) -> N
             replica_of(target).adopt(measurement, path)
         except CorruptData:
             continue
-        # A bit that no reader needs: then nothing may differ.
+        # The corrupt byte is not used by the reader, so all rows must be intact.
         assert all(scan(target.shard(1), f"m{number}") == scan(source.shard(1), f"m{number}") for number in range(10))
         path.write_bytes(whole_file)
     stored = scan(source.shard(1), "m1")

@@ -1,4 +1,4 @@
-"""Measurements get files of their own only where columns suit their rows."""
+"""A measurement gets dedicated files only if the wide layout suits its rows."""
 
 from __future__ import annotations
 

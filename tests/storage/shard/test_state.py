@@ -1,4 +1,4 @@
-"""ShardState gives the values of all small measurements at once."""
+"""ShardState returns the values of all small measurements in one table."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ KEY = ShardKey("db", "autogen", 1)
 
 
 def values_of(shard: Shard) -> set[tuple]:
-    """Measurement, field, type, series key, time, version and value of each value."""
+    """Return the measurement, field key, type, series key, timestamp, version and value of each stored value."""
     catalog, found = shard.state.catalog, set()
     for number, values in (
         (field, part)

@@ -1,4 +1,4 @@
-"""Deletions of one shard: hidden at once, gone from files after a merge, forgotten when nothing of them is left."""
+"""Tombstones hide rows immediately, compaction removes the rows, and the tombstones then expire."""
 
 from __future__ import annotations
 
@@ -70,7 +70,7 @@ def test_any_sequence_with_deletions_equals_a_dictionary(
             elif step[0] == "merge":
                 shard.merge()
             elif step[0] == "forget":
-                # The log may still bring back everything that is not in files.
+                # A WAL replay may still restore any unflushed row.
                 shard.expire_tombstones(0 if shard.oldest_wal() is not None else version)
             elif step[0] == "reopen":
                 store.close()
@@ -133,7 +133,7 @@ def test_thousands_of_single_values_are_deleted(tmp_path: Path) -> None:
     assert [row[1] for row in scan(shard)] == left
     store.close()
     with path.open("ab") as file:
-        file.write(b'\n{"format":1,"tombstones":[["m",null,0,80')  # a crash while a deletion was stored
+        file.write(b'\n{"format":1,"tombstones":[["m",null,0,80')  # simulate a crash while a tombstone is appended
     store = open_store(tmp_path)
     assert [row[1] for row in scan(store.shard(1))] == left
     assert store.problems() == []
@@ -234,6 +234,6 @@ def test_a_tombstone_is_kept_for_a_merged_file_it_was_not_applied_to() -> None:
     old, new = (Tombstone("m", None, 0, 9, version, frozenset({(1, 1), (2, 2)})) for version in (5, 6))
     kept = after_merge((old, new), (old,), frozenset({(1, 1), (2, 2)}), (1, 2))
     assert without_expired(kept, "m", [(1, 2)], 9) == (Tombstone("m", None, 0, 9, 6, frozenset({(1, 2)})),)
-    # A crash before that note: the file that stands for those it waits for may hold what they held.
+    # After a crash before that update, the compacted file must be assumed to contain the deleted rows of its inputs.
     (again,) = after_restart((new,), {"m": [(1, 2), (3, 3)], "n": [(1, 2)]})
     assert again.files == {(1, 2)}

@@ -1,4 +1,4 @@
-"""Records of the log that are in files already are not replayed, and nothing is lost for it."""
+"""WAL records that were already flushed are not replayed, and skipping them loses no data."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ STEPS = st.one_of(
 
 
 class Crashing:
-    """A store that is closed and opened again and again; closing without a flush is like a kill."""
+    """A store that is repeatedly reopened. Closing it without a flush simulates a kill."""
 
     def __init__(self, home: Path) -> None:
         self.said: list[str] = []
@@ -44,12 +44,12 @@ class Crashing:
 
     @property
     def skipped(self) -> int:
-        """Records that the last start did not replay."""
+        """The number of WAL records that the last startup skipped."""
         said = next(text for text in reversed(self.said) if text.startswith("WAL replayed"))
         return int(said.rpartition("; ")[2].split()[0]) if ";" in said else 0
 
     def crash(self) -> None:
-        """Go on with the files as they are."""
+        """Reopen the store without flushing."""
         self.store.close()
         self.store = self._open()
 
@@ -125,7 +125,7 @@ def test_the_first_record_after_the_checkpoint_is_replayed(tmp_path: Path) -> No
             crashed.store.flush(KEY.shard_id)
             put(crashed.store, number + 1, rows_at(number + 50))
             crashed.crash()
-            # The replayed rows are flushed, and the checkpoint is that of the replay.
+            # Flush the replayed rows, so that the checkpoint uses the replay position.
             crashed.store.flush(KEY.shard_id)
             assert times_in(crashed.store) == [*range(number + 1), *range(50, number + 51)]
 

@@ -1,4 +1,4 @@
-"""Log records survive truncation and flipped bits elsewhere in the file."""
+"""WAL records survive truncation and bit flips elsewhere in the file."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ records = st.builds(
 
 
 def encoded(items: list[Record]) -> tuple[bytes, list[int]]:
-    """A file, and the offset at which each record begins."""
+    """Return the content of a WAL file and the start offset of each record."""
     data = encode_header(1)
     offsets = []
     for item in items:
@@ -125,7 +125,7 @@ def test_the_last_drop_of_each_shard_is_found_in_whole_torn_and_damaged_files(tm
     first, first_at = encoded([drop(1), drop(2), *sample(2)])
     second, second_at = encoded([*sample(2), drop(1), *sample(1)])
     damaged = bytearray(second)
-    damaged[second_at[1]] ^= 1  # a length that leads nowhere
+    damaged[second_at[1]] ^= 1  # corrupt a record length
     (tmp_path / "00000001.wal").write_bytes(first)
     for name, content in {"whole": second, "torn": second[:-1], "damaged": bytes(damaged)}.items():
         (tmp_path / "00000002.wal").write_bytes(content)
