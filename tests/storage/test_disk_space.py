@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 GB = 1 << 30
 
 
-def test_the_reserve_suits_the_disk() -> None:
+def test_reserve_scales_with_disk_size() -> None:
     assert reserve_of(2000 * GB, GB) == GB
     assert reserve_of(2 * GB, GB) == 2 * GB // 20
     assert reserve_of(GB // 16, GB) == MIN_RESERVE_BYTES
@@ -110,7 +110,7 @@ def test_live_rows_do_not_pin_the_wal_of_a_dropped_shard_on_a_full_disk(disk: Pa
 
 @pytest.mark.root
 @pytest.mark.slow
-def test_a_full_disk_refuses_writes_and_recovers(tmp_path: Path) -> None:
+def test_full_disk_rejects_writes_and_recovers(tmp_path: Path) -> None:
     mount = tmp_path / "small"
     mount.mkdir()
     made = subprocess.run(["mount", "-t", "tmpfs", "-o", "size=2m", "tmpfs", str(mount)], capture_output=True)

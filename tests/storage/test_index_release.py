@@ -164,7 +164,7 @@ def test_only_the_current_state_quarantines_a_file(store: Store) -> None:
     assert store.shard(1).damages == 1
 
 
-def test_measurements_with_many_series_keys_get_their_own_files(tmp_path: Path) -> None:
+def test_measurements_with_many_series_get_dedicated_files(tmp_path: Path) -> None:
     store = open_store(tmp_path, merge_memory_bytes=100_000)
     try:
         for name, count in {"many": 200, "some": 100, "few": 2}.items():
@@ -264,7 +264,7 @@ def test_reads_are_correct_while_series_are_released(tmp_path: Path, seed: int) 
         store.close()
 
 
-def test_file_kept_for_a_running_read_does_not_restore_deleted_rows_after_a_restart(tmp_path: Path) -> None:
+def test_pinned_file_does_not_restore_deleted_rows_after_restart(tmp_path: Path) -> None:
     store = open_store(tmp_path)
     try:
         for version, name in enumerate(("m", "n"), 1):

@@ -44,7 +44,7 @@ def values(store: Store) -> list[object]:
 
 
 @pytest.mark.parametrize("flushed", [False, True])
-def test_replicas_converge_and_keep_both_types(tmp_path: Path, flushed: bool) -> None:
+def test_replicas_converge_and_retain_both_types(tmp_path: Path, flushed: bool) -> None:
     homes = [tmp_path / name for name in ("first", "second", "empty")]
     first, second, empty = stores = [open_recovered(home) for home in homes]
     put_value(first, 1, 1, 7)

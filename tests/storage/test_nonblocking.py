@@ -52,7 +52,7 @@ def test_reads_outside_of_nonblocking_are_not_restricted() -> None:
     check_may_scan(1)
 
 
-def test_slow_work_is_refused_inside_nonblocking() -> None:
+def test_slow_work_is_rejected_inside_nonblocking() -> None:
     with nonblocking(10):
         with pytest.raises(WouldBlock):
             check_may_wait()
@@ -60,7 +60,7 @@ def test_slow_work_is_refused_inside_nonblocking() -> None:
             check_may_read()
 
 
-def test_a_lock_that_another_thread_holds_is_not_waited_for() -> None:
+def test_nonblocking_read_does_not_wait_for_held_lock() -> None:
     lock, held, done = threading.RLock(), threading.Event(), threading.Event()
 
     def hold() -> None:
@@ -81,7 +81,7 @@ def test_a_lock_that_another_thread_holds_is_not_waited_for() -> None:
         pass
 
 
-def test_a_few_new_rows_are_sorted_at_once(tmp_path: Path) -> None:
+def test_few_unsorted_rows_are_sorted_without_blocking(tmp_path: Path) -> None:
     shard = make_shard(tmp_path / "shard", pytest.fail)
     for version in range(1, 40):
         insert(shard, version, range(version, version + 2))
@@ -93,7 +93,7 @@ def test_a_few_new_rows_are_sorted_at_once(tmp_path: Path) -> None:
         assert [row[1] // SECOND for row in found] == list(range(1, version + 2))
 
 
-def test_many_new_rows_are_not(tmp_path: Path) -> None:
+def test_many_unsorted_rows_block(tmp_path: Path) -> None:
     shard = make_shard(tmp_path / "shard", pytest.fail)
     insert(shard, 1, range(MANY))
     with nonblocking(1_000), pytest.raises(TemporarilyBlocked):
@@ -104,7 +104,7 @@ def test_many_new_rows_are_not(tmp_path: Path) -> None:
     assert len(expected) == 11
 
 
-def test_unsorted_rows_of_other_times_do_not_block(tmp_path: Path) -> None:
+def test_unsorted_rows_outside_time_range_do_not_block(tmp_path: Path) -> None:
     shard = make_shard(tmp_path / "shard", pytest.fail)
     insert(shard, 1, range(5))
     shard.flush()

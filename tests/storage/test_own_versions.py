@@ -26,7 +26,7 @@ def put_rows(store: Store, rows: VERSIONED) -> None:
 
 @pytest.mark.parametrize("flushed", [False, True])
 @pytest.mark.parametrize("reopened", [False, True])
-def test_each_row_counts_by_its_own_version(tmp_path: Path, flushed: bool, reopened: bool) -> None:
+def test_each_row_is_resolved_by_its_version(tmp_path: Path, flushed: bool, reopened: bool) -> None:
     rows: VERSIONED = [
         (30, ("a", 1, {"f": 3.0})),
         (10, ("a", 1, {"f": 1.0, "i": 1})),
@@ -52,7 +52,7 @@ def test_each_row_counts_by_its_own_version(tmp_path: Path, flushed: bool, reope
 
 
 @pytest.mark.parametrize("reopened", [False, True])
-def test_rows_below_an_erasure_do_not_count_nor_do_their_types(tmp_path: Path, reopened: bool) -> None:
+def test_rows_older_than_a_full_delete_and_their_types_are_ignored(tmp_path: Path, reopened: bool) -> None:
     store = open_store(tmp_path)
     put(store, 10, [("a", 1, {"f": 1.0})])
     store.delete(KEY, [Tombstone("m", None, MIN_NS, MAX_NS, 20)])

@@ -12,7 +12,7 @@ from dsdbd.model.predicate import EVERY_SERIES
 from tests.storage.storage_model import KEY, eventually, open_store, scan, whole
 
 
-def test_a_log_of_repeated_series_is_replayed_with_its_index(tmp_path: Path) -> None:
+def test_wal_with_repeated_series_is_replayed_and_indexed(tmp_path: Path) -> None:
     hosts = [f"h{number:04d}" for number in range(500)]
     store = open_store(tmp_path)
     for tick in range(6):

@@ -88,9 +88,7 @@ def check_answer(shard: Shard | None, model: Model, question: tuple) -> None:
 
 @settings(deadline=None, max_examples=examples(40))
 @given(steps, st.lists(questions, min_size=1, max_size=3))
-def test_any_sequence_equals_a_dictionary(
-    tmp_path_factory: pytest.TempPathFactory, sequence: list, asked: list
-) -> None:
+def test_random_sequences_match_model(tmp_path_factory: pytest.TempPathFactory, sequence: list, asked: list) -> None:
     home = tmp_path_factory.mktemp("store")
     model = Model()
     store = open_store(home, merge_files=2, wal_segment_bytes=2_000)
@@ -155,7 +153,7 @@ def test_later_row_wins_within_a_batch_and_newer_version_across(tmp_path: Path) 
     store.close()
 
 
-def test_field_types_are_kept(tmp_path: Path) -> None:
+def test_field_types_survive_restart(tmp_path: Path) -> None:
     store = open_store(tmp_path)
     put(store, 1, [("a", 1, {"f": 1.0})])
     store.flush()
@@ -179,7 +177,7 @@ def open_and_count(home: Path) -> int:
         store.close()
 
 
-def test_many_small_segments_are_merged(tmp_path: Path) -> None:
+def test_many_small_segments_are_compacted(tmp_path: Path) -> None:
     store = open_store(tmp_path, merge_files=4)
     model = Model()
     for number in range(40):
@@ -194,7 +192,7 @@ def test_many_small_segments_are_merged(tmp_path: Path) -> None:
     assert open_and_count(tmp_path) == len(model.rows())
 
 
-def test_files_left_by_a_crashed_merge_are_removed(tmp_path: Path) -> None:
+def test_files_left_by_crashed_compaction_are_removed(tmp_path: Path) -> None:
     store = open_store(tmp_path, merge_files=2)
     for number in (1, 2):
         put(store, number, [("a", number, {"i": number})])
@@ -209,7 +207,7 @@ def test_files_left_by_a_crashed_merge_are_removed(tmp_path: Path) -> None:
     assert [path.name for path in tmp_path.rglob("*.parquet*")] == ["00000001-00000002.parquet"]
 
 
-def test_heads_are_flushed_by_size_and_age_and_log_files_are_removed(tmp_path: Path) -> None:
+def test_heads_flush_by_size_and_age_and_wal_is_truncated(tmp_path: Path) -> None:
     store = open_store(tmp_path, head_max_bytes=20_000, flush_age_s=1.0, wal_segment_bytes=10_000)
     for number in range(60):
         put(store, number, [("a", number * 100 + row, {"f": 1.0}) for row in range(100)])
@@ -219,7 +217,7 @@ def test_heads_are_flushed_by_size_and_age_and_log_files_are_removed(tmp_path: P
     store.close()
 
 
-def test_names_are_never_paths(tmp_path: Path) -> None:
+def test_names_cannot_escape_the_data_directory(tmp_path: Path) -> None:
     key = ShardKey("../../x", "..", 3)
     store = open_store(tmp_path / "home")
     put(store, 1, [("a", 1, {"i": 1})], key=key, measurement="../../" + "long" * 200)
@@ -235,7 +233,7 @@ def test_names_are_never_paths(tmp_path: Path) -> None:
 # --- removal
 
 
-def test_removed_shards_stay_removed(tmp_path: Path) -> None:
+def test_removed_shards_do_not_reappear(tmp_path: Path) -> None:
     store = open_store(tmp_path)
     for key in (KEY, OTHER):
         put(store, 1, [("a", 1, {"i": 1})], key=key)
@@ -259,7 +257,7 @@ def test_removed_shards_stay_removed(tmp_path: Path) -> None:
     store.close()
 
 
-def test_an_interrupted_removal_is_finished_at_start(tmp_path: Path) -> None:
+def test_interrupted_removal_is_completed_at_startup(tmp_path: Path) -> None:
     store = open_store(tmp_path)
     put(store, 1, [("a", 1, {"i": 1})])
     store.flush()
@@ -272,7 +270,7 @@ def test_an_interrupted_removal_is_finished_at_start(tmp_path: Path) -> None:
     store.close()
 
 
-def test_a_shard_id_belongs_to_one_policy(tmp_path: Path) -> None:
+def test_shard_id_belongs_to_one_retention_policy(tmp_path: Path) -> None:
     store = open_store(tmp_path)
     put(store, 1, [("a", 1, {"i": 1})])
     with pytest.raises(ShardUnavailable, match="shard 1 belongs to 'db'"):
@@ -299,7 +297,7 @@ def middle_of(path: Path, column: str, group: int = 0) -> int:
 
 
 @pytest.mark.parametrize("place", ["page", "footer"])
-def test_a_damaged_segment_is_quarantined_and_the_rest_served(tmp_path: Path, place: str) -> None:
+def test_corrupt_segment_is_quarantined_and_the_rest_served(tmp_path: Path, place: str) -> None:
     """A corrupt page is detected by a read, and a corrupt footer length when the shard is opened."""
     store = open_store(tmp_path, wal_segment_bytes=1)
     for number in (1, 2):
@@ -329,7 +327,7 @@ def test_a_damaged_segment_is_quarantined_and_the_rest_served(tmp_path: Path, pl
 
 
 @pytest.mark.slow
-def test_damage_found_during_a_scan_fails_that_scan_only(tmp_path: Path) -> None:
+def test_corruption_found_during_a_scan_fails_only_that_scan(tmp_path: Path) -> None:
     store = open_store(tmp_path, wal_segment_bytes=1)
     count = 700_000
     column = Column(FieldType.FLOAT, np.random.default_rng(1).random(count))
@@ -354,7 +352,7 @@ def test_damage_found_during_a_scan_fails_that_scan_only(tmp_path: Path) -> None
     store.close()
 
 
-def test_a_damaged_log_is_quarantined_and_the_rest_served(tmp_path: Path) -> None:
+def test_corrupt_wal_is_quarantined_and_the_rest_served(tmp_path: Path) -> None:
     store = open_store(tmp_path)
     for number in range(5):
         put(store, number, [("a", number, {"i": number})])
@@ -369,7 +367,7 @@ def test_a_damaged_log_is_quarantined_and_the_rest_served(tmp_path: Path) -> Non
     assert [kept.name for kept in (tmp_path / "wal" / "corrupt").iterdir()] == [path.name]
 
 
-def test_a_torn_last_record_at_every_byte(tmp_path: Path) -> None:
+def test_torn_last_wal_record_is_discarded(tmp_path: Path) -> None:
     store = open_store(tmp_path)
     put(store, 1, [("a", 1, {"i": 1})])
     before = next((tmp_path / "wal").iterdir()).stat().st_size
@@ -387,7 +385,7 @@ def test_a_torn_last_record_at_every_byte(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("damaged", [b"{", b'{"database":"\x80"}'])
-def test_a_shard_directory_with_a_damaged_info_file_is_reported(tmp_path: Path, damaged: bytes) -> None:
+def test_corrupt_shard_info_file_is_reported(tmp_path: Path, damaged: bytes) -> None:
     store = open_store(tmp_path)
     put(store, 1, [("a", 1, {"i": 1})])
     store.flush()
@@ -404,7 +402,7 @@ def test_a_shard_directory_with_a_damaged_info_file_is_reported(tmp_path: Path, 
 # --- limits
 
 
-def test_writes_are_refused_during_overload_and_accepted_afterwards(tmp_path: Path) -> None:
+def test_writes_are_rejected_during_overload_and_accepted_afterwards(tmp_path: Path) -> None:
     store = open_store(tmp_path, head_hard_bytes=5_000)
     with pytest.raises(Overloaded, match="retry later"):
         for number in range(200):
@@ -419,7 +417,7 @@ def test_writes_are_refused_during_overload_and_accepted_afterwards(tmp_path: Pa
 
 
 @pytest.mark.slow
-def test_writers_readers_flushes_and_merges_at_once(tmp_path: Path) -> None:
+def test_concurrent_writes_reads_flushes_and_compactions(tmp_path: Path) -> None:
     """A scan returns every row that was acknowledged before it started, complete and exactly once."""
     store = open_store(tmp_path, head_max_bytes=30_000, merge_files=2, wal_segment_bytes=20_000)
     acknowledged = [0, 0, 0]
@@ -475,7 +473,7 @@ def test_waiting_writes_share_one_fsync(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("measurements", [1, 2_000])
-def test_many_new_series_have_their_numbers_before_the_log_gets_them(tmp_path: Path, measurements: int) -> None:
+def test_new_series_get_ids_before_the_wal_write(tmp_path: Path, measurements: int) -> None:
     targets = [
         Target(f"m{number % measurements}", f"m{number % measurements},n={number}".encode()) for number in range(2_000)
     ]
@@ -495,7 +493,7 @@ def test_many_new_series_have_their_numbers_before_the_log_gets_them(tmp_path: P
 
 
 @pytest.mark.parametrize("seed", range(3))
-def test_small_pieces_return_the_rows_of_large_pieces(tmp_path: Path, seed: int) -> None:
+def test_scan_result_is_independent_of_chunk_size(tmp_path: Path, seed: int) -> None:
     """The segments have time gaps between them, and the head overwrites some rows and spans all gaps."""
     rng = random.Random(seed)
     batches = [

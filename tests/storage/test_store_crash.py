@@ -34,7 +34,7 @@ def check(home: Path, acknowledged: set[int], tried: int) -> None:
 
 
 @pytest.mark.parametrize("point", POINTS)
-def test_killed_at(tmp_path: Path, point: str) -> None:
+def test_acknowledged_writes_survive_kill_at_crash_point(tmp_path: Path, point: str) -> None:
     with crash_child(tmp_path, 0, point) as (process, printed):
         output = printed.read()
         reached = process.wait(60) == -signal.SIGKILL
@@ -48,7 +48,7 @@ def test_killed_at(tmp_path: Path, point: str) -> None:
     check(tmp_path, acknowledged | {int(line) for line in output.split()}, 800)
 
 
-def test_killed_at_any_moment_again_and_again(tmp_path: Path) -> None:
+def test_acknowledged_writes_survive_repeated_random_kills(tmp_path: Path) -> None:
     chance = random.Random(5)
     acknowledged: set[int] = set()
     for life in range(8):

@@ -118,7 +118,7 @@ def test_a_crash_after_any_file_operation_loses_nothing_acknowledged(
 
 
 @pytest.mark.parametrize("crash", ["kill", "power cut"])
-def test_a_crash_while_a_stop_flushes_many_shards_at_once_loses_nothing(tmp_path: Path, crash: str) -> None:
+def test_crash_during_concurrent_shutdown_flush_loses_nothing(tmp_path: Path, crash: str) -> None:
     home = tmp_path / "home"
     home.mkdir()
     keys = [ShardKey(f"db{number % 2}", "autogen", number) for number in range(1, 7)]
@@ -148,7 +148,7 @@ def test_a_crash_while_a_stop_flushes_many_shards_at_once_loses_nothing(tmp_path
         store.close()
 
 
-def test_a_disk_that_only_says_it_has_synced_is_found_out(tmp_path: Path) -> None:
+def test_harness_detects_a_disk_that_ignores_syncs(tmp_path: Path) -> None:
     """Check that the tests above can fail: without syncs, a power cut loses acknowledged writes."""
     with pytest.raises(AssertionError, match="acknowledged"):
         live(tmp_path, "power cut", 0, hold_back=True)

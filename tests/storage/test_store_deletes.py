@@ -81,7 +81,7 @@ def delete(store: Store, version: int, predicate=None, low: int = MIN_NS, high: 
     store.delete(KEY, [Tombstone(name, predicate, low, high, version)])
 
 
-def test_deletes_in_several_shards_share_one_fsync_of_the_log(tmp_path: Path) -> None:
+def test_deletes_in_several_shards_share_one_wal_fsync(tmp_path: Path) -> None:
     keys = [ShardKey("db", "rp", number) for number in range(1, 21)]
     store = open_store(tmp_path)
     for key in keys:
@@ -98,7 +98,7 @@ def test_deletes_in_several_shards_share_one_fsync_of_the_log(tmp_path: Path) ->
     store.close()
 
 
-def test_a_shard_that_cannot_delete_does_not_undo_those_before_it(tmp_path: Path) -> None:
+def test_failed_delete_does_not_undo_earlier_shards(tmp_path: Path) -> None:
     keys = [ShardKey("db", "rp", number) for number in (1, 2, 3)]
     store = open_store(tmp_path)
     for key in keys:
@@ -120,7 +120,7 @@ def purge(store: Store) -> int:
 
 @settings(deadline=None, max_examples=examples(60))
 @given(steps)
-def test_any_sequence_with_late_writes_and_deletions_equals_a_dictionary(
+def test_random_sequences_with_late_writes_and_deletes_match_model(
     tmp_path_factory: pytest.TempPathFactory, sequence: list
 ) -> None:
     check_sequence(tmp_path_factory, sequence, lambda _: put)
@@ -128,7 +128,7 @@ def test_any_sequence_with_late_writes_and_deletions_equals_a_dictionary(
 
 @settings(deadline=None, max_examples=examples(60))
 @given(steps, st.sets(st.integers(0, 40)))
-def test_samples_are_stored_as_other_points_are(
+def test_samples_are_stored_like_other_points(
     tmp_path_factory: pytest.TempPathFactory, sequence: list, others: set[int]
 ) -> None:
     """``others`` holds the indices of the writes that are sent as points rather than as samples."""
@@ -193,7 +193,7 @@ def check_sequence(
 
 @pytest.mark.parametrize("flushed_before", [False, True])
 @pytest.mark.parametrize("rows", [3, 40_000])
-def test_deleted_field_and_tag_stay_gone_after_the_tombstone_expires(
+def test_deleted_field_and_tag_do_not_return_after_tombstone_expiry(
     tmp_path: Path, rows: int, flushed_before: bool
 ) -> None:
     """Flushes and compactions write a column for a field or tag key whose rows they omit."""
@@ -230,7 +230,7 @@ def retyped(version: int, rows: list) -> Batch:
 
 @pytest.mark.parametrize("flushed", [False, True])
 @pytest.mark.parametrize("reopened", [False, True])
-def test_a_field_may_come_back_with_another_type(tmp_path: Path, flushed: bool, reopened: bool) -> None:
+def test_deleted_field_can_be_recreated_with_different_type(tmp_path: Path, flushed: bool, reopened: bool) -> None:
     store = open_store(tmp_path)
     put(store, 1, [("a", 1, {"f": 1.0}), ("b", 2, {"f": 2.0})])
     if flushed:
@@ -282,7 +282,7 @@ def test_series_whose_rows_are_all_deleted_are_not_listed(tmp_path: Path) -> Non
     store.close()
 
 
-def test_purging_removes_deleted_rows_while_readers_keep_the_old_file(tmp_path: Path) -> None:
+def test_purge_removes_deleted_rows_while_readers_pin_the_old_file(tmp_path: Path) -> None:
     store = open_store(tmp_path)
     put(store, 1, [("a", 1, {"f": 1.0}), ("b", 1, {"f": 2.0})])
     store.flush()
@@ -303,7 +303,7 @@ def test_purging_removes_deleted_rows_while_readers_keep_the_old_file(tmp_path: 
     store.close()
 
 
-def test_a_tombstone_is_kept_while_older_rows_are_in_memory_or_may_arrive(tmp_path: Path) -> None:
+def test_tombstone_is_retained_while_older_rows_exist_or_may_arrive(tmp_path: Path) -> None:
     store = open_store(tmp_path)
     put(store, 1, [("a", 1, {"f": 1.0}), ("b", 1, {"f": 2.0})])
     delete(store, 10, TagEquals("host", "a"))
@@ -317,7 +317,7 @@ def test_a_tombstone_is_kept_while_older_rows_are_in_memory_or_may_arrive(tmp_pa
     store.close()
 
 
-def test_the_horizon_waits_for_log_files_that_may_replay_older_rows() -> None:
+def test_horizon_waits_for_wal_files_that_may_replay_older_rows() -> None:
     hour = LATE_BATCH_NS
     horizon = ArrivalHorizon()
     assert horizon.update([3], 10 * hour) == -hour

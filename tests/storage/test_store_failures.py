@@ -37,7 +37,7 @@ def failing(code: int):
     return call
 
 
-def test_a_failed_sync_stops_writes_for_good_and_reads_go_on(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_failed_sync_permanently_stops_writes_but_not_reads(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     fatal: list[BaseException] = []
     store = Store(data_dir=tmp_path / "data", wal_dir=tmp_path / "wal", on_fatal=fatal.append)
     store.open(lambda text: None)
@@ -55,7 +55,7 @@ def test_a_failed_sync_stops_writes_for_good_and_reads_go_on(tmp_path: Path, mon
 
 
 @pytest.mark.parametrize("call", ["fdatasync", "pwrite", "fsync"])
-def test_a_full_disk_rolls_the_log_back(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, call: str) -> None:
+def test_full_disk_rolls_back_the_wal(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, call: str) -> None:
     store = open_store(tmp_path, wal_segment_bytes=1)
     put(store, 1, [("a", 1, {"i": 1})])
     before = sorted(path.name for path in (tmp_path / "wal").iterdir())
@@ -79,9 +79,7 @@ def test_a_full_disk_rolls_the_log_back(tmp_path: Path, monkeypatch: pytest.Monk
 
 
 @pytest.mark.parametrize("call", ["fdatasync", "pwrite"])
-def test_a_full_disk_keeps_earlier_records_of_the_log_file(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, call: str
-) -> None:
+def test_full_disk_preserves_earlier_wal_records(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, call: str) -> None:
     store = open_store(tmp_path)
     put(store, 1, [("a", 1, {"i": 1})])
     with monkeypatch.context() as patch:
@@ -97,7 +95,7 @@ def test_a_full_disk_keeps_earlier_records_of_the_log_file(
     store.close()
 
 
-def test_a_disk_that_does_not_answer_is_reported(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_unresponsive_disk_is_reported(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     store = open_store(tmp_path)
     released, real = threading.Event(), os.fdatasync
 
@@ -116,7 +114,7 @@ def test_a_disk_that_does_not_answer_is_reported(tmp_path: Path, monkeypatch: py
     store.close()
 
 
-def test_a_full_disk_keeps_unflushed_rows_in_memory_and_log(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_full_disk_retains_unflushed_rows_in_head_and_wal(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     store = open_store(tmp_path, flush_age_s=0.5)
     with monkeypatch.context() as patch:
         patch.setattr(durable_files, "write_atomic", failing(errno.ENOSPC))
@@ -131,7 +129,7 @@ def test_a_full_disk_keeps_unflushed_rows_in_memory_and_log(tmp_path: Path, monk
 
 @pytest.mark.slow
 @pytest.mark.parametrize("error", [MemoryError(), pa.ArrowInvalid("offset overflow")])
-def test_a_failed_flush_is_reported_and_tried_again(
+def test_failed_flush_is_reported_and_retried(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, error: Exception
 ) -> None:
     def broken(*arguments: object, **options: object) -> None:
@@ -148,7 +146,7 @@ def test_a_failed_flush_is_reported_and_tried_again(
     store.close()
 
 
-def test_failures_around_a_flush_do_not_stop_it(tmp_path: Path) -> None:
+def test_maintenance_errors_do_not_stop_flushes(tmp_path: Path) -> None:
     def broken() -> int:
         raise RuntimeError("no clock")
 
@@ -161,9 +159,7 @@ def test_failures_around_a_flush_do_not_stop_it(tmp_path: Path) -> None:
     store.close()
 
 
-def test_a_node_with_deletions_in_its_log_starts_though_the_disk_is_full(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_wal_with_deletes_is_replayed_on_a_full_disk(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     store = open_store(tmp_path)
     # In one measurement, a field changes type after the delete.
     put(store, 1, [("a", 1, {"i": 1}), ("b", 2, {"i": 1})])
@@ -185,7 +181,7 @@ def test_a_node_with_deletions_in_its_log_starts_though_the_disk_is_full(
         store.close()
 
 
-def test_a_data_directory_that_is_a_file_is_reported_in_one_sentence(tmp_path: Path) -> None:
+def test_data_directory_that_is_a_file_is_reported(tmp_path: Path) -> None:
     (tmp_path / "data").write_text("")
     store = Store(data_dir=tmp_path / "data" / "x", wal_dir=tmp_path / "wal")
     with pytest.raises(StorageFailed, match=r"storage cannot start: .*data"):

@@ -23,7 +23,7 @@ def open_and_count(home: Path) -> int:
     return found
 
 
-def test_a_start_after_a_clean_stop_replays_nothing(tmp_path: Path) -> None:
+def test_startup_after_clean_shutdown_replays_nothing(tmp_path: Path) -> None:
     store = open_store(tmp_path, wal_segment_bytes=5_000)
     for number in range(30):
         put(store, number, [("a", number * 100 + row, {"f": 1.0}) for row in range(100)], KEYS[number % 2])
@@ -40,7 +40,7 @@ def test_a_start_after_a_clean_stop_replays_nothing(tmp_path: Path) -> None:
     store.close()
 
 
-def test_a_stop_without_time_leaves_rows_in_the_log(tmp_path: Path) -> None:
+def test_shutdown_without_flush_time_leaves_rows_in_the_wal(tmp_path: Path) -> None:
     store = open_store(tmp_path)
     put(store, 1, [("a", 1, {"f": 1.0})])
     store.close(flush_s=1e-9)
@@ -61,7 +61,7 @@ def test_a_flush_can_be_stopped_between_measurements(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(("each_s", "written"), [(0.001, 10_000), (0.01, 50)])
-def test_a_shard_that_cannot_be_flushed_in_time_is_left_to_the_log(each_s: float, written: int) -> None:
+def test_flush_stops_early_if_it_would_exceed_the_deadline(each_s: float, written: int) -> None:
     now_s = 0.0
     deadline = FlushDeadline(12.0, lambda: now_s)
     left = 10_000
@@ -71,7 +71,7 @@ def test_a_shard_that_cannot_be_flushed_in_time_is_left_to_the_log(each_s: float
     assert 10_000 - left == written
 
 
-def test_an_idle_store_has_no_log_to_replay(tmp_path: Path) -> None:
+def test_idle_store_has_no_wal_to_replay(tmp_path: Path) -> None:
     store = open_store(tmp_path, flush_age_s=0.5)
     put(store, 1, [("a", 1, {"f": 1.0})])
     (path,) = (tmp_path / "wal").glob("*.wal")
@@ -85,7 +85,7 @@ def test_an_idle_store_has_no_log_to_replay(tmp_path: Path) -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize("when", ["before", "after"])
 @pytest.mark.parametrize("name", sorted({*OWNERS} - {"fdatasync"}))
-def test_killed_while_a_stop_flushes(tmp_path: Path, name: str, when: str) -> None:
+def test_kill_during_shutdown_flush_loses_nothing(tmp_path: Path, name: str, when: str) -> None:
     reached = 0
     for count in (1, 2, 3):
         home = tmp_path / str(count)

@@ -65,7 +65,7 @@ def stores(tmp_path: Path) -> Iterator[tuple[Store, Store]]:
     second.close()
 
 
-def test_digests_during_writes_are_not_cached_for_newer_rows(stores: tuple[Store, Store]) -> None:
+def test_concurrent_writes_do_not_leave_stale_cached_digests(stores: tuple[Store, Store]) -> None:
     """Compute digests during writes, flushes, compactions and deletes, then check that the final digest is correct."""
     store, other = stores
     replica = replica_of(store)
@@ -102,7 +102,7 @@ def test_digests_during_writes_are_not_cached_for_newer_rows(stores: tuple[Store
     assert scan(replica.shard) == scan(other.shard(1))
 
 
-def test_rows_beyond_the_bound_are_left_for_a_later_digest(stores: tuple[Store, Store]) -> None:
+def test_digest_excludes_rows_at_or_above_version_bound(stores: tuple[Store, Store]) -> None:
     store, other = stores
     old, new = rows_at(range(300)), rows_at(range(200, 600), 1)
     put(store, 10, old)
@@ -113,7 +113,7 @@ def test_rows_beyond_the_bound_are_left_for_a_later_digest(stores: tuple[Store, 
     assert total(replica_of(store)) == total(replica_of(other)) == total(replica_of(other), below=21)
 
 
-def test_unchanged_rows_are_not_read_again(stores: tuple[Store, Store], monkeypatch: pytest.MonkeyPatch) -> None:
+def test_unchanged_rows_are_not_rehashed(stores: tuple[Store, Store], monkeypatch: pytest.MonkeyPatch) -> None:
     store, _ = stores
     replica = replica_of(store)
     for turn in range(3):
@@ -151,7 +151,7 @@ def test_unchanged_rows_are_not_read_again(stores: tuple[Store, Store], monkeypa
     assert replica.digests(["n", "unknown"]).keys() == {"n"}
 
 
-def test_a_damaged_segment_is_found_and_left_out(stores: tuple[Store, Store]) -> None:
+def test_corrupt_segment_is_detected_and_skipped(stores: tuple[Store, Store]) -> None:
     store, _ = stores
     replica = replica_of(store)
     for number in range(4):
@@ -186,7 +186,7 @@ def damage(path: Path) -> None:
     path.write_bytes(content)
 
 
-def test_different_values_of_one_version_become_one(stores: tuple[Store, Store]) -> None:
+def test_conflicting_values_with_equal_versions_converge(stores: tuple[Store, Store]) -> None:
     """Two coordinators should never assign the same version, but replicas must still converge if they do."""
     for store, value in zip(stores, (1.0, 2.0), strict=True):
         put(store, 5, [("a", 1, {"f": value, "i": 7}), ("b", 1, {"s": str(value)})])
@@ -204,7 +204,7 @@ def test_different_values_of_one_version_become_one(stores: tuple[Store, Store])
     assert all(one.missing(points) is None for one in (first, second) for points in second.export("m"))
 
 
-def test_exported_pieces_have_about_a_megabyte(stores: tuple[Store, Store]) -> None:
+def test_export_batches_are_about_one_megabyte(stores: tuple[Store, Store]) -> None:
     store, other = stores
     count = 30_000
     fields = {
@@ -260,7 +260,7 @@ def test_adopted_files_wake_the_compactor(stores: tuple[Store, Store]) -> None:
 
 
 @pytest.mark.parametrize(("settled", "left"), [(None, 0), (5, 0), (4, 1)])
-def test_a_tombstone_that_other_owners_may_miss_is_kept(tmp_path: Path, settled: int | None, left: int) -> None:
+def test_tombstone_is_retained_until_all_owners_have_it(tmp_path: Path, settled: int | None, left: int) -> None:
     shard = make_shard(tmp_path / "shard", pytest.fail)
     shard.insert(make_batch(1, rows_at(range(3))), 1, 0.0)
     shard.delete(Tombstone("m", None, MIN_NS, MAX_NS, 5))
@@ -275,7 +275,7 @@ def test_a_tombstone_that_other_owners_may_miss_is_kept(tmp_path: Path, settled:
     assert shard.tombstone_count == left and asked == ([] if settled is None else [1])
 
 
-def test_a_shard_whose_tombstones_cannot_be_written_delays_no_other(tmp_path: Path) -> None:
+def test_tombstone_write_failure_does_not_block_other_shards(tmp_path: Path) -> None:
     shards = [make_shard(tmp_path / str(n), pytest.fail) for n in range(3)]
     for shard in shards:
         shard.delete(Tombstone("m", None, MIN_NS, MAX_NS, 5))
@@ -288,7 +288,7 @@ def test_a_shard_whose_tombstones_cannot_be_written_delays_no_other(tmp_path: Pa
     assert [shard.tombstone_count for shard in shards] == [1, 0, 0]
 
 
-def test_rows_are_compared_whatever_order_they_come_in(stores: tuple[Store, Store]) -> None:
+def test_missing_rows_are_found_in_any_input_order(stores: tuple[Store, Store]) -> None:
     store, other = stores
     put(store, 5, rows_at(range(50)))
     put(other, 5, rows_at(range(0, 50, 2)))

@@ -177,7 +177,7 @@ def cells_of(copy: Copy, **chosen: Any) -> list[int]:
 
 @settings(deadline=None, max_examples=examples(25))
 @given(steps, st.sampled_from([1, 3, 65_536]), st.data())
-def test_any_order_and_number_of_arrivals_leaves_the_same(
+def test_content_is_independent_of_delivery_order_and_repeats(
     tmp_path_factory: pytest.TempPathFactory, sequence: list[Step], piece_rows: int, data: st.DataObject
 ) -> None:
     home = tmp_path_factory.mktemp("replicas")
@@ -231,7 +231,7 @@ def lacked(theirs: Content, mine: Content, deleted: Sequence[Tombstone]) -> Cont
 
 @settings(deadline=None, max_examples=examples(25))
 @given(steps, st.sampled_from([1, 3, 65_536]), st.data())
-def test_replicas_that_missed_some_become_equal(
+def test_replicas_with_missed_writes_converge(
     tmp_path_factory: pytest.TempPathFactory, sequence: list[Step], piece_rows: int, data: st.DataObject
 ) -> None:
     home = tmp_path_factory.mktemp("replicas")
@@ -279,7 +279,7 @@ def become_equal(home: Path, sequence: list[Step], data: st.DataObject) -> None:
 
 @settings(deadline=None, max_examples=examples(20))
 @given(st.lists(writes(), min_size=1, max_size=5), st.integers(0, 13), st.data())
-def test_newer_versions_can_be_left_out(
+def test_newer_versions_can_be_excluded(
     tmp_path_factory: pytest.TempPathFactory, sequence: list[Write], below: int, data: st.DataObject
 ) -> None:
     """Replicas agree on older rows while newer rows are in flight, provided that no value was overwritten."""

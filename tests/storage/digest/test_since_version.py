@@ -132,7 +132,7 @@ def test_rows_can_be_selected_by_their_coordinator(
         shutil.rmtree(home)
 
 
-def test_the_digest_of_a_file_is_known_when_it_is_adopted(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_adopted_file_digest_needs_no_second_read(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     source, target = open_store(tmp_path / "a", shared_values=0), open_store(tmp_path / "b")
     put(source, 10, [*lines(range(300)), ("", 5, {"i": 1}), ("with, space=", 6, {"s": "text"})])
     put(source, 11, lines(range(200)), measurement="deleted")
@@ -157,7 +157,7 @@ def test_the_digest_of_a_file_is_known_when_it_is_adopted(tmp_path: Path, monkey
     target.close()
 
 
-def test_hashes_of_columns_are_those_of_keys() -> None:
+def test_tag_column_hashes_match_series_key_hashes() -> None:
     texts = {"host": ["a b", "", "c=d,e"], "zone": ["", "", "z"]}
     tags = {}
     for name, values in texts.items():
@@ -175,7 +175,7 @@ def test_hashes_of_columns_are_those_of_keys() -> None:
     assert hashes_of_columns("m", odd, 1) is None
 
 
-def test_steps_do_not_change_a_digest(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+def test_digest_is_independent_of_batch_size(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     store = open_store(tmp_path)
     put(store, 10, lines(range(3_000)))
     whole = replica_of(store).digests()["m"].total

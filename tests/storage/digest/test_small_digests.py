@@ -26,7 +26,7 @@ asked = st.fixed_dictionaries(
 
 @settings(deadline=None, max_examples=examples(30))
 @given(written, asked, st.booleans(), st.sampled_from([2, 1 << 20]))
-def test_digests_do_not_depend_on_how_many_are_asked_for(
+def test_bulk_digests_match_per_measurement_digests(
     tmp_path_factory: pytest.TempPathFactory,
     written: Written,
     asked: dict[str, int],

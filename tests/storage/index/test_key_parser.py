@@ -27,7 +27,7 @@ def series_of(group: ParsedKeys) -> dict[int, Series]:
 
 
 @given(st.lists(SERIES, min_size=40, max_size=60, unique=True))
-def test_keys_have_the_tags_that_each_has_alone(series: list[Series]) -> None:
+def test_bulk_parsing_matches_individual_parsing(series: list[Series]) -> None:
     keys = [one.key() for one in series]
     for group in parse_uniform(keys):
         for position, found in series_of(group).items():
@@ -35,7 +35,7 @@ def test_keys_have_the_tags_that_each_has_alone(series: list[Series]) -> None:
 
 
 @pytest.mark.parametrize("between", ["_", " ", ",", "=", "\\", '"'])
-def test_escapes_leave_no_key_to_be_parsed_alone(between: str) -> None:
+def test_escaped_keys_are_parsed_in_bulk(between: str) -> None:
     keys = [Series("my page", (("name", f"open{between}{number}"),)).key() for number in range(100)]
     (group,) = parse_uniform(keys)
     assert group.positions.tolist() == list(range(100))

@@ -22,7 +22,7 @@ def block_of(keys: list[bytes], known: KnownKeys, measurement: str = "m") -> Enc
 
 @settings(max_examples=examples(60))
 @given(LISTS, st.booleans())
-def test_encoded_keys_get_the_same_numbers_as_their_keys(lists: list[list[bytes]], ahead: bool) -> None:
+def test_encoded_keys_get_the_same_ids_as_plain_keys(lists: list[list[bytes]], ahead: bool) -> None:
     known = KnownKeys(max_bytes=1 << 20)
     index, plain = SeriesIndex(), SeriesIndex()
     for keys in [*lists, *lists]:

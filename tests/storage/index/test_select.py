@@ -36,7 +36,7 @@ def test_the_index_agrees_with_the_predicate(many: list[dict[str, str]], predica
     assert ordered == sorted(ordered) and len(ordered) == len(chosen)
 
 
-def test_key_order_of_many_series_follows_new_ones() -> None:
+def test_key_order_includes_newly_added_series() -> None:
     index = SeriesIndex()
     for count in (400, 800):
         index.numbers(b"m,a=%d" % (number * 7919 % 1000) for number in range(count))

@@ -99,7 +99,7 @@ def test_single_series_agree_with_the_reference(
     predicates,
     hashes,
 )
-def test_many_series_at_once_agree_with_the_reference(
+def test_bulk_added_series_agree_with_the_reference(
     batches: list[tuple[list[dict[str, str]], int]], predicate: TagPredicate, hash_of: Callable[[Any], int]
 ) -> None:
     index = SeriesIndex(hash_of)
@@ -117,7 +117,7 @@ def test_many_series_at_once_agree_with_the_reference(
     predicates,
     hashes,
 )
-def test_columns_give_the_same_numbers_as_keys(
+def test_tag_columns_get_the_same_ids_as_keys(
     batches: list[tuple[dict[str, str], int]],
     keys_first: bool,
     predicate: TagPredicate,
@@ -139,14 +139,14 @@ def test_columns_give_the_same_numbers_as_keys(
 
 
 @pytest.mark.parametrize("hash_of", [hash, len, lambda _: 5])
-def test_equal_hashes_in_groups_of_one_batch_do_not_hide_a_series(hash_of: Callable[[Any], int]) -> None:
+def test_hash_collisions_within_a_batch_do_not_hide_series(hash_of: Callable[[Any], int]) -> None:
     index = SeriesIndex(hash_of)
     keys = [b"m,%s=%d" % (name, number) for name in (b"a", b"b", b"c") for number in range(100, 150)]
     check(index, keys, TagEquals("b", "120"))
     assert index.numbers(keys[::-1]).tolist() == index.numbers(keys).tolist()[::-1]
 
 
-def test_a_backslash_at_the_end_of_a_value_reads_the_same_in_a_batch_as_alone() -> None:
+def test_trailing_backslash_parses_identically_in_bulk() -> None:
     keys = [b"m,a=%d,b=1" % number for number in range(50)] + [b"m,a=x\\,b=1"]
     index = SeriesIndex()
     check(index, keys, TagEquals("a", "x,b=1"))
@@ -159,7 +159,7 @@ def test_a_series_without_tags_is_found_by_columns() -> None:
     assert index.numbers([b"m\\ m"]).tolist() == [0] and index.keys[0] == b"m\\ m"
 
 
-def test_columns_with_repeated_series_give_one_number() -> None:
+def test_repeated_series_in_columns_get_one_id() -> None:
     index = SeriesIndex()
     codes = np.arange(100, dtype=np.int32) % 50
     numbers = index.numbers_of_columns("m", {"a": TagColumn(codes, tuple(f"v{n}" for n in range(60)))})
@@ -177,7 +177,7 @@ def test_unused_values_are_not_added() -> None:
 
 @pytest.mark.parametrize("bad", [b"m,a", b"m,a=", b"m,=b", b"m,a=\xff", b"m,", b"m,a=1,,b=2"])
 @pytest.mark.parametrize("others", [0, 100])
-def test_invalid_series_keys_are_refused(bad: bytes, others: int) -> None:
+def test_invalid_series_keys_are_rejected(bad: bytes, others: int) -> None:
     index = SeriesIndex()
     keys = [b"m,a=%d" % number for number in range(others)]
     with pytest.raises(CorruptData):
@@ -187,7 +187,7 @@ def test_invalid_series_keys_are_refused(bad: bytes, others: int) -> None:
 
 @pytest.mark.parametrize("odd", [b"m,b=1,a=2", b"m,a=1,a=2", b"m,a=x=y", b"m,a=x y", b"k=v,a=1", b'm,a="x\ry"'])
 @pytest.mark.parametrize("times", [1, 60])
-def test_keys_in_other_than_canonical_form_are_returned_verbatim(odd: bytes, times: int) -> None:
+def test_non_canonical_keys_are_returned_verbatim(odd: bytes, times: int) -> None:
     index = SeriesIndex()
     keys = [odd + b",n=%d" % number for number in range(times)]
     numbers = index.numbers([*keys, b"m,a=1"])
@@ -198,7 +198,7 @@ def test_keys_in_other_than_canonical_form_are_returned_verbatim(odd: bytes, tim
     assert [index.keys[number] for number in ordered] == sorted([*keys, b"m,a=1"])
 
 
-def test_many_series_of_many_shapes_keep_their_numbers_and_order() -> None:
+def test_ids_and_order_are_stable_with_mixed_tag_sets() -> None:
     index = SeriesIndex()
     keys = [b"cpu,host=h%d,region=r%d" % (n * 7919 % 100_003, n % 7) for n in range(60_000)]
     keys += [b"cpu,host=h%d" % n for n in range(0, 60_000, 3)]
@@ -220,7 +220,7 @@ def test_many_series_of_many_shapes_keep_their_numbers_and_order() -> None:
     ]
 
 
-def test_series_that_each_have_a_tag_key_of_their_own_keep_their_numbers_and_order() -> None:
+def test_ids_and_order_are_stable_with_unique_tag_keys() -> None:
     index = SeriesIndex()
     keys = [b"cpu,k%d=v\\ %d" % (n * 7919 % 1_009, n) for n in range(1_000)] + [b"cpu,a=%d" % n for n in range(20)]
     numbers = index.numbers(keys)
@@ -266,7 +266,7 @@ def test_readers_need_no_lock_while_series_are_added() -> None:
 
 @settings(deadline=None, max_examples=examples(100))
 @given(st.lists(st.lists(st.integers(-3, 12) | st.integers(-(2**63), 2**63 - 1), max_size=80), max_size=6))
-def test_the_hash_table_places_the_first_of_equal_hashes(batches: list[list[int]]) -> None:
+def test_hash_table_stores_first_of_colliding_hashes(batches: list[list[int]]) -> None:
     table = HashTable()
     placed: dict[int, int] = {}
     count = 0
@@ -294,7 +294,7 @@ def test_the_hash_table_places_the_first_of_equal_hashes(batches: list[list[int]
     st.sampled_from([0, 20, 5_000]),
     PATTERNS,
 )
-def test_a_dictionary_gives_every_text_one_code(
+def test_dictionary_assigns_one_code_per_string(
     batches: list[list[str]], hash_of: Callable[[Any], int], few: int, pattern: str
 ) -> None:
     dictionary = ValueDictionary(hash_of, few)
@@ -313,7 +313,7 @@ def test_a_dictionary_gives_every_text_one_code(
     assert matched == [matches(TagMatches("t", pattern), Series("m", (("t", text),))) for text in dictionary.texts()]
 
 
-def test_a_dictionary_of_many_texts_finds_them_without_python_objects() -> None:
+def test_large_dictionary_finds_strings_without_python_objects() -> None:
     dictionary = ValueDictionary()
     texts = [f"host_{number}" for number in range(30_000)]
     assert dictionary.add_all(StringDictionary.of(texts).array).tolist() == list(range(30_000))

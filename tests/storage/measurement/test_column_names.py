@@ -72,7 +72,7 @@ def portions_of(table: ValueTable, catalog: SeriesCatalog, fields_each: int = 99
 
 @settings(deadline=None, max_examples=examples(60))
 @given(st.lists(values, max_size=40), st.lists(values, max_size=5), st.integers(1, 50))
-def test_values_come_back_in_any_catalog(written: list[Value], known: list[Value], group_rows: int) -> None:
+def test_values_round_trip_between_catalogs(written: list[Value], known: list[Value], group_rows: int) -> None:
     writer, reader = SeriesCatalog(), SeriesCatalog()
     table = table_of(written, writer).in_order()
     table_of(known, reader)
@@ -92,7 +92,7 @@ def test_values_come_back_in_any_catalog(written: list[Value], known: list[Value
 FIRST = Path(__file__).parent / "data" / "shared-format-1.parquet"
 
 
-def test_files_of_the_first_format_are_read() -> None:
+def test_format_1_files_are_readable() -> None:
     """The file has four measurements with eight rows each, and alternate rows have different fields."""
     catalog, file = SeriesCatalog(), SharedSegment(FIRST, 1, 1)
     file.number_columns(lambda columns: number_columns(columns, catalog))
@@ -108,7 +108,7 @@ def test_files_of_the_first_format_are_read() -> None:
     assert found == sorted(expected, key=lambda one: one[:5])
 
 
-def test_a_file_that_contradicts_itself_is_refused(tmp_path: Path) -> None:
+def test_inconsistent_column_table_is_rejected(tmp_path: Path) -> None:
     catalog = SeriesCatalog()
     table = table_of([("m", "a", "f", 1, 1, 0.5), ("n", "", "i", 2, 1, 7)], catalog).in_order()
     path = tmp_path / "00000001.parquet"

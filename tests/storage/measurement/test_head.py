@@ -91,7 +91,7 @@ def test_many_tiny_writes_leave_few_parts_and_few_blocks() -> None:
     assert table.size_bytes < 5_000 * 40
 
 
-def test_blocks_with_quite_different_fields_are_not_merged() -> None:
+def test_blocks_with_dissimilar_fields_are_not_merged() -> None:
     """A block has a cell for every row and field; a merge must not multiply memory."""
     index, table, lock = ShardSeries(CatalogEntry()), HeadTable(), threading.Lock()
     for number in range(40):
@@ -103,7 +103,7 @@ def test_blocks_with_quite_different_fields_are_not_merged() -> None:
 
 
 @given(st.lists(st.integers(1, 300_000), max_size=60))
-def test_merges_keep_blocks_few_and_move_rows_seldom(added: list[int]) -> None:
+def test_merging_bounds_block_count_and_row_copies(added: list[int]) -> None:
     rows: list[int] = []
     moved = 0
     for count in added:
@@ -123,7 +123,7 @@ ranges = st.lists(st.tuples(st.integers(0, 4), st.integers(1, 5)), min_size=1, m
 
 
 @given(ranges)
-def test_ranges_are_gathered_alike_by_slices_and_by_index(bounds: np.ndarray) -> None:
+def test_gather_matches_direct_indexing(bounds: np.ndarray) -> None:
     starts, stops = bounds[:, 0].copy(), bounds[:, 1].copy()
     values = np.arange(int(stops[-1]) + 3, dtype=np.int64) * 7
     wanted = [row for start, stop in bounds.tolist() for row in range(start, stop)]
@@ -138,7 +138,7 @@ def test_ranges_are_gathered_alike_by_slices_and_by_index(bounds: np.ndarray) ->
 
 
 @given(ranges, st.lists(st.integers(-5, 200), min_size=20, max_size=20))
-def test_the_first_row_from_a_time_on_is_found_in_every_range(bounds: np.ndarray, wanted: list[int]) -> None:
+def test_first_row_at_or_after_timestamp_is_found_per_range(bounds: np.ndarray, wanted: list[int]) -> None:
     starts, stops = bounds[:, 0].copy(), bounds[:, 1].copy()
     times = np.arange(int(stops[-1]), dtype=np.int64) * 2
     limits = np.array(wanted[: len(starts)], dtype=np.int64)
@@ -150,7 +150,7 @@ def test_the_first_row_from_a_time_on_is_found_in_every_range(bounds: np.ndarray
 
 
 @pytest.mark.slow
-def test_sorting_and_merging_do_not_hold_the_interpreter_for_long() -> None:
+def test_sorting_and_merging_release_the_gil() -> None:
     """A second thread must keep running during the sort, as the event loop has to."""
     index, table, lock = ShardSeries(CatalogEntry()), HeadTable(), threading.Lock()
     rng = np.random.default_rng(5)
@@ -176,7 +176,7 @@ def test_sorting_and_merging_do_not_hold_the_interpreter_for_long() -> None:
     assert len(rows) == 300_000 and turns > 3
 
 
-def test_rows_with_thousands_of_different_fields_take_memory_by_their_values(tmp_path: Path) -> None:
+def test_sparse_rows_use_memory_proportional_to_values(tmp_path: Path) -> None:
     store = open_store(tmp_path)
     count = 3_000
     rows = [

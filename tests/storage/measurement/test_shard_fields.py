@@ -9,7 +9,7 @@ from dsdbd.storage.catalog.field_numbers import FieldNumbers
 from dsdbd.storage.measurement.shard_fields import ShardFields
 
 
-def test_fields_stay_known_beside_one_whose_type_is_contested() -> None:
+def test_fields_are_registered_despite_type_conflict_with_other_shard() -> None:
     numbers = FieldNumbers()
     numbers.number("m", "state", FieldType.STRING)  # from a different shard, whose measurement may have been dropped
     fields = ShardFields(numbers)

@@ -16,13 +16,13 @@ FLOAT, INTEGER, STRING = FieldType.FLOAT, FieldType.INTEGER, FieldType.STRING
 STORED = {"v": FLOAT, "v\rinteger": INTEGER, "w": INTEGER}
 
 
-def test_summary_names_one_field_with_the_type_that_queries_use() -> None:
+def test_summary_lists_mixed_field_once_with_its_query_type() -> None:
     found = summarize({"s": STRING, "s\rfloat": FLOAT, **STORED}, {"host"}, ())
     assert found.fields == {"s": FLOAT, "v": FLOAT, "w": INTEGER}
     assert found.changed == {"s": {"s": STRING, "s\rfloat": FLOAT}, "v": {"v": FLOAT, "v\rinteger": INTEGER}}
 
 
-def test_the_newest_row_alone_is_read_only_where_every_type_is_a_number() -> None:
+def test_edge_hint_is_used_only_if_all_types_are_numeric() -> None:
     request = ScanRequest(
         measurement="m", predicate=EVERY_SERIES, min_ns=0, max_ns=9, fields=["v", "w"], edge=Edge(1, newest=True)
     )
@@ -33,7 +33,7 @@ def test_the_newest_row_alone_is_read_only_where_every_type_is_a_number() -> Non
     assert with_all_keys(request, changed).edge is None
 
 
-def test_rows_are_divided_by_type() -> None:
+def test_rows_are_split_by_type() -> None:
     series = SeriesSet.of("m", [Series("m", (("host", "a"),)), Series("m", (("host", "b"),))])
     fields = {
         "v": Column(FLOAT, np.array([1.5, 0, 0, 2.5, 0]), np.array([1, 0, 0, 1, 0], bool)),

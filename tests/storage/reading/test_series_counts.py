@@ -23,7 +23,7 @@ def write(store: Store, key: ShardKey, version: int, *hosts: str, measurement: s
     store.submit(key, batch).result(20)
 
 
-def test_counts_follow_writes_deletions_and_dropped_databases(tmp_path: Path) -> None:
+def test_counts_track_writes_deletes_and_dropped_databases(tmp_path: Path) -> None:
     store, counter = open_store(tmp_path), SeriesCounter()
 
     def counts() -> SeriesCounts:
@@ -47,7 +47,7 @@ def test_counts_follow_writes_deletions_and_dropped_databases(tmp_path: Path) ->
     store.close()
 
 
-def test_unchanged_series_are_not_counted_again(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_unchanged_series_are_not_recounted(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     store, counter = open_store(tmp_path), SeriesCounter()
     write(store, KEY, 1, "a", "b")
     assert counter.count({"d": store.shards()}) == {"d": (1, 2)}
@@ -61,7 +61,7 @@ def test_unchanged_series_are_not_counted_again(tmp_path: Path, monkeypatch: pyt
     store.close()
 
 
-def test_sizes_of_a_shard_have_its_files_before_and_after_they_are_opened(tmp_path: Path) -> None:
+def test_shard_sizes_include_files_before_and_after_loading(tmp_path: Path) -> None:
     store = open_store(tmp_path)
     write(store, KEY, 1, "a", "b")
     assert store.shards()[0].sizes()[:4] == (0, 0, 1, 2)

@@ -69,7 +69,7 @@ def some_rows(chance: random.Random, shard_id: int) -> list[Row]:
 
 
 @pytest.mark.parametrize("seed", range(6))
-def test_shards_read_as_one_equal_a_dictionary(tmp_path: Path, seed: int) -> None:
+def test_shard_set_matches_model(tmp_path: Path, seed: int) -> None:
     store = open_store(tmp_path, merge_files=3)
     chance, models = random.Random(seed), {name: Model() for name in NAMES}
     version = 0
@@ -157,7 +157,7 @@ def check_many(reader: ShardSet, models: dict[str, Model], chance: random.Random
     assert sorted(found, key=lambda row: (row[0].key(), row[1])) == wanted
 
 
-def test_a_dropped_shard_is_read_no_more(store: Store) -> None:
+def test_dropped_shard_is_no_longer_read(store: Store) -> None:
     for shard_id in range(1, SHARDS + 1):
         put(store, shard_id, [(f"h{shard_id}", shard_id * WIDTH, {"f": 1.0})], key_of(shard_id))
     for _ in range(3):
@@ -180,7 +180,7 @@ def test_a_field_may_have_another_type_in_each_shard(store: Store) -> None:
         assert [row[1] for row in newest][-1] == SHARDS * WIDTH
 
 
-def test_a_measurement_that_grows_moves_all_its_rows_to_files_of_its_own(tmp_path: Path) -> None:
+def test_growing_measurement_moves_to_dedicated_files(tmp_path: Path) -> None:
     store = open_store(tmp_path, shared_values=10)
     for name in NAMES:
         put(store, 1, [("a", time_ns, {"f": 0.5}) for time_ns in range(8)], measurement=name)
@@ -201,7 +201,7 @@ def test_a_measurement_that_grows_moves_all_its_rows_to_files_of_its_own(tmp_pat
     store.close()
 
 
-def test_files_of_small_measurements_are_joined_by_a_full_merge(tmp_path: Path) -> None:
+def test_full_compaction_combines_small_measurements(tmp_path: Path) -> None:
     store = open_store(tmp_path, shared_values=0)
     for version, name in enumerate(NAMES, 1):
         put(store, version, [("a", time_ns, {"f": 0.5, "s": name}) for time_ns in range(8)], measurement=name)
@@ -222,7 +222,7 @@ def test_files_of_small_measurements_are_joined_by_a_full_merge(tmp_path: Path) 
     store.close()
 
 
-def test_a_catalog_of_many_series_takes_no_further_shards(store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_full_catalog_accepts_no_more_shards(store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("dsdbd.storage.catalog.series_catalog.MAX_CATALOG_SERIES", 3)
     for shard_id in range(1, SHARDS + 1):
         rows = [(f"h{shard_id}{letter}", shard_id * WIDTH, {"f": 1.0}) for letter in "ab"]

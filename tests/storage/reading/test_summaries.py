@@ -20,7 +20,7 @@ def test_a_summary_does_not_change_when_a_write_adds_a_field(tmp_path):
     assert list(whole(shard).summary("m").fields) == ["f", "i"]
 
 
-def test_field_numbers_do_not_change_when_another_shard_adds_a_field():
+def test_field_id_list_is_not_mutated_when_a_field_is_added():
     numbers = FieldNumbers()
     first = numbers.number("m", "f", FieldType.FLOAT)
     before = numbers.of("m")

@@ -53,7 +53,7 @@ def ids(found: tuple[list[JoinedShards], list[ShardSpan]]) -> tuple[list[list[in
     return [sorted(table.shards) for table in found[0]], [span.shard_id for span in found[1]]
 
 
-def test_a_shard_that_changed_is_read_again_alone(store: Store) -> None:
+def test_only_the_changed_shard_is_reread(store: Store) -> None:
     cache = ValueCache(max_bytes=1 << 30)
     assert ids(cache.find(spans_of(store), SHARDS + 1)) == ([], [1, 2, 3, 4, 5, 6])
     assert ids(cache.find(spans_of(store), 1)) == ([[1, 2, 3, 4, 5, 6]], [])
@@ -64,7 +64,7 @@ def test_a_shard_that_changed_is_read_again_alone(store: Store) -> None:
     assert [len(table.values) for table in tables] == [11, 50]
 
 
-def test_a_question_about_some_times_gets_the_values_of_these(store: Store) -> None:
+def test_time_range_query_gets_only_matching_shards(store: Store) -> None:
     cache = ValueCache(max_bytes=1 << 30)
     cache.find(spans_of(store), 1)
     tables, missing = cache.find(spans_of(store, 5), SHARDS)
@@ -72,7 +72,7 @@ def test_a_question_about_some_times_gets_the_values_of_these(store: Store) -> N
     assert [len(table.values) for table in tables] == [20]
 
 
-def test_the_newest_shards_are_joined_when_there_is_no_room_for_all(store: Store) -> None:
+def test_newest_shards_are_cached_when_space_is_limited(store: Store) -> None:
     for shard_id in range(1, SHARDS + 1):
         # Add a second measurement, because a single small measurement gets a dedicated file.
         rows = [("a", shard_id * WIDTH + offset, {"f": 1.0}) for offset in range(10)]
@@ -83,9 +83,7 @@ def test_the_newest_shards_are_joined_when_there_is_no_room_for_all(store: Store
     assert ids(cache.find(spans_of(store), 1)) == ([[4, 5, 6]], [1, 2, 3])
 
 
-def test_a_question_about_one_measurement_does_not_wait_for_many_values(
-    store: Store, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_query_does_not_wait_for_large_cache_fill(store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
     cache = ValueCache(max_bytes=1 << 30)
     *found, is_joining = cache.find_soon(spans_of(store), 4)
     assert not is_joining
@@ -99,7 +97,7 @@ def test_a_question_about_one_measurement_does_not_wait_for_many_values(
     cache.close()
 
 
-def test_shards_that_were_never_read_count_with_all_their_values(
+def test_unopened_shards_count_towards_synchronous_fill_limit(
     store: Store, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     for shard_id in range(1, SHARDS + 1):
@@ -113,7 +111,7 @@ def test_shards_that_were_never_read_count_with_all_their_values(
     cache.close()
 
 
-def test_a_question_about_some_times_opens_the_shards_of_these(store: Store) -> None:
+def test_time_range_query_opens_only_matching_shards(store: Store) -> None:
     store.flush()
     spans = unopened(store)
     request = ScanRequest(measurement="m", predicate=EVERY_SERIES, min_ns=3 * WIDTH, max_ns=5 * WIDTH - 1, fields=["f"])

@@ -29,7 +29,7 @@ def rows_and_series(part: RunSelection) -> tuple[Int64s, Int64s]:
 
 @settings(deadline=None, max_examples=examples(100))
 @given(gaps_and_lengths, st.integers(1, 40), st.sets(st.integers(1, 160), max_size=4), st.sampled_from([0, 10]))
-def test_pieces_hold_all_rows_and_end_with_a_portion(
+def test_chunks_cover_all_rows_and_respect_portion_boundaries(
     runs: list[tuple[int, int]], rows: int, cuts: set[int], least: int
 ) -> None:
     part, portions = part_of(runs), np.array([0, *sorted(cuts)], dtype=np.int64)

@@ -90,7 +90,7 @@ def expected_rows(
 
 @settings(deadline=None, max_examples=examples(60))
 @given(st.lists(rows_written, min_size=1, max_size=7), chosen_hosts, bounds, bounds, field_choices, limits)
-def test_a_scan_gives_each_series_and_time_once(
+def test_scan_returns_each_series_and_timestamp_once(
     written: list, hosts: set, one: int, other: int, fields: tuple, limit: Limits
 ) -> None:
     low, high = sorted((one, other))
@@ -100,7 +100,7 @@ def test_a_scan_gives_each_series_and_time_once(
 
 @settings(deadline=None, max_examples=examples(60))
 @given(st.lists(rows_written, min_size=1, max_size=7), chosen_hosts, bounds, bounds, field_choices, limits, edges)
-def test_an_edge_leaves_out_no_row_that_is_needed(
+def test_edge_hint_returns_all_required_rows(
     written: list, hosts: set, one: int, other: int, fields: tuple, limit: Limits, edge: Edge | None
 ) -> None:
     low, high = sorted((one, other))
@@ -151,19 +151,19 @@ def far_apart(series: int, each: int, blocks: int) -> list[MemoryBlock]:
     return made
 
 
-def test_blocks_of_different_times_are_read_without_a_copy() -> None:
+def test_blocks_with_disjoint_time_ranges_are_read_without_copying() -> None:
     blocks = far_apart(4, 500, 3)
     pieces = list(scan_of(blocks, set(HOSTS), MIN_NS, MAX_NS, (), limits=Limits(800, 800, 100)).pieces())
     assert sum(map(len, pieces)) == 6_000 and max(map(len, pieces)) <= 800
     assert all(any(np.shares_memory(piece.time_ns, block.time_ns) for block in blocks) for piece in pieces)
 
 
-def test_small_shares_of_many_blocks_are_one_piece() -> None:
+def test_small_selections_from_many_blocks_form_one_chunk() -> None:
     (piece,) = scan_of(far_apart(4, 500, 3), {"b"}, 400, 1_100, ()).pieces()
     assert piece.time_ns.tolist() == list(range(400, 1_101)) and len(piece.run_starts) == 1
 
 
-def test_only_series_in_two_blocks_at_the_same_times_are_copied() -> None:
+def test_only_series_with_duplicate_timestamps_are_copied() -> None:
     blocks = [*far_apart(4, 500, 2), MemoryBlock.from_unsorted(make_rows(2, [("c", 100, {"i": 1})], HOSTS))]
     pieces = list(scan_of(blocks, set(HOSTS), MIN_NS, MAX_NS, (), limits=Limits(join_rows=10)).pieces())
     assert sum(map(len, pieces)) == 4_000
@@ -172,7 +172,7 @@ def test_only_series_in_two_blocks_at_the_same_times_are_copied() -> None:
     assert set(copied[0].run_series.tolist()) == {HOSTS.index("c")}
 
 
-def test_blocks_that_overlap_without_an_equal_row_are_read_without_a_copy() -> None:
+def test_overlapping_blocks_without_duplicates_are_not_copied() -> None:
     """Writes over several connections arrive slightly out of order, so the resulting blocks overlap in time."""
     rows = np.arange(4_000, dtype=np.int64).reshape(4, 1_000)
     late = (rows % 1_000 >= 480) & (rows % 2 == 0)
@@ -186,7 +186,7 @@ def test_blocks_that_overlap_without_an_equal_row_are_read_without_a_copy() -> N
     assert all(np.shares_memory(piece.time_ns, block.time_ns) for piece, block in zip(pieces, blocks, strict=True))
 
 
-def test_the_newest_row_of_each_series_is_found_without_reading_the_others() -> None:
+def test_newest_row_per_series_is_found_without_full_read() -> None:
     scan = scan_of(far_apart(4, 500, 3), set(HOSTS), MIN_NS, MAX_NS, (), edge=Edge(1, True))
     pieces = list(scan.pieces())
     assert sum(map(len, pieces)) == 4
@@ -194,7 +194,7 @@ def test_the_newest_row_of_each_series_is_found_without_reading_the_others() -> 
 
 
 @pytest.mark.parametrize("limit", [7, 64])
-def test_one_long_series_in_many_versions_comes_in_pieces(limit: int) -> None:
+def test_long_series_with_many_versions_is_returned_in_chunks(limit: int) -> None:
     rng = np.random.default_rng(3)
     parts = []
     for version in range(1, 5):

@@ -37,7 +37,7 @@ def wait_until_warm(store: Store) -> None:
     eventually(lambda: store._warmup.is_done, 60)
 
 
-def test_columns_cached_at_the_last_stop_are_decoded_at_start(written: tuple[Path, Model]) -> None:
+def test_columns_cached_at_shutdown_are_decoded_at_startup(written: tuple[Path, Model]) -> None:
     home, model = written
     store = open_store(home)
     try:
@@ -61,7 +61,7 @@ def test_cached_columns_survive_a_second_restart_without_queries(written: tuple[
         store.close()
 
 
-def test_a_full_cache_is_not_filled_at_start(written: tuple[Path, Model]) -> None:
+def test_warmup_respects_cache_size_limit(written: tuple[Path, Model]) -> None:
     home, model = written
     store = open_store(home, read_cache_bytes=0)
     try:
@@ -92,7 +92,7 @@ def listed_as(path: Path, extents: list) -> bytes:
         [["f", 1, 1]],
     ],
 )
-def test_a_damaged_column_list_is_ignored(written: tuple[Path, Model], content: bytes | list | None) -> None:
+def test_corrupt_column_list_is_ignored(written: tuple[Path, Model], content: bytes | list | None) -> None:
     home, model = written
     data = next(home.rglob(LIST_FILE)).parent
     segment = next(data.rglob("*.parquet")).relative_to(data)
@@ -109,7 +109,7 @@ def test_a_damaged_column_list_is_ignored(written: tuple[Path, Model], content: 
         store.close()
 
 
-def test_a_close_during_warmup_keeps_the_column_list(written: tuple[Path, Model]) -> None:
+def test_interrupted_warmup_preserves_the_column_list(written: tuple[Path, Model]) -> None:
     home, _ = written
     path = next(home.rglob(LIST_FILE))
     listed = path.read_bytes()
@@ -126,6 +126,6 @@ def test_a_close_during_warmup_keeps_the_column_list(written: tuple[Path, Model]
         store.close()
 
 
-def test_libraries_can_be_warmed_up_again() -> None:
+def test_load_libraries_is_idempotent() -> None:
     load_libraries()
     load_libraries()

@@ -10,7 +10,7 @@ def column(file_id: int, name: str, first: int, stop: int, rows: int = 100) -> C
     return CachedColumn(file_id, name, first, stop, sample_rows(1, rows).fields["hits"])
 
 
-def test_the_cache_stays_within_its_bound_and_keeps_what_is_used() -> None:
+def test_cache_is_bounded_and_retains_hot_entries() -> None:
     cache = ColumnCache(10 * 800)
     often = column(1, "a", 0, 1)
     cache.put(often)
@@ -27,7 +27,7 @@ def test_the_cache_stays_within_its_bound_and_keeps_what_is_used() -> None:
     assert cache.stats()["cache_bytes"] == 800
 
 
-def test_repeated_scans_of_more_than_fits_find_a_part_of_it() -> None:
+def test_repeated_scans_larger_than_the_cache_still_get_hits() -> None:
     cache = ColumnCache(100 * 800)
     found = 0
     for _ in range(10):
@@ -44,7 +44,7 @@ def test_repeated_scans_of_more_than_fits_find_a_part_of_it() -> None:
     assert len(cache.get(2, "a", list(range(20)))) == 20
 
 
-def test_a_column_is_cached_once_and_not_if_it_would_fill_the_cache() -> None:
+def test_duplicate_and_oversized_columns_are_not_cached() -> None:
     cache = ColumnCache(1000)
     cache.put(column(1, "a", 0, 1))
     assert cache.stats()["cache_bytes"] == 0
@@ -55,7 +55,7 @@ def test_a_column_is_cached_once_and_not_if_it_would_fill_the_cache() -> None:
     assert cache.stats()["cache_bytes"] == 800 and cache.stats()["cache_extents"] == 1
 
 
-def test_a_column_takes_the_place_of_its_parts() -> None:
+def test_cached_column_replaces_its_parts() -> None:
     cache = ColumnCache(8000)
     other, whole = column(1, "a", 8, 9), column(1, "a", 0, 8, rows=300)
     for part in (column(1, "a", 0, 2), column(1, "a", 2, 3), other, column(1, "b", 0, 1)):

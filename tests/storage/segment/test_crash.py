@@ -111,7 +111,7 @@ def test_a_kill_at_any_file_operation_leaves_a_shard_that_opens(tmp_path: Path) 
 
 
 @pytest.mark.slow
-def test_a_merge_that_the_disk_refuses_changes_nothing(tmp_path: Path) -> None:
+def test_compaction_that_fails_on_disk_error_changes_nothing(tmp_path: Path) -> None:
     """Fail each file operation of a compaction once. The shard must return the same rows and compact on retry."""
     shard = make_shard(tmp_path / "shard", pytest.fail, merge_files=2)
     model = Model()

@@ -58,7 +58,7 @@ def test_new_files_get_digests_only_when_replicas_compare_them(tmp_path: Path) -
     assert None not in known_files(shard) and len(known_files(shard)) == 2
 
 
-def test_rows_of_files_are_not_read_again_for_their_digests(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_files_are_not_reread_to_compute_digests(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     shard = shard_at(tmp_path / "shard")
     replica = Replica(shard, 0, END_NS)
     for turn in range(4):
@@ -162,7 +162,7 @@ def test_a_file_with_known_digests_is_adopted_without_reading_its_rows(
     assert scan(taken) == scan(source)
 
 
-def test_a_file_with_deleted_rows_gives_no_reusable_digests(tmp_path: Path) -> None:
+def test_file_with_deleted_rows_has_no_reusable_digests(tmp_path: Path) -> None:
     source = shard_at(tmp_path / "a")
     write(source, 1, rows_of(0))
     source.flush()

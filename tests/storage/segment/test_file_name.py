@@ -16,7 +16,7 @@ def test_segment_names_are_parsed_as_written(one: int, other: int) -> None:
 
 
 @pytest.mark.parametrize("name", ["1.parquet", "00000001.parquet.tmp", "x.parquet", "00000001-2.parquet", "shard.json"])
-def test_other_files_are_no_segments(name: str) -> None:
+def test_other_file_names_are_not_segments(name: str) -> None:
     assert parse_segment_name(name) is None
 
 

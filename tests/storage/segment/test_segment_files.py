@@ -29,14 +29,14 @@ from dsdbd.storage.segment.reader import Segment
 from dsdbd.storage.segment.writer import SegmentWriter, write_segment
 
 
-def test_clashing_names_get_columns_of_their_own() -> None:
+def test_clashing_names_get_distinct_columns() -> None:
     assert column_names(["a", "time"], ["_version", "a", "a_1", "b"]) == (
         {"a": "a", "time": "time_1"},
         {"_version": "_version_1", "a": "a_2", "a_1": "a_1", "b": "b"},
     )
 
 
-def test_keys_that_differ_in_case_only_get_the_same_columns_in_every_file() -> None:
+def test_keys_differing_only_in_case_get_stable_column_names() -> None:
     assert column_names([], ["Value", "value"])[1] == {"Value": "Value_2", "value": "value_1"}
     assert column_names([], ["VALUE", "Value", "other", "value"])[1] == {
         "VALUE": "VALUE_32", "Value": "Value_2", "other": "other", "value": "value_1",
@@ -62,7 +62,7 @@ def test_columns_are_distinct_for_readers_that_ignore_case(tag_keys: list[str], 
 
 
 @given(st.lists(st.integers(1, 3 * ROW_GROUP_ROWS), min_size=1, max_size=30))
-def test_row_groups_cover_the_rows_and_begin_with_a_series_where_they_can(lengths: list[int]) -> None:
+def test_row_groups_cover_all_rows_and_align_with_series(lengths: list[int]) -> None:
     starts = np.concatenate([[0], np.cumsum(lengths)[:-1]]).astype(np.int64)
     rows = sum(lengths)
     bounds = [0]
@@ -153,7 +153,7 @@ def test_a_segment_is_plain_parquet(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("file_format", [FIRST_FORMAT, FORMAT])
 @pytest.mark.parametrize("whole", [False, True], ids=["nanoseconds", "microseconds"])
-def test_times_are_whole_in_either_format(tmp_path: Path, file_format: int, whole: bool) -> None:
+def test_timestamps_round_trip_in_both_formats(tmp_path: Path, file_format: int, whole: bool) -> None:
     """Cover the full int64 range, including timestamps that overflow when rounded down to microseconds."""
     most = (1 << 63) - 1
     time_ns = np.array([-most - 1, -most, -1001, -1, 0, 999, 1000, most - 1, most])
@@ -235,9 +235,7 @@ def test_whole_row_groups_are_views_and_reads_are_shared(tmp_path: Path) -> None
     assert segment.times(*ranges((0, 2))).tolist() == [0, 1_000_000_007]
 
 
-def test_row_groups_that_were_decoded_one_by_one_are_joined_once(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_separately_decoded_row_groups_are_concatenated_once(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("dsdbd.storage.segment.format.ROW_GROUP_ROWS", 30_000)  # each series is a row group
     path = tmp_path / "00000001.parquet"
     rows = write_sample(path)
@@ -265,7 +263,7 @@ def rows_of_length(starts: list[tuple[int, int, int]]) -> Rows:
     return Rows(series, time_ns, np.ones(len(series), dtype=np.int64), {"v": values})
 
 
-def test_rows_in_many_pieces_make_the_same_file(tmp_path: Path) -> None:
+def test_file_is_independent_of_append_batch_size(tmp_path: Path) -> None:
     rows = rows_of_length([(0, 0, 70_000), (1, 5, 10), (2, -9, 40_000)])
     files = []
     for pieces in (1, 7, 1000):
@@ -283,7 +281,7 @@ def test_rows_in_many_pieces_make_the_same_file(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("split", [1, 2, 3])
-def test_repeated_series_and_times_are_detected_across_pieces(tmp_path: Path, split: int) -> None:
+def test_duplicate_timestamps_are_detected_across_appends(tmp_path: Path, split: int) -> None:
     rows = Rows(
         np.array([0, 0, 0, 1]), np.array([1, 2, 2, 2]), np.array([1, 1, 2, 1]),
         {"v": Column(FieldType.INTEGER, np.arange(4))},
@@ -297,7 +295,7 @@ def test_repeated_series_and_times_are_detected_across_pieces(tmp_path: Path, sp
     assert not segment.unique and segment.runs().lengths.tolist() == [3, 1]
 
 
-def test_thorough_files_are_smaller_where_values_have_few_digits(tmp_path: Path) -> None:
+def test_thorough_encoding_shrinks_low_precision_values(tmp_path: Path) -> None:
     chance = np.random.default_rng(1)
     count = 40_000
     fields = {
@@ -331,7 +329,7 @@ def test_thorough_files_are_smaller_where_values_have_few_digits(tmp_path: Path)
     assert small["counter"] == quick["counter"]
 
 
-def test_long_texts_make_short_row_groups(tmp_path: Path) -> None:
+def test_long_strings_produce_small_row_groups(tmp_path: Path) -> None:
     texts = Column(FieldType.STRING, pa.array(["x" * 3_000] * 20 + ["y" * 30_000] + ["z"] * 20))
     rows = Rows(np.zeros(41, dtype=np.int64), np.arange(41), np.ones(41, dtype=np.int64), {"s": texts})
     write_segment(tmp_path / "1.parquet", sample_series(1), rows, SegmentLayout(row_group_bytes=10_000))
@@ -359,7 +357,7 @@ def test_series_without_tags_and_many_short_runs(tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
-def test_no_flipped_byte_is_read_as_good_data(tmp_path: Path) -> None:
+def test_flipped_byte_is_never_read_as_valid_data(tmp_path: Path) -> None:
     """Corruption either raises CorruptData or has no effect; it never changes a returned value."""
     path = tmp_path / "00000001.parquet"
     rows = write_sample(path, 3, 40)
@@ -386,7 +384,9 @@ def test_no_flipped_byte_is_read_as_good_data(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("error", [pa.ArrowMemoryError("malloc of size 4096 failed"), MemoryError()])
-def test_shortage_of_memory_is_no_damage(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, error: MemoryError) -> None:
+def test_out_of_memory_is_not_treated_as_corruption(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, error: MemoryError
+) -> None:
     path = tmp_path / "00000001.parquet"
     rows = write_sample(path, 3, 40)
     segment = open_sample(path, 0)
@@ -412,7 +412,7 @@ def raising(error: BaseException) -> Callable[..., None]:
     return call
 
 
-def test_damage_in_the_table_of_runs_is_noticed(tmp_path: Path) -> None:
+def test_corrupt_run_table_is_detected(tmp_path: Path) -> None:
     path = tmp_path / "00000001.parquet"
     write_sample(path, 3, 40)
     at = Segment(path, 1, 1)._runs_at
@@ -428,21 +428,21 @@ def test_damage_in_the_table_of_runs_is_noticed(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("content", [b"", b"PAR1", b"x" * 100, b"PAR1" + b"\xff" * 100 + b"PAR1"])
-def test_files_that_are_no_segments(tmp_path: Path, content: bytes) -> None:
+def test_non_parquet_files_are_rejected(tmp_path: Path, content: bytes) -> None:
     path = tmp_path / "00000001.parquet"
     path.write_bytes(content)
     with pytest.raises(CorruptData):
         Segment(path, 1, 1)
 
 
-def test_parquet_files_of_other_programs_are_refused(tmp_path: Path) -> None:
+def test_third_party_parquet_files_are_rejected(tmp_path: Path) -> None:
     path = tmp_path / "00000001.parquet"
     pq.write_table(pa.table({"a": [1]}), path)
     with pytest.raises(CorruptData):
         Segment(path, 1, 1)
 
 
-def test_an_older_format_is_refused_by_number(tmp_path: Path) -> None:
+def test_unsupported_format_version_is_rejected(tmp_path: Path) -> None:
     path = tmp_path / "00000001.parquet"
     old = b'{"about": {"format": 1, "measurement": "m", "columns": [], "row_group_times": []}, "crc32": 1}'
     pq.write_table(pa.table({"a": [1]}).replace_schema_metadata({b"dsdb": old}), path)
@@ -450,7 +450,7 @@ def test_an_older_format_is_refused_by_number(tmp_path: Path) -> None:
         Segment(path, 1, 1)
 
 
-def test_the_table_of_runs_is_the_first_thing_behind_the_pages(tmp_path: Path) -> None:
+def test_run_table_is_stored_before_the_footer(tmp_path: Path) -> None:
     path = tmp_path / "00000001.parquet"
     write_sample(path, 3, 40)
     at = Segment(path, 1, 1)._runs_at

@@ -12,7 +12,7 @@ from dsdbd.storage.segment.shared_format import SHARED_KEY, find_shared_footer
 
 
 @pytest.mark.parametrize("size", [0, 1, 127, 128, 200, 20_000])
-def test_the_entry_is_that_of_the_decoded_footer(tmp_path: Path, size: int) -> None:
+def test_entry_matches_the_decoded_footer(tmp_path: Path, size: int) -> None:
     path, content = tmp_path / "a.parquet", "x" * size
     # The column statistics, which precede the entry, contain a string that looks like the entry.
     table = pa.table({"text": [SHARED_KEY.decode() + "\x18\x01y"]})
@@ -23,5 +23,5 @@ def test_the_entry_is_that_of_the_decoded_footer(tmp_path: Path, size: int) -> N
 
 
 @pytest.mark.parametrize("end", [b"", b"PAR1", SHARED_KEY, SHARED_KEY + b"\x18", SHARED_KEY + b"\x18\xff\xff"])
-def test_nothing_is_found_where_the_entry_is_missing_or_broken(end: bytes) -> None:
+def test_missing_or_truncated_entry_is_not_found(end: bytes) -> None:
     assert find_shared_footer(end) is None

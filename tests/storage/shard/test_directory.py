@@ -9,7 +9,7 @@ from dsdbd.storage.segment.shared_format import SHARED_KEY
 from tests.storage.storage_model import make_batch, make_shard, scan
 
 
-def test_a_merged_file_with_a_damaged_footer_replaces_no_other(tmp_path: Path) -> None:
+def test_compacted_file_with_corrupt_footer_supersedes_nothing(tmp_path: Path) -> None:
     shard = make_shard(tmp_path / "1", lambda _: None)
     for name in ("m", "n"):
         shard.insert(make_batch(1, [("a", 1, {"f": 1.0})], name), 1, 0.0)

@@ -39,7 +39,7 @@ def copies_of(store: Store, place: Path) -> list[tuple[str, Path]]:
     return found
 
 
-def test_pinned_files_are_complete_and_stay(tmp_path: Path) -> None:
+def test_pinned_files_are_complete_and_survive_compaction(tmp_path: Path) -> None:
     store = open_store(tmp_path, merge_files=2)
     model = Model()
     for turn in range(2):
@@ -58,7 +58,7 @@ def test_pinned_files_are_complete_and_stay(tmp_path: Path) -> None:
     store.close()
 
 
-def test_adopted_rows_count_by_version_and_survive_a_restart(tmp_path: Path) -> None:
+def test_adopted_rows_are_resolved_by_version_and_survive_restart(tmp_path: Path) -> None:
     source, target = open_store(tmp_path / "a"), open_store(tmp_path / "b", merge_files=2)
     model = Model()
     for store, version, rows in ((source, 5, rows_of(1)), (target, 4, rows_of(1)), (target, 9, rows_of(0))):
@@ -106,7 +106,7 @@ def test_tombstones_hide_rows_of_an_adopted_file(tmp_path: Path, reopened: bool)
     target.close()
 
 
-def test_a_damaged_file_or_one_of_another_measurement_is_refused(tmp_path: Path) -> None:
+def test_corrupt_file_or_wrong_measurement_is_rejected(tmp_path: Path) -> None:
     source, target = open_store(tmp_path / "a"), open_store(tmp_path / "b")
     put(source, 1, rows_of(0))
     replica = replica_of(target)
@@ -176,7 +176,7 @@ def test_a_file_that_could_not_be_added_does_not_restore_deleted_rows(
 
 
 @pytest.mark.parametrize("deleted", [False, True])
-def test_a_merge_that_fails_leaves_no_file(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, deleted: bool) -> None:
+def test_failed_compaction_leaves_no_file(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, deleted: bool) -> None:
     store = open_store(tmp_path, merge_files=9)
     for turn in range(2):
         put(store, turn + 1, rows_of(turn))
@@ -205,7 +205,7 @@ def test_a_merge_that_fails_leaves_no_file(tmp_path: Path, monkeypatch: pytest.M
     store.close()
 
 
-def test_tombstones_are_kept_while_the_directory_has_an_unknown_segment_file(tmp_path: Path) -> None:
+def test_tombstones_are_retained_while_unknown_segment_exists(tmp_path: Path) -> None:
     store = open_store(tmp_path)
     put(store, 5, rows_of(0))
     store.flush()
@@ -294,7 +294,7 @@ def test_small_measurements_are_copied_in_one_file(tmp_path: Path, reopened: boo
     target.close()
 
 
-def test_a_damaged_shared_segment_is_refused_or_quarantined(tmp_path: Path) -> None:
+def test_corrupt_shared_segment_is_rejected_or_quarantined(tmp_path: Path) -> None:
     source, target = open_store(tmp_path / "a"), open_store(tmp_path / "b")
     for number in range(10):
         put(source, 5, rows_of(number), measurement=f"m{number}")

@@ -40,7 +40,7 @@ def write_measurements(tmp_path: Path, column: Column) -> Store:
     return store
 
 
-def test_the_rows_of_one_measurement_do_not_hold_their_row_group(tmp_path: Path) -> None:
+def test_rows_of_one_measurement_do_not_pin_their_row_group(tmp_path: Path) -> None:
     store = write_measurements(tmp_path, Column(FieldType.FLOAT, np.arange(100.0)))
     (file,) = store.shards()[0].state.shared
     values = file.read(100, 200)

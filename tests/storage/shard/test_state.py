@@ -29,7 +29,7 @@ def values_of(shard: Shard) -> set[tuple]:
     return found
 
 
-def test_values_of_small_measurements_come_together(tmp_path: Path) -> None:
+def test_small_measurement_values_are_returned_in_one_table(tmp_path: Path) -> None:
     store = open_store(tmp_path)
     put(store, 1, [("a", 10, {"f": 1.5, "s": "x"}), ("b", 11, {"b": True})], KEY, "m")
     put(store, 2, [("", 12, {"i": 7})], KEY, "n")

@@ -40,9 +40,7 @@ steps = st.lists(
 
 @settings(deadline=None, max_examples=examples(40))
 @given(steps)
-def test_any_sequence_with_deletions_equals_a_dictionary(
-    tmp_path_factory: pytest.TempPathFactory, sequence: list
-) -> None:
+def test_random_sequences_with_deletes_match_model(tmp_path_factory: pytest.TempPathFactory, sequence: list) -> None:
     home = tmp_path_factory.mktemp("store")
     model = Model()
     store = open_store(home, merge_files=2, wal_segment_bytes=2_000)
@@ -82,7 +80,7 @@ def test_any_sequence_with_deletions_equals_a_dictionary(
         shutil.rmtree(home)
 
 
-def test_deleted_rows_leave_the_segments_and_then_the_tombstone_expires(tmp_path: Path) -> None:
+def test_tombstone_expires_after_compaction_removes_its_rows(tmp_path: Path) -> None:
     store = open_store(tmp_path, merge_files=2)
     for version in (1, 2):
         put(store, version, [("a", version, {"i": 1}), ("b", version, {"i": 1})])
@@ -101,7 +99,7 @@ def test_deleted_rows_leave_the_segments_and_then_the_tombstone_expires(tmp_path
     store.close()
 
 
-def test_a_flush_leaves_out_deleted_rows(tmp_path: Path) -> None:
+def test_flush_omits_deleted_rows(tmp_path: Path) -> None:
     store = open_store(tmp_path)
     put(store, 1, [("a", 1, {"i": 1})])
     shard = store.shard(1)
@@ -144,7 +142,7 @@ def test_thousands_of_single_values_are_deleted(tmp_path: Path) -> None:
     store.close()
 
 
-def test_a_damaged_tombstone_file_is_quarantined_and_reported(tmp_path: Path) -> None:
+def test_corrupt_tombstone_file_is_quarantined_and_reported(tmp_path: Path) -> None:
     store = open_store(tmp_path)
     put(store, 1, [("a", 1, {"i": 1})])
     store.flush()
@@ -204,7 +202,7 @@ def test_tombstones_are_decoded_as_encoded(many: list[Tombstone]) -> None:
 
 
 @given(st.binary(max_size=50))
-def test_invalid_tombstone_bytes_are_refused(data: bytes) -> None:
+def test_invalid_tombstone_bytes_are_rejected(data: bytes) -> None:
     with pytest.raises(CorruptData):
         decode_tombstones(data)
 
@@ -218,7 +216,7 @@ def test_adding_a_tombstone_never_shows_a_hidden_row(many: list[Tombstone], new:
 
 
 @given(st.lists(tombstones, max_size=9), st.lists(tombstones, max_size=9))
-def test_many_are_added_as_one_after_the_other(many: list[Tombstone], more: list[Tombstone]) -> None:
+def test_bulk_add_matches_adding_one_at_a_time(many: list[Tombstone], more: list[Tombstone]) -> None:
     one_by_one = known = add_tombstones((), many)
     for one in more:
         one_by_one = add_tombstones(one_by_one, [one])
@@ -230,7 +228,7 @@ def test_many_are_added_as_one_after_the_other(many: list[Tombstone], more: list
         assert not any(other.covers(one) for other in together if other is not one)
 
 
-def test_a_tombstone_is_kept_for_a_merged_file_it_was_not_applied_to() -> None:
+def test_tombstone_is_retained_for_compacted_file_it_missed() -> None:
     old, new = (Tombstone("m", None, 0, 9, version, frozenset({(1, 1), (2, 2)})) for version in (5, 6))
     kept = after_merge((old, new), (old,), frozenset({(1, 1), (2, 2)}), (1, 2))
     assert without_expired(kept, "m", [(1, 2)], 9) == (Tombstone("m", None, 0, 9, 6, frozenset({(1, 2)})),)

@@ -130,7 +130,7 @@ def test_the_first_record_after_the_checkpoint_is_replayed(tmp_path: Path) -> No
             assert times_in(crashed.store) == [*range(number + 1), *range(50, number + 51)]
 
 
-def test_a_fully_flushed_log_is_removed_after_a_crash(tmp_path: Path) -> None:
+def test_fully_flushed_wal_is_removed_after_a_crash(tmp_path: Path) -> None:
     with crashing(tmp_path) as crashed:
         put(crashed.store, 1, rows_at(1))
         put(crashed.store, 2, rows_at(2), KEYS[1])
@@ -145,7 +145,7 @@ def test_a_fully_flushed_log_is_removed_after_a_crash(tmp_path: Path) -> None:
         eventually(lambda: not (crashed.home / "wal" / "00000001.wal").exists())
 
 
-def test_rows_of_a_damaged_segment_are_replayed_from_the_log(tmp_path: Path) -> None:
+def test_rows_of_corrupt_segment_are_replayed_from_the_wal(tmp_path: Path) -> None:
     with crashing(tmp_path) as crashed:
         put(crashed.store, 1, rows_at(1, 2))
         put(crashed.store, 2, rows_at(5), KEYS[1])
@@ -158,7 +158,7 @@ def test_rows_of_a_damaged_segment_are_replayed_from_the_log(tmp_path: Path) -> 
         assert times_in(crashed.store) == [1, 2]
 
 
-def test_damage_found_later_makes_the_checkpoint_void(tmp_path: Path) -> None:
+def test_corruption_found_later_invalidates_the_checkpoint(tmp_path: Path) -> None:
     with crashing(tmp_path) as crashed:
         put(crashed.store, 1, rows_at(1, 2))
         put(crashed.store, 2, rows_at(5), KEYS[1])
@@ -178,7 +178,7 @@ def test_damage_found_later_makes_the_checkpoint_void(tmp_path: Path) -> None:
         assert times_in(crashed.store) == [1, 2, 3]
 
 
-def test_checkpoints_are_void_for_another_log(tmp_path: Path) -> None:
+def test_checkpoint_is_invalid_for_a_different_wal(tmp_path: Path) -> None:
     with crashing(tmp_path) as crashed:
         put(crashed.store, 1, rows_at(*range(50)))
         put(crashed.store, 2, rows_at(1), KEYS[1])
@@ -191,7 +191,7 @@ def test_checkpoints_are_void_for_another_log(tmp_path: Path) -> None:
         assert crashed.skipped == 0 and times_in(crashed.store) == [*range(50), 77]
 
 
-def test_checkpoints_are_void_for_an_older_copy_of_the_log(tmp_path: Path) -> None:
+def test_checkpoint_is_invalid_for_an_older_copy_of_the_wal(tmp_path: Path) -> None:
     with crashing(tmp_path) as crashed:
         put(crashed.store, 1, rows_at(1))
         put(crashed.store, 1, rows_at(1), KEYS[1])
@@ -210,7 +210,7 @@ def test_checkpoints_are_void_for_an_older_copy_of_the_log(tmp_path: Path) -> No
         assert times_in(crashed.store) == [*range(1, 50), 77]
 
 
-def test_a_repaired_log_is_replayed_from_its_beginning(tmp_path: Path) -> None:
+def test_repaired_wal_is_replayed_from_the_start(tmp_path: Path) -> None:
     with crashing(tmp_path) as crashed:
         put(crashed.store, 1, rows_at(*range(50)))
         put(crashed.store, 2, rows_at(51))
@@ -236,7 +236,7 @@ def test_an_unreadable_checkpoint_is_ignored(tmp_path: Path, content: bytes) -> 
     assert load_checkpoint(tmp_path, "x") is None
 
 
-def test_a_log_keeps_its_id_unless_that_is_damaged(tmp_path: Path) -> None:
+def test_wal_id_is_stable_unless_corrupt(tmp_path: Path) -> None:
     with crashing(tmp_path) as crashed:
         first = (crashed.home / "wal" / LOG_ID_FILE).read_text()
         crashed.crash()

@@ -58,7 +58,7 @@ def test_records_are_read_as_written(items: list[Record]) -> None:
 
 
 @pytest.mark.parametrize("last_file", [True, False])
-def test_a_file_cut_at_any_byte_loses_only_the_cut_records(last_file: bool) -> None:
+def test_truncation_loses_only_the_truncated_records(last_file: bool) -> None:
     items = sample()
     data, offsets = encoded(items)
     for size in range(HEADER_BYTES + 1, len(data)):
@@ -69,13 +69,13 @@ def test_a_file_cut_at_any_byte_loses_only_the_cut_records(last_file: bool) -> N
         assert damage.torn_at == (None if size in offsets else offsets[whole])
 
 
-def test_a_cut_header_is_an_empty_file() -> None:
+def test_truncated_header_is_read_as_empty_file() -> None:
     for size in range(HEADER_BYTES):
         assert read(encode_header(1)[:size]) == ([], CorruptionReport(torn_at=0))
     assert read(bytes(4096)) == ([], CorruptionReport(torn_at=0))
 
 
-def test_zeros_behind_the_last_record_are_a_torn_end() -> None:
+def test_trailing_zeros_are_a_torn_tail() -> None:
     data, _ = encoded(sample())
     assert read(data + bytes(512), last_file=False) == (sample(), CorruptionReport(torn_at=len(data)))
 
@@ -93,7 +93,7 @@ def test_any_flipped_bit_is_detected_and_loses_one_record() -> None:
             assert damage.corrupt_at == (offsets[hit],) or (hit == 2 and damage.torn_at == offsets[hit])
 
 
-def test_a_damaged_header_loses_no_record() -> None:
+def test_corrupt_header_loses_no_record() -> None:
     data, _ = encoded(sample())
     found, damage = read(b"X" + data[1:])
     assert found == sample() and damage.corrupt_at == (0,)
@@ -118,7 +118,7 @@ def test_drops_are_found_without_reading_payloads(items: list[Record]) -> None:
         assert find_drops(memoryview(data)[:size]) in (None, [drop for drop in drops if drop[0] < size])
 
 
-def test_the_last_drop_of_each_shard_is_found_in_whole_torn_and_damaged_files(tmp_path: Path) -> None:
+def test_last_drop_is_found_in_intact_torn_and_corrupt_files(tmp_path: Path) -> None:
     def drop(number: int) -> Record:
         return Record(RecordKind.DROP, ShardKey("db", "rp", number), b"")
 
@@ -144,7 +144,7 @@ def test_the_writer_rolls_files_and_the_oldest_are_removed_first(tmp_path: Path)
     assert [number for number, _ in log_files(tmp_path)] == [sequences[-1]]
 
 
-def test_a_file_damaged_in_the_middle_is_quarantined_once(tmp_path: Path) -> None:
+def test_file_with_corrupt_middle_record_is_quarantined_once(tmp_path: Path) -> None:
     data, offsets = encoded(sample())
     damaged = bytearray(data)
     damaged[offsets[1] + 20] ^= 1
@@ -159,7 +159,7 @@ def test_a_file_damaged_in_the_middle_is_quarantined_once(tmp_path: Path) -> Non
     assert len(notes) == 1
 
 
-def test_a_torn_end_is_cut_off_and_stays_ordinary(tmp_path: Path) -> None:
+def test_torn_tail_is_truncated_without_error(tmp_path: Path) -> None:
     data, offsets = encoded(sample())
     path = tmp_path / "00000001.wal"
     path.write_bytes(data[:-1])
