@@ -1,3 +1,5 @@
+"""The newest value of each field wins, regardless of how rows are grouped for folding."""
+
 from __future__ import annotations
 
 import numpy as np
