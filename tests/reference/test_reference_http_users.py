@@ -106,7 +106,7 @@ def test_bearer_tokens(users: HttpPair) -> None:
 
 def without_hint(reply: Reply) -> Reply:
     """Remove the hint about valid tokens that DSDB appends when it cannot parse a token."""
-    return replace(reply, body=re.sub(rb': send user:password as the token[^"]*', b"", reply.body))
+    return replace(reply, body=re.sub(rb": send a user's name and password as the token[^\"]*", b"", reply.body))
 
 
 def test_tokens_with_invalid_json_are_rejected(users: HttpPair) -> None:
