@@ -147,7 +147,7 @@ def odd_names() -> list[str]:
 
 
 def summer_time() -> list[str]:
-    """Points every half hour around the clock changes of 2018 in Europe, and that of 2018-03-11 in America."""
+    """Return points at half-hour intervals around the 2018 DST transitions in Europe, and 2018-03-11 in America."""
     starts_s = (1_520_722_800, 1_521_929_400, 1_540_677_600)
     return [
         line("dst", {"k": "x"}, start_s + 1800 * step, {"v": step, "f": step / 4})

@@ -1,4 +1,4 @@
-"""Rows newer than a version are compared and exchanged without reading older ones; digests of adopted files."""
+"""Comparing and exporting only the rows newer than a version, and the digests of adopted files."""
 
 from __future__ import annotations
 
