@@ -12,7 +12,7 @@ pytestmark = pytest.mark.slow
 
 
 @pytest.mark.parametrize(("seed", "nodes", "count"), [(2, 1, 200), (1, 3, 100)])
-def test_results_equal_those_of_plain_duckdb(tmp_path: Path, seed: int, nodes: int, count: int) -> None:
+def test_results_match_plain_duckdb(tmp_path: Path, seed: int, nodes: int, count: int) -> None:
     report = run(seed, nodes, count, tmp_path)
     assert not report.differences, "\n".join(report.differences)
     assert report.counts["aggregates"] > count / 5

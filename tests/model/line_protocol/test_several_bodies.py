@@ -58,7 +58,7 @@ def test_bodies_do_not_affect_each_other() -> None:
 
 @compiled_only
 @pytest.mark.parametrize("max_bytes", [5_000, 10**8])
-def test_cached_series_equal_those_of_the_reference(max_bytes: int, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_cached_series_match_reference_parser(max_bytes: int, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(SERIES_MEMOS, "max_bytes", max_bytes)
     source = random.Random(max_bytes)
     # The large bodies are read without the GIL, so that the threads need separate caches.
