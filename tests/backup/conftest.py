@@ -1,4 +1,4 @@
-"""The stand-in node as fixtures."""
+"""Fixtures that serve the fake node."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ def address(node: Node) -> Iterator[str]:
             self.end_headers()
             self.wfile.write(body)
 
-        do_GET = do_POST = do_DELETE = _answer  # noqa: N815 - the names are those of the library
+        do_GET = do_POST = do_DELETE = _answer  # noqa: N815 - the library defines these names
 
         def log_message(self, *arguments: object) -> None:
             pass

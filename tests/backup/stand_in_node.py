@@ -1,4 +1,4 @@
-"""A stand-in node for `dsdb backup`, with one shard and one that was dropped meanwhile."""
+"""A fake node for `dsdb backup`, with one live shard and one shard that is dropped during the backup."""
 
 from __future__ import annotations
 
@@ -17,7 +17,10 @@ DROPPED = 7
 
 
 class Node:
-    """Shard 1 has one file; shard 7 was there when the shards were listed. ``requests``: method and path of each."""
+    """A fake node on which shard 1 has one file and shard 7 is dropped after it is listed.
+
+    ``requests`` records the method and path of each request.
+    """
 
     def __init__(self, content: bytes, rows: int) -> None:
         self.content = content
@@ -30,7 +33,7 @@ class Node:
             return 204, b""
         self.requests.append(f"{method} {path}")
         if (method, path) == ("POST", "/cluster/backup"):
-            # As a node of version 0.1.0, which cannot take note of the end.
+            # Behave like a 0.1.0 node, which cannot record that a backup has finished.
             return 405, b"Method Not Allowed"
         place = {"database": "db", "policy": "autogen", "start_ns": 0, "end_ns": 1_000}
         if path == "/cluster/backup":

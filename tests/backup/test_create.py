@@ -1,4 +1,4 @@
-"""`dsdb backup` against a stand-in node: dropped shards, reused files, full disks, interruptions."""
+"""`dsdb backup` against a fake node: dropped shards, reused files, full disks and interruptions."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ def test_an_unchanged_file_is_reused_and_checked_after_the_lease(address: str, n
     node.modified_ns += 1
     assert any("newly copied: 1 files" in line for line in back_up(address, kept))
     assert node.requests.count(file) == 2
-    # A copy that is damaged is found, and taken again.
+    # A corrupt copy is detected and copied again.
     (copy,) = kept.glob("*.02/m/*.parquet")
     copy.write_bytes(bytes(len(node.content)))
     node.requests.clear()
@@ -65,7 +65,7 @@ def test_a_quick_backup_leaves_old_files_to_the_next_ordinary_one(address: str, 
 
 
 def at_a_segment(error: BaseException) -> Callable[[int], None]:
-    """A sync that fails for segment files and does nothing for all else."""
+    """Return an fsync replacement that raises ``error`` for segment files and ignores all other files."""
 
     def sync(fd: int) -> None:
         if Path(f"/proc/self/fd/{fd}").readlink().suffix == ".parquet":
@@ -94,7 +94,7 @@ def test_copying_stays_within_the_rate(
     slept: list[float] = []
     monkeypatch.setattr(time, "sleep", slept.append)
     back_up(address, "-rate", "64k", tmp_path / "slow")
-    # A burst of a tenth of a second goes at once.
+    # A burst of 0.1 s is sent without delay.
     assert sum(slept) == pytest.approx(max(0, len(node.content) / 65536 - 0.1), abs=0.05)
     slept.clear()
     back_up(address, "-rate", "0", tmp_path / "fast")
@@ -114,7 +114,7 @@ def test_older_backups_are_removed_when_the_new_one_is_complete(address: str, no
         "meta.01",
         "meta.02",
     ]
-    # Files of an older backup that the new one refers to stay.
+    # Files of an older backup are kept if the new backup references them.
     said = back_up(address, "-keep", "1", kept)
     assert "removed older backups, keeping the newest 1: meta.01, meta.02" in said
     assert sorted(path.name for path in kept.iterdir()) == ["db.autogen.00001.02", "meta.03"]
@@ -133,7 +133,7 @@ def test_an_interrupted_backup_is_reported(
 
 def test_a_place_that_has_lost_its_backups_is_not_written_to(address: str, tmp_path: Path) -> None:
     place = tmp_path / "mounted"
-    # The stand-in node says that it is five nanoseconds after 1970.
+    # The fake node reports its time as 5 ns after the epoch.
     for _ in range(2):
         with pytest.raises(
             ShellError, match="does not contain the backup of 1970-01-01T00:00:00Z: mount the same backup disk"
@@ -147,7 +147,7 @@ def test_a_place_that_has_lost_its_backups_is_not_written_to(address: str, tmp_p
 
 
 def limit_disk(monkeypatch: pytest.MonkeyPatch, directory: Path, files: int) -> None:
-    """Let the disk hold only this many segment files."""
+    """Simulate a disk that has space for only ``files`` segment files."""
 
     def sync(fd: int) -> None:
         if len(list(directory.rglob("*.parquet"))) > files:

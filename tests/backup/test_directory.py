@@ -1,4 +1,4 @@
-"""The directory of backups: numbers, the lock, files of interrupted backups, damaged files."""
+"""The backup directory: numbering, locking, files of interrupted backups, and corrupt files."""
 
 from __future__ import annotations
 
@@ -70,7 +70,7 @@ def test_a_discarded_backup_loses_its_manifest_first(tmp_path: Path, monkeypatch
 def test_one_backup_at_a_time_is_written(tmp_path: Path) -> None:
     first, second = BackupDirectory(LocalFiles(tmp_path / "new")), BackupDirectory(LocalFiles(tmp_path / "new"))
     with first.files.locked():
-        # Twice: a refused attempt must not end the lock of the other.
+        # Try twice: a rejected attempt must not release the holder's lock.
         for _ in range(2):
             with pytest.raises(ShellError, match="another backup is being written"), second.files.locked():
                 pytest.fail("two hold the lock")

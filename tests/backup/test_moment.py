@@ -1,4 +1,4 @@
-"""Which backups and rows a restore to a moment takes."""
+"""Selection of backups and rows for a point-in-time restore."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What `dsdb backup` and `dsdb restore` print."""
+"""The output of `dsdb backup` and `dsdb restore`."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Removal of old backups: the choice, and that no crash removes a file that a newer backup refers to."""
+"""Backup retention: which backups are removed, and that files still in use survive a crash during removal."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ def test_a_backup_that_leaves_files_out_replaces_none() -> None:
 
 
 def test_backups_between_the_counted_ones_go_after_two_intervals() -> None:
-    """Four a day for ten days, with the removal after each: three days stay, the last two of them with all four."""
+    """With four backups a day for ten days, three days are kept, and the last two keep all four backups."""
     held: dict[int, BackupAge] = {}
     for number in range(40):
         held[number] = WHOLE._replace(taken_ns=number * 6)
@@ -70,7 +70,10 @@ def test_a_newest_backup_of_a_part_is_reported_as_such(tmp_path: Path) -> None:
     options = parse_restore([str(tmp_path)], {})
     assert options is not None
     assert choose_backup(directory, options, said.append).number == 2
-    assert said[1] == "meta.02 is a backup of shard 1 of db.rp only; the newest backup of the whole cluster is meta.00 (-number 0)"
+    assert (
+        said[1]
+        == "meta.02 is a backup of shard 1 of db.rp only; the newest backup of the whole cluster is meta.00 (-number 0)"
+    )
     said.clear()
     options = parse_restore(["-number", "0", str(tmp_path)], {})
     assert options is not None
@@ -110,7 +113,7 @@ def test_files_that_a_newer_backup_names_stay(tmp_path: Path) -> None:
 
 
 def test_an_interrupted_removal_is_completed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """After a crash at any removed file every remaining backup has all its files, and the next one removes the rest."""
+    """After a crash at any point, every remaining backup is complete, and the next backup finishes the removal."""
     whole, step, unlink = True, 0, Path.unlink
     while whole:
         root = tmp_path / str(step)

@@ -1,4 +1,4 @@
-"""Which backup of a directory is read."""
+"""Selection of the backup to read from a directory."""
 
 from __future__ import annotations
 

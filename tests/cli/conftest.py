@@ -1,4 +1,4 @@
-"""A real InfluxDB 1.x server, and the shell as a process."""
+"""Fixtures for a real InfluxDB 1.x server and for running the CLI as a process."""
 
 from __future__ import annotations
 
@@ -28,14 +28,14 @@ def influxd(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Influxd]:
 
 @pytest.fixture
 def influxd_auth(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Influxd]:
-    """A server without users: the first test that makes one would lock out the next."""
+    """Start a separate server with authentication, because a user created by one test would lock out the next."""
     with reference.influxd(tmp_path_factory.mktemp("influxd-auth"), auth=True) as server:
         yield server
 
 
 @pytest.fixture
 def closed_ports() -> Iterator[tuple[int, int]]:
-    """Two ports of this test that refuse connections: they are bound, and no process listens."""
+    """Reserve two ports that refuse connections, because they are bound but not listening."""
     with socket.socket() as first, socket.socket() as second:
         for bound in (first, second):
             bound.bind(("127.0.0.1", 0))
@@ -44,7 +44,7 @@ def closed_ports() -> Iterator[tuple[int, int]]:
 
 @pytest.fixture
 def shell_environment(tmp_path: Path) -> dict[str, str]:
-    """Environment of a shell whose home is the test's directory."""
+    """Return a CLI environment whose home directory is inside the test's directory."""
     home = tmp_path / "home"
     home.mkdir()
     kept = {name: os.environ[name] for name in ("PATH", "LANG") if name in os.environ}
@@ -56,7 +56,7 @@ Run = Callable[..., subprocess.CompletedProcess[str]]
 
 @pytest.fixture
 def dsdb(shell_environment: dict[str, str], tmp_path: Path) -> Run:
-    """Run `dsdb` with the words given; standard input is empty unless ``stdin`` is given."""
+    """Return a function that runs `dsdb` with the given arguments. Standard input is empty by default."""
 
     def run(
         *words: object, stdin: str = "", environ: Mapping[str, str] | None = None
@@ -81,7 +81,7 @@ def dsdb(shell_environment: dict[str, str], tmp_path: Path) -> Run:
 
 @pytest.fixture
 def database(influxd: Influxd, dsdb: Run) -> Iterator[str]:
-    """An empty database of its own for a test."""
+    """Create an empty database for one test."""
     name = f"t{uuid.uuid4().hex[:12]}"
     assert dsdb("-port", influxd.port, "-execute", f"CREATE DATABASE {name}").returncode == 0
     yield name

@@ -1,4 +1,4 @@
-"""Directories and buckets keep the same promises."""
+"""Backup directories and buckets provide the same guarantees."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ numbers = itertools.count()
 
 @pytest.fixture(params=["directory", "bucket"])
 def place(request: pytest.FixtureRequest, tmp_path: Path) -> Callable[[], BackupFiles]:
-    """Opens one new place, again with every call."""
+    """Return a function that opens the same new backup destination on every call."""
     if request.param == "directory":
         return lambda: open_destination(str(tmp_path / "new"))
     address = f"s3://backups/here/{next(numbers)}{request.getfixturevalue('options')}"
@@ -92,7 +92,7 @@ def test_a_file_that_breaks_off_counts_for_nothing(place: Callable[[], BackupFil
 def test_one_backup_at_a_time_is_written(place: Callable[[], BackupFiles]) -> None:
     first, second = place(), place()
     with first.locked():
-        # Twice: a refused attempt must not end the lock of the other.
+        # Try twice: a rejected attempt must not release the holder's lock.
         for _ in range(2):
             with pytest.raises(ShellError, match="another backup is being written"), second.locked():
                 pytest.fail("two hold the lock")

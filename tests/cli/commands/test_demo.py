@@ -1,4 +1,4 @@
-"""`dsdb demo` and the start of the daemon's program: plans, failures, signals, and a whole cluster."""
+"""`dsdb demo` and daemon launching: port planning, failures, signals and a complete cluster."""
 
 from __future__ import annotations
 
@@ -115,7 +115,7 @@ Install = Callable[[str | None], list[str]]
 
 @pytest.fixture
 def install(tmp_path: Path) -> Install:
-    """Put `dsdb` into a directory of its own, and beside it a `dsdbd` that is the shell script given."""
+    """Return a function that installs `dsdb` in a separate directory, with a given shell script as `dsdbd`."""
 
     def write(daemon: str | None) -> list[str]:
         bin_dir = tmp_path / "bin"

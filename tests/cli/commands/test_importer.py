@@ -96,7 +96,7 @@ def test_the_rate_is_kept(influxd: Any, dsdb: Any, database: str, tmp_path: Path
     started_s = time.monotonic()
     done = dsdb("-port", influxd.port, "-import", "-path", path, "-database", database, "-pps", 5_000)
     assert done.returncode == 0
-    # The third batch, of one line, waits until two seconds' worth of lines is through.
+    # The third batch has one line, and waits for the two seconds that the first two batches are allotted.
     assert time.monotonic() - started_s >= 2.0
 
 

@@ -1,4 +1,4 @@
-"""The screen of `dsdb status`."""
+"""The output of `dsdb status`."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Exports of real nodes: what is imported again gives the same answers, and Parquet is read as one table."""
+"""Exports from real nodes: a re-import returns the same query results, and Parquet files form one table."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ def points(draw: st.DrawFn) -> Point:
     names = draw(st.sets(st.sampled_from(("f", "i", "s", "b", "host")), min_size=1))
     fields = {name: draw(VALUES["i" if name == "host" else name]) for name in sorted(names)}
     time_ns = draw(st.integers(-30 * DAY_NS, 30 * DAY_NS))
-    # Another type on each day, and so in each shard group.
+    # Use a different type on each day, and therefore in each shard group.
     fields["changed"] = draw(VALUES["fisb"[time_ns // DAY_NS % 4]])
     return draw(st.sampled_from(NAMES)), tags, fields, time_ns
 

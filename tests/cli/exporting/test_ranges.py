@@ -1,4 +1,4 @@
-"""Ranges of time that one request of an export reads."""
+"""The time ranges that an export reads per request."""
 
 from __future__ import annotations
 

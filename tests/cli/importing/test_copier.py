@@ -1,4 +1,4 @@
-"""`dsdb import` of files into a real daemon: what is stored, counted, named, and gone on with."""
+"""`dsdb import` of files into a real daemon: stored points, counts and error reports."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ def test_two_policies_of_one_database(cluster: Daemon, dsdb: Any, tmp_path: Path
         "# CONTEXT-DATABASE:home\n# CONTEXT-RETENTION-POLICY:raw\nroom t=20.5 1\n"
         "# CONTEXT-DATABASE:home\n# CONTEXT-RETENTION-POLICY:yearly\nroom t=19.5 1\n"
     )
-    for _ in range(2):  # the second time everything is there
+    for _ in range(2):  # on the second run, everything already exists
         done = dsdb("import", path, "-host", cluster.address)
         assert (done.returncode, done.stdout) == (0, "")
         assert done.stderr.endswith(f"{path}: 2 rows read: 2 points stored, 0 rejected, 0 duplicates.\n")

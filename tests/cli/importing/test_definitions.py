@@ -1,4 +1,4 @@
-"""Statements of an import on a cluster that has some of what they make."""
+"""Import definitions on a cluster where some of the objects already exist."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Exports of InfluxDB and plain line protocol, as people have them."""
+"""Imports of InfluxDB export files and plain line protocol."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ def read(path: Path, text: str, after: str = "", **options: object) -> list[Defi
 
 
 def points(items: list[Definition | Points]) -> list[tuple[str, str, int, int]]:
-    """Database, policy, number of points and first line of each batch."""
+    """Return the database, retention policy, point count and first line number of each batch."""
     return [(i.database, i.retention_policy, i.count, i.line) for i in items if isinstance(i, Points)]
 
 
@@ -111,9 +111,7 @@ def test_only_the_chosen_database_is_made(tmp_path: Path) -> None:
 
 
 def test_points_without_a_database(tmp_path: Path) -> None:
-    with pytest.raises(
-        SourceError, match=r"export:2 is a point, but no target database is specified: use -database"
-    ):
+    with pytest.raises(SourceError, match=r"export:2 is a point, but no target database is specified: use -database"):
         read(tmp_path / "export", "# a comment\nm v=1 1\n")
 
 

@@ -1,4 +1,4 @@
-"""Lines of line protocol, divided as a server divides them."""
+"""Line protocol is split into lines in the same way as on the server."""
 
 from __future__ import annotations
 

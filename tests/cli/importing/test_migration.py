@@ -1,4 +1,4 @@
-"""Every kind of InfluxDB source arrives in a real cluster with its names and types, or reports what is missing."""
+"""Every kind of InfluxDB source is imported with its names and types intact, and omissions are reported."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ _CHANGING = ["1.5", '"off"', "9007199254740993i", "true", "2.5"]
 
 @pytest.fixture(scope="module")
 def old(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Influxd, Path]]:
-    """A server with small limits, unusual names, and types that changed before the shard duration did."""
+    """Start a server with low query limits, unusual names, and field types that vary between shards."""
     directory = tmp_path_factory.mktemp("old")
     limits = "[coordinator]\nmax-select-series = 2\nmax-select-buckets = 1\nmax-concurrent-queries = 2"
     with running_influxd(directory, http=["max-row-limit = 1"], sections=limits) as server:

@@ -1,4 +1,4 @@
-"""The rate of an import, with a clock of its own."""
+"""Rate limiting of imports, with a fake clock."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What an import prints."""
+"""The output of an import."""
 
 from __future__ import annotations
 

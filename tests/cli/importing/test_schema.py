@@ -1,4 +1,4 @@
-"""Statements that make what another server knows."""
+"""Statements that recreate the schema of a source server."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ def test_the_default_policy_comes_with_its_database() -> None:
         'CREATE RETENTION POLICY "autogen" ON "my \\"home\\"" DURATION INF',
         'CREATE DATABASE "empty"',
     ]
-    # The cluster chooses the number of replicas, which the copier puts in.
+    # The copier inserts the cluster's default replication factor.
     assert all(parse(statement.replace(" DURATION INF", " DURATION INF REPLICATION 3")) for statement in found)
 
 

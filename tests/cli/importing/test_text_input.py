@@ -1,4 +1,4 @@
-"""Text files in the ways in which people save them."""
+"""Text files in various encodings, with and without compression."""
 
 from __future__ import annotations
 

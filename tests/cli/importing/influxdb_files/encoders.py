@@ -1,4 +1,4 @@
-"""Writes files as InfluxDB 1.x does, value by value, for tests of the readers."""
+"""Encoders for InfluxDB 1.x file formats, used to test the readers."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def varint(number: int) -> bytes:
 
 
 def simple8b(numbers: Sequence[int]) -> bytes:
-    """Each word takes as many of the next numbers as fit."""
+    """Encode ``numbers`` with Simple-8b, fitting as many as possible into each word."""
     encoded, place = b"", 0
     while place < len(numbers):
         for selector, (count, width) in enumerate(_WORDS):
@@ -65,7 +65,7 @@ def integers_block(values: Sequence[int]) -> bytes:
 
 
 def floats_block(values: Sequence[float]) -> bytes:
-    """Gorilla, with a NaN at the end."""
+    """Encode ``values`` with Gorilla compression, terminated by a NaN."""
     numbers = [struct.unpack(">Q", struct.pack(">d", value))[0] for value in values] + [0x7FF8000000000001]
     bits = f"{numbers[0]:064b}"
     leading = trailing = None
@@ -106,7 +106,7 @@ _VALUES = {
     UNSIGNED: lambda values: integers_block([(value + (1 << 63)) % _MODULUS - (1 << 63) for value in values]),
 }
 Blocks = Mapping[bytes, tuple[int, Sequence[Mapping[int, Value]]]]
-"""For each key the type and the blocks, each with times and values."""
+"""Maps each key to its type and its blocks; a block maps timestamps to values."""
 
 
 def tsm_file(keys: Blocks) -> bytes:

@@ -1,4 +1,4 @@
-"""Directories with several backups of a real InfluxDB have the points that the server returns."""
+"""Reading several backups of a real InfluxDB server yields the same points as querying the server."""
 
 from __future__ import annotations
 
@@ -68,12 +68,12 @@ def _delete(server: Influxd, seed: random.Random, database: str) -> None:
 
 
 def _back_up(server: Influxd, directory: Path, *flags: str) -> str:
-    """Add a backup in each format. Returns a time for -since that selects the files that change afterwards."""
+    """Add a backup in each format, and return a -since timestamp that selects the files changed afterwards."""
     since = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(started_s := int(time.time())))
     server.backup(directory / "portable", "-portable", *flags)
     for (database,) in server.result("SHOW DATABASES")["series"][0]["values"]:
         server.backup(directory / "legacy", "-database", database, *flags)
-    # The names of portable backups have whole seconds.
+    # Portable backup names have a resolution of one second.
     newest = max(path.name for path in (directory / "portable").iterdir())
     wait_until(lambda: time.strftime("%Y%m%dT%H%M%SZ", time.gmtime()) > newest and time.time() > started_s, "a second")
     return since

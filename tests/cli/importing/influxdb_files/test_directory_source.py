@@ -1,4 +1,4 @@
-"""A directory of InfluxDB as the source of an import."""
+"""Imports from an InfluxDB data or backup directory."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ _DAY_NS = 86_400_000_000_000
 
 
 def _message(*fields: tuple[int, int | bytes]) -> bytes:
-    """A protobuf message."""
+    """Encode a protobuf message."""
     return b"".join(
         varint(number << 3 | 2) + varint(len(value)) + value
         if isinstance(value, bytes)
@@ -363,7 +363,7 @@ def test_other_directories(tmp_path: Path) -> None:
 @settings(max_examples=examples(100), suppress_health_check=[HealthCheck.function_scoped_fixture])
 @given(data=st.data())
 def test_no_damage_is_worse_than_a_mistake(data_directory: Path, data: st.DataObject) -> None:
-    """Bytes are changed, also where no checksum tells, or the end is cut off."""
+    """Change bytes, including bytes that no checksum covers, or truncate the file."""
     files = sorted(path for path in data_directory.rglob("*") if path.is_file() and "_series" not in path.parts)
     path = data.draw(st.sampled_from(files))
     whole = path.read_bytes()

@@ -1,4 +1,4 @@
-"""Times and integers of TSM blocks."""
+"""Decoding of timestamps and integers in TSM blocks."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What InfluxDB wrote is read as InfluxDB shows it."""
+"""Reading the files of a real InfluxDB server yields the same points as querying the server."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ _TYPES = {"f": float, "i": int, "b": bool, "s": str}
 
 
 def _values(seed: random.Random, number: int) -> dict[str, Value]:
-    """Fields that lead to every way of storing values."""
+    """Return field values that exercise every value encoding."""
     return {
         "f_steady": 21.5,
         "f_rounded": round(seed.gauss(20, 3), 2),
@@ -90,11 +90,11 @@ def _read(path: Path) -> dict[tuple[str, str], Rows]:
 
 @pytest.fixture(scope="module")
 def written(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Influxd, Path]]:
-    """A server with several files for a shard, deletions, newer values, and points that only its log has."""
+    """Start a server with multi-file shards, deletes, overwrites, and points that exist only in its WAL."""
     directory = tmp_path_factory.mktemp("influxd")
     seed = random.Random(7)
     with influxd(directory) as server:
-        # Times more than 36 years apart are stored in a way of their own.
+        # Timestamps more than 36 years apart use a different encoding.
         server.result('CREATE DATABASE home WITH SHARD DURATION 5000w NAME "a century"')
         server.write("home", _lines(seed, range(_SECOND_NS, 2 * _START_NS, _START_NS), "old"))
         server.result("CREATE RETENTION POLICY autogen ON home DURATION INF REPLICATION 1 DEFAULT")

@@ -1,4 +1,4 @@
-"""The files of a shard give the points that InfluxDB would show."""
+"""Reading a shard's files yields the points that InfluxDB would return."""
 
 from __future__ import annotations
 
@@ -67,7 +67,7 @@ def _blocks(values: dict[int, Value]) -> list[dict[int, Value]]:
 
 
 class _Shown:
-    """What a server shows after the same writes and deletions."""
+    """A model of the points that a server returns after a sequence of writes and deletes."""
 
     def __init__(self) -> None:
         self.values: dict[bytes, dict[int, Value]] = defaultdict(dict)
@@ -103,7 +103,7 @@ def _encode_log(entries: Sequence[object]) -> bytes:
 
 
 def _ranges(entry: object) -> Ranges:
-    """What an entry of the log deletes."""
+    """Return the ranges that a WAL entry deletes."""
     if isinstance(entry, dict):
         return []
     keys, first, last = entry if isinstance(entry, tuple) else (entry, *_EVER)  # type: ignore[misc]
@@ -125,7 +125,7 @@ def test_later_files_win_and_deletions_hold(
     for number, (writes, deleted, version) in enumerate(layers):
         shown.write(writes)
         shown.delete(_ranges(deleted))
-        # A deletion is noted beside each file that is there.
+        # A delete is recorded in a tombstone file next to each existing TSM file.
         ranges = [each for _, later, _ in layers[number:] for each in _ranges(later)]
         ranges += [each for entry in logged for each in _ranges(entry)]
         keys = {key: (_kind(key), _blocks(values)) for key, values in writes.items()}
@@ -145,7 +145,7 @@ def test_later_files_win_and_deletions_hold(
 
 
 def _read(files: list[OpenFile]) -> Rows:
-    """All points, as a server has them that gets the batches one after the other."""
+    """Return the points that a server would store after receiving the batches in order."""
     tsm_files, log = sort_files(files, _no_damage)
     found: Rows = {}
     with ExitStack() as opened:

@@ -36,7 +36,7 @@ def _counts(blocks: list[list[object]]) -> np.ndarray:
 @given(st.lists(_FLOATS, min_size=1, max_size=8))
 def test_floats_of_many_blocks_are_decoded_together(blocks: list[list[float]]) -> None:
     found = decode_floats([floats_block(values) for values in blocks], _counts(blocks))
-    assert found.tobytes() == np.array([*chain(*blocks)]).tobytes()  # -0.0 stays what it is
+    assert found.tobytes() == np.array([*chain(*blocks)]).tobytes()  # -0.0 must be preserved
 
 
 @settings(max_examples=examples(100))

@@ -1,4 +1,4 @@
-"""Answers in pieces, in MessagePack and JSON, with texts of any encoding."""
+"""Chunked responses in MessagePack and JSON, with strings in any encoding."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The requests that copy a policy: together they read each moment of each measurement once."""
+"""The requests that copy a retention policy read each measurement's time range exactly once."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ MEASUREMENTS = st.lists(
 
 
 def moments(requests: list[Request]) -> list[tuple[str, int]]:
-    """What is read, in steps of ten."""
+    """Return the (measurement, timestamp) pairs that the requests cover, sampled in steps of ten."""
     return [
         (read.measurement.name, moment)
         for request in requests

@@ -1,4 +1,4 @@
-"""Names in the statements that read a server."""
+"""Quoting of names in the statements that read from a source server."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Copies from a running InfluxDB 1.x, and from a DSDB, into a real daemon."""
+"""Imports from a running InfluxDB 1.x or DSDB server into a real daemon."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ START_S = 1_600_000_000
 
 
 def lines_of(address: str, **options: Any) -> list[str]:
-    """All lines that the source reads, sorted."""
+    """Return all lines read from the source, sorted."""
     items = connect_source(f"http://{address}", SourceOptions(**options)).read()
     return sorted(line for item in items if isinstance(item, Points) for line in item.body.decode().splitlines())
 
@@ -98,7 +98,7 @@ def test_an_import_goes_on_where_it_broke_off(influxd: Influxd, database: str, m
 
 @pytest.fixture
 def own_influxd(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Influxd]:
-    """A server with nothing but what the test writes."""
+    """Start an empty server for one test."""
     with running_influxd(tmp_path_factory.mktemp("influxd")) as server:
         yield server
 
@@ -113,7 +113,8 @@ def test_a_whole_server(own_influxd: Influxd, dsdb: Any, cluster: Daemon) -> Non
     run(f"CREATE DATABASE {database}")
     run(f"CREATE RETENTION POLICY ever ON {database} DURATION INF REPLICATION 1 SHARD DURATION 8w DEFAULT")
     influxd.write(database, "\n".join(f'm,n={n % 7} v={n},w={n}i,s="{n}" {START_S * 10**9 + n}' for n in range(5000)))
-    changed = ("v=1.5", "v=9007199254740993i", 'v="text"', "v=true")  # eight weeks apart: each in a shard of its own
+    # Eight weeks apart, so each is in a separate shard
+    changed = ("v=1.5", "v=9007199254740993i", 'v="text"', "v=true")
     influxd.write(database, "\n".join(f"n {v} {(START_S + k * 8 * WEEK_S) * 10**9}" for k, v in enumerate(changed)))
     run(
         f"CREATE RETENTION POLICY year ON {database} DURATION 52w REPLICATION 1 SHARD DURATION 4w DEFAULT",
@@ -176,7 +177,7 @@ def test_an_interrupted_import_goes_on(
 
 
 class BreakingProxy(socketserver.ThreadingTCPServer):
-    """Hands connections on to a server, and cuts the first ones in the middle of a long answer."""
+    """A proxy that drops its first few connections in the middle of a long response."""
 
     daemon_threads = True
     cuts = 3

@@ -1,4 +1,4 @@
-"""Reads a table without a server."""
+"""Helpers that read a table file without a server."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 
 def read(path: Path, *flags: str) -> tuple[list[str], list[str], str]:
-    """Lines of line protocol, places and causes of what is left out, and what the user is told."""
+    """Return the line protocol lines, the locations and causes of skipped rows, and the notes for the user."""
     options = parse_import(["-database", "d", *flags, str(path)], {})
     lines, mistakes, notes = [], [], []
     for item in open_source(str(path), options.source).read():
@@ -30,7 +30,7 @@ def read(path: Path, *flags: str) -> tuple[list[str], list[str], str]:
 
 
 def read_text(directory: Path, text: str, *flags: str) -> tuple[list[str], list[str], str]:
-    """Read a text as the file t.csv. The lines end with RFC 3339 times."""
+    """Read ``text`` as the file t.csv, and format the timestamps of the resulting lines as RFC 3339."""
     path = directory / "t.csv"
     path.write_text(text)
     lines, mistakes, notes = read(path, *flags)

@@ -1,4 +1,4 @@
-"""CSV as people, spreadsheets and InfluxDB write it: every form gives the same points, or is refused with its cause."""
+"""CSV variants from people, spreadsheets and InfluxDB yield the same points, or are rejected with a reason."""
 
 from __future__ import annotations
 

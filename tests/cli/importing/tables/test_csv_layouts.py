@@ -1,4 +1,4 @@
-"""The header, the delimiter and the rows of a CSV file are found wherever programs put them."""
+"""Detection of the header, delimiter and rows in various CSV layouts."""
 
 import random
 

@@ -1,4 +1,4 @@
-"""Parquet files of other programs."""
+"""Imports of Parquet files written by other tools."""
 
 from __future__ import annotations
 

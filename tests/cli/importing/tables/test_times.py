@@ -1,4 +1,4 @@
-"""The time of each row is found and converted, or the import stops and names the flag that resolves it."""
+"""Each row's timestamp is detected and converted, or the import stops and suggests a flag."""
 
 import random
 from datetime import UTC, datetime, timedelta
