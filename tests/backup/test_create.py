@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from tests.backup.stand_in_node import Node
 
 
-def test_a_shard_that_is_dropped_meanwhile_is_left_out(address: str, tmp_path: Path) -> None:
+def test_shard_dropped_during_backup_is_skipped(address: str, tmp_path: Path) -> None:
     said = back_up(address, tmp_path / "kept")
     assert "shard 7 was dropped during the backup; skipped" in said
     assert any(line.startswith("verified 1 shards: 1 files, 2 rows") for line in said)
@@ -55,7 +55,7 @@ def test_an_unchanged_file_is_reused_and_checked_after_the_lease(address: str, n
     ]
 
 
-def test_a_quick_backup_leaves_old_files_to_the_next_ordinary_one(address: str, node: Node, tmp_path: Path) -> None:
+def test_quick_backup_skips_verification_of_reused_files(address: str, node: Node, tmp_path: Path) -> None:
     kept = tmp_path / "kept"
     back_up(address, kept)
     (copy,) = kept.glob("*.00/m/*.parquet")
@@ -74,7 +74,7 @@ def at_a_segment(error: BaseException) -> Callable[[int], None]:
     return sync
 
 
-def test_a_full_disk_is_named_and_nothing_is_left(
+def test_full_disk_is_reported_and_partial_backup_is_removed(
     address: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     kept = tmp_path / "kept"
@@ -88,9 +88,7 @@ def test_a_full_disk_is_named_and_nothing_is_left(
     assert sorted(kept.rglob("*")) == before
 
 
-def test_copying_stays_within_the_rate(
-    address: str, node: Node, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_copying_respects_rate_limit(address: str, node: Node, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     slept: list[float] = []
     monkeypatch.setattr(time, "sleep", slept.append)
     back_up(address, "-rate", "64k", tmp_path / "slow")
@@ -131,7 +129,7 @@ def test_an_interrupted_backup_is_reported(
     assert list((tmp_path / "x").iterdir()) == []
 
 
-def test_a_place_that_has_lost_its_backups_is_not_written_to(address: str, tmp_path: Path) -> None:
+def test_destination_without_previous_backup_is_rejected(address: str, tmp_path: Path) -> None:
     place = tmp_path / "mounted"
     # The fake node reports its time as 5 ns after the epoch.
     for _ in range(2):
@@ -160,7 +158,7 @@ def manifests(directory: Path) -> list[str]:
     return sorted(path.name for path in directory.glob("meta.*"))
 
 
-def test_retention_makes_room_on_a_full_disk(address: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_retention_frees_space_on_full_disk(address: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     kept = tmp_path / "kept"
     limit_disk(monkeypatch, kept, 3)
     for _ in range(4):
@@ -176,7 +174,7 @@ def test_retention_makes_room_on_a_full_disk(address: str, tmp_path: Path, monke
     assert program.run(["restore", "-verify", str(kept)], {}) == 0
 
 
-def test_a_full_disk_loses_no_backup_that_is_read_or_is_the_last_intact_one(
+def test_full_disk_never_removes_backup_in_use_or_last_intact_backup(
     address: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     kept = tmp_path / "kept"

@@ -36,7 +36,7 @@ def test_backups_are_numbered_and_the_manifest_is_private(tmp_path: Path) -> Non
         directory.read(7)
 
 
-def test_files_of_an_interrupted_backup_are_removed_and_no_others(tmp_path: Path) -> None:
+def test_only_files_of_interrupted_backup_are_removed(tmp_path: Path) -> None:
     directory = BackupDirectory(LocalFiles(tmp_path))
     directory.begin()
     kept = tmp_path / directory.shard_directory(shard(3), 0)
@@ -49,7 +49,7 @@ def test_files_of_an_interrupted_backup_are_removed_and_no_others(tmp_path: Path
     assert sorted(path.name for path in tmp_path.iterdir()) == sorted([kept.name, strange.name, "meta.00"])
 
 
-def test_a_discarded_backup_loses_its_manifest_first(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_discard_removes_manifest_first(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     directory = BackupDirectory(LocalFiles(tmp_path))
     number = directory.begin()
     copied = tmp_path / directory.shard_directory(shard(3), number)
@@ -67,7 +67,7 @@ def test_a_discarded_backup_loses_its_manifest_first(tmp_path: Path, monkeypatch
     assert directory.begin() == number and not copied.exists()
 
 
-def test_one_backup_at_a_time_is_written(tmp_path: Path) -> None:
+def test_concurrent_backup_is_rejected(tmp_path: Path) -> None:
     first, second = BackupDirectory(LocalFiles(tmp_path / "new")), BackupDirectory(LocalFiles(tmp_path / "new"))
     with first.files.locked():
         # Try twice: a rejected attempt must not release the holder's lock.
@@ -78,14 +78,14 @@ def test_one_backup_at_a_time_is_written(tmp_path: Path) -> None:
         assert (tmp_path / "new").is_dir()
 
 
-def test_long_and_strange_names_make_short_plain_directories(tmp_path: Path) -> None:
+def test_shard_directory_names_are_shortened_and_sanitized(tmp_path: Path) -> None:
     name = BackupDirectory(LocalFiles(tmp_path)).shard_directory(shard(12, "a/b" + "ö" * 100, "../rp" + "x" * 200), 4)
     assert name.endswith(".00012.04")
     assert len(name) < 240
     assert "/" not in name
 
 
-def test_a_file_is_read_to_its_end(tmp_path: Path) -> None:
+def test_verification_detects_corrupt_truncated_and_missing_files(tmp_path: Path) -> None:
     directory = BackupDirectory(LocalFiles(tmp_path))
     path = tmp_path / "a.parquet"
     path.write_bytes(b"content")

@@ -30,7 +30,7 @@ def restore(line: str) -> object:
     return parse_restore(line.split(), {})
 
 
-def test_the_documented_backup_line() -> None:
+def test_documented_backup_command_is_parsed() -> None:
     line = "-host 10.0.0.1:8088 -database telegraf -retention default -since 2016-02-01T00:00:00Z /tmp/backup"
     options = parse_backup(line.split(), {"DSDB_USERNAME": "root", "DSDB_PASSWORD": "x"})
     assert options is not None
@@ -42,7 +42,7 @@ def test_the_documented_backup_line() -> None:
     assert not options.full
 
 
-def test_a_plain_line_means_everything_of_this_machine() -> None:
+def test_backup_defaults_to_everything_on_localhost() -> None:
     options = parse_backup(["/tmp/backup"], {})
     assert options is not None
     assert (options.server.host, options.server.port, options.scope) == ("localhost", None, Scope())
@@ -58,7 +58,7 @@ def test_a_plain_line_means_everything_of_this_machine() -> None:
         ("2015-12-24T10:12:23.000000001+02:00", 1450944743 * 10**9 + 1),
     ],
 )
-def test_times(text: str, since_ns: int) -> None:
+def test_timestamps_are_parsed(text: str, since_ns: int) -> None:
     assert parse_time("since", text) == since_ns
 
 
@@ -74,7 +74,7 @@ def test_times(text: str, since_ns: int) -> None:
         "0001-01-01T00:00:00Z",
     ],
 )
-def test_texts_that_are_no_time_are_refused(text: str) -> None:
+def test_invalid_timestamps_are_rejected(text: str) -> None:
     with pytest.raises(UsageError, match="flag -since"):
         parse_time("since", text)
 
@@ -96,7 +96,7 @@ def test_texts_that_are_no_time_are_refused(text: str) -> None:
         ("-host h:x /a", "the port must be a number"),
     ],
 )
-def test_backup_lines_that_are_refused(line: str, message: str) -> None:
+def test_invalid_backup_arguments_are_rejected(line: str, message: str) -> None:
     with pytest.raises(ShellError, match=message):
         backup(line)
 
@@ -116,12 +116,12 @@ def test_backup_lines_that_are_refused(line: str, message: str) -> None:
         ("/a /b", "only one backup path allowed"),
     ],
 )
-def test_restore_lines_that_are_refused(line: str, message: str) -> None:
+def test_invalid_restore_arguments_are_rejected(line: str, message: str) -> None:
     with pytest.raises(ShellError, match=message):
         restore(line)
 
 
-def test_a_restore_line() -> None:
+def test_restore_arguments_are_parsed() -> None:
     options = parse_restore(
         [
             "-database",
@@ -145,7 +145,7 @@ def test_a_restore_line() -> None:
     assert (options.new_database, options.number, options.consistency) == ("c", 3, "all")
 
 
-def test_rates_are_sizes() -> None:
+def test_rate_is_parsed_as_size() -> None:
     for line, rate_bytes in (
         ("/a", 20 << 20),
         ("-rate 100m /a", 100 << 20),
@@ -157,7 +157,7 @@ def test_rates_are_sizes() -> None:
         assert options.rate_bytes == rate_bytes
 
 
-def test_help_is_no_run() -> None:
+def test_help_flag_returns_no_options() -> None:
     assert backup("-h") is None
     assert restore("-help") is None
 
@@ -179,11 +179,11 @@ def test_every_flag_is_in_the_documentation(word: str, flags: dict[str, object])
 
 
 @pytest.mark.parametrize("word", ["backup", "restore"])
-def test_the_shell_passes_them_to_the_daemons_program(word: str) -> None:
+def test_cli_delegates_backup_and_restore_to_daemon(word: str) -> None:
     assert choose_program([word, "/x"], SHELL_FLAGS) is Program.DAEMON
 
 
-def test_a_restore_takes_one_backup_or_a_moment() -> None:
+def test_at_flag_is_parsed_and_invalid_combinations_are_rejected() -> None:
     options = parse_restore(["-at", "2015-12-24T10:21Z", "/a"], {})
     assert options is not None
     assert options.at_ns == 1_450_952_460 * 10**9

@@ -29,7 +29,7 @@ def deleting(record: ShardRecord, *versions: int) -> ShardRecord:
     return replace(record, tombstones=msgspec.Raw(encode_tombstones(tombstones)))
 
 
-def test_the_newest_backup_that_holds_nothing_newer_is_taken_and_the_next() -> None:
+def test_restore_point_is_newest_backup_without_later_changes() -> None:
     held = {
         0: backup(10, shard(1, files=[file("a", 11)])),
         1: backup(20, shard(1, files=[file("b", 25)])),
@@ -64,7 +64,7 @@ def test_a_shard_that_has_not_changed_is_restored_once() -> None:
     ]
 
 
-def test_newer_and_deleted_rows_are_left_out() -> None:
+def test_newer_and_deleted_rows_are_excluded() -> None:
     times, versions = np.arange(4), np.array([3, 5, 7, 9])
     points = Points("cpu", [b"cpu"], np.zeros(4, dtype=np.int64), times, {}, versions)
     part = ShardPart(shard(1), 7, (Tombstone("cpu", None, 1, 3, 6), Tombstone("other", None, 0, 9, 99)))
@@ -72,7 +72,7 @@ def test_newer_and_deleted_rows_are_left_out() -> None:
     assert ShardPart(shard(1)).chosen(points) is points
 
 
-def test_databases_and_fields_of_the_later_backup_are_made_too() -> None:
+def test_databases_and_fields_of_later_backup_are_included() -> None:
     def database(name: str, policy: str, **fields: FieldType) -> DatabaseEntry:
         return DatabaseEntry(name, [Policy(policy, 0, 1, 1, False, True, {"cpu": fields})])
 

@@ -33,7 +33,7 @@ PART = WHOLE._replace(scope=Scope("db"))
 WITH_SINCE = WHOLE._replace(is_whole=False)
 
 
-def test_the_newest_of_the_same_scope_are_kept() -> None:
+def test_newest_backups_of_each_scope_are_kept() -> None:
     held = dict.fromkeys(range(4), WHOLE)
     assert outdated(held, 1) == [0, 1, 2]
     assert outdated(held, 3) == [0]
@@ -43,14 +43,14 @@ def test_the_newest_of_the_same_scope_are_kept() -> None:
     assert outdated({**other, 5: PART}, 1) == [2]
 
 
-def test_a_backup_that_leaves_files_out_replaces_none() -> None:
+def test_backup_with_since_does_not_replace_older_backups() -> None:
     held = {0: WHOLE, 1: WITH_SINCE, 2: WITH_SINCE}
     assert outdated(held, 1) == []
     assert outdated({**held, 3: WHOLE}, 1) == [0, 1, 2]
     assert outdated({**held, 3: WHOLE}, 2) == []
 
 
-def test_backups_between_the_counted_ones_go_after_two_intervals() -> None:
+def test_intermediate_backups_are_removed_after_two_intervals() -> None:
     """With four backups a day for ten days, three days are kept, and the last two keep all four backups."""
     held: dict[int, BackupAge] = {}
     for number in range(40):
@@ -60,7 +60,7 @@ def test_backups_between_the_counted_ones_go_after_two_intervals() -> None:
     assert sorted(held) == [28, 31, 32, 33, 34, 35, 36, 37, 38, 39]
 
 
-def test_a_newest_backup_of_a_part_is_reported_as_such(tmp_path: Path) -> None:
+def test_partial_newest_backup_is_reported(tmp_path: Path) -> None:
     directory = BackupDirectory(LocalFiles(tmp_path))
     for number, scope in enumerate((EVERYTHING, EVERYTHING, Scope("db", "rp", 1))):
         assert directory.begin() == number
@@ -101,7 +101,7 @@ def files_of(root: Path) -> Sequence[str]:
     return sorted(str(path.relative_to(root)) for path in root.rglob("*") if path.is_file())
 
 
-def test_files_that_a_newer_backup_names_stay(tmp_path: Path) -> None:
+def test_files_referenced_by_newer_backup_are_kept(tmp_path: Path) -> None:
     directory = BackupDirectory(LocalFiles(tmp_path))
     fill(directory, tmp_path)
     assert directory.remove_outdated(2).removed == [0]

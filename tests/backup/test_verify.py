@@ -12,7 +12,7 @@ from dsdb_tools.backup.verify import list_backups, open_directory
 
 
 @pytest.mark.parametrize("name", ["20260101T000000Z.manifest", "data/home/autogen/1/000000001-000000001.tsm"])
-def test_files_of_influxdb_are_for_another_command(tmp_path: Path, name: str) -> None:
+def test_restore_of_influxdb_files_suggests_import(tmp_path: Path, name: str) -> None:
     (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
     (tmp_path / name).write_bytes(b"{}")
     options = parse_restore([str(tmp_path)], {})

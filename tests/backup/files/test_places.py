@@ -75,7 +75,7 @@ def test_files_are_written_read_renamed_and_removed(place: Callable[[], BackupFi
     assert files.names() == ["meta.01"]
 
 
-def test_a_file_that_breaks_off_counts_for_nothing(place: Callable[[], BackupFiles]) -> None:
+def test_partially_written_file_is_discarded(place: Callable[[], BackupFiles]) -> None:
     directory = BackupDirectory(place())
     with directory.files.locked():
         number = directory.begin()
@@ -89,7 +89,7 @@ def test_a_file_that_breaks_off_counts_for_nothing(place: Callable[[], BackupFil
     assert directory.read(0).cluster_id == manifest().cluster_id
 
 
-def test_one_backup_at_a_time_is_written(place: Callable[[], BackupFiles]) -> None:
+def test_concurrent_backup_is_rejected(place: Callable[[], BackupFiles]) -> None:
     first, second = place(), place()
     with first.locked():
         # Try twice: a rejected attempt must not release the holder's lock.
@@ -101,7 +101,7 @@ def test_one_backup_at_a_time_is_written(place: Callable[[], BackupFiles]) -> No
         assert second.is_locked()
 
 
-def test_a_lock_that_nobody_renews_is_taken_over(options: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_expired_lock_is_taken_over(options: str, monkeypatch: pytest.MonkeyPatch) -> None:
     address = f"s3://backups/stale{options}"
     first, second = open_destination(address), open_destination(address)
     monkeypatch.setattr(leases, "EXPIRY_S", -60.0)
@@ -114,7 +114,7 @@ def test_a_lock_that_nobody_renews_is_taken_over(options: str, monkeypatch: pyte
         assert first.names() == ["meta.00"]
 
 
-def test_backups_in_a_bucket_are_made_listed_read_and_removed(
+def test_bucket_backups_are_created_listed_verified_and_removed(
     options: str, address: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
     place = f"s3://backups/all{options}"
@@ -128,7 +128,7 @@ def test_backups_in_a_bucket_are_made_listed_read_and_removed(
     assert "endpoint_override" not in "".join([*again, *shown])
 
 
-def test_errors_of_a_bucket_name_it_and_say_what_to_do(options: str) -> None:
+def test_bucket_errors_include_bucket_name_and_remedy(options: str) -> None:
     with pytest.raises(ShellError, match=r"s3://nosuch/x: NoSuchBucket: .*; create the bucket"):
         open_destination(f"s3://nosuch/x{options}").write("meta.00", b"")
     with pytest.raises(ShellError, match="NoSuchBucket"):
@@ -211,7 +211,7 @@ def test_a_local_reader_protects_until_it_is_killed(tmp_path: Path, has_lease: b
     assert not list(tmp_path.glob("reading.*"))
 
 
-def test_a_restore_protects_both_backups_around_a_moment(tmp_path: Path) -> None:
+def test_point_in_time_restore_protects_both_adjacent_backups(tmp_path: Path) -> None:
     directory = fill(open_destination(str(tmp_path)), 3)
     for number in (1, 2):
         directory.finish(number, replace(directory.read(number), taken_ns=number * 10**10))
@@ -221,7 +221,7 @@ def test_a_restore_protects_both_backups_around_a_moment(tmp_path: Path) -> None
         assert keep_one(directory) == ([], [0, 1])
 
 
-def test_a_backup_that_was_removed_under_its_reader_is_reported(tmp_path: Path) -> None:
+def test_backup_removed_while_being_read_is_reported(tmp_path: Path) -> None:
     directory = fill(open_destination(str(tmp_path)), 1)
     options = parse_restore([str(tmp_path)], {})
     assert options is not None

@@ -62,7 +62,7 @@ OPERATIONS: dict[str, Callable[[BackupFiles], object]] = {
 
 @pytest.mark.parametrize("code", ["AccessDenied", "AccountProblem"])
 @pytest.mark.parametrize("operation", OPERATIONS)
-def test_the_reason_is_kept(endpoint: str, operation: str, code: str) -> None:
+def test_error_includes_reason_from_service(endpoint: str, operation: str, code: str) -> None:
     files = open_destination(f"s3://backups/{code}?endpoint_override={endpoint}&scheme=http")
     with pytest.raises(ShellError, match=f"^s3://backups/{code}: {code}: The bill is unpaid .* at {endpoint}"):
         OPERATIONS[operation](files)

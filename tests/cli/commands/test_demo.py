@@ -37,7 +37,7 @@ def ports(taken: set[int], count: int = 3, base: int | None = None) -> list[tupl
     return plan_ports(count, base, lambda port: port not in taken, lambda: next(numbers))
 
 
-def test_ports() -> None:
+def test_port_planning() -> None:
     assert ports(set()) == [(8088, 8091), (8188, 8191), (8288, 8291)]
     assert ports({8091, 8288}) == [(50_000, 50_001), (8188, 8191), (50_002, 50_003)]
     assert ports({8088}, count=2, base=9000) == [(9000, 9003), (9100, 9103)]
@@ -70,7 +70,7 @@ def test_the_daemon_reads_the_configuration_file(tmp_path: Path) -> None:
     assert Path(config.data.wal_dir) == tmp_path / "wal"
 
 
-def test_the_environment_cannot_override_every_node() -> None:
+def test_setting_overrides_are_removed_from_node_environment() -> None:
     environ = {"DSDB_DATA_DIR": "x", "INFLUXDB_DATA_DIR": "x", "DSDB_LOG_LEVEL": "debug", "PATH": "/bin"}
     assert daemon_environment(environ) == {"DSDB_LOG_LEVEL": "debug", "PATH": "/bin"}
 
@@ -94,7 +94,7 @@ def test_a_cluster_is_complete_when_show_servers_lists_every_node() -> None:
     assert missing_servers(Response(error="no leader"), 1) == "no leader"
 
 
-def test_the_welcome_names_addresses_processes_and_logs(tmp_path: Path) -> None:
+def test_welcome_message_lists_addresses_pids_and_logs(tmp_path: Path) -> None:
     plans = [NodePlan(1, 8088, 8091, tmp_path / "node1"), NodePlan(2, 8188, 8191, tmp_path / "node2")]
     text = "\n".join(welcome_lines(plans, [11, 22], keep=False))
     for part in (
@@ -136,7 +136,7 @@ def run(command: list[str], environ: dict[str, str]) -> subprocess.CompletedProc
 
 @pytest.mark.slow
 @pytest.mark.parametrize("words", [["run", "-config", "a b"], ["-join", "x:8091"], ["config"], ["version"]])
-def test_the_daemons_commands_become_the_daemon(install: Install, shell_environment: Any, words: list[str]) -> None:
+def test_daemon_commands_exec_the_daemon(install: Install, shell_environment: Any, words: list[str]) -> None:
     command = install('for word in "$@"; do echo "<$word>"; done; echo $$; exit 12')
     process = subprocess.Popen([*command, *words], env=shell_environment, stdout=subprocess.PIPE, text=True)
     output, _ = process.communicate(timeout=DEADLINE_S)
@@ -157,9 +157,7 @@ def test_a_missing_daemon_is_reported(install: Install, shell_environment: Any) 
 
 
 @pytest.mark.slow
-def test_a_demo_that_cannot_start_shows_why_and_leaves_nothing(
-    install: Install, shell_environment: Any, tmp_path: Path
-) -> None:
+def test_failed_demo_reports_cause_and_cleans_up(install: Install, shell_environment: Any, tmp_path: Path) -> None:
     temporary = tmp_path / "tmp"
     temporary.mkdir()
     command = install("echo starting; echo 'the disk is made of cheese' >&2; exit 10")
@@ -172,7 +170,7 @@ def test_a_demo_that_cannot_start_shows_why_and_leaves_nothing(
 
 @pytest.mark.slow
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT, signal.SIGHUP])
-def test_a_signal_ends_the_nodes_and_removes_the_data(
+def test_signal_stops_nodes_and_removes_data(
     install: Install, shell_environment: Any, tmp_path: Path, number: signal.Signals
 ) -> None:
     temporary = tmp_path / "tmp"
@@ -200,7 +198,7 @@ def test_a_signal_ends_the_nodes_and_removes_the_data(
 
 
 @pytest.mark.slow
-def test_keep_keeps_the_data(install: Install, shell_environment: Any, tmp_path: Path) -> None:
+def test_keep_flag_preserves_data(install: Install, shell_environment: Any, tmp_path: Path) -> None:
     command = install("exit 1")
     done = run([*command, "demo", "-keep"], {**shell_environment, "TMPDIR": str(tmp_path)})
     kept = re.search(r"The data is kept in (.*)\.\n", done.stdout)
@@ -217,14 +215,14 @@ def test_keep_keeps_the_data(install: Install, shell_environment: Any, tmp_path:
         (["three"], "unknown arguments: three"),
     ],
 )
-def test_wrong_arguments_are_refused(install: Install, shell_environment: Any, words: list[str], part: str) -> None:
+def test_invalid_arguments_are_rejected(install: Install, shell_environment: Any, words: list[str], part: str) -> None:
     done = run([*install("exit 1"), "demo", *words], shell_environment)
     assert part in done.stderr
     assert done.returncode == 2
 
 
 @pytest.mark.slow
-def test_a_taken_base_port_is_named(install: Install, shell_environment: Any) -> None:
+def test_base_port_in_use_is_reported(install: Install, shell_environment: Any) -> None:
     with socket.create_server(("127.0.0.1", 0)) as taken:
         port = taken.getsockname()[1]
         done = run([*install("exit 1"), "demo", "-nodes", "1", "-base-port", str(port)], shell_environment)
@@ -234,7 +232,7 @@ def test_a_taken_base_port_is_named(install: Install, shell_environment: Any) ->
 
 @pytest.mark.slow
 @pytest.mark.skipif(importlib.util.find_spec("dsdbd.main") is None, reason="there is no daemon to start")
-def test_a_cluster_of_three(install: Install, shell_environment: Any, tmp_path: Path, dsdb: Any) -> None:
+def test_demo_starts_three_node_cluster(install: Install, shell_environment: Any, tmp_path: Path, dsdb: Any) -> None:
     temporary = tmp_path / "tmp"
     temporary.mkdir()
     command = install(f'exec "{sys.executable}" -c "from dsdbd.main import main; main()" "$@"')

@@ -27,7 +27,7 @@ from dsdb_cli.commands.importer import go_duration
         (3_723_500_000_000, "1h2m3.5s"),
     ],
 )
-def test_durations_as_go_prints_them(duration_ns: int, text: str) -> None:
+def test_durations_are_formatted_like_go(duration_ns: int, text: str) -> None:
     assert go_duration(duration_ns) == text
 
 
@@ -38,7 +38,9 @@ WARNING = f"{DATED}.*: warning: the time .* is in January 1970.*\n"
 @pytest.mark.slow
 @pytest.mark.debian
 @pytest.mark.parametrize(("compressed", "flags"), [(False, []), (True, ["-compressed"]), (True, [])])
-def test_an_import(influxd: Any, dsdb: Any, database: str, tmp_path: Path, compressed: bool, flags: list[str]) -> None:
+def test_import_writes_points_and_prints_summary(
+    influxd: Any, dsdb: Any, database: str, tmp_path: Path, compressed: bool, flags: list[str]
+) -> None:
     points = b"".join(b"big v=%di %d\n" % (number, number) for number in range(105_000))
     text = f"# DDL\nCREATE NONSENSE\n# DML\n# CONTEXT-DATABASE: {database}\n".encode()
     text += b"# CONTEXT-RETENTION-POLICY: autogen\n" + points
@@ -59,7 +61,7 @@ def test_an_import(influxd: Any, dsdb: Any, database: str, tmp_path: Path, compr
 
 @pytest.mark.slow
 @pytest.mark.debian
-def test_refused_lines_are_printed(influxd: Any, dsdb: Any, database: str, tmp_path: Path) -> None:
+def test_rejected_lines_are_printed(influxd: Any, dsdb: Any, database: str, tmp_path: Path) -> None:
     path = tmp_path / "export"
     path.write_text(f"# DML\n# CONTEXT-DATABASE: {database}\nm v=1 1\n# CONTEXT-DATABASE: nope\nm v=2 2\nm v=3 3\n")
     done = dsdb("-port", influxd.port, "-import", "-path", path)
@@ -74,7 +76,7 @@ def test_refused_lines_are_printed(influxd: Any, dsdb: Any, database: str, tmp_p
 
 @pytest.mark.slow
 @pytest.mark.debian
-def test_only_the_bad_lines_of_a_batch_are_refused(influxd: Any, dsdb: Any, database: str, tmp_path: Path) -> None:
+def test_only_invalid_lines_of_batch_are_rejected(influxd: Any, dsdb: Any, database: str, tmp_path: Path) -> None:
     lines = [f"m v={'warm' if number in (7, 30) else number} {number}" for number in range(50)]
     path = tmp_path / "export"
     path.write_text("\n".join(["# DML", "# a comment", *lines]))
@@ -90,7 +92,7 @@ def test_only_the_bad_lines_of_a_batch_are_refused(influxd: Any, dsdb: Any, data
 
 @pytest.mark.slow
 @pytest.mark.debian
-def test_the_rate_is_kept(influxd: Any, dsdb: Any, database: str, tmp_path: Path) -> None:
+def test_import_respects_rate_limit(influxd: Any, dsdb: Any, database: str, tmp_path: Path) -> None:
     path = tmp_path / "export"
     path.write_text("# DML\n" + "".join(f"m v=1 {number}\n" for number in range(10_001)))
     started_s = time.monotonic()
@@ -113,7 +115,7 @@ def test_the_rate_is_kept(influxd: Any, dsdb: Any, database: str, tmp_path: Path
         (["-import", "-path", "plain"], "plain:2 is a point, but no target database is specified"),
     ],
 )
-def test_imports_that_are_refused(influxd: Any, dsdb: Any, tmp_path: Path, flags: list[str], message: str) -> None:
+def test_invalid_imports_are_rejected(influxd: Any, dsdb: Any, tmp_path: Path, flags: list[str], message: str) -> None:
     (tmp_path / "plain").write_text("# DML\nm v=1\n")
     (tmp_path / "other").write_text("Dear reader,\n")
     done = dsdb("-port", influxd.port, *flags)

@@ -9,7 +9,7 @@ from dsdb_cli.commands.node_options import parse_node
 from dsdb_cli.errors import UsageError
 
 
-def test_flags_stand_before_the_numbers_or_behind_them() -> None:
+def test_flags_may_precede_or_follow_node_ids() -> None:
     for words in (
         "-host a:1 replace 4 8 -dry-run",
         "replace 4 -dry-run 8 -host a:1",
@@ -35,12 +35,12 @@ def test_flags_stand_before_the_numbers_or_behind_them() -> None:
         ("list -format csv", "prints text or json"),
     ],
 )
-def test_a_wrong_command_line_is_refused(words: str, reason: str) -> None:
+def test_invalid_arguments_are_rejected(words: str, reason: str) -> None:
     with pytest.raises(UsageError, match=reason):
         parse_node(words.split(), {})
 
 
-def test_a_pause_has_a_length() -> None:
+def test_pause_accepts_duration() -> None:
     options = parse_node(["pause", "4", "-for", "4h"], {})
     assert (options.command, options.node, options.duration) == ("pause", 4, "4h")
     assert parse_node(["pause", "4"], {}).duration == ""
@@ -60,7 +60,9 @@ def test_a_plan_lists_the_moves_with_their_bytes() -> None:
         "  shard 4 of d.rp to data node 8: 500 B",
     ]
     surplus = {**plan, "moves": [], "removals": [{"shard": 9, "from": 4}]}
-    assert plan_lines(surplus) == ["shard 9 has more replicas than its replication factor: the replica on data node 4 will be removed"]
+    assert plan_lines(surplus) == [
+        "shard 9 has more replicas than its replication factor: the replica on data node 4 will be removed"
+    ]
     assert plan_lines({**plan, "moves": []}) == ["no shards need to move"]
     assert plan_lines({**plan, "refusals": ["shard 7 has no other copy"]}) == [
         "refused:",
@@ -77,7 +79,7 @@ def test_progress_shows_the_first_error() -> None:
     assert progress_line([{**moves[0], "state": "waiting", "error": ""}], 1) == "0 of 1 copy made, 0 under way"
 
 
-def test_a_plan_names_the_leaving_nodes_and_the_meta_nodes_left() -> None:
+def test_plan_lists_leaving_nodes_and_remaining_meta_nodes() -> None:
     plan: dict[str, object] = {"moves": [], "removals": [], "bytes": 0, "seconds": 0.0, "refusals": []}
     leaves = [{"role": "data", "id": 4}, {"role": "meta", "id": 3}]
     assert plan_lines({**plan, "notes": ["shards 1 cannot be read"]}) == ["shards 1 cannot be read"]

@@ -67,7 +67,7 @@ SCREEN = [
 ]
 
 
-def test_the_screen() -> None:
+def test_status_output() -> None:
     assert status_lines(DOCUMENT, colours=False) == SCREEN
 
 
@@ -86,7 +86,7 @@ def test_a_dead_node_is_not_shown_as_paused() -> None:
     assert lines[-2:] == ["problems", "  influx2:8088: refused"]
 
 
-def test_it_says_how_many_losses_the_cluster_bears() -> None:
+def test_fault_tolerance_is_shown() -> None:
     def losses(**borne: int | None) -> list[str]:
         lines = status_lines({**DOCUMENT, "losses_borne": borne}, colours=False)
         return lines[4 : lines.index("")]
@@ -103,7 +103,7 @@ def test_it_says_how_many_losses_the_cluster_bears() -> None:
     assert losses(metadata=None, reads=None, writes=None) == []
 
 
-def test_colours_change_nothing_but_colours() -> None:
+def test_colours_do_not_change_layout() -> None:
     coloured = "\n".join(status_lines(DOCUMENT, colours=True))
     assert "\x1b[33mwarn\x1b[0m" in coloured
     assert "\x1b[31mdown\x1b[0m" in coloured
@@ -112,14 +112,14 @@ def test_colours_change_nothing_but_colours() -> None:
     assert coloured.split("\n") == SCREEN
 
 
-def test_a_cluster_without_a_leader_and_a_document_with_gaps() -> None:
+def test_missing_leader_and_missing_values_are_shown() -> None:
     lines = status_lines({**DOCUMENT, "leader": None, "nodes": [{"host": "x"}], "problems": None}, colours=False)
     assert lines[2] == "leader     none: metadata changes are unavailable, term 3, commit index 17"
     assert lines[-1].split() == ["x", "-", "-", "-", "-", "-", "-", "-", "-", "-", "-"]
     assert status_lines({"status": "fail"}, colours=False)[0] == "cluster    -, version -"
 
 
-def test_the_last_backup_has_a_line_where_the_cluster_takes_them() -> None:
+def test_last_scheduled_backup_is_shown() -> None:
     def line(**backup: Any) -> str:
         document = {**DOCUMENT, "backup": {"destination": "/backup", "node": "influx1:8088", **backup}}
         return status_lines(document, colours=False)[4]

@@ -8,7 +8,7 @@ from dsdb_cli.commands.top import parse_top
 from dsdb_cli.errors import UsageError
 
 
-def test_what_is_live_and_what_is_printed() -> None:
+def test_flags_select_live_or_batch_mode() -> None:
     def count(*words: str) -> int:
         return parse_top(words, {}).count
 
@@ -25,6 +25,6 @@ def test_what_is_live_and_what_is_printed() -> None:
 @pytest.mark.parametrize(
     "words", [["-n", "0"], ["-n", "-1"], ["-interval", "0"], ["-interval", "nan"], ["-interval", "soon"], ["db1"]]
 )
-def test_wrong_command_lines(words: list[str]) -> None:
+def test_invalid_arguments_are_rejected(words: list[str]) -> None:
     with pytest.raises(UsageError):
         parse_top(words, {})

@@ -79,7 +79,7 @@ def export(node: Daemon, target: Path, *words: str) -> int:
 
 @settings(max_examples=examples(60), suppress_health_check=[HealthCheck.function_scoped_fixture], deadline=None)
 @given(drawn=st.lists(points(), min_size=1, max_size=30), output_format=st.sampled_from(("lines", "parquet")))
-def test_an_export_that_is_imported_gives_the_same_answers(
+def test_reimported_export_returns_same_results(
     nodes: tuple[Daemon, Daemon], tmp_path: Path, dsdb: Run, drawn: list[Point], output_format: str
 ) -> None:
     old, new = nodes
@@ -101,7 +101,7 @@ def test_an_export_that_is_imported_gives_the_same_answers(
         assert new.query(question, epoch="ns") == old.query(question, epoch="ns")
 
 
-def test_a_directory_of_parquet_is_one_table(node: Daemon, tmp_path: Path) -> None:
+def test_parquet_directory_is_readable_as_one_table(node: Daemon, tmp_path: Path) -> None:
     node.query("CREATE DATABASE weather")
     day = 20_000 * DAY_NS
     big = 2**53 + 1
@@ -150,7 +150,7 @@ def test_csv_has_a_file_for_each_measurement(node: Daemon, tmp_path: Path) -> No
     assert table.column("s").to_pylist() == ['say, "so', ""]
 
 
-def test_a_range_of_time_and_one_policy(
+def test_export_of_time_range_and_retention_policy(
     node: Daemon, tmp_path: Path, capsysbinary: pytest.CaptureFixture[bytes]
 ) -> None:
     node.query("CREATE DATABASE part")
@@ -164,7 +164,7 @@ def test_a_range_of_time_and_one_policy(
     assert text.splitlines()[3:] == ["# CONTEXT-DATABASE: part", "# CONTEXT-RETENTION-POLICY: autogen", f"m v=2 {day}"]
 
 
-def test_what_exists_stays_and_nothing_is_left_half_written(
+def test_failed_export_preserves_target_and_leaves_no_partial_files(
     node: Daemon, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     target = tmp_path / "old.lp"
@@ -183,7 +183,7 @@ def test_what_exists_stays_and_nothing_is_left_half_written(
     assert gzip.decompress((tmp_path / "new.gz").read_bytes()).startswith(b"# DDL\n")
 
 
-def test_a_user_exports_what_he_may_read(tmp_path: Path, dsdb: Run, capsys: pytest.CaptureFixture[str]) -> None:
+def test_user_exports_only_readable_databases(tmp_path: Path, dsdb: Run, capsys: pytest.CaptureFixture[str]) -> None:
     node = Daemon(tmp_path / "node", settings={"http": ["auth-enabled = true"]}).start()
     admin, reader = {"u": "a", "p": "secret word 1"}, ["-username", "r", "-password", "secret word 2"]
     try:
@@ -213,7 +213,7 @@ def post(node: Daemon, statement: str, **parameters: str) -> None:
 
 @pytest.mark.debian
 @needs_influxd
-def test_influxdb_imports_what_is_exported(node: Daemon, influxd: Influxd, tmp_path: Path) -> None:
+def test_influxdb_can_import_export(node: Daemon, influxd: Influxd, tmp_path: Path) -> None:
     node.query("CREATE DATABASE leaving WITH DURATION INF SHARD DURATION 1d NAME p")
     for day, value in enumerate(("1.5", "2i", '"a b"', "true")):
         assert node.write(f"m,host=a\\ b v={value} {day * DAY_NS}", db="leaving").status == 204

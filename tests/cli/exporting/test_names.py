@@ -8,17 +8,17 @@ from hypothesis import strategies as st
 from dsdb_cli.exporting.names import distinct, file_name
 
 
-def test_a_name_that_is_taken_gets_a_number() -> None:
+def test_duplicate_name_gets_numeric_suffix() -> None:
     assert distinct(["host", "Host", "host_1", "TIME"], ["time"]) == ["host", "Host_1", "host_1_1", "TIME_1"]
 
 
 @given(st.lists(st.text(alphabet="aAbB_1", min_size=1, max_size=4)))
-def test_names_differ_in_more_than_case(names: list[str]) -> None:
+def test_names_are_unique_ignoring_case(names: list[str]) -> None:
     found = distinct(names, ["a"])
     assert len({name.casefold() for name in [*found, "a"]}) == len(names) + 1
 
 
-def test_a_file_name_means_nothing_to_a_path_or_a_partition() -> None:
+def test_file_names_escape_path_and_partition_syntax() -> None:
     names = ["cpu load", "a/b", "..", "day=1", "_x", "größe", "100%", "a\0b"]
     assert list(map(file_name, names)) == ["cpu load", "a%2Fb", "%2E.", "day%3D1", "%5Fx", "größe", "100%25", "a%00b"]
     assert len(file_name("ü" * 300).encode()) <= 200

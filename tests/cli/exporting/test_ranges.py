@@ -13,7 +13,7 @@ WEEKS = [TimeRange(start * 7, start * 7 + 7) for start in range(100)]
 ALWAYS = TimeRange(-1000, 1000)
 
 
-def test_a_group_is_a_range_unless_there_are_very_many_measurements() -> None:
+def test_one_range_per_shard_group_unless_measurements_are_numerous() -> None:
     assert query_ranges(WEEKS, ALWAYS, MAX_READS // 100, types_differ=False) == WEEKS
     assert query_ranges(WEEKS, ALWAYS, MAX_READS // 50, types_differ=False)[:2] == [TimeRange(0, 14), TimeRange(14, 28)]
     assert query_ranges(WEEKS, ALWAYS, MAX_READS, types_differ=True) == WEEKS
@@ -21,7 +21,9 @@ def test_a_group_is_a_range_unless_there_are_very_many_measurements() -> None:
 
 
 @given(st.integers(-5, 710), st.integers(-5, 710), st.integers(1, MAX_READS * 2), st.booleans())
-def test_ranges_cover_what_is_asked_for_once(start: int, stop: int, measurements: int, types_differ: bool) -> None:
+def test_ranges_cover_requested_interval_exactly_once(
+    start: int, stop: int, measurements: int, types_differ: bool
+) -> None:
     ranges = query_ranges(WEEKS[::-1], TimeRange(start, stop), measurements, types_differ=types_differ)
     assert all(first.stop == second.start for first, second in pairwise(ranges))
     covered = set(range(ranges[0].start, ranges[-1].stop)) if ranges else set()

@@ -27,7 +27,7 @@ def test_two_policies_of_one_database(cluster: Daemon, dsdb: Any, tmp_path: Path
     assert cluster.rows("SELECT t FROM home.yearly.room", epoch="ns") == [[1, 19.5]]
 
 
-def test_bad_lines_are_named_and_the_others_stored(cluster: Daemon, dsdb: Any, tmp_path: Path) -> None:
+def test_invalid_lines_are_reported_and_valid_lines_stored(cluster: Daemon, dsdb: Any, tmp_path: Path) -> None:
     bad = (3, 700, 701)
     lines = [f"m v={'warm' if number in bad else number} {number}" for number in range(2000)]
     path = tmp_path / "points.txt"
@@ -63,7 +63,7 @@ def test_many_bad_lines_are_counted(cluster: Daemon, dsdb: Any, tmp_path: Path) 
         (["x", "-consistency", "most"], 'invalid value "most" for flag -consistency'),
     ],
 )
-def test_wrong_command_lines(dsdb: Any, words: list[str], message: str) -> None:
+def test_invalid_arguments_are_rejected(dsdb: Any, words: list[str], message: str) -> None:
     done = dsdb("import", *words)
     assert (done.returncode, done.stdout) == (2, "")
     assert done.stderr.startswith(message)

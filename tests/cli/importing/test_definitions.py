@@ -31,7 +31,7 @@ def client(cluster: Daemon) -> Iterator[Client]:
     made.close()
 
 
-def test_policies_are_added_to_a_database_that_is_there(cluster: Daemon, client: Client) -> None:
+def test_retention_policies_are_added_to_existing_database(cluster: Daemon, client: Client) -> None:
     assert define(client, "CREATE DATABASE d WITH REPLICATION 2 NAME first") is None
     for _ in range(2):
         assert define(client, "CREATE DATABASE d WITH NAME first") is None
@@ -48,7 +48,7 @@ def test_policies_are_added_to_a_database_that_is_there(cluster: Daemon, client:
     ]
 
 
-def test_what_is_there_stays(cluster: Daemon, client: Client) -> None:
+def test_existing_objects_are_left_unchanged(cluster: Daemon, client: Client) -> None:
     cluster.query("CREATE DATABASE e")
     cluster.query("CREATE RETENTION POLICY p ON e DURATION 4w REPLICATION 1")
     cluster.query("CREATE USER u WITH PASSWORD 'x'")
@@ -63,7 +63,7 @@ def test_the_database_of_a_policy_is_created(cluster: Daemon, client: Client) ->
     assert [row[0] for row in cluster.rows('SHOW RETENTION POLICIES ON "f g"')] == ["autogen", "p"]
 
 
-def test_a_refused_statement(client: Client) -> None:
+def test_rejected_statement_is_reported(client: Client) -> None:
     assert define(client, "CREATE RETENTION POLICY p ON nope DURATION 1y REPLICATION 1") == InputProblem(
         "CREATE RETENTION POLICY p ON nope DURATION 1y REPLICATION 1",
         "error parsing query: invalid duration at line 1, char 44",

@@ -65,7 +65,7 @@ def test_an_export_of_several_databases_and_policies(tmp_path: Path) -> None:
         "",
     ],
 )
-def test_headings_in_any_form_or_none(
+def test_section_headings_are_optional_and_loosely_parsed(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, headings: str, piece_bytes: int
 ) -> None:
     monkeypatch.setattr(text_input, "_CHUNK_BYTES", piece_bytes)
@@ -78,7 +78,7 @@ def test_headings_in_any_form_or_none(
     assert {batch.database for batch in bodies} == {"d"}
 
 
-def test_going_on_behind_each_batch(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_resuming_after_each_batch(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(text_input, "_CHUNK_BYTES", 50)
     whole = [item for item in read(tmp_path / "export", EXPORT) if isinstance(item, Points)]
     assert len(whole) > 3
@@ -90,7 +90,7 @@ def test_going_on_behind_each_batch(tmp_path: Path, monkeypatch: pytest.MonkeyPa
         assert sum(b.count for b in rest if isinstance(b, Points)) == sum(b.count for b in whole[number:])
 
 
-def test_a_database_and_a_range_of_time_are_chosen(tmp_path: Path) -> None:
+def test_database_and_time_range_filters(tmp_path: Path) -> None:
     assert points(read(tmp_path / "export", EXPORT, database="work")) == [("work", "autogen", 1, 18)]
     assert points(read(tmp_path / "export", EXPORT, since_ns=12)) == [
         ("home", "autogen", 1, 8),
@@ -100,7 +100,7 @@ def test_a_database_and_a_range_of_time_are_chosen(tmp_path: Path) -> None:
     assert [database for database, *_ in points(everything)] == ["home", "work"]
 
 
-def test_only_the_chosen_database_is_made(tmp_path: Path) -> None:
+def test_only_selected_database_is_created(tmp_path: Path) -> None:
     path = tmp_path / "export"
     path.write_text(EXPORT.replace("# DML", 'CREATE DATABASE "work"\n# DML'))
     items = list(open_source(str(path), SourceOptions(database="work")).read())
@@ -116,12 +116,12 @@ def test_points_without_a_database(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("text", ["", "Dear reader,\n", "\x00\x01\x02"])
-def test_other_files_are_refused(tmp_path: Path, text: str) -> None:
+def test_other_files_are_rejected(tmp_path: Path, text: str) -> None:
     with pytest.raises(SourceError, match="export cannot be imported"):
         read(tmp_path / "export", text)
 
 
-def test_the_meta_directory_of_a_node_leads_to_its_data_directory(tmp_path: Path) -> None:
+def test_meta_directory_error_suggests_data_directory(tmp_path: Path) -> None:
     (tmp_path / "meta").mkdir()
     (tmp_path / "data/d/autogen/1").mkdir(parents=True)
     (tmp_path / "data/d/autogen/1/shard.json").touch()
@@ -129,6 +129,6 @@ def test_the_meta_directory_of_a_node_leads_to_its_data_directory(tmp_path: Path
         open_source(str(tmp_path / "meta"), SourceOptions())
 
 
-def test_a_broken_first_point_is_one_of_the_points(tmp_path: Path) -> None:
+def test_invalid_point_does_not_prevent_format_detection(tmp_path: Path) -> None:
     items = read(tmp_path / "export", "m v=1 1\nm v=broken 2\n", database="d")
     assert points(items) == [("d", "", 2, 1)]

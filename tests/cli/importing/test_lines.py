@@ -33,7 +33,7 @@ _PIECES = (
 
 @settings(deadline=None, max_examples=examples(200))
 @given(st.lists(st.sampled_from(_GOOD), max_size=20))
-def test_good_lines_end_where_the_daemon_ends_them(lines: list[str]) -> None:
+def test_line_boundaries_match_daemon(lines: list[str]) -> None:
     body = "".join(f"{line}\n" for line in lines).encode()
     ours = [line.text for line in each_line(body) if line.text and not line.text.startswith(b"#")]
     assert ours == [line.strip(b"\r\n \t\0") for _, line in numbered_lines(body)]
@@ -41,7 +41,7 @@ def test_good_lines_end_where_the_daemon_ends_them(lines: list[str]) -> None:
 
 @settings(deadline=None, max_examples=examples(300))
 @given(st.lists(st.sampled_from(_PIECES), max_size=40), st.integers(0, 60))
-def test_nothing_is_lost_between_pieces(pieces: list[str], cut: int) -> None:
+def test_no_bytes_are_lost_between_chunks(pieces: list[str], cut: int) -> None:
     text = "".join(pieces).encode()
     whole, rest = complete_lines(text[:cut])
     assert whole + rest == text[:cut]
@@ -61,16 +61,16 @@ def test_nothing_is_lost_between_pieces(pieces: list[str], cut: int) -> None:
         (b"# it's 5\"\na", b"# it's 5\"\n"),
     ],
 )
-def test_whole_lines(text: bytes, whole: bytes) -> None:
+def test_complete_lines(text: bytes, whole: bytes) -> None:
     assert complete_lines(text) == (whole, text[len(whole) :])
 
 
-def test_a_line_without_a_time_gets_one() -> None:
+def test_missing_timestamps_are_added() -> None:
     body = b'm v=1 5\nm v=1\r\n# c\n\nm v="a\n 7"\nm v=1 6\n'
     assert with_timestamps(body, b"99") == b'm v=1 5\nm v=1 99\n# c\n\nm v="a\n 7" 99\nm v=1 6\n'
     assert with_timestamps(b"m v=1 5\nm v=1 -6 \r\n", b"99") == b"m v=1 5\nm v=1 -6 \r\n"
 
 
-def test_a_range_of_time_keeps_the_numbers_of_lines() -> None:
+def test_time_range_filter_preserves_line_numbers() -> None:
     body = b'm v=1 5\nm v="a\nb" 6\nm v=2 7\n'
     assert within(body, 7_000, 7_999, 1000) == (b"\n\n\nm v=2 7\n", 1)

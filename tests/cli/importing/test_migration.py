@@ -59,7 +59,9 @@ def old(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Influxd, Pat
 
 
 @pytest.mark.parametrize("kind", ["server", "backup", "stopped"])
-def test_everything_arrives(old: tuple[Influxd, Path], kind: str, dsdb: Any, cluster: Daemon) -> None:
+def test_all_data_and_definitions_are_migrated(
+    old: tuple[Influxd, Path], kind: str, dsdb: Any, cluster: Daemon
+) -> None:
     server, directory = old
     cluster.query("DROP DATABASE first; DROP DATABASE home; DROP USER ann; DROP USER bob")
     done = dsdb(
@@ -168,7 +170,7 @@ def test_a_limit_that_no_query_can_meet_is_reported(dsdb: Any, cluster: Daemon, 
     assert "strict.autogen.m: not verified, because the source could not be counted" in done.stdout
 
 
-def test_what_a_query_cannot_return_is_reported(dsdb: Any, cluster: Daemon, tmp_path: Path) -> None:
+def test_values_that_queries_cannot_return_are_reported(dsdb: Any, cluster: Daemon, tmp_path: Path) -> None:
     with running_influxd(tmp_path) as server:
         server.result("CREATE DATABASE odd WITH NAME month")
         server.write("odd", 'a _name="x",v=1 5\nb _name=3,v=2 5\n\ufeffc v=3 5\nd v=4 9223372036854775806')

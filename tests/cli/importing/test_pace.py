@@ -19,7 +19,7 @@ def points(count: int) -> Points:
     return Points("d", "", body, count, "end", file="f", line=10)
 
 
-def test_a_large_batch_is_divided_and_spread() -> None:
+def test_large_batch_is_split_and_paced() -> None:
     clock = Clock()
     pace = RateLimiter(4, lambda: clock.now_s, clock.sleep)
     sent = [(clock.now_s - 100, piece) for piece in pace.pieces(points(10))]
@@ -32,7 +32,7 @@ def test_a_large_batch_is_divided_and_spread() -> None:
     assert [clock.now_s - 100 for _ in pace.pieces(points(1))] == [2.5]
 
 
-def test_lost_time_is_not_made_up_for() -> None:
+def test_idle_time_does_not_allow_burst() -> None:
     clock = Clock()
     pace = RateLimiter(10, lambda: clock.now_s, clock.sleep)
     clock.sleep(60)

@@ -17,7 +17,7 @@ _HOME = Database(
 )
 
 
-def test_the_default_policy_comes_with_its_database() -> None:
+def test_default_retention_policy_is_created_with_database() -> None:
     found = [definition.statement for definition in define_databases([_HOME, Database("empty")])]
     assert found == [
         'CREATE DATABASE "my \\"home\\"" WITH DURATION 604800s SHARD DURATION 86400s NAME "week"',

@@ -23,7 +23,7 @@ def read(path: Path, skip: int = 0) -> bytes:
 @pytest.mark.parametrize("packed", [False, True])
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-16-le", "utf-16-be"])
 @pytest.mark.parametrize("piece_bytes", [4, 5, 7, 1 << 20])
-def test_every_way_of_saving_gives_the_same_text(
+def test_every_encoding_yields_same_text(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, encoding: str, packed: bool, piece_bytes: int
 ) -> None:
     monkeypatch.setattr(text_input, "_CHUNK_BYTES", piece_bytes)
@@ -35,14 +35,16 @@ def test_every_way_of_saving_gives_the_same_text(
 
 
 @pytest.mark.parametrize("piece_bytes", [4, 5, 6, 7, 8, 9])
-def test_joined_files(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, piece_bytes: int) -> None:
+def test_concatenated_files_with_byte_order_marks(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, piece_bytes: int
+) -> None:
     monkeypatch.setattr(text_input, "_CHUNK_BYTES", piece_bytes)
     path = tmp_path / "text"
     path.write_bytes("a 1\n".encode("utf-8-sig") + "\ufeffb 2\n\ufeffc ﹅\n".encode() + b"\n\xef")
     assert read(path) == "a 1\nb 2\nc ﹅\n\n".encode() + b"\xef"
 
 
-def test_damaged_files_are_named(tmp_path: Path) -> None:
+def test_corrupt_files_are_reported(tmp_path: Path) -> None:
     path = tmp_path / "text"
     path.write_bytes(gzip.compress(TEXT.encode() * 100)[:-20])
     with pytest.raises(SourceError, match=r"text is a corrupt gzip file: .*Copy the file again"):

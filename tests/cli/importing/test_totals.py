@@ -83,7 +83,7 @@ def test_values_that_arrive_late_are_counted(cluster: Daemon, client: Client, mo
     ("flaw", "cause"),
     [({"messages": [{"level": "warning", "text": STALE_RESULT}]}, STALE_RESULT), ({"partial": True}, "is truncated")],
 )
-def test_a_stale_or_truncated_result_is_no_proof(flaw: dict[str, Any], cause: str) -> None:
+def test_stale_or_truncated_result_fails_verification(flaw: dict[str, Any], cause: str) -> None:
     class Handler(BaseHTTPRequestHandler):
         def do_POST(self) -> None:
             series = {"name": "m", "columns": ["time", "count_a", "s0"], "values": [[0, 1, 1]]}

@@ -85,7 +85,7 @@ def _notes(items: list[Item]) -> str:
     return "\n".join(item.text for item in items if isinstance(item, Note))
 
 
-def test_statements_stand_around_the_points(data_directory: Path) -> None:
+def test_definitions_precede_and_follow_points(data_directory: Path) -> None:
     items = _read(data_directory)
     kinds = [type(item) for item in items]
     assert kinds == [Definition, Definition, Points, Definition, Definition, Definition, Note, Note, Note]
@@ -96,7 +96,7 @@ def test_statements_stand_around_the_points(data_directory: Path) -> None:
     assert _lines(_read(data_directory / "data")) == _lines(items)
 
 
-def test_an_import_goes_on_where_it_broke_off(data_directory: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_interrupted_import_resumes(data_directory: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(lines, "BODY_BYTES", 1000)
     write_file(data_directory / "data/home/autogen/3/000000001-000000001.tsm", _tsm(_DAY_NS, 20))
     items = _read(data_directory)
@@ -109,7 +109,7 @@ def test_an_import_goes_on_where_it_broke_off(data_directory: Path, monkeypatch:
         assert sum(total.count for total in earlier) == sum(body.count for body in bodies[: number + 1])
 
 
-def test_totals_are_those_of_everything(data_directory: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_totals_cover_entire_source(data_directory: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     floats = encoders.tsm_file({b"n,a=b#!~#v": (FLOAT, [{_DAY_NS: 0.5}]), b"n,a=b#!~#s": (STRING, [{_DAY_NS: b"x"}])})
     write_file(data_directory / "data/home/autogen/3/000000001-000000001.tsm", floats)
     source = open_source(Input("", data_directory), SourceOptions())
@@ -134,7 +134,7 @@ def test_totals_are_those_of_everything(data_directory: Path, monkeypatch: pytes
     assert [total.count for total in source.totals()] == [2020, 5], "a shard that the copy did not list is counted"
 
 
-def test_texts_that_are_no_utf8_are_copied(data_directory: Path) -> None:
+def test_non_utf8_strings_are_imported(data_directory: Path) -> None:
     old = encoders.tsm_file({b"\xc3\xb6,a=\xfc#!~#s": (STRING, [{1: b"\xfc", 2: "ü".encode()}])})
     write_file(data_directory / "data/home/autogen/3/000000001-000000001.tsm", old)
     items = _read(data_directory)
@@ -168,7 +168,7 @@ def test_skipped_files_of_a_data_directory_are_reported(data_directory: Path) ->
     assert places == ["5", "wal", "000000002-000000001.tsm.old", "000000003-000000001.tsm"]
 
 
-def test_what_is_wanted_is_read(data_directory: Path) -> None:
+def test_only_selected_data_is_read(data_directory: Path) -> None:
     assert _lines(_read(data_directory, since_ns=1998)) == [b"m,t=a v=999 1998", b"m,t=a v=999.5 1999"]
     assert _lines(_read(data_directory, to_ns=0)) == [b"m,t=a v=0 0"]
     with pytest.raises(SourceError, match='no database or retention policy "other"; it has home'):
@@ -178,14 +178,14 @@ def test_what_is_wanted_is_read(data_directory: Path) -> None:
     assert "Not copied: users" in _notes(items)
 
 
-def test_points_older_than_their_policy_are_left_out(data_directory: Path) -> None:
+def test_points_outside_retention_are_skipped(data_directory: Path) -> None:
     write_file(data_directory / "data/home/week/4/000000001-000000001.tsm", _tsm())
     items = _read(data_directory, retention_policy="week")
     assert "points of home.week that are older than its duration of 7d" in str(items)
     assert _lines(items) == []
 
 
-def test_damage_is_named_and_the_rest_comes_in(data_directory: Path) -> None:
+def test_corruption_is_reported_and_remaining_points_are_imported(data_directory: Path) -> None:
     shard = data_directory / "data/home/autogen/1"
     whole = bytearray(_tsm())
     whole[50] ^= 1
@@ -205,7 +205,7 @@ def test_damage_is_named_and_the_rest_comes_in(data_directory: Path) -> None:
     assert _lines(items)[-1] == b"n v=9i 9"
 
 
-def test_without_metadata_the_points_come_in(data_directory: Path) -> None:
+def test_points_are_imported_without_metadata(data_directory: Path) -> None:
     (data_directory / "meta/meta.db").unlink()
     items = _read(data_directory)
     unknown = "continuous queries, users and the durations of retention policies are not known"
@@ -281,7 +281,7 @@ def test_a_backup_of_a_time_range_does_not_replace_earlier_points(tmp_path: Path
     assert ("may have been made with -start" in _notes(items)) is (newer == "2-2.tsm")
 
 
-def test_a_compaction_at_the_start_of_a_backup_is_not_taken_for_a_filter(tmp_path: Path) -> None:
+def test_compaction_at_backup_start_is_not_mistaken_for_filter(tmp_path: Path) -> None:
     items = _backups(tmp_path, {"1-1.tsm": _values(range(10))}, {"1-2.tsm": _values(range(4, 10))}, are_filtered=True)
     assert _times(items) == list(range(4, 10))
 
@@ -315,7 +315,7 @@ def test_missing_and_foreign_files_of_a_backup_are_reported(tmp_path: Path) -> N
     assert _mistakes(_read(tmp_path)) == [f"{tmp_path}/20260102T000000Z.s1.tar.gz: this backup file is missing"]
 
 
-def test_of_a_damaged_archive_the_first_files_come_in(tmp_path: Path) -> None:
+def test_intact_files_of_corrupt_archive_are_imported(tmp_path: Path) -> None:
     files = {"000000001-000000001.tsm": _tsm(0, 10), "000000002-000000001.tsm": os.urandom(100_000)}
     _portable(tmp_path, "20260101T000000Z", gzip.compress(_archive(files))[:-50_000])
     items = _read(tmp_path)
@@ -324,7 +324,7 @@ def test_of_a_damaged_archive_the_first_files_come_in(tmp_path: Path) -> None:
     assert "20260101T000000Z.s1.tar.gz: the archive is corrupt, and the rest of its contents cannot be read" in mistake
 
 
-def test_the_increments_of_an_old_backup_belong_together(tmp_path: Path) -> None:
+def test_legacy_incremental_backups_are_combined(tmp_path: Path) -> None:
     head = (0x59590101).to_bytes(8)
     write_file(tmp_path / "meta.00", head + len(_metadata()).to_bytes(8) + _metadata() + b"{}")
     items = _read(tmp_path)
@@ -337,7 +337,7 @@ def test_the_increments_of_an_old_backup_belong_together(tmp_path: Path) -> None
     assert "00001.01: the archive is corrupt" in _mistakes(_read(tmp_path))[0], "it is cut between two files"
 
 
-def test_a_part_is_not_taken_for_the_whole(data_directory: Path, tmp_path_factory: pytest.TempPathFactory) -> None:
+def test_partial_influxdb_directory_is_rejected(data_directory: Path, tmp_path_factory: pytest.TempPathFactory) -> None:
     backup = tmp_path_factory.mktemp("backup")
     _portable(backup, "20260101T000000Z", gzip.compress(_archive({})))
     for part, whole in (
@@ -350,7 +350,7 @@ def test_a_part_is_not_taken_for_the_whole(data_directory: Path, tmp_path_factor
             recognise(Input(str(part), part))
 
 
-def test_other_directories(tmp_path: Path) -> None:
+def test_unsupported_directories_are_rejected(tmp_path: Path) -> None:
     assert not recognise(Input(str(tmp_path), tmp_path))
     write_file(tmp_path / "meta.00", b"{}")
     with pytest.raises(SourceError, match="dsdb restore"):
@@ -362,7 +362,7 @@ def test_other_directories(tmp_path: Path) -> None:
 
 @settings(max_examples=examples(100), suppress_health_check=[HealthCheck.function_scoped_fixture])
 @given(data=st.data())
-def test_no_damage_is_worse_than_a_mistake(data_directory: Path, data: st.DataObject) -> None:
+def test_corrupt_files_are_reported_without_crashing(data_directory: Path, data: st.DataObject) -> None:
     """Change bytes, including bytes that no checksum covers, or truncate the file."""
     files = sorted(path for path in data_directory.rglob("*") if path.is_file() and "_series" not in path.parts)
     path = data.draw(st.sampled_from(files))

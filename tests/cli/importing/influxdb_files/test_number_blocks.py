@@ -39,7 +39,7 @@ _INTEGERS = st.one_of(
 
 @settings(max_examples=examples(200))
 @given(st.lists(_TIMES, min_size=1, max_size=8))
-def test_times_of_many_blocks_are_decoded_together(blocks: list[list[int]]) -> None:
+def test_timestamps_of_many_blocks_are_decoded_together(blocks: list[list[int]]) -> None:
     encoded = [times_block(times) for times in blocks]
     counts = [count_numbers(block, times=True) for block in encoded]
     assert counts == [len(times) for times in blocks]
@@ -53,20 +53,20 @@ def test_integers_of_many_blocks_are_decoded_together(blocks: list[list[int]]) -
     assert decode_integers(encoded, np.array([len(values) for values in blocks])).tolist() == [*chain(*blocks)]
 
 
-def test_a_word_may_hold_240_ones() -> None:
+def test_simple8b_word_holds_240_ones() -> None:
     times = [*range(241), 242]
     block = times_block(times)
     assert len(block) == 1 + 8 + 2 * 8
     assert decode_times([block], np.array([len(times)])).tolist() == times
 
 
-def test_a_repeated_difference_cannot_claim_any_number_of_points() -> None:
+def test_run_length_above_block_limit_is_rejected() -> None:
     block = bytes([REPEATED << 4]) + bytes(8) + varint(1) + varint(MAX_BLOCK_POINTS + 1)
     with pytest.raises(CorruptBlock, match="100001 values"):
         count_numbers(block, times=True)
 
 
-def test_another_number_of_integers_than_times_is_damage() -> None:
+def test_integer_and_timestamp_count_mismatch_is_corruption() -> None:
     with pytest.raises(CorruptBlock, match="timestamp count differs from its value count"):
         decode_integers([integers_block([1, 2, 3])], np.array([2]))
 
@@ -74,7 +74,7 @@ def test_another_number_of_integers_than_times_is_damage() -> None:
 @pytest.mark.parametrize(
     "block", [b"", b"\x10", b"\x40" + bytes(8), b"\x10" + bytes(9), b"\x20" + bytes(8) + b"\xff" * 12]
 )
-def test_what_no_server_writes_is_damage(block: bytes) -> None:
+def test_malformed_blocks_are_rejected(block: bytes) -> None:
     with pytest.raises(CorruptBlock):
         count_numbers(block, times=True)
 

@@ -120,7 +120,7 @@ def _all_shown(server: Influxd) -> dict[tuple[str, str], Rows]:
     return found
 
 
-def test_a_data_directory(written: tuple[Influxd, Path], tmp_path: Path) -> None:
+def test_data_directory_matches_server(written: tuple[Influxd, Path], tmp_path: Path) -> None:
     server, directory = written
     for part in ("meta", "data", "wal"):
         shutil.copytree(directory / part, tmp_path / part)
@@ -128,13 +128,13 @@ def test_a_data_directory(written: tuple[Influxd, Path], tmp_path: Path) -> None
     assert _read(tmp_path) == _all_shown(server)
 
 
-def test_a_portable_backup(written: tuple[Influxd, Path], tmp_path: Path) -> None:
+def test_portable_backup_matches_server(written: tuple[Influxd, Path], tmp_path: Path) -> None:
     server, _ = written
     server.backup(tmp_path, "-portable")
     assert _read(tmp_path) == _all_shown(server)
 
 
-def test_a_backup_as_it_was_before(written: tuple[Influxd, Path], tmp_path: Path) -> None:
+def test_legacy_backup_matches_server(written: tuple[Influxd, Path], tmp_path: Path) -> None:
     server, _ = written
     server.backup(tmp_path, "-database", "home")
     assert _read(tmp_path) == _all_shown(server)

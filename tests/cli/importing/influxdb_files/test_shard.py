@@ -117,7 +117,7 @@ def _ranges(entry: object) -> Ranges:
     st.integers(1, 60),
     st.sampled_from([0, 1 << 20]),
 )
-def test_later_files_win_and_deletions_hold(
+def test_later_files_take_precedence_and_deletes_apply(
     layers: list[tuple[Writes, Range, int]], log: list[list[object]], batch_points: int, group_bytes: int
 ) -> None:
     shown, files = _Shown(), {}

@@ -53,7 +53,7 @@ def test_strings_of_many_blocks_are_decoded_together(blocks: list[list[bytes]]) 
     ]
 
 
-def test_a_block_that_ends_too_early_is_damage() -> None:
+def test_truncated_block_is_corruption() -> None:
     values = [math.sin(n) for n in range(50)]
     with pytest.raises(CorruptBlock, match="values are truncated"):
         decode_floats([floats_block(values)[:200], floats_block(values)], np.array([50, 50]))
@@ -63,7 +63,7 @@ def test_a_block_that_ends_too_early_is_damage() -> None:
         decode_strings([strings_block([b"a", b"b"])], np.array([1]))
 
 
-def test_packed_text_cannot_claim_any_size() -> None:
+def test_implausible_decompressed_size_is_rejected() -> None:
     with pytest.raises(CorruptBlock, match="cannot expand to"):
         decompress_snappy(varint(1 << 40) + b"abc")
     assert decompress_snappy(snappy(bytes(1 << 20))) == bytes(1 << 20)
@@ -71,6 +71,6 @@ def test_packed_text_cannot_claim_any_size() -> None:
 
 @settings(max_examples=examples(400))
 @given(st.binary(max_size=80), st.integers(1, 300), st.sampled_from([decode_floats, decode_booleans, decode_strings]))
-def test_no_bytes_are_worse_than_damage(block: bytes, count: int, decode: object) -> None:
+def test_arbitrary_bytes_decode_or_raise_corrupt_block(block: bytes, count: int, decode: object) -> None:
     with suppress(CorruptBlock):
         assert len(decode([b"\x10" + block], np.array([count]))) == count  # type: ignore[operator]

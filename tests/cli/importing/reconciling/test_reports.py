@@ -153,7 +153,7 @@ def test_a_row_that_the_cluster_rejects_is_reported_with_its_line(run, flags):
     assert [line.split(": ")[0] for line in lines if "field type conflict" in line] == ["c.csv:6"]
 
 
-def test_a_rejected_write_names_the_remedy(run):
+def test_rejected_write_suggests_remedy(run):
     status, lines = run("c.csv", "time,v\n2026-01-01,1\n", "lines", "-policy", "absent")
     assert status == 1
     assert lines[-1].startswith("Cannot write to the database lines: retention policy not found: absent. Create it")

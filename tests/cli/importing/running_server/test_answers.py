@@ -32,7 +32,7 @@ def pieces(text: bytes, size: int) -> list[bytes]:
 
 @settings(deadline=None, max_examples=examples(100))
 @given(st.lists(ANSWERS, max_size=4), st.integers(1, 200))
-def test_answers_are_divided_where_documents_end(answers: list[dict[str, object]], size: int) -> None:
+def test_responses_are_split_at_document_boundaries(answers: list[dict[str, object]], size: int) -> None:
     packed = b"".join(map(msgspec.msgpack.encode, answers))
     assert list(documents(pieces(packed, size), MSGPACK)) == answers
     lines = b"".join(msgspec.json.encode(answer) + b"\n" for answer in answers)
@@ -41,16 +41,16 @@ def test_answers_are_divided_where_documents_end(answers: list[dict[str, object]
 
 @settings(deadline=None, max_examples=examples(100))
 @given(ANSWERS)
-def test_the_tolerant_decoder_reads_what_the_other_one_reads(answer: dict[str, object]) -> None:
+def test_tolerant_decoder_matches_standard_decoder(answer: dict[str, object]) -> None:
     assert decode(msgspec.msgpack.encode(answer)) == answer
 
 
-def test_a_text_of_windows() -> None:
+def test_windows_1252_string_is_decoded() -> None:
     packed = msgspec.msgpack.encode({"results": [{"a": "K?che"}]}).replace(b"?", b"\xfc")
     assert list(documents([packed], MSGPACK)) == [{"results": [{"a": "Küche"}]}]
 
 
-def test_an_answer_that_is_cut() -> None:
+def test_truncated_response_is_rejected() -> None:
     packed = msgspec.msgpack.encode({"results": [1, 2, 3]})
     for content_type in (MSGPACK, "application/json"):
         with pytest.raises(ValueError, match=r"truncated|malformed"):

@@ -47,7 +47,7 @@ def moments(requests: list[Request]) -> list[tuple[str, int]]:
 
 @settings(deadline=None, max_examples=examples(200))
 @given(MEASUREMENTS, st.integers(0, 4), st.integers(0, 1000))
-def test_everything_is_read_once_also_after_a_break(
+def test_everything_is_read_once_even_after_resuming(
     measurements: list[Measurement], shard_count: int, broken_after: int
 ) -> None:
     shards = SHARDS[:shard_count]

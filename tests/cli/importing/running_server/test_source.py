@@ -36,7 +36,7 @@ def lines_of(address: str, **options: Any) -> list[str]:
     return sorted(line for item in items if isinstance(item, Points) for line in item.body.decode().splitlines())
 
 
-def test_types_and_names_arrive_as_they_were(influxd: Influxd, database: str) -> None:
+def test_types_and_names_are_preserved(influxd: Influxd, database: str) -> None:
     day_ns = START_S * 10**9
     lines = sorted(
         [
@@ -54,14 +54,14 @@ def test_types_and_names_arrive_as_they_were(influxd: Influxd, database: str) ->
     assert lines_of(influxd.address, database=database) == lines
 
 
-def test_texts_that_are_no_utf_8(influxd: Influxd, database: str) -> None:
+def test_non_utf8_strings_are_imported(influxd: Influxd, database: str) -> None:
     lines = ['device,ort=Köche size=2,text="Käse" 2', "device,ort=Küche size=1 1"]
     assert influxd.try_write(database, "\n".join(lines).encode("cp1252")).status == 204
     assert lines_of(influxd.address, database=database) == lines
 
 
 @pytest.mark.parametrize("accept", ["application/json", "application/x-msgpack"])
-def test_servers_before_messagepack(
+def test_servers_without_messagepack_are_supported(
     influxd: Influxd, database: str, monkeypatch: pytest.MonkeyPatch, accept: str
 ) -> None:
     monkeypatch.setattr("dsdb_cli.importing.running_server.connection.MSGPACK", accept)
@@ -70,12 +70,12 @@ def test_servers_before_messagepack(
     assert lines_of(influxd.address, database=database) == lines
 
 
-def test_only_the_range_that_is_asked_for(influxd: Influxd, database: str) -> None:
+def test_only_requested_time_range_is_read(influxd: Influxd, database: str) -> None:
     influxd.write(database, "\n".join(f"m v={number}i {number}" for number in range(10)))
     assert lines_of(influxd.address, database=database, since_ns=3, to_ns=5) == ["m v=3i 3", "m v=4i 4", "m v=5i 5"]
 
 
-def test_an_import_goes_on_where_it_broke_off(influxd: Influxd, database: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_source_resumes_from_any_position(influxd: Influxd, database: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("dsdb_cli.importing.running_server.plan.VALUES_PER_REQUEST", 50)
     monkeypatch.setattr(source_module, "MAX_CONCURRENT_REQUESTS", 1)
     for week in range(4):
@@ -103,7 +103,7 @@ def own_influxd(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Influxd]:
         yield server
 
 
-def test_a_whole_server(own_influxd: Influxd, dsdb: Any, cluster: Daemon) -> None:
+def test_import_of_entire_server(own_influxd: Influxd, dsdb: Any, cluster: Daemon) -> None:
     influxd, database = own_influxd, "whole"
 
     def run(*statements: str) -> None:
@@ -150,7 +150,7 @@ def test_a_whole_server(own_influxd: Influxd, dsdb: Any, cluster: Daemon) -> Non
 
 
 @pytest.mark.parametrize("stop", [signal.SIGINT, signal.SIGTERM])
-def test_an_interrupted_import_goes_on(
+def test_interrupted_import_resumes(
     influxd: Influxd, database: str, shell_environment: dict[str, str], cluster: Daemon, stop: signal.Signals
 ) -> None:
     influxd.write(database, "\n".join(f"m,n={n % 9} v={n} {START_S * 10**9 + n}" for n in range(5000)))
@@ -207,7 +207,7 @@ class Connection(socketserver.BaseRequestHandler):
                     (target if ready is self.request else self.request).sendall(piece)
 
 
-def test_a_connection_that_breaks(influxd: Influxd, database: str, dsdb: Any, cluster: Daemon) -> None:
+def test_import_retries_after_lost_connection(influxd: Influxd, database: str, dsdb: Any, cluster: Daemon) -> None:
     influxd.write(database, "\n".join(f"m,n={n % 9} v={n} {START_S * 10**9 + n}" for n in range(50_000)))
     with BreakingProxy(influxd) as proxy:
         threading.Thread(target=proxy.serve_forever, daemon=True).start()
@@ -233,13 +233,13 @@ def test_credentials(influxd_auth: Influxd, dsdb: Any, cluster: Daemon) -> None:
     assert (done.returncode, "secret" in done.stdout + done.stderr) == (0, False)
 
 
-def test_a_database_that_is_not_there(influxd: Influxd, database: str) -> None:
+def test_missing_database_is_reported(influxd: Influxd, database: str) -> None:
     source = connect_source(f"http://{influxd.address}", SourceOptions(database="nope"))
     with pytest.raises(SourceError, match=f'has no database "nope"; it has .*{database}'):
         list(source.read())
 
 
-def test_a_running_dsdb(cluster: Daemon, tmp_path: Path) -> None:
+def test_import_from_running_dsdb(cluster: Daemon, tmp_path: Path) -> None:
     cluster.query("CREATE DATABASE own")
     lines = [f"m,host=a v=1.5,w=9007199254740993i {START_S * 10**9}", 'n b=true,s="a\\"b" 5']
     cluster.write("\n".join(lines), db="own")

@@ -58,7 +58,7 @@ def seconds(lines: list[str]) -> list[str]:
          .encode(), "room", POINTS),
     ],
 )  # fmt: skip
-def test_every_form_gives_the_same_points(tmp_path: Path, content: bytes, tag: str, expected: list[str]) -> None:
+def test_every_variant_yields_same_points(tmp_path: Path, content: bytes, tag: str, expected: list[str]) -> None:
     path = tmp_path / "house.csv"
     path.write_bytes(content)
     lines, mistakes, _ = read(path, "-tags", tag)
@@ -78,7 +78,7 @@ def test_every_form_gives_the_same_points(tmp_path: Path, content: bytes, tag: s
         ("time,room,v\n2026-01-01,a,5\n2026-01-01,b,6\n", ["-tags", "room"], "Use -tags room", "room=a v=5i"),
     ],
 )
-def test_what_has_two_meanings_is_refused_with_the_option_that_decides_it(
+def test_ambiguous_input_is_rejected_with_resolving_flag(
     tmp_path: Path, text: str, flags: list[str], cause: str, answer: str
 ) -> None:
     path = tmp_path / "t.csv"
@@ -98,14 +98,14 @@ def test_what_has_two_meanings_is_refused_with_the_option_that_decides_it(
         ("time,v\n31/01/2026,1\n01/31/2026,2\n", "the order of day and month is inconsistent"),
     ],
 )
-def test_what_cannot_be_read_is_refused_with_its_cause(tmp_path: Path, text: str, cause: str) -> None:
+def test_unreadable_input_is_rejected_with_cause(tmp_path: Path, text: str, cause: str) -> None:
     path = tmp_path / "t.csv"
     path.write_text(text)
     with pytest.raises(SourceError, match=cause):
         read(path, "-types", "v=float")
 
 
-def test_rows_without_a_time_are_named_with_their_lines(tmp_path: Path) -> None:
+def test_rows_without_timestamp_are_reported_with_line_number(tmp_path: Path) -> None:
     path = tmp_path / "t.csv"
     path.write_text('time,v,s\n2026-01-01,1,"a\nb"\n\nTotal,1,\n,,\n2026-01-02,2,c,d\n2026-01-03,3\n')
     lines, mistakes, _ = read(path)
@@ -113,7 +113,7 @@ def test_rows_without_a_time_are_named_with_their_lines(tmp_path: Path) -> None:
     assert mistakes == ["7: the row has more cells than the header", "5: the row has no valid timestamp: Total"]
 
 
-def test_types_are_those_of_the_whole_column_and_told(tmp_path: Path) -> None:
+def test_types_are_inferred_from_whole_column_and_reported(tmp_path: Path) -> None:
     path = tmp_path / "t.csv"
     path.write_text(
         "time,a,b,zip,on,big,none\n2026-01-01,1,1,01067,TRUE,9007199254740993,\n2026-01-02,n/a,1.5,89073,false,0,\n"
@@ -129,7 +129,7 @@ def test_types_are_those_of_the_whole_column_and_told(tmp_path: Path) -> None:
     assert "a=1," in read(path, "-types", "a=float,zip=string")[0][0]
 
 
-def test_times_without_a_zone_are_read_in_the_one_that_is_given(tmp_path: Path) -> None:
+def test_local_timestamps_use_timezone_flag(tmp_path: Path) -> None:
     path = tmp_path / "t.csv"
     clocks = ("01:30", "02:00", "02:30", "02:00", "02:30", "03:00", "03:00+01:00")
     path.write_text("time,v\n" + "".join(f"2025-10-26 {clock},1\n" for clock in clocks))
@@ -138,7 +138,7 @@ def test_times_without_a_zone_are_read_in_the_one_that_is_given(tmp_path: Path) 
     assert hours == [0, 0.5, 1, 1.5, 2, 2.5, 2.5]
 
 
-def test_tags_and_names_of_columns_have_one_line(tmp_path: Path) -> None:
+def test_newlines_in_tags_and_column_names_are_replaced(tmp_path: Path) -> None:
     path = tmp_path / "t.csv"
     path.write_text('time,"disk\nname","used\n[%]"\n2026-01-01,"C:\\",1\n2026-01-02,"a\nb",2\n')
     lines, _, _ = read(path, "-tags", "disk name")
@@ -148,7 +148,7 @@ def test_tags_and_names_of_columns_have_one_line(tmp_path: Path) -> None:
     ]
 
 
-def test_a_day_may_end_at_24_hours(tmp_path: Path) -> None:
+def test_24_00_is_accepted_as_end_of_day(tmp_path: Path) -> None:
     path = tmp_path / "t.csv"
     path.write_text("time,v\n2025-12-31 24:00,1\n2025-12-31 24:15,1\n2026-02-29,1\n")
     lines, mistakes, _ = read(path)
@@ -156,7 +156,7 @@ def test_a_day_may_end_at_24_hours(tmp_path: Path) -> None:
     assert len(mistakes) == 2
 
 
-def test_answers_of_influxdb_name_their_measurements_and_tags(tmp_path: Path) -> None:
+def test_influxdb_csv_provides_measurements_and_tags(tmp_path: Path) -> None:
     path = tmp_path / "t.csv"
     path.write_text('name,tags,time,v\ncpu,"host=a,r=x\\ y",1,2\ndisk,host=b,2,3\n\nname,tags,time,w\nmem,,3,4\n')
     assert read(path)[0] == [r"cpu,host=a,r=x\ y v=2i 1", "disk,host=b v=3i 2", "mem w=4i 3"]

@@ -82,7 +82,7 @@ def test_conflicts_anywhere_in_a_file_agree_with_a_dictionary(tmp_path, monkeypa
         assert len(read_text(tmp_path, text, "-tags", "room")[0]) == sum(any(row[2:]) for row in rows)
 
 
-def test_times_are_not_suggested_as_tags(tmp_path):
+def test_timestamps_are_not_suggested_as_tags(tmp_path):
     message = error_of(tmp_path, "date,v,seen\n2026-01-01,1,2027-03-01 10:00\n2026-01-01,2,2027-03-01 11:00\n")
     assert "-tags" not in message
     assert "Column seen distinguishes the rows and contains times" in message

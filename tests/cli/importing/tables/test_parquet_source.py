@@ -31,7 +31,7 @@ SECOND = 1767225600
     ],
     ids=lambda times: str(times.type),
 )
-def test_times_of_every_unit(tmp_path: Path, times: Any) -> None:
+def test_timestamps_of_every_unit(tmp_path: Path, times: Any) -> None:
     path = tmp_path / "m.parquet"
     host = pa.array(["a"]).dictionary_encode()
     pq.write_table(pa.table({"host": host, "when": times, "v": pa.array([3], pa.int16()), "s": ["x"]}), path)
@@ -40,7 +40,7 @@ def test_times_of_every_unit(tmp_path: Path, times: Any) -> None:
     assert told.splitlines()[2:] == ["  host: tag", "  v: integer", "  s: string"]
 
 
-def test_directories_may_hold_values(tmp_path: Path) -> None:
+def test_partition_directories_become_tags(tmp_path: Path) -> None:
     for city in ("Ulm", "Bad%20Urach"):
         (tmp_path / "air" / f"city={city}").mkdir(parents=True)
         table = pa.table({"time": pa.array([SECOND], pa.timestamp("s")), "v": [1.5]})
@@ -103,7 +103,7 @@ def test_every_column_is_stored_or_listed(tmp_path):
     ],
     ids=str,
 )
-def test_times_that_are_not_a_timestamp_column(tmp_path, columns):
+def test_timestamps_are_read_from_other_column_types(tmp_path, columns):
     assert read_table(tmp_path, {**columns, "v": [1]})[0] == [f"m v=1i {SECOND}000000000"]
 
 

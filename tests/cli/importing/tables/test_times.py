@@ -93,7 +93,7 @@ def test_a_time_in_several_columns(tmp_path, header, form):
         ("date;v\n19.01.68;1", [], "1968-01-19T00:00:00Z"),
     ],
 )
-def test_one_time(tmp_path, text, flags, expected):
+def test_single_timestamp_is_parsed(tmp_path, text, flags, expected):
     assert times(tmp_path, text, *flags) == [expected]
 
 
@@ -116,7 +116,7 @@ def test_an_interval_is_not_a_utc_offset(tmp_path):
     assert times(tmp_path, column(["2025-01-19 04:00-05:00", "2025-01-19 04:30-05:00"]))[0] == "2025-01-19T09:00:00Z"
 
 
-def test_invalid_times_are_rejected_and_never_wrap_around(tmp_path):
+def test_invalid_timestamps_are_rejected_without_overflow(tmp_path):
     for cells in (["1737277200", "1737277201", "99999999999"], ["2025011900", "2025011901", "2025013200"]):
         lines, mistakes, _ = read_text(tmp_path, column(cells))
         assert (len(lines), mistakes) == (2, [f"4: the row has no valid timestamp: {cells[2]}"])
@@ -133,7 +133,7 @@ def test_invalid_times_are_rejected_and_never_wrap_around(tmp_path):
         (["45676", "45677"], ["-time-format", "excel"], "2025-01-19T00:00:00Z"),
     ],
 )
-def test_ambiguous_times_name_the_flag_that_resolves_them(tmp_path, cells, flags, expected):
+def test_ambiguous_timestamps_suggest_resolving_flag(tmp_path, cells, flags, expected):
     with pytest.raises(SourceError, match=rf"t\.csv:2: .*{' '.join(flags)}"):
         read_text(tmp_path, column(cells))
     assert times(tmp_path, column(cells), *flags)[0] == expected
@@ -176,7 +176,7 @@ def test_local_times_around_a_clock_change(tmp_path, monkeypatch, zone, start, o
         ("Time zone;Europe/Berlin\n" + column(["2025-01-19 09:00"]), [], 'mentions "Europe/Berlin"'),
     ],
 )
-def test_doubtful_times_have_a_warning(tmp_path, text, flags, warning):
+def test_suspicious_timestamps_produce_warning(tmp_path, text, flags, warning):
     assert warning in read_text(tmp_path, text, *flags)[2]
 
 

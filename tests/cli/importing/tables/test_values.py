@@ -61,7 +61,7 @@ def test_one_irregular_number_is_neither_guessed_nor_dropped(tmp_path, odd):
     assert fields(tmp_path, [*["2.5"] * 20, odd])[0][-2:] == ["v=2.5", f'v_text="{odd}"']
 
 
-def test_missing_lists_further_placeholders(tmp_path):
+def test_missing_flag_adds_placeholders(tmp_path):
     found, notes = fields(tmp_path, ["1.5", "-999", "-999.00", "err", "-9990"], "-missing", "-999,ERR")
     assert found == ["v=1.5", "v=-9990"]
     assert "3 cells read as missing" in notes
