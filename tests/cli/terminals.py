@@ -22,7 +22,7 @@ _CONTROL = re.compile(r"\x1b\[[0-9;?]*[A-Za-z]|\x1b[=>]|[\r\x08]")
 
 
 class Terminal:
-    """A process on a terminal; ``screen`` is everything it printed, without control sequences."""
+    """A process on a terminal. ``screen`` is all of its output, without control sequences."""
 
     def __init__(self, words: list[str], environ: dict[str, str], rows: int = 50, columns: int = 160) -> None:
         self._master, slave = pty.openpty()
@@ -46,7 +46,7 @@ class Terminal:
         return _CONTROL.sub("", _FORWARD.sub(lambda move: " " * int(move.group(1) or 1), text))
 
     def read(self, timeout_s: float) -> bool:
-        """Read what the process prints within this time; False where it has ended."""
+        """Read the process's output for up to ``timeout_s``. Return False if the process has exited."""
         if not select.select([self._master], [], [], timeout_s)[0]:
             return True
         try:
@@ -54,13 +54,13 @@ class Terminal:
         except OSError:
             return False
         if b"\x1b[6n" in data:
-            # The line editor asks the terminal for the position of the cursor.
+            # The line editor queries the terminal for the cursor position.
             os.write(self._master, b"\x1b[40;1R")
         self._raw += data
         return bool(data)
 
     def expect(self, text: str) -> str:
-        """Wait for ``text`` after the last expected text; returns the screen between the two."""
+        """Wait for ``text`` to appear after the previous match, and return the output between the two."""
         deadline_s = time.monotonic() + DEADLINE_S
         while True:
             screen = self.screen
@@ -73,14 +73,14 @@ class Terminal:
             assert self.read(0.2) or text in self.screen[self._seen :], f"ended before {text!r}: {self.screen!r}"
 
     def resize(self, rows: int, columns: int) -> None:
-        """A program that fills the screen then prints all of it again."""
+        """Resize the terminal, which makes a full-screen application redraw everything."""
         fcntl.ioctl(self._master, termios.TIOCSWINSZ, struct.pack("HHHH", rows, columns, 0, 0))
 
     def send(self, text: str) -> None:
         os.write(self._master, text.encode())
 
     def expect_reading(self) -> None:
-        """Wait until the process sleeps: Ctrl-C between a plain prompt and its read is noticed after the read only."""
+        """Wait until the process blocks, because a Ctrl-C between a plain prompt and its read is delayed."""
         deadline_s = time.monotonic() + DEADLINE_S
         while Path(f"/proc/{self.process.pid}/stat").read_text().rpartition(")")[2].split()[0] != "S":
             assert time.monotonic() < deadline_s, self.screen

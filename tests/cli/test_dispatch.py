@@ -1,4 +1,4 @@
-"""The choice between shell, commands and daemon, and the search for the daemon's program."""
+"""Dispatch between the shell, subcommands and the daemon, and the search for the daemon executable."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Passwords of the command line in the list of processes."""
+"""Masking of command-line passwords in the process list."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ def test_the_list_of_processes_has_no_password() -> None:
         text=True,
     ) as process:
         assert process.stdout is not None
-        # The program itself still has it.
+        # The process itself can still read the password.
         assert process.stdout.readline() == "hunter2\n"
         listed = subprocess.run(["ps", "-ww", "-o", "args=", "-p", str(process.pid)], capture_output=True, text=True)
         process.communicate()

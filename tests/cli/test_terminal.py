@@ -1,4 +1,4 @@
-"""Text of a server as people see it."""
+"""Escaping of server-provided strings for display on a terminal."""
 
 from __future__ import annotations
 

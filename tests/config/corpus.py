@@ -1,6 +1,6 @@
-"""Reads the cases in good/ and bad/: comment lines at the top give the inputs and the expected result.
+"""Load the cases in good/ and bad/, whose leading comments specify the inputs and the expected result.
 
-``# env: NAME=value``, ``# join: …``, ``# hostname: …`` are inputs; ``# expect: …`` and ``# warning: …`` are outputs.
+``# env: NAME=value``, ``# join: …`` and ``# hostname: …`` are inputs. ``# expect: …`` and ``# warning: …`` are outputs.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ class Case:
 
 
 def warning_lines(config: Config) -> list[str]:
-    """The warnings as ``event: value; value``, without the name of the file."""
+    """Return the warnings as ``event: value; value``, without the file name."""
     return [
         f"{warning.event}: {'; '.join(value for key, value in warning.values.items() if key != 'file')}"
         for warning in config.warnings
@@ -59,5 +59,5 @@ def read_case(path: Path) -> Case:
 
 
 def settings_of(config: Config) -> Config:
-    """The configuration without where its settings came from."""
+    """Return the configuration without its source, origins and warnings."""
     return replace(config, source=None, origins={}, warnings=())

@@ -10,21 +10,21 @@ FLAG, TOP, META = "flag.example", "top.example", "meta.example"
 @pytest.mark.parametrize(
     ("bind", "flag", "top", "meta", "os_name", "resolves", "host", "source"),
     [
-        # An explicit host in the address wins over everything, wildcards are none.
+        # An explicit host in the address has the highest precedence; wildcards are not hosts.
         ("dsdb1:8088", FLAG, TOP, META, "box", True, "dsdb1", "bind-address"),
         ("127.0.1.1:8088", "", "", "", "box", True, "127.0.1.1", "bind-address"),
         ("localhost:8088", "", "", "", "box", True, "localhost", "bind-address"),
         ("[2001:db8::5]:8088", "", "", "", "box", True, "2001:db8::5", "bind-address"),
         ("0.0.0.0:8088", "", "", "", "box", True, "box", "operating system"),
         ("[::]:8088", "", "", "", "box", True, "box", "operating system"),
-        # Then the flag, the top level, [meta] unless it is localhost.
+        # Next are the flag, the top-level setting, and the [meta] setting unless it is localhost.
         (":8088", FLAG, TOP, META, "box", True, FLAG, "-hostname"),
         ("0.0.0.0:8088", FLAG, "", "", "box", True, FLAG, "-hostname"),
         (":8088", "", TOP, META, "box", True, TOP, "hostname"),
         (":8088", "", "localhost", META, "box", True, "localhost", "hostname"),
         (":8088", "", "", META, "box", True, META, "[meta] hostname"),
         (":8088", "", "", "localhost", "box", True, "box", "operating system"),
-        # Then the operating system's name, if other machines can resolve it.
+        # Last is the operating system's host name, if other hosts can resolve it.
         (":8088", "", "", "", "box", True, "box", "operating system"),
         (":8088", "", "", "", "box", False, "localhost", "default"),
         (":8088", "", "", "", "", True, "localhost", "default"),

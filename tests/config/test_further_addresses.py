@@ -1,4 +1,4 @@
-"""Where the API is served beside its main address."""
+"""Additional addresses on which the API is served."""
 
 from __future__ import annotations
 

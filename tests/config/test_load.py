@@ -191,7 +191,7 @@ def test_any_value_of_any_key_loads_or_is_a_config_error(
             assert isinstance(config, Config)
 
 
-# --- the table and the classes
+# --- the settings table and the configuration classes
 
 
 def test_every_attribute_of_every_class_is_a_setting_with_that_name() -> None:

@@ -1,4 +1,4 @@
-"""Warnings of files with secrets that other users can read."""
+"""Warnings about secret files that other users can read."""
 
 from __future__ import annotations
 
@@ -42,5 +42,5 @@ def test_a_secret_that_is_not_in_use_is_not_named(tmp_path: Path) -> None:
     path = tmp_path / "dsdb.conf"
     path.write_text(f"[http]\n{SECRET}\n")
     path.chmod(0o644)
-    # The secret in force comes from the environment then.
+    # The environment variable overrides the secret in the file.
     assert not list(readable_secret_warnings(load_config(path, {"DSDB_HTTP_SHARED_SECRET": "x"}, base="/b")))

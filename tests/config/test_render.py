@@ -43,11 +43,11 @@ _WITHIN_RULES = {
     ("http", "https-certificate"): ["/c.pem"],
     ("opentsdb", "certificate"): ["/c.pem"],
 }
-"""Values of the settings that have rules between them, so that any mixture of them is accepted."""
+"""Values for interdependent settings, chosen so that every combination is valid."""
 
 
 def raw_values(section: str, setting: Setting) -> st.SearchStrategy[Any]:
-    """Values the setting accepts, as TOML holds them."""
+    """Return a strategy for valid TOML values of ``setting``."""
     if (section, setting.key) in _WITHIN_RULES:
         return st.sampled_from(_WITHIN_RULES[section, setting.key])
     low, high = setting.minimum or 0, setting.maximum or 0

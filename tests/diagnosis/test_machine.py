@@ -1,4 +1,4 @@
-"""Facts about the machine, read from files of the kernel."""
+"""Host information, read from kernel files."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The configuration of the node on this machine is that of its service."""
+"""The local node's configuration is loaded in the same way as by its service."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Compares error texts and normal forms of the parser with those of Debian's InfluxDB 1.x."""
+"""Compare the parser's error messages and normal forms with Debian's InfluxDB 1.x."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ OWN_WORDS = (
     ("REPAIRS, ", ""),
     ("SERIES, SERVER, ", "SERIES, "),
 )
-# What the guide asks for and 1.x refuses: our statements, `!= /regex/`, a quoted key, attributes in any order.
+# Documented syntax that 1.x rejects: DSDB statements, `!= /regex/`, a quoted key, and options in any order.
 OWN_STATEMENTS = (
     "ALTER MEASUREMENT",
     "SERVER",
@@ -70,7 +70,7 @@ def test_errors_are_the_same(server: Influxd) -> None:
 
 
 def test_influxd_accepts_our_statements_and_their_normal_form(server: Influxd) -> None:
-    """Neither the statement nor what we print of it is a parse error there."""
+    """InfluxDB parses both the original statement and DSDB's printed form without error."""
     refused = []
     for case in GOOD:
         if any(own in case["text"] + case["query"] for own in OWN_STATEMENTS):

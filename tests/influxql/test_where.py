@@ -165,7 +165,7 @@ def test_intersection() -> None:
 @pytest.mark.parametrize(
     ("text", "parts"),
     [
-        # What dashboards write without parentheses is about one time range, as in InfluxDB 1.x.
+        # Without parentheses, as dashboards write it, the time range applies to all operands, as in InfluxDB 1.x.
         ("a = 1 OR b = 2 AND time >= 5", [("a = 1 OR b = 2", 5, None)]),
         ("time >= 5 AND time < 9 AND a = 1 OR b = 2 OR c = 3", [("a = 1 OR b = 2 OR c = 3", 5, 8)]),
         ("a = 1 AND time >= 5 OR b = 2 OR c = 3 AND time < 9", [("a = 1 OR b = 2 OR c = 3", 5, 8)]),
@@ -173,7 +173,7 @@ def test_intersection() -> None:
             "a = 1 AND (b = 2 AND time >= 5) OR c = 3 OR time = 7 AND b = 5",
             [("a = 1 AND b = 2 OR c = 3 OR b = 5", 7, 7)],
         ),
-        # Parentheses, a time alone, and times in each operand say which rows are meant.
+        # With parentheses, a lone time condition, or a time condition in every operand, each range applies separately.
         ("a = 1 OR (b = 2 AND time >= 5)", [("a = 1", None, 4), ("a = 1 OR (b = 2)", 5, None)]),
         ("a = 1 OR time = 5", [("a = 1", None, 4), (None, 5, 5), ("a = 1", 6, None)]),
         ("a = 1 AND time < 5 OR b = 2 AND time > 8", [("a = 1", None, 4), ("b = 2", 9, None)]),

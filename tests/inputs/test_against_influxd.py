@@ -52,7 +52,7 @@ SPLIT, JOINED, SIGNED, LINES = range(4)
 
 
 class Listeners(NamedTuple):
-    """An influxd that listens to agents; ``ports``: of collectd's values split, joined and signed, and of OpenTSDB."""
+    """An influxd with input listeners. ``ports`` lists the split, joined and signed collectd ports, then OpenTSDB."""
 
     server: Influxd
     ports: list[int]

@@ -1,4 +1,4 @@
-"""The formats column, csv and json: golden texts."""
+"""Golden output for the column, csv and json formats."""
 
 from __future__ import annotations
 

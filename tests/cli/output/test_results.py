@@ -1,4 +1,4 @@
-"""JSON with exact numbers, and the merge of chunked answers."""
+"""JSON with exact numbers, and merging of chunked responses."""
 
 from __future__ import annotations
 

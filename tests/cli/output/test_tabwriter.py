@@ -1,4 +1,4 @@
-"""The alignment rule: golden tables, and every table against the rule written down a second time."""
+"""Column alignment: golden tables, and comparison with an independent implementation."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ LINES = st.lists(st.lists(CELL, min_size=1, max_size=5), max_size=12)
 
 
 def by_the_rule(lines: list[list[str]]) -> list[str]:
-    """Go's recursive formulation: a block of column n is formatted again, inside itself, for column n + 1."""
+    """Align ``lines`` with Go's recursive algorithm, which formats column n + 1 within each block of column n."""
     out = [""] * len(lines)
 
     def block(start: int, end: int, widths: list[int]) -> None:

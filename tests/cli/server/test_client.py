@@ -1,4 +1,4 @@
-"""The HTTP client against servers that misbehave, each a socket that sends given bytes."""
+"""The HTTP client against misbehaving servers, simulated by sockets that send scripted bytes."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ def answer(body: bytes, status: str = "200 OK", **headers: str) -> bytes:
 
 
 class Peer:
-    """Listens on a port of its own; each element of a connection's script answers one request, then it closes."""
+    """A scripted server that sends one reply per request, and closes the connection when its script is used up."""
 
     def __init__(self, *connections: list[bytes]) -> None:
         self.requests: list[bytes] = []
@@ -55,7 +55,7 @@ class Peer:
             piece = connection.recv(65536)
             data += piece
             if not piece or data.startswith(b"\x16"):
-                return data  # a connection that closes, or one that opens with a TLS handshake
+                return data  # the connection was closed, or it started with a TLS handshake
         head, _, body = data.partition(b"\r\n\r\n")
         for line in head.lower().split(b"\r\n"):
             if line.startswith(b"content-length:"):
@@ -64,7 +64,7 @@ class Peer:
         return head + b"\r\n\r\n" + body
 
     def close(self) -> None:
-        # Connections that close at once use up the rest of the script.
+        # Open and immediately close connections to use up the rest of the script.
         while self._thread.is_alive():
             try:
                 socket.create_connection(("127.0.0.1", self.port), timeout=1).close()
@@ -161,7 +161,10 @@ def test_answers_that_are_no_results(peer: Any, reply: bytes, part: str) -> None
     [
         (b"", "closed the connection without responding; if it expects TLS, add -ssl"),
         (b"SSH-2.0-OpenSSH_9\r\n", "did not send a valid HTTP response"),
-        (b"HTTP/1.1 200 OK\r\nContent-Length: 50\r\n\r\n{", "was lost while reading the response: the response is truncated"),
+        (
+            b"HTTP/1.1 200 OK\r\nContent-Length: 50\r\n\r\n{",
+            "was lost while reading the response: the response is truncated",
+        ),
         (answer(b"no gzip", Content_Encoding="gzip"), "was lost while reading the response"),
         (answer(gzip.compress(b"{}" * 99, mtime=0)[:-9], Content_Encoding="gzip"), "the response is truncated"),
     ],
@@ -172,7 +175,7 @@ def test_connections_that_break(peer: Any, reply: bytes, part: str) -> None:
         client.query("x")
     assert part in caught.value.message
     assert f"http://127.0.0.1:{server.port}" in caught.value.message
-    # The next request has a connection of its own.
+    # The next request uses a new connection.
     assert client.query("x").first_error() is None
 
 
@@ -191,7 +194,9 @@ def test_a_server_without_tls(peer: Any) -> None:
 )
 def test_a_server_with_tls_that_is_asked_without(peer: Any, reply: bytes) -> None:
     server, client = peer([reply])
-    with pytest.raises(BadResponse, match=f"127.0.0.1:{server.port} requires HTTPS, but the request used HTTP: use -ssl"):
+    with pytest.raises(
+        BadResponse, match=f"127.0.0.1:{server.port} requires HTTPS, but the request used HTTP: use -ssl"
+    ):
         client.ping()
 
 

@@ -1,4 +1,4 @@
-"""The address of the local node, from the configuration of the package."""
+"""Discovery of the local node's address from the packaged configuration."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from dsdbd.system.config_discovery import Service
 
 
 def resolve(host: str, port: int, *, type: int, lookup: Any = socket.getaddrinfo) -> Any:  # noqa: A002
-    """Resolve as the system does, but ask no name server."""
+    """Resolve ``host`` like the system resolver, but without querying a name server."""
     if host.endswith(".invalid"):
         raise socket.gaierror(socket.EAI_NONAME, "Name or service not known")
     return lookup(host, port, type=type)
@@ -32,13 +32,13 @@ def resolve(host: str, port: int, *, type: int, lookup: Any = socket.getaddrinfo
         ('[http]\nbind-address = ":9088"', "", Endpoint("localhost", 9088)),
         ('[http]\nbind-address = "[::]:9088"', "", Endpoint("localhost", 9088)),
         ("", "", Endpoint("localhost", 8088)),
-        # As people type it.
+        # Loosely typed syntax.
         ("[HTTP]\nBind-Address = 9088\nhttps-enabled = Yes", "", Endpoint("localhost", 9088, use_ssl=True)),
         ("\ufeff[http]\r\nbind-address = “*:9088”\r\n", "", Endpoint("localhost", 9088)),
-        # The settings of the service count more, comments not at all.
+        # The service's settings take precedence, and comments are ignored.
         ("", 'export DSDB_HTTP_BIND_ADDRESS="127.0.3.2:1" # here', Endpoint("127.0.3.2", 1)),
         ("", "#DSDB_HTTP_BIND_ADDRESS=127.0.3.2:1\nDSDB_HTTP_HTTPS_ENABLED=true", Endpoint("localhost", 8088, True)),
-        # Configurations of other machines, and invalid ones.
+        # Configurations for other hosts, and invalid configurations.
         ('[http]\nbind-address = "192.0.2.77:8088"', "", None),
         ('[http]\nbind-address = "no-such-host.invalid:8088"', "", None),
         ('[http]\nbind-address = "127.0.3.1:port"', "", None),

@@ -1,4 +1,4 @@
-"""Which requests are repeated, how often, and after which wait."""
+"""Which requests are retried, how often, and with what backoff."""
 
 from __future__ import annotations
 

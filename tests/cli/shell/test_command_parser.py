@@ -1,4 +1,4 @@
-"""Lines of input as commands of the shell."""
+"""Parsing of input lines into shell commands."""
 
 from __future__ import annotations
 

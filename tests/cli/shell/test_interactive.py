@@ -1,4 +1,4 @@
-"""The shell on a pseudo-terminal: editing, history, completion, leaving."""
+"""The shell on a pseudo-terminal: editing, history, completion and exiting."""
 
 from __future__ import annotations
 

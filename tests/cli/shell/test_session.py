@@ -49,7 +49,7 @@ def test_formats_equal_influx(influxd: Any, dsdb: Any, database: str, query: str
     ours = dsdb("-port", influxd.port, *words).stdout
     theirs = influx(influxd.port, *words)
     if output_format == "json":
-        # Their error line after the document makes it no JSON; ours goes to standard error.
+        # influx prints an error line after the document, which makes it invalid JSON; dsdb uses standard error.
         theirs = "".join(line + "\n" for line in theirs.splitlines() if not line.startswith("ERR: "))
     assert ours == theirs
     assert ours or "time < 0" in query
@@ -242,7 +242,9 @@ def test_authentication(influxd_auth: Any, dsdb: Any) -> None:
     assert run("CREATE USER todd WITH PASSWORD 'a b' WITH ALL PRIVILEGES").returncode == 0
     refused = run("SHOW DATABASES")
     assert refused.returncode == 1
-    assert refused.stdout.startswith("ERR: unable to parse authentication credentials\nProvide a user name and password")
+    assert refused.stdout.startswith(
+        "ERR: unable to parse authentication credentials\nProvide a user name and password"
+    )
     assert run("SHOW DATABASES", "-username", "todd", "-password", "wrong").stdout.startswith("ERR: authorization")
     assert run("SHOW DATABASES", "-username=todd", "-password=a b").returncode == 0
     assert run("SHOW DATABASES", environ={"DSDB_USERNAME": "todd", "DSDB_PASSWORD": "a b"}).returncode == 0

@@ -1,4 +1,4 @@
-"""Tables and texts that fit a terminal."""
+"""Fitting tables and strings to the terminal width."""
 
 from __future__ import annotations
 

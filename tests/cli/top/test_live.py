@@ -23,7 +23,7 @@ pytestmark = pytest.mark.slow
 
 
 def shown(terminal: Terminal, text: str) -> None:
-    """Wait until ``text`` is on the screen: only all of it, which a new size asks for, has texts in one piece."""
+    """Wait until ``text`` is on the screen. Resizing forces a full redraw, which prints strings unfragmented."""
     rows = 40
 
     def is_shown() -> bool:

@@ -116,7 +116,7 @@ def test_files_of_the_machine_environment_and_flags_count_more(tmp_path: Path) -
     printed = tmp_path / "dsdb.conf"
     printed.write_text(render_config(load_config(None, {}, base="/var/lib/dsdb")))
     flags = Flags(hostname="b", cluster=str(shared))
-    # A printed configuration has every setting: what it only repeats of the defaults does not count.
+    # A generated configuration lists every setting, so settings left at their defaults do not override.
     config = load_config(printed, {}, flags)
     assert (config.bind_address, config.http.bind_address, config.join) == (":9000", ":9001", ("a:8091",))
     assert not config.data.enabled and str(config.data.dir) == "/var/lib/dsdb/data"

@@ -1,4 +1,4 @@
-"""Who has the ports of a node."""
+"""Checks for processes that occupy a node's ports."""
 
 from __future__ import annotations
 
@@ -65,7 +65,7 @@ def test_a_name_that_does_not_resolve_is_named() -> None:
 
 
 def test_an_address_of_another_machine_is_named() -> None:
-    # From a range for documents, which no machine has.
+    # This range is reserved for documentation, so no host has the address.
     assert found("192.0.2.1:8088").measured == "not an address of this host"
 
 

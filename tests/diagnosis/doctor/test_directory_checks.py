@@ -1,4 +1,4 @@
-"""Who may use the directories of a node, and what a check leaves behind."""
+"""Permission checks of a node's directories, which must leave no files behind."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ OTHER = Account(12_345, "dsdb", frozenset({12_345}))
 
 
 def found(directory: Path, account: Account, what: str) -> Finding:
-    """The finding about one directory, which the node uses for everything."""
+    """Return the finding whose subject starts with ``what``, for a node with a single directory."""
     findings = list(directory_findings({"data": directory}, 16 << 20, account))
     return next(finding for finding in findings if finding.subject.startswith(what))
 
@@ -42,7 +42,7 @@ def test_a_missing_directory_is_made_at_the_start_if_that_is_allowed(tmp_path: P
 
 @pytest.fixture
 def shared_path() -> Iterator[Path]:
-    """A directory that every account may enter, as only root can give away."""
+    """Create a directory that all accounts can access. Requires root, because the tests change ownership."""
     if os.geteuid():
         pytest.skip("needs root")
     with tempfile.TemporaryDirectory() as name:

@@ -1,4 +1,4 @@
-"""The time of other nodes, from whole seconds in their answers."""
+"""Clock skew of peers, estimated from the whole-second Date header of their responses."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The end of the log on this machine."""
+"""Reading the tail of the local daemon log."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What is removed from the texts of a report."""
+"""Redaction of the contents of a diagnostic report."""
 
 from __future__ import annotations
 

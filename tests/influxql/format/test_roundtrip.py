@@ -39,7 +39,7 @@ VARS = st.builds(
 
 
 def binary(op: str, lhs: ast.Expr, rhs: ast.Expr) -> ast.Expr:
-    """A tree as the parser builds it: parentheses wherever the text needs them."""
+    """Build a binary expression as the parser would, with parentheses wherever precedence requires them."""
 
     def wrapped(side: ast.Expr, least: int) -> ast.Expr:
         weak = isinstance(side, ast.BinaryExpr) and PRECEDENCE[side.op] < least

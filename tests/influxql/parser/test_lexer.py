@@ -20,7 +20,7 @@ TEXTS = st.lists(PARTS | st.sampled_from(sorted(KEYWORDS)), max_size=20).map("".
 
 
 def whole(text: str) -> list[Token]:
-    """All tokens by the scanner that knows every shape."""
+    """Return all tokens of ``text``, using the general scanner."""
     lexer = Lexer(text)
     tokens = [lexer.scan()]
     while tokens[-1].kind != "EOF":

@@ -1,4 +1,4 @@
-"""Makes packets of collectd, as its manual describes them."""
+"""Builders for collectd packets, following the collectd manual."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ def packet(
     type_instance: str = "",
     time: int = NOON_S << 30,
 ) -> bytes:
-    """The values of one plugin, 1.5 unless they are given."""
+    """Build a packet with the values of one plugin. The default is a single gauge of 1.5."""
     names = text(2, plugin) + text(3, instance) + text(4, type_) + text(5, type_instance)
     return text(0, host) + number(8, time) + number(9, 10 << 30) + names + values(*pairs or ((GAUGE, 1.5),))
 

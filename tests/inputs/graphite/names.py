@@ -1,4 +1,4 @@
-"""Names and the points that they become, as influxd 1.6.7 stores them."""
+"""Graphite metric names and the points that influxd 1.6.7 stores for them."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from typing import NamedTuple
 
 
 class Case(NamedTuple):
-    """Settings of a listener, and for each name the series and the field of its values."""
+    """A listener's settings, and the expected series and field for each metric name."""
 
     names: dict[str, str]
     templates: tuple[str, ...] = ()

@@ -1,4 +1,4 @@
-"""The points of a request, the same from protobuf and from JSON."""
+"""Conversion of OTLP requests to points, which must be identical for protobuf and JSON."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ def lines(parsed: Parsed) -> list[str]:
 
 
 def read_both(request: dict[str, Any]) -> Parsed:
-    """The points of a request in JSON, after a check that those of the same request in protobuf are equal."""
+    """Return the points of a JSON request, after checking that its protobuf encoding yields the same points."""
     parsed = points_of(read_json(json.dumps(request).encode()))
     binary = ParseDict(request, Request()).SerializeToString()
     of_binary = points_of(read_protobuf(binary))

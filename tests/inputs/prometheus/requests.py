@@ -1,4 +1,4 @@
-"""Bodies of Prometheus, written and read by the tests."""
+"""Helpers that build and parse Prometheus request bodies."""
 
 from __future__ import annotations
 
@@ -20,12 +20,12 @@ Labels = Mapping[str, str]
 
 
 def captured(name: str) -> bytes:
-    """A recorded body, unpacked."""
+    """Return a recorded request body, decompressed."""
     return decompress_snappy(read_capture(DATA / name), 1 << 20)
 
 
 def series(labels: Labels, *samples: tuple[int, float], histograms: Sequence[Mapping[str, Any]] = ()) -> bytes:
-    """A series with samples of time in milliseconds and value."""
+    """Encode a series whose samples are (timestamp in milliseconds, value) pairs."""
     pairs = [{"name": name.encode(), "value": value.encode()} for name, value in labels.items()]
     plain = [{"timestamp": time, "value": value} for time, value in samples]
     return TimeSeries(labels=pairs, samples=plain, histograms=histograms).SerializeToString()
@@ -36,7 +36,7 @@ def request_1(*all_series: bytes) -> bytes:
 
 
 def request_2(*all_series: bytes) -> bytes:
-    """The same series as the second version has them."""
+    """Encode the series as a Remote Write 2.0 request."""
     symbols = {b"": 0}
     written = []
     for encoded in all_series:
@@ -48,13 +48,13 @@ def request_2(*all_series: bytes) -> bytes:
 
 
 def read(version: int, *all_series: bytes, reader: RemoteWriteReader | None = None) -> RemoteWrite:
-    """What a request of a version is read as."""
+    """Encode the series in the given protocol version, and return the parsed request."""
     reader = reader or RemoteWriteReader()
     return reader.read(request_1(*all_series)) if version == 1 else reader.read_2(request_2(*all_series))
 
 
 def rows(parsed: RemoteWrite) -> list[tuple[str, int, float]]:
-    """Series, time in milliseconds and value of each point, by series and time; later ones of the same stay later."""
+    """Return each point's series, millisecond timestamp and value, stably sorted by series and timestamp."""
     found = []
     for points in parsed.points:
         assert list(points.fields) == ["value"]

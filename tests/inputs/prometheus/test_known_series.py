@@ -1,4 +1,4 @@
-"""The series of labels is the same whether a key needs escapes or not."""
+"""Labels map to the same series whether or not the key needs escaping."""
 
 from __future__ import annotations
 

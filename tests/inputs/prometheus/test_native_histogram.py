@@ -23,7 +23,7 @@ def span(offset: int, length: int) -> dict[str, int]:
     [
         # Of 3 values one is in (0.5, 1], two are in (1, 2].
         ({"count_int": 3, "positive_spans": [span(0, 2)], "positive_deltas": [1, 1]}, {"0.5": 0, "1": 1, "2": 3}),
-        # Behind a gap a bucket begins at a bound of its own.
+        # After a gap, the next bucket gets its own lower bound.
         (
             {"count_int": 3, "positive_spans": [span(0, 1), span(2, 1)], "positive_deltas": [1, 1]},
             {"0.5": 0, "1": 1, "4": 1, "8": 3},

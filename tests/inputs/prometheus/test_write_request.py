@@ -56,7 +56,7 @@ def test_what_prometheus_sends_becomes_a_measurement_for_each_metric() -> None:
 )
 def test_samples(version: int, labels: dict, samples: list, stored: list) -> None:
     reader = RemoteWriteReader()
-    for _ in range(2):  # the second time the series is known
+    for _ in range(2):  # on the second pass, the series is cached
         parsed = read(version, series(labels, *samples), reader=reader)
         assert rows(parsed) == stored
         assert (parsed.rows, parsed.error_count) == (len(stored), 0)
@@ -94,7 +94,7 @@ def test_other_bytes_are_refused_with_a_sentence(read) -> None:
 
 
 def test_few_bytes_cannot_ask_for_much_memory() -> None:
-    """In the second version a short series may have long labels."""
+    """In Remote Write 2.0, a short series can reference long labels."""
     long = [b"x%05d" % number + b"y" * 60_000 for number in range(2)]
     refs = [{"labels_refs": [1, 2 + number % 2, 4 + number, 1], "samples": [{"value": 1}]} for number in range(2_000)]
     symbols = [b"", b"n", *long, *(b"%d" % number for number in range(2_000))]
@@ -151,7 +151,7 @@ def damaged(body: bytes, choose: random.Random, changes: int) -> bytes:
 
 
 def outcome(read: Callable[[bytes], RemoteWrite], body: bytes) -> object:
-    """What a body is read as, or how it is refused."""
+    """Return the parsed contents of ``body``, or the error message if it is rejected."""
     try:
         parsed = read(body)
     except RequestError as error:
@@ -161,7 +161,7 @@ def outcome(read: Callable[[bytes], RemoteWrite], body: bytes) -> object:
 
 
 def answer(parsed: RemoteWrite) -> tuple[object, ...]:
-    """Everything that matters in what was read."""
+    """Return the parts of a parsed request that the tests compare."""
     assert isinstance(parsed.points, Samples)
     assert set(parsed.points.field_of.tolist()) == set(range(len(parsed.points.fields)))
     assert set(parsed.points.key_of.tolist()) == set(range(len(parsed.points.keys)))
