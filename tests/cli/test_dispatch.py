@@ -41,7 +41,7 @@ from dsdb_cli.shell.options import SHELL_FLAGS
         ("-database status", Program.SHELL),
     ],
 )
-def test_the_first_word_or_a_flag_chooses_the_program(line: str, program: Program) -> None:
+def test_first_argument_or_flag_selects_executable(line: str, program: Program) -> None:
     assert choose_program(line.split(), SHELL_FLAGS) is program
 
 
@@ -68,11 +68,11 @@ def test_a_command_may_follow_the_flags(line: str, meant: str) -> None:
         ("run -h x", "run -h x"),
     ],
 )
-def test_start_is_the_command_of_trueno(line: str, meant: str) -> None:
+def test_trueno_start_command_maps_to_run(line: str, meant: str) -> None:
     assert daemon_args(line.split()) == meant.split()
 
 
-def test_candidates_for_the_daemons_program() -> None:
+def test_daemon_executable_search_order() -> None:
     assert daemon_candidates("/opt/x/bin/dsdb", "/usr/bin/python3", "/usr/sbin/dsdbd") == [
         Path("/opt/x/bin/dsdbd"),
         Path("/opt/x/bin/dsdbd"),

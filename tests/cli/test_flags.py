@@ -39,7 +39,7 @@ def test_go_style_flags(line: str, values: dict[str, object], rest: list[str]) -
         ("-s=maybe", 'invalid value "maybe" for flag -s: expected a boolean'),
     ],
 )
-def test_wrong_flags(line: str, message: str) -> None:
+def test_invalid_flags_are_rejected(line: str, message: str) -> None:
     if not message:
         assert parse_flags(KINDS, line.split()).rest == ()
         return

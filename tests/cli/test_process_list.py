@@ -33,7 +33,7 @@ def test_secrets_are_masked_in_place(words: str, shown: str) -> None:
 
 
 @pytest.mark.debian
-def test_the_list_of_processes_has_no_password() -> None:
+def test_process_list_hides_password() -> None:
     code = (
         "import sys; from dsdb_cli.process_list import hide_passwords; hide_passwords(); "
         "print(sys.argv[2], flush=True); sys.stdin.read()"

@@ -19,18 +19,18 @@ from dsdb_cli.terminal import shown, shown_document, shown_lines
         ("user\u202etxt", "user\\u202etxt"),
     ],
 )
-def test_a_cell(text: str, cell: str) -> None:
+def test_control_characters_in_cell_are_escaped(text: str, cell: str) -> None:
     assert shown(text) == cell
 
 
-def test_lines_keep_their_ends_and_tabs() -> None:
+def test_newlines_and_tabs_are_preserved_in_lines() -> None:
     assert shown_lines("a\tb\nc\r\x1b[2J") == "a\tb\nc\\r\\x1b[2J"
 
 
-def test_every_text_of_a_document() -> None:
+def test_all_strings_in_document_are_escaped() -> None:
     document = {"nodes": [{"host": "\x1b[0m", "lag": Number("3"), "up": True, "left": None}]}
     assert shown_document(document) == {"nodes": [{"host": "\\x1b[0m", "lag": "3", "up": True, "left": None}]}
 
 
-def test_the_message_of_an_error() -> None:
+def test_error_message_is_escaped() -> None:
     assert RequestRejected(400, "no \x1b[2J\n").message == "no \\x1b[2J\n"

@@ -44,12 +44,12 @@ def test_precedence(
     assert (found.warning is not None) == (source == "default")
 
 
-def test_the_warning_names_the_host_and_what_to_do() -> None:
+def test_warning_includes_host_name_and_remedy() -> None:
     warning = advertised_host(load_config(None, {"HOME": "/h"}), ":8088", "box", False).warning
     assert warning is not None
     assert "'box'" in warning and "set -hostname" in warning
 
 
-def test_the_address_takes_the_port_of_the_listener() -> None:
+def test_advertised_address_uses_listener_port() -> None:
     assert advertised_address("dsdb1", ":8091") == "dsdb1:8091"
     assert advertised_address("::1", "[::]:8091") == "[::1]:8091"

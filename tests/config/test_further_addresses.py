@@ -28,7 +28,7 @@ def test_addresses(environ: dict[str, str], expected: list[str]) -> None:
     assert [one.address for one in extra_http_addresses(config)] == expected
 
 
-def test_a_new_installation_of_the_package_serves_this_machine_only() -> None:
+def test_new_package_installation_listens_on_loopback_only() -> None:
     found = extra_http_addresses(load_config(None, {}, base="/x"))
     assert [one.address for one in found] == ["127.0.0.1:8086", "127.0.0.1:8083"]
 
@@ -45,7 +45,7 @@ def test_a_new_installation_of_the_package_serves_this_machine_only() -> None:
         ({"SQL_ENABLED": "false"}, None),
     ],
 )
-def test_the_address_for_clients_of_postgresql(environ: dict[str, str], expected: str | None) -> None:
+def test_postgresql_listener_address(environ: dict[str, str], expected: str | None) -> None:
     found = pgsql_address(
         load_config(None, {"HOME": "/x"} | {f"DSDB_{name}": value for name, value in environ.items()})
     )

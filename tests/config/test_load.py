@@ -31,7 +31,7 @@ def lookup(config: Config, path: str) -> object:
 
 
 @pytest.mark.parametrize("path", corpus.BAD, ids=lambda path: path.stem)
-def test_bad_file_gives_exactly_the_expected_lines(path: Path) -> None:
+def test_invalid_file_produces_expected_errors(path: Path) -> None:
     case = corpus.read_case(path)
     assert case.expect, "a bad file says what it expects"
     with pytest.raises(ConfigError) as caught:
@@ -41,7 +41,7 @@ def test_bad_file_gives_exactly_the_expected_lines(path: Path) -> None:
 
 
 @pytest.mark.parametrize("path", corpus.GOOD, ids=lambda path: path.stem)
-def test_good_file_gives_the_expected_values(path: Path) -> None:
+def test_valid_file_produces_expected_values(path: Path) -> None:
     case = corpus.read_case(path)
     config = case.load()
     for line in case.expect:
@@ -50,7 +50,7 @@ def test_good_file_gives_the_expected_values(path: Path) -> None:
     assert [line.replace(str(path), "FILE") for line in corpus.warning_lines(config)] == case.warnings
 
 
-def test_the_corpus_is_large_and_names_differ() -> None:
+def test_corpus_has_many_distinct_errors() -> None:
     assert len(corpus.BAD) >= 60
     sentences = [tuple(corpus.read_case(path).expect) for path in corpus.BAD]
     assert len(set(sentences)) >= 60
@@ -83,7 +83,7 @@ def test_packaged_defaults_need_no_home() -> None:
     assert config.meta.dir == Path("/var/lib/dsdb/meta")
 
 
-def test_the_path_may_come_from_the_environment(tmp_path: Path) -> None:
+def test_path_can_be_set_in_environment(tmp_path: Path) -> None:
     ours, theirs, flag = (tmp_path / name for name in ("ours", "theirs", "flag"))
     for path in (ours, theirs, flag):
         path.write_text(f'hostname = "{path.name}"\n')
@@ -96,7 +96,7 @@ def test_the_path_may_come_from_the_environment(tmp_path: Path) -> None:
     assert load_config(None, environ | {"DSDB_CONFIG_PATH": ""}).hostname == "theirs"
 
 
-def test_origins_say_where_a_value_came_from(tmp_path: Path) -> None:
+def test_origins_record_source_of_each_value(tmp_path: Path) -> None:
     path = tmp_path / "dsdb.conf"
     path.write_text('[meta]\n\ndir = "/m"\n[[udp]]\n[[udp]]\nenabled = true\n')
     config = load_config(path, HOME | {"DSDB_DATA_DIR": "/d"}, Flags(hostname="h"))
@@ -108,7 +108,7 @@ def test_origins_say_where_a_value_came_from(tmp_path: Path) -> None:
     }
 
 
-def test_a_file_that_cannot_be_read_is_named(tmp_path: Path) -> None:
+def test_unreadable_file_is_reported(tmp_path: Path) -> None:
     missing, binary, huge = tmp_path / "missing.conf", tmp_path / "binary.conf", tmp_path / "huge.conf"
     binary.write_bytes(b"a = 1\n\xff\xfe")
     huge.write_bytes(b"#" * (MAX_FILE_BYTES + 1))
@@ -134,7 +134,7 @@ def _message(path: Path) -> str:
 
 
 @pytest.mark.skipif(os.geteuid() == 0, reason="root may read every file")
-def test_a_file_of_another_user_is_named(tmp_path: Path) -> None:
+def test_permission_error_is_reported(tmp_path: Path) -> None:
     path = tmp_path / "dsdb.conf"
     path.write_text("")
     path.chmod(0)
@@ -142,13 +142,13 @@ def test_a_file_of_another_user_is_named(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("text", ["a = " + "[" * 5000, "a = " + "9" * 5000])
-def test_a_hostile_file_is_refused_with_a_sentence(tmp_path: Path, text: str) -> None:
+def test_pathological_toml_is_rejected(tmp_path: Path, text: str) -> None:
     path = tmp_path / "dsdb.conf"
     path.write_text(text)
     assert "not valid TOML" in _message(path)
 
 
-def test_a_long_value_is_cut_in_the_message(tmp_path: Path) -> None:
+def test_long_value_is_truncated_in_message(tmp_path: Path) -> None:
     path = tmp_path / "dsdb.conf"
     path.write_text(f'hostname = "{"x" * 5000}"\n')
     assert len(_message(path)) < 400
@@ -194,7 +194,7 @@ def test_any_value_of_any_key_loads_or_is_a_config_error(
 # --- the settings table and the configuration classes
 
 
-def test_every_attribute_of_every_class_is_a_setting_with_that_name() -> None:
+def test_class_attributes_match_settings() -> None:
     for section in table.SECTIONS.values():
         settings = {setting.attribute for setting in section.settings.values()}
         fields = {name for name, hint in typing.get_type_hints(section.cls).items() if not _is_section(hint)} - {
@@ -225,7 +225,7 @@ def every_setting() -> list[tuple[table.Section, Setting]]:
     return [(section, setting) for section in table.SECTIONS.values() for setting in section.settings.values()]
 
 
-def test_every_default_is_within_its_own_bounds_and_every_help_is_a_sentence() -> None:
+def test_defaults_are_valid_and_help_is_punctuated() -> None:
     assert len(every_setting()) > 100
     for section, setting in every_setting():
         parse_value(setting, setting.default)
@@ -233,7 +233,7 @@ def test_every_default_is_within_its_own_bounds_and_every_help_is_a_sentence() -
         assert section.help.endswith(".") or not section.name
 
 
-def test_every_setting_without_effect_has_a_reason_and_no_section_of_its_own_is_misspelt() -> None:
+def test_retired_settings_have_reasons_and_valid_sections() -> None:
     assert WITHOUT_EFFECT.keys() <= table.SECTIONS.keys()
     assert not SECTIONS_WITHOUT_EFFECT.keys() & table.SECTIONS.keys()
     reasons = [reason for keys in WITHOUT_EFFECT.values() for reason in keys.values()]

@@ -25,7 +25,7 @@ SECRET = 'shared-secret = "a-secret-of-thirty-two-characters"'
         ("auth", '[[collectd]]\nenabled = true\nauth-file = "{home}/auth"\n'),
     ],
 )
-def test_a_secret_that_others_can_read_is_named_with_the_command(tmp_path: Path, name: str, text: str) -> None:
+def test_world_readable_secret_is_reported_with_fix_command(tmp_path: Path, name: str, text: str) -> None:
     path, secret = tmp_path / "a b.conf", tmp_path / name
     for one in (tmp_path / "all.pem", secret, path):
         one.write_text(text.replace("{home}", str(tmp_path)))
@@ -38,7 +38,7 @@ def test_a_secret_that_others_can_read_is_named_with_the_command(tmp_path: Path,
     assert not list(readable_secret_warnings(config))
 
 
-def test_a_secret_that_is_not_in_use_is_not_named(tmp_path: Path) -> None:
+def test_unused_secret_is_not_reported(tmp_path: Path) -> None:
     path = tmp_path / "dsdb.conf"
     path.write_text(f"[http]\n{SECRET}\n")
     path.chmod(0o644)

@@ -105,7 +105,7 @@ def files(draw: st.DrawFn) -> str:
 @pytest.mark.slow
 @settings(max_examples=examples(100), deadline=None)
 @given(files())
-def test_a_printed_configuration_reads_back_equal(tmp_path_factory: pytest.TempPathFactory, text: str) -> None:
+def test_rendered_configuration_round_trips(tmp_path_factory: pytest.TempPathFactory, text: str) -> None:
     path = tmp_path_factory.getbasetemp() / f"render-{os.getpid()}.conf"
     path.write_text(text, encoding="utf-8")
     check_round_trip(load_config(path, HOME), path)
@@ -122,11 +122,11 @@ def check_round_trip(config: Config, path: Path) -> None:
 
 
 @pytest.mark.parametrize("path", corpus.GOOD, ids=lambda path: path.stem)
-def test_every_good_file_survives_printing(path: Path, tmp_path: Path) -> None:
+def test_every_valid_file_round_trips(path: Path, tmp_path: Path) -> None:
     check_round_trip(corpus.read_case(path).load(), tmp_path / "dsdb.conf")
 
 
-def test_the_printed_default_holds_every_setting_that_has_an_effect() -> None:
+def test_rendered_default_contains_every_effective_setting() -> None:
     printed = tomli.loads(render_config(load_config(None, HOME)))
     for section in table.SECTIONS.values():
         values = printed[section.name] if section.name else printed
@@ -144,14 +144,14 @@ def test_lists_without_entries_are_printed_before_the_first_section(tmp_path: Pa
     assert "\n[[graphite]]\n" not in printed
 
 
-def test_the_example_file_is_what_dsdbd_config_packaged_prints() -> None:
+def test_example_file_matches_packaged_configuration() -> None:
     example = (ROOT / "etc" / "dsdb.conf.example").read_bytes()
     assert example.decode() == render_example(), "run: python -m dsdbd.config.docs --write"
     assert b'"/var/lib/dsdb/wal"' in example
     assert load_config(ROOT / "etc" / "dsdb.conf.example", {}).warnings == ()
 
 
-def test_the_reference_page_is_up_to_date_and_names_every_setting_that_has_an_effect() -> None:
+def test_reference_page_is_current_and_complete() -> None:
     page = (ROOT / "docs" / "reference" / "config.md").read_text(encoding="utf-8")
     assert page == render_reference(), "run: python -m dsdbd.config.docs --write"
     for section in table.SECTIONS.values():

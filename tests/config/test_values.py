@@ -52,7 +52,7 @@ def test_durations(text: str, seconds: float, printed: str) -> None:
 
 
 @pytest.mark.parametrize("text", ["", "+", "s", "1", ".", ".s", "1M", "1 month", "1y", "1m-1s", "1e3s", "١s"])
-def test_texts_that_are_no_duration(text: str) -> None:
+def test_invalid_durations_are_rejected(text: str) -> None:
     with pytest.raises(ValueError, match="not a duration"):
         parse_duration(text)
 
@@ -65,7 +65,7 @@ def test_a_printed_duration_reads_back_equal(nanoseconds: int) -> None:
 
 
 @given(st.text(max_size=30))
-def test_any_text_is_a_value_or_a_value_error(text: str) -> None:
+def test_any_string_parses_or_raises_value_error(text: str) -> None:
     for parse in (parse_duration, parse_size, parse_address, parse_join, values.check_host):
         try:
             parse(text)
@@ -85,12 +85,12 @@ def test_sizes_multiply_by_1024(number: int, unit: str) -> None:
     ("text", "size_bytes"),
     [("25MB", 25 << 20), ("1.5 GiB", 3 << 29), ("64 kb", 64 << 10), ("100 bytes", 100), ("2T", 2 << 40)],
 )
-def test_sizes_as_people_type_them(text: str, size_bytes: int) -> None:
+def test_informal_size_formats(text: str, size_bytes: int) -> None:
     assert parse_size(text) == size_bytes
 
 
 @pytest.mark.parametrize("text", ["1.5", "1,5g", "25x", "m", "", "-1m", "0x10"])
-def test_texts_that_are_no_size(text: str) -> None:
+def test_invalid_sizes_are_rejected(text: str) -> None:
     with pytest.raises(ValueError, match="not a size"):
         parse_size(text)
 
@@ -115,7 +115,7 @@ def test_addresses(text: str, host: str, port: int) -> None:
 @pytest.mark.parametrize(
     "text", ["a", ":", "a:", "a:-1", "a:99999999999", "[::1]", "[]:1", "-a:1", "a..b:1", "x" * 64 + ":1"]
 )
-def test_texts_that_are_no_address(text: str) -> None:
+def test_invalid_addresses_are_rejected(text: str) -> None:
     with pytest.raises(ValueError, match=";"):
         split_address(text)
 
@@ -124,18 +124,18 @@ def test_texts_that_are_no_address(text: str) -> None:
     ("text", "address"),
     [("8088", ":8088"), ("*:8088", ":8088"), ("HTTP://dsdb1:8088/", "dsdb1:8088"), (" dsdb1 : 8088 ", "dsdb1:8088")],
 )
-def test_addresses_as_people_type_them(text: str, address: str) -> None:
+def test_informal_address_formats(text: str, address: str) -> None:
     assert parse_address(text) == address
 
 
 @pytest.mark.parametrize(
     "text", ["a:8091,b:8091", "a b", "a; b", "a\nb", "http://a:8091/, http://b:8091", "a : 8091 b:8091,"]
 )
-def test_two_addresses_stand_side_by_side(text: str) -> None:
+def test_join_accepts_various_separators(text: str) -> None:
     assert parse_join(text) == ("a:8091", "b:8091")
 
 
-def test_the_wrong_one_of_several_addresses_is_named_without_its_password() -> None:
+def test_invalid_join_address_is_reported_without_password() -> None:
     with pytest.raises(ValueError, match=r'^"b:x": not a port; use a number'):
         parse_join("a:8091, b:x")
     with pytest.raises(ValueError, match=r'^"https://joe:\[REDACTED\]@b": an address must not have a scheme'):

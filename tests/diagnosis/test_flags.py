@@ -10,7 +10,7 @@ from dsdb_cli.errors import UsageError
 from dsdb_tools.diagnosis.flags import parse_doctor, parse_report
 
 
-def test_flags_may_stand_before_and_behind_the_file() -> None:
+def test_flags_may_precede_or_follow_file_name() -> None:
     options = parse_report(["-anonymous", "out.zip", "-host", "db1:9", "-log=l"], {"DSDB_PASSWORD": "pw"})
     assert options is not None
     assert (options.path, options.server.host, options.server.port) == (Path("out.zip"), "db1", 9)
@@ -26,12 +26,12 @@ def test_flags_may_stand_before_and_behind_the_file() -> None:
         ("-format json a.zip", "not defined: -format"),
     ],
 )
-def test_wrong_command_lines_of_report_are_explained(line: str, reason: str) -> None:
+def test_invalid_report_arguments_are_rejected(line: str, reason: str) -> None:
     with pytest.raises(UsageError, match=reason):
         parse_report(line.split(), {})
 
 
-def test_doctor_takes_the_flags_of_the_daemon() -> None:
+def test_doctor_accepts_daemon_flags() -> None:
     options = parse_doctor(["-join", "a:1,b:2", "-hostname=c", "-format", "json"])
     assert options is not None
     assert (options.flags.join, options.flags.hostname, options.output_format) == ("a:1,b:2", "c", "json")

@@ -20,7 +20,7 @@ _MOUNTS = """\
     ("path", "kind", "source"),
     [("disk/data", "xfs", "/dev/sdb1"), ("my share", "nfs4", "server:/x"), ("diskless", "ext4", "/dev/sda1")],
 )
-def test_the_last_mount_above_a_path_counts(tmp_path: Path, path: str, kind: str, source: str) -> None:
+def test_last_mount_containing_path_is_used(tmp_path: Path, path: str, kind: str, source: str) -> None:
     mounts = tmp_path / "mountinfo"
     mounts.write_text(_MOUNTS.replace("{base}", str(tmp_path)))
     found = file_system(tmp_path / path, mounts)

@@ -8,7 +8,7 @@ from dsdb_tools.diagnosis.machine_config import machine_config
 from dsdbd.config import Flags
 
 
-def test_the_variables_and_options_of_the_service_count(tmp_path: Path) -> None:
+def test_service_variables_and_options_are_applied(tmp_path: Path) -> None:
     for directory in ("etc/dsdb", "etc/default"):
         (tmp_path / directory).mkdir(parents=True)
     packaged, service, other = tmp_path / "etc/dsdb/dsdb.conf", tmp_path / "etc/default/dsdb", tmp_path / "other.conf"

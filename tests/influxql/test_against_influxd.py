@@ -54,7 +54,7 @@ def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Influxd]:
         yield running
 
 
-def test_errors_are_the_same(server: Influxd) -> None:
+def test_error_messages_match_influxdb(server: Influxd) -> None:
     differences = []
     for case in BAD:
         # The server trims the text before it parses, which moves positions.

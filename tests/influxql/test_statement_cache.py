@@ -10,7 +10,7 @@ from dsdbd.influxql.parser.statements import parse as parse_anew
 from dsdbd.limits import MAX_CACHED_STATEMENT_CHARS, MAX_STATEMENT_CACHE_BYTES
 
 
-def test_a_repeated_text_gives_the_same_statements() -> None:
+def test_repeated_query_returns_cached_statements() -> None:
     text = "SELECT max(a) FROM repeated WHERE time > now() - 1h; SHOW TAG KEYS FROM repeated"
     first = parse(text)
     assert parse(text) is first
@@ -26,7 +26,7 @@ def test_a_repeated_text_gives_the_same_statements() -> None:
         "SELECT a FROM m WHERE b = '" + "x" * MAX_CACHED_STATEMENT_CHARS + "'",
     ],
 )
-def test_passwords_and_long_texts_are_not_cached(text: str) -> None:
+def test_passwords_and_long_queries_are_not_cached(text: str) -> None:
     assert parse(text) == parse(text)
     assert parse(text) is not parse(text)
 

@@ -181,7 +181,7 @@ def test_intersection() -> None:
         ("time < 3 AND (time > 5 OR time = 9)", [("false", None, None)]),
     ],
 )
-def test_times_joined_with_or(text: str, parts: list[tuple[str | None, int | None, int | None]]) -> None:
+def test_time_conditions_joined_with_or(text: str, parts: list[tuple[str | None, int | None, int | None]]) -> None:
     (select,) = parse(f"SELECT a FROM m WHERE {text}")
     assert isinstance(select, ast.Select)
     found = split_by_time(select.condition, NOW_NS)

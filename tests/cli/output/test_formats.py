@@ -44,7 +44,7 @@ SERVERS = {
 }
 
 
-def test_show_servers_as_the_guide_prints_it() -> None:
+def test_show_servers_matches_documented_output() -> None:
     assert shown(respond(SERVERS)) == (
         "name: data_nodes\n"
         "----------------\n"
@@ -86,7 +86,7 @@ def test_an_untagged_series_has_its_dashes_under_the_name() -> None:
     )
 
 
-def test_a_series_without_a_name_begins_with_its_header() -> None:
+def test_unnamed_series_starts_with_header() -> None:
     users = {"columns": ["user", "admin"], "values": [["todd", False], ["paul", True]]}
     assert shown(respond({"series": [users]})) == "user\tadmin\ntodd\tfalse\npaul\ttrue\n\n"
     policies = {
@@ -101,7 +101,7 @@ def test_a_series_without_a_name_begins_with_its_header() -> None:
 TIMES = ("start_time", "end_time", "expiry_time")
 
 
-def test_shards_table_of_the_guide() -> None:
+def test_show_shards_matches_documented_output() -> None:
     series = {
         "name": "db",
         "columns": ["id", "database", "retention_policy", "shard_group", *TIMES, "owners"],
@@ -119,7 +119,7 @@ def test_an_empty_result_prints_nothing() -> None:
     assert shown(respond({}), "json") == '{"results":[{}]}\n'
 
 
-def test_messages_of_the_server_are_shown() -> None:
+def test_server_messages_are_shown() -> None:
     assert shown(respond({"messages": [{"level": "warning", "text": "use POST"}]})) == "warning: use POST\n"
 
 
@@ -139,7 +139,7 @@ def test_numbers_are_printed_as_received() -> None:
     assert shown(response, "json") == text + "\n"
 
 
-def test_control_characters_cannot_break_the_table_or_command_the_terminal() -> None:
+def test_control_characters_are_escaped() -> None:
     series = {"name": "n", "columns": ["a", "b"], "values": [["x\ty\nz\x1b[2J\x9b", "é\u00a0"]]}
     assert shown(respond({"series": [series]})).splitlines()[3] == "x\\ty\\nz\\x1b[2J\\x9b\té\u00a0"
 
@@ -157,7 +157,7 @@ def test_csv_quotes_fields_with_separators() -> None:
     )
 
 
-def test_csv_sample_of_the_guide() -> None:
+def test_csv_matches_documented_output() -> None:
     series = {"name": "databases", "columns": ["name"], "values": [["NOAA_water_database"]]}
     assert shown(respond({"series": [series]}), "csv") == "name,name\ndatabases,NOAA_water_database\n"
 

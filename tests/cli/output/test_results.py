@@ -21,7 +21,7 @@ JSON = st.recursive(
 
 @settings(deadline=None)
 @given(JSON, st.sampled_from([None, "    "]))
-def test_decoding_and_encoding_changes_no_value_and_no_number(value: Any, indent: str | None) -> None:
+def test_json_round_trip_preserves_values_and_numbers(value: Any, indent: str | None) -> None:
     (document,) = decode_documents(json.dumps(value))
     text = encode(document, indent)
     assert json.loads(text) == value
@@ -30,14 +30,14 @@ def test_decoding_and_encoding_changes_no_value_and_no_number(value: Any, indent
 
 @settings(deadline=None)
 @given(st.lists(JSON.filter(lambda value: isinstance(value, dict)), max_size=4))
-def test_documents_in_a_row_are_all_read(values: list[Any]) -> None:
+def test_consecutive_documents_are_decoded(values: list[Any]) -> None:
     for separator in ("\n", "", " \r\n"):
         text = separator.join(json.dumps(value) for value in values)
         assert [json.loads(encode(document)) for document in decode_documents(text)] == values
 
 
 @pytest.mark.parametrize("text", ["{", "<html>", '{"a":NaN}', '{"a":1}x', "[1,]"])
-def test_text_that_is_not_json_is_refused(text: str) -> None:
+def test_invalid_json_is_rejected(text: str) -> None:
     with pytest.raises(ValueError):
         decode_documents(text)
 
@@ -64,28 +64,28 @@ def series(name: str, *values: int) -> Series:
     return Series(name, {}, ["v"], [[value] for value in values])
 
 
-def test_pieces_of_a_series_become_one() -> None:
+def test_chunks_of_series_are_merged() -> None:
     response = merge_documents([piece(0, [1], partial=True), piece(0, [2], partial=True), piece(0, [3])])
     assert [result.series for result in response.results] == [[series("m", 1, 2, 3)]]
 
 
-def test_series_of_a_statement_stay_apart() -> None:
+def test_complete_series_are_not_merged() -> None:
     response = merge_documents([piece(0, [1]), piece(0, [2]), piece(1, [3], name="n")])
     assert [result.series for result in response.results] == [[series("m", 1), series("m", 2)], [series("n", 3)]]
 
 
-def test_answers_without_statement_ids() -> None:
+def test_responses_without_statement_ids() -> None:
     documents = [{"results": [{}, {"series": [{"name": "m", "columns": ["v"], "values": [[1]]}]}, {}]}]
     assert [len(result.series) for result in merge_documents(documents).results] == [0, 1, 0]
 
 
-def test_errors_of_the_request_and_of_statements() -> None:
+def test_request_and_statement_errors() -> None:
     assert merge_documents([{"error": "bad"}]).first_error() == "bad"
     assert merge_documents([{"results": [{}, {"error": "worse"}]}]).first_error() == "worse"
     assert merge_documents([piece(0, [1], partial=True), {"error": "cut"}]).first_error() == "cut"
     assert merge_documents([piece(0, [1])]).first_error() is None
 
 
-def test_another_shape_is_refused() -> None:
+def test_non_object_document_is_rejected() -> None:
     with pytest.raises(ValueError, match="not a JSON object"):
         merge_documents([[1]])

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dsdb_cli.output.table import duration_text, size_text
 
 
-def test_sizes_and_times_have_units() -> None:
+def test_sizes_and_durations_have_units() -> None:
     assert [size_text(size) for size in (0, 999, 1000, 12_345_678, 10**13)] == [
         "0 B",
         "999 B",

@@ -53,7 +53,7 @@ def test_equals_the_recursive_rule(lines: list[list[str]]) -> None:
 @given(
     st.integers(2, 5).flatmap(lambda n: st.lists(st.lists(FULL_CELL, min_size=n, max_size=n), min_size=1, max_size=9))
 )
-def test_columns_of_a_full_table_begin_at_the_same_place(rows: list[list[str]]) -> None:
+def test_columns_of_full_table_are_aligned(rows: list[list[str]]) -> None:
     texts = align(rows)
     for column in range(1, len(rows[0])):
         places = set()
@@ -69,7 +69,7 @@ def test_columns_of_a_full_table_begin_at_the_same_place(rows: list[list[str]]) 
         assert len(places) == 1
 
 
-def test_a_line_without_the_cell_ends_the_block() -> None:
+def test_line_without_cell_terminates_column_block() -> None:
     assert align([["name: x"], ["a", "b"], ["a long cell", "b"], ["plain"], ["c", "d"]]) == [
         "name: x",
         "a\t\tb",
@@ -79,6 +79,6 @@ def test_a_line_without_the_cell_ends_the_block() -> None:
     ]
 
 
-def test_width_counts_one_more_than_the_longest_cell() -> None:
+def test_column_width_is_longest_cell_plus_one() -> None:
     assert align([["1234567", "x"], ["", "x"]]) == ["1234567\tx", "\tx"]
     assert align([["12345678", "x"], ["", "x"]]) == ["12345678\tx", "\t\tx"]

@@ -104,14 +104,14 @@ def test_a_query_is_sent_as_a_form_with_credentials(peer: Any) -> None:
     assert b"\r\nAccept-Encoding: gzip\r\n" in request
 
 
-def test_text_that_is_not_unicode_is_sent_as_it_came(peer: Any) -> None:
+def test_non_utf8_bytes_are_sent_unchanged(peer: Any) -> None:
     server, client = peer([EMPTY])
     client.query(b"SELECT '\xff'".decode(errors="surrogateescape"), database="\udcfe")
     assert server.requests[0].startswith(b"POST /query?db=%FE ")
     assert server.requests[0].endswith(b"q=SELECT+%27%FF%27")
 
 
-def test_the_connection_stays_open_and_is_opened_again_when_the_server_closed_it(peer: Any) -> None:
+def test_connection_is_reused_and_reopened_after_close(peer: Any) -> None:
     server, client = peer([EMPTY, EMPTY], [EMPTY])
     for _ in range(3):
         assert client.query("SHOW DATABASES").first_error() is None
@@ -149,7 +149,7 @@ def test_chunked_transfer_in_many_documents(peer: Any) -> None:
         (answer(b'{"results":[{"series":[[]]}]}'), "not a query result"),
     ],
 )
-def test_answers_that_are_no_results(peer: Any, reply: bytes, part: str) -> None:
+def test_non_result_responses_are_rejected(peer: Any, reply: bytes, part: str) -> None:
     _, client = peer([reply])
     with pytest.raises(BadResponse) as caught:
         client.query("x")
@@ -169,7 +169,7 @@ def test_answers_that_are_no_results(peer: Any, reply: bytes, part: str) -> None
         (answer(gzip.compress(b"{}" * 99, mtime=0)[:-9], Content_Encoding="gzip"), "the response is truncated"),
     ],
 )
-def test_connections_that_break(peer: Any, reply: bytes, part: str) -> None:
+def test_broken_connections_are_reported(peer: Any, reply: bytes, part: str) -> None:
     server, client = peer([reply], [EMPTY])
     with pytest.raises(ConnectionFailed) as caught:
         client.query("x")
@@ -192,7 +192,7 @@ def test_a_server_without_tls(peer: Any) -> None:
         answer(b"", "308 Permanent Redirect", Location="https://127.0.0.1/ping"),
     ],
 )
-def test_a_server_with_tls_that_is_asked_without(peer: Any, reply: bytes) -> None:
+def test_plain_http_to_tls_server_suggests_ssl_flag(peer: Any, reply: bytes) -> None:
     server, client = peer([reply])
     with pytest.raises(
         BadResponse, match=f"127.0.0.1:{server.port} requires HTTPS, but the request used HTTP: use -ssl"
@@ -201,7 +201,7 @@ def test_a_server_with_tls_that_is_asked_without(peer: Any, reply: bytes) -> Non
 
 
 @pytest.mark.debian
-def test_an_untrusted_certificate_is_refused(tmp_path: Path) -> None:
+def test_untrusted_certificate_is_rejected(tmp_path: Path) -> None:
     openssl = shutil.which("openssl")
     if openssl is None:
         pytest.skip("openssl is not installed")
@@ -265,7 +265,7 @@ def test_hints_for_401_and_503(peer: Any) -> None:
     assert client.query("x").hint == "Nothing was changed; try again in 2 s."
 
 
-def test_refused_writes_carry_what_a_retry_needs(peer: Any) -> None:
+def test_rejected_write_carries_status_and_retry_delay(peer: Any) -> None:
     _, client = peer([answer(b'{"error":"full"}\n', "503 Service Unavailable", Retry_After="5")])
     with pytest.raises(RequestRejected) as caught:
         client.write(b"m v=1", database="d", retention_policy="", precision="n", consistency="any")
@@ -273,7 +273,7 @@ def test_refused_writes_carry_what_a_retry_needs(peer: Any) -> None:
     assert json.loads(caught.value.message) == {"error": "full"}
 
 
-def test_ping_prefers_the_version_of_dsdb_and_refuses_other_servers(peer: Any) -> None:
+def test_ping_prefers_dsdb_version_and_rejects_other_servers(peer: Any) -> None:
     _, client = peer([PONG, answer(b"nginx"), answer(b"", "404 Not Found", X_Influxdb_Version="1")])
     assert client.ping() == "0.1.0"
     for _ in range(2):
@@ -281,7 +281,7 @@ def test_ping_prefers_the_version_of_dsdb_and_refuses_other_servers(peer: Any) -
             client.ping()
 
 
-def test_without_a_port_both_default_ports_are_named(
+def test_connection_error_lists_both_default_ports(
     closed_ports: tuple[int, int], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     assert (connecting.DEFAULT_PORT, connecting.FALLBACK_PORT) == (8088, 8086)
@@ -325,7 +325,7 @@ STATUS = {
 
 @pytest.mark.slow
 @pytest.mark.parametrize(("status", "code"), [("pass", 0), ("warn", 1), ("fail", 1)])
-def test_the_exit_status_follows_the_state_of_the_cluster(peer: Any, dsdb: Any, status: str, code: int) -> None:
+def test_exit_status_reflects_cluster_status(peer: Any, dsdb: Any, status: str, code: int) -> None:
     body = json.dumps({**STATUS, "status": status}).encode()
     server, _ = peer([PONG, answer(body)])
     done = dsdb("status", "-host", "127.0.0.1", "-port", server.port, "-format", "json")
@@ -344,7 +344,7 @@ def test_the_exit_status_follows_the_state_of_the_cluster(peer: Any, dsdb: Any, 
         (answer(b"[]"), "with status 200: the response is not a cluster status."),
     ],
 )
-def test_a_server_without_the_state_of_a_cluster_is_reported(peer: Any, dsdb: Any, reply: bytes, part: str) -> None:
+def test_missing_cluster_status_is_reported(peer: Any, dsdb: Any, reply: bytes, part: str) -> None:
     server, _ = peer([PONG, reply])
     done = dsdb("status", "-host", "127.0.0.1", "-port", server.port)
     assert (done.returncode, done.stdout) == (2, "")
@@ -352,9 +352,7 @@ def test_a_server_without_the_state_of_a_cluster_is_reported(peer: Any, dsdb: An
 
 
 @pytest.mark.slow
-def test_without_a_server_the_address_and_the_way_to_start_one_are_named(
-    dsdb: Any, closed_ports: tuple[int, int]
-) -> None:
+def test_connection_error_shows_address_and_how_to_start_server(dsdb: Any, closed_ports: tuple[int, int]) -> None:
     address = f"127.0.0.1:{closed_ports[0]}"
     done = dsdb("status", "-host", address)
     assert done.returncode == 2

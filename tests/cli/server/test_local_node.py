@@ -46,7 +46,7 @@ def resolve(host: str, port: int, *, type: int, lookup: Any = socket.getaddrinfo
         ("[http", "", None),
     ],
 )
-def test_the_endpoint_of_a_configuration(
+def test_endpoint_from_configuration(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, config: str, settings: str, expected: Endpoint | None
 ) -> None:
     monkeypatch.setattr(socket, "getaddrinfo", resolve)
@@ -63,7 +63,7 @@ def _service(root: Path) -> Service:
     return service
 
 
-def test_a_machine_without_a_node(tmp_path: Path) -> None:
+def test_host_without_node_has_no_endpoints(tmp_path: Path) -> None:
     assert list(local_endpoints({}, tmp_path)) == []
 
 

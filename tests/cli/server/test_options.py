@@ -39,7 +39,7 @@ def test_https_in_the_host_means_ssl() -> None:
     assert (server.host, server.use_ssl, server.unsafe_ssl) == ("h", True, False)
 
 
-def test_an_explicit_empty_password_is_asked_for() -> None:
+def test_explicit_empty_password_prompts() -> None:
     assert parse_shell(["-password", ""], {"DSDB_PASSWORD": "x"}).server.ask_password
     assert parse_shell(["-password="], {}).server.ask_password
 
@@ -53,7 +53,7 @@ def test_an_explicit_empty_password_is_asked_for() -> None:
         (["-host", "h:x"], "1 to 65535"),
     ],
 )
-def test_wrong_command_lines(words: list[str], part: str) -> None:
+def test_invalid_arguments_are_rejected(words: list[str], part: str) -> None:
     with pytest.raises(UsageError) as caught:
         parse_shell(words, {})
     assert part in caught.value.message
@@ -67,6 +67,6 @@ def test_credentials_header() -> None:
 
 
 @pytest.mark.parametrize("text", ["h:0", "h:65536", "[::1]:x", "h:-1"])
-def test_wrong_ports(text: str) -> None:
+def test_invalid_ports_are_rejected(text: str) -> None:
     with pytest.raises(ValueError):
         split_address(text)

@@ -9,7 +9,7 @@ from dsdb_cli.server import retry
 from dsdb_cli.server.retry import MAX_TRIES, MAX_WAIT_S, retry_wait_s
 
 
-def test_the_wait_doubles_or_is_what_the_server_asks_for() -> None:
+def test_backoff_doubles_or_follows_retry_after() -> None:
     waits = [retry_wait_s(tries, None) for tries in range(1, MAX_TRIES + 1)]
     assert waits[:4] == [0.25, 0.5, 1.0, 2.0]
     assert waits[-1] is None
@@ -27,7 +27,7 @@ def test_the_wait_doubles_or_is_what_the_server_asks_for() -> None:
         (BadResponse("no JSON"), 1),
     ],
 )
-def test_only_errors_that_may_pass_are_retried(monkeypatch: pytest.MonkeyPatch, error: ShellError, tries: int) -> None:
+def test_only_transient_errors_are_retried(monkeypatch: pytest.MonkeyPatch, error: ShellError, tries: int) -> None:
     waits: list[float] = []
     monkeypatch.setattr(retry.time, "sleep", waits.append)
     requests: list[int] = []

@@ -64,7 +64,7 @@ def test_commands(line: str, command: object) -> None:
     assert parse_command(line) == command
 
 
-def test_what_a_pasted_insert_and_use_mean() -> None:
+def test_pasted_insert_and_use_are_normalized() -> None:
     point = Insert(None, None, 'note\u00a0text=“it’s\u00a0so”,more="a\u00a0b" 5')
     assert point.normalized() == Insert(None, None, 'note text="it’s\u00a0so",more="a\u00a0b" 5')
     pasted = parse_command("use “my home”")
@@ -85,7 +85,7 @@ def test_what_a_pasted_insert_and_use_mean() -> None:
         ("cpu v=1 2026-13-01", ("cpu v=1 2026-13-01", "n")),
     ],
 )
-def test_the_time_in_an_insert(point: str, sent: tuple[str, str]) -> None:
+def test_insert_timestamp_and_precision(point: str, sent: tuple[str, str]) -> None:
     assert Insert(None, None, point).with_unit("s") == sent
 
 
@@ -98,7 +98,7 @@ def test_the_time_in_an_insert(point: str, sent: tuple[str, str]) -> None:
         ('insert note v="values (1)"', False),
     ],
 )
-def test_an_insert_of_sql(line: str, is_sql: bool) -> None:
+def test_sql_insert_is_detected(line: str, is_sql: bool) -> None:
     command = parse_command(line)
     assert isinstance(command, Insert)
     assert command.is_sql is is_sql

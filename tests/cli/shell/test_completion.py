@@ -43,7 +43,7 @@ def test_candidates(text: str, candidates: tuple[str, ...], replaces: int) -> No
 
 @settings(deadline=None)
 @given(st.text(max_size=40))
-def test_every_text_has_an_answer_that_fits_it(text: str) -> None:
+def test_candidates_always_match_typed_prefix(text: str) -> None:
     found = complete(text, NAMES)
     assert 0 <= found.replaces <= len(text)
     typed = text[len(text) - found.replaces :].lower().removeprefix('"')

@@ -24,7 +24,7 @@ from dsdb_cli.shell.history import MAX_ENTRIES, MAX_ENTRY_CHARS, HistoryFile, hi
         "x" * (MAX_ENTRY_CHARS + 1),
     ],
 )
-def test_lines_that_are_never_kept(line: str, tmp_path: Path) -> None:
+def test_secret_blank_and_oversized_lines_are_not_saved(line: str, tmp_path: Path) -> None:
     history = HistoryFile(tmp_path / "h")
     assert history.add(line) is None
     assert history.entries == []
@@ -51,7 +51,7 @@ def test_the_file_is_bounded(tmp_path: Path) -> None:
     assert len(path.read_text().splitlines()) == MAX_ENTRIES
 
 
-def test_a_file_of_others_is_made_private_and_cleared_of_secrets(tmp_path: Path) -> None:
+def test_readable_history_file_is_made_private_and_scrubbed(tmp_path: Path) -> None:
     path = tmp_path / "h"
     path.write_text("SHOW DATABASES\nSET PASSWORD FOR x = 'secret'\n")
     path.chmod(0o644)
@@ -60,7 +60,7 @@ def test_a_file_of_others_is_made_private_and_cleared_of_secrets(tmp_path: Path)
     assert stat.S_IMODE(path.stat().st_mode) == 0o600
 
 
-def test_without_a_file_there_is_a_history_of_this_session(tmp_path: Path) -> None:
+def test_history_works_in_memory_without_file(tmp_path: Path) -> None:
     for path in (None, tmp_path / "missing" / "h", tmp_path):
         history = HistoryFile(path)
         history.add("SHOW DATABASES")

@@ -37,7 +37,7 @@ def history_path(shell_environment: dict[str, str]) -> Path:
     return Path(shell_environment["HOME"]) / ".dsdb_history"
 
 
-def test_a_dialogue(terminal: Any, influxd: Any, database: str, shell_environment: dict[str, str]) -> None:
+def test_interactive_session(terminal: Any, influxd: Any, database: str, shell_environment: dict[str, str]) -> None:
     shell = terminal()
     shell.expect(f"Connected to http://127.0.0.1:{influxd.port} version 1.6.7")
     shell.expect("DSDB shell 0.")
@@ -64,7 +64,7 @@ def test_a_dialogue(terminal: Any, influxd: Any, database: str, shell_environmen
     assert stat.S_IMODE(path.stat().st_mode) == 0o600
 
 
-def test_a_password_is_not_in_the_history_of_the_up_key(terminal: Any, database: str) -> None:
+def test_password_cannot_be_recalled_with_up_key(terminal: Any, database: str) -> None:
     shell = terminal()
     shell.expect("> ")
     shell.send("settings\r")
@@ -94,7 +94,7 @@ def test_a_paste_of_many_lines_runs_all_of_them(terminal: Any, database: str) ->
     shell.expect("name: measurements\n")
 
 
-def test_a_refused_insert_changes_no_setting(terminal: Any, database: str) -> None:
+def test_rejected_insert_does_not_change_settings(terminal: Any, database: str) -> None:
     shell = terminal("-database", database)
     shell.expect("> ")
     shell.send("INSERT INTO cpu (v) VALUES (1)\r")
@@ -126,7 +126,7 @@ def test_exit_and_auth_prompts(terminal: Any) -> None:
     assert "geheim" not in shell.screen
 
 
-def test_password_flag_asks(terminal: Any) -> None:
+def test_empty_password_flag_prompts(terminal: Any) -> None:
     shell = terminal("-username", "todd", "-password", "", "-execute", "settings")
     shell.expect("password: ")
     shell.send("x\r")
@@ -154,7 +154,7 @@ def test_a_dumb_terminal(terminal: Any, shell_environment: dict[str, str]) -> No
     assert history_path(shell_environment).read_text() == "pretty\n"
 
 
-def test_ctrl_c_ends_the_wait_for_an_answer(terminal: Any) -> None:
+def test_ctrl_c_interrupts_wait_for_response(terminal: Any) -> None:
     with socket.create_server(("127.0.0.1", 0)) as listener:
         listener.settimeout(DEADLINE_S)
         shell = terminal("-port", str(listener.getsockname()[1]))

@@ -146,13 +146,13 @@ def test_getting_started(influxd: Any, dsdb: Any, database: str) -> None:
         ),
     ],
 )
-def test_failures_are_explained_and_end_with_status_1(influxd: Any, dsdb: Any, line: str, output: str) -> None:
+def test_failures_are_explained_and_exit_with_status_1(influxd: Any, dsdb: Any, line: str, output: str) -> None:
     done = dsdb("-port", influxd.port, "-execute", f"{line}\nSHOW DATABASES")
     assert (done.stdout, done.returncode) == (output, 1)
     assert done.stderr
 
 
-def test_a_failed_connect_names_the_address(influxd: Any, dsdb: Any, closed_ports: tuple[int, int]) -> None:
+def test_failed_connect_reports_address(influxd: Any, dsdb: Any, closed_ports: tuple[int, int]) -> None:
     done = dsdb("-port", influxd.port, "-execute", f"connect 127.0.0.1:{closed_ports[0]}\nSHOW DATABASES")
     assert done.returncode == 1
     assert done.stdout == (
@@ -197,13 +197,13 @@ def test_use_with_a_retention_policy(influxd: Any, dsdb: Any, database: str) -> 
     assert done.returncode == 1
 
 
-def test_a_rejected_point_shows_the_servers_words(influxd: Any, dsdb: Any, database: str) -> None:
+def test_rejected_point_shows_server_error(influxd: Any, dsdb: Any, database: str) -> None:
     done = dsdb("-port", influxd.port, "-database", database, "-execute", "insert bad")
     assert done.stdout == 'ERR: {"error":"unable to parse \'bad\': missing fields"}\n'
     assert done.returncode == 1
 
 
-def test_an_inserted_time_has_the_unit_that_is_set(influxd: Any, dsdb: Any, database: str) -> None:
+def test_insert_timestamp_uses_current_precision(influxd: Any, dsdb: Any, database: str) -> None:
     lines = "INSERT a v=1 1767225600\nprecision ms\nINSERT b v=1 1767225600000;\nINSERT c v=1\nformat csv"
     lines += "\nprecision rfc3339\nINSERT d v=1 1767225600000000000\nINSERT e v=1 2026-01-01T00:00:00Z"
     lines += "\nSELECT v FROM a, b, d, e"
@@ -213,7 +213,7 @@ def test_an_inserted_time_has_the_unit_that_is_set(influxd: Any, dsdb: Any, data
     assert int(found.splitlines()[1].split(",")[1]) % 1_000_000, "the server's time is cut down to the unit"
 
 
-def test_pasted_commands_are_the_typed_ones(influxd: Any, dsdb: Any, database: str) -> None:
+def test_pasted_commands_behave_like_typed_commands(influxd: Any, dsdb: Any, database: str) -> None:
     lines = (
         f"\ufeffuse\u00a0“{database}”",
         "INSERT\u00a0note,by=ann text=“so\u00a0it is”\u00a05",
@@ -226,7 +226,7 @@ def test_pasted_commands_are_the_typed_ones(influxd: Any, dsdb: Any, database: s
     assert "unable to parse 'note,by=a\u00a0b text=“x”,n=1 6'" in refused.stderr
 
 
-def test_an_error_text_does_not_command_the_terminal(influxd: Any, dsdb: Any, database: str) -> None:
+def test_terminal_escape_codes_in_errors_are_escaped(influxd: Any, dsdb: Any, database: str) -> None:
     influxd.write(database, "\x1b[31mred v=1 1")
     done = dsdb("-port", influxd.port, "-database", database, "-execute", 'use "\x1b[31mred"\nSHOW DATABASES')
     assert "ERR: Database \\x1b[31mred doesn't exist." in done.stdout
@@ -267,7 +267,7 @@ def test_version_and_help_need_no_server(dsdb: Any) -> None:
     )
 
 
-def test_a_closed_pipe_ends_quietly(influxd: Any, dsdb: Any, database: str, shell_environment: Any) -> None:
+def test_closed_pipe_exits_quietly(influxd: Any, dsdb: Any, database: str, shell_environment: Any) -> None:
     influxd.write(database, "".join(f"big v={number}i {number}\n" for number in range(25_000)))
     import sys
 
@@ -277,7 +277,7 @@ def test_a_closed_pipe_ends_quietly(influxd: Any, dsdb: Any, database: str, shel
     assert (done.stdout, done.stderr) == ("name: big\n", "")
 
 
-def test_an_encoding_without_the_characters(influxd: Any, dsdb: Any, database: str) -> None:
+def test_unencodable_characters_are_escaped(influxd: Any, dsdb: Any, database: str) -> None:
     influxd.write(database, 'm s="é€" 1')
     done = dsdb("-port", influxd.port, "-database", database, "-format", "csv", "-execute", "SELECT s FROM m")
     assert done.stdout.splitlines()[1] == "m,1,é€"

@@ -54,7 +54,7 @@ def test_no_line_is_lost(lines: list[str]) -> None:
 
 
 @pytest.mark.parametrize("saved", ["utf-8", "utf-8-sig", "utf-16", "utf-16-le", "utf-16-be"])
-def test_standard_input_in_the_encodings_of_windows(saved: str) -> None:
+def test_standard_input_in_windows_encodings(saved: str) -> None:
     for line_end in ("\r\n", "\r", "\n"):
         content = line_end.join(("use home", "SELECT 'ü'", "FROM m")).encode(saved)
         buffer = io.BufferedReader(io.BytesIO(content))  # type: ignore[arg-type]

@@ -38,19 +38,19 @@ def test_durations(seconds: float, text: str) -> None:
 
 
 @given(st.text(max_size=30), st.integers(0, 12))
-def test_a_text_is_cut_to_the_columns_it_may_take(text: str, width: int) -> None:
+def test_string_is_truncated_to_column_width(text: str, width: int) -> None:
     cut = fitted(text, width)
     assert text_width(cut) <= width
     assert cut == text or not cut or (cut.endswith("…") and text.startswith(cut[:-1]))
 
 
-def test_texts_of_other_scripts_keep_the_columns_straight() -> None:
+def test_wide_and_combining_characters_stay_aligned() -> None:
     assert (text_width("wärme"), text_width("日本"), text_width("e\u0301")) == (5, 4, 1)
     rows = [[Cell("日本"), Cell("1")], [Cell("ab"), Cell("22")]]
     lines = ["".join(text for _, text in line) for line in table([Column("A"), Column("B", to_right=True)], rows, None)]
     assert lines == ["A      B", "日本   1", "ab    22"]
 
 
-def test_what_would_command_the_terminal_is_shown() -> None:
+def test_control_characters_are_escaped() -> None:
     (_, line) = table([Column("A")], [[Cell("\x1b[31m\n")]], None)
     assert line[-1] == ("", "\\x1b[31m\\n")

@@ -37,7 +37,7 @@ def shown(terminal: Terminal, text: str) -> None:
     wait_until(is_shown, f"{text!r} is on the screen: {terminal.screen[-5000:]!r}")
 
 
-def test_a_query_is_found_and_ended_while_a_node_is_down(
+def test_query_is_listed_and_killed_while_node_is_down(
     cluster: Cluster,
     shell_environment: dict[str, str],
 ) -> None:
@@ -74,7 +74,7 @@ def running_at(daemon: Daemon) -> list[list[object]]:
     return [row for row in running(daemon) if str(row[1]).startswith("SELECT")]
 
 
-def test_a_script_gets_it_once_and_learns_of_a_node_that_is_gone(
+def test_batch_mode_prints_once_and_fails_if_node_is_down(
     cluster: Cluster,
     dsdb: Run,
 ) -> None:
@@ -89,7 +89,7 @@ def test_a_script_gets_it_once_and_learns_of_a_node_that_is_gone(
     assert dsdb("top", "-port", daemon.http_port, "-host", "127.0.0.1").returncode == 2
 
 
-def test_a_node_of_the_first_release_is_named(
+def test_node_running_first_release_is_reported(
     cluster: Cluster,
     dsdb: Run,
     tmp_path: Path,

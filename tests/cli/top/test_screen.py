@@ -48,7 +48,7 @@ def texts(cluster: Cluster, view: View, width: int | None, height: int | None) -
     return [plain_text(line) for line in screen_lines(cluster, view, width, height)]
 
 
-def test_the_screen_of_an_ordinary_terminal() -> None:
+def test_screen_on_standard_terminal() -> None:
     assert texts(CLUSTER, View("03:12:45"), 80, 23) == [
         "03:12:45  warn  3 nodes  1.9k points/s  19 writes/s  1.0 queries/s  2 running",
         "db3:8088 is unreachable: connection refused",
@@ -69,7 +69,7 @@ def test_the_screen_of_an_ordinary_terminal() -> None:
     ]
 
 
-def test_a_script_gets_all_of_it() -> None:
+def test_batch_output_is_not_truncated() -> None:
     lines = texts(CLUSTER, View("03:12:45"), None, None)
     assert "1.1 GB   95%  5.4 GB  2h13m" in lines[6]
     assert any(line.endswith("SELECT * FROM cpu") and "db2:8088" in line for line in lines)
@@ -84,7 +84,7 @@ def test_nodes_are_sorted_and_one_that_is_down_comes_first() -> None:
     assert Order.DISK.next() is Order.ADDRESS
 
 
-def test_the_chosen_query_is_marked_and_on_the_screen() -> None:
+def test_selected_query_is_highlighted_and_visible() -> None:
     queries = tuple(Query(number, f"q{number}", duration_s=100 - number) for number in range(50))
     cluster = Cluster(nodes=(Node("a:1", activity=activity(0, 0, *queries)),))
     lines = screen_lines(cluster, View("", selected=RunningQuery("a:1", queries[40])), 80, 23)
@@ -92,7 +92,7 @@ def test_the_chosen_query_is_marked_and_on_the_screen() -> None:
     assert plain_text(marked).endswith("q40")
 
 
-def test_older_versions_are_named() -> None:
+def test_older_versions_are_reported() -> None:
     old, new = Node("old:1", state="up"), Node("new:1", state="up", activity=activity(0, 0))
     asked_new, asked_old = (texts(Cluster(nodes=nodes), View(""), 80, 23)[1] for nodes in ((old, new), (old, old)))
     assert asked_new == "old:1 runs an older version that does not report its activity"
@@ -100,7 +100,7 @@ def test_older_versions_are_named() -> None:
 
 
 @given(st.integers(1, 250), st.integers(1, 60), st.integers(0, 40))
-def test_no_terminal_is_too_small(width: int, height: int, more: int) -> None:
+def test_screen_fits_any_terminal_size(width: int, height: int, more: int) -> None:
     queries = tuple(Query(number, "SELECT 日本 " * 20, "d" * 50, "u" * number) for number in range(more))
     nodes = tuple(Node(f"{'n' * number}:1", activity=activity(1, 1, *queries)) for number in range(more // 4))
     lines = screen_lines(Cluster("pass", ("p" * 300,) * more, nodes), View(""), width, height)

@@ -50,7 +50,7 @@ def refusal(tmp_path: Path, content: str, machine: str = "a") -> str:
     return caught.value.message.replace(str(tmp_path / "cluster"), "FILE")
 
 
-def test_a_machine_gets_the_settings_of_all_and_its_own(tmp_path: Path) -> None:
+def test_host_gets_shared_and_host_specific_settings(tmp_path: Path) -> None:
     config = load(tmp_path, THREE, "influx1")
     assert (config.hostname, config.join) == ("influx1", ("influx2.example.org:8091",))
     assert (config.bind_address, config.http.bind_address, config.meta.http_bind_address) == (":8088", ":8088", ":8091")
@@ -65,7 +65,7 @@ def test_a_machine_gets_the_settings_of_all_and_its_own(tmp_path: Path) -> None:
     assert third.join == ("influx1:8091", "influx2.example.org:8091")
 
 
-def test_the_file_of_trueno_is_taken_as_it_is(tmp_path: Path) -> None:
+def test_trueno_cluster_file_is_accepted_unchanged(tmp_path: Path) -> None:
     found = [load(tmp_path, TRUENO, f"192.168.1.{number}") for number in (40, 41, 42, 43)]
     assert [one.meta.enabled for one in found] == [True, True, True, False]
     assert [one.data.enabled for one in found] == [False, True, True, False]
@@ -84,19 +84,19 @@ def test_the_file_of_trueno_is_taken_as_it_is(tmp_path: Path) -> None:
         b"\n# comment\n" + THREE.replace("machines.", "machine.").encode(),
     ],
 )
-def test_files_as_people_save_them_mean_the_same(tmp_path: Path, content: bytes) -> None:
+def test_encoding_and_formatting_variants_are_equivalent(tmp_path: Path, content: bytes) -> None:
     usual = load(tmp_path, THREE, "influx1")
     assert load(tmp_path, content, "influx1").cluster_file == usual.cluster_file
 
 
-def test_json_with_comments_and_a_last_comma(tmp_path: Path) -> None:
+def test_json_with_comments_and_trailing_comma(tmp_path: Path) -> None:
     content = TRUENO.replace('e": true}\n}', 'e": true}, // the "last"\n/* of\nthem */}').replace("\n", "\r\n")
     assert content.count("//") == 1
     found = load(tmp_path, codecs.BOM_UTF8 + content.encode(), "192.168.1.41")
     assert found.cluster_file == load(tmp_path, TRUENO, "192.168.1.41").cluster_file
 
 
-def test_the_digest_is_that_of_the_meaning(tmp_path: Path) -> None:
+def test_digest_ignores_formatting_and_secret(tmp_path: Path) -> None:
     def digest(content: str, machine: str = "influx1") -> str:
         file = load(tmp_path, content, machine).cluster_file
         assert file is not None
@@ -108,7 +108,7 @@ def test_the_digest_is_that_of_the_meaning(tmp_path: Path) -> None:
     assert len({usual, digest(THREE.replace("9088", "9089")), digest(THREE.replace('"5m"', '"6m"'))}) == 3
 
 
-def test_files_of_the_machine_environment_and_flags_count_more(tmp_path: Path) -> None:
+def test_local_file_environment_and_flags_take_precedence(tmp_path: Path) -> None:
     shared = tmp_path / "cluster.toml"
     shared.write_text(
         '[machines.a]\n[machines.b]\nport = 9000\n[data]\nenabled = false\n[http]\nbind-address = ":9001"\n'
@@ -125,12 +125,12 @@ def test_files_of_the_machine_environment_and_flags_count_more(tmp_path: Path) -
     assert config.data.enabled and config.meta.http_bind_address == ":9091"
 
 
-def test_a_missing_file_is_named(tmp_path: Path) -> None:
+def test_missing_file_is_reported(tmp_path: Path) -> None:
     with pytest.raises(ConfigError, match="no such file; copy the cluster file from another host"):
         load_config(None, HOME, Flags(cluster=str(tmp_path / "cluster.toml")))
 
 
-def test_the_name_may_come_from_the_environment(tmp_path: Path) -> None:
+def test_hostname_can_be_set_in_environment(tmp_path: Path) -> None:
     assert load(tmp_path, THREE, "", DSDB_HOSTNAME="influx2").hostname == "influx2.example.org"
 
 
@@ -203,11 +203,11 @@ def test_the_name_may_come_from_the_environment(tmp_path: Path) -> None:
         ),
     ],
 )
-def test_a_mistake_is_named_with_line_and_key(tmp_path: Path, content: str, sentence: str) -> None:
+def test_errors_include_line_and_key(tmp_path: Path, content: str, sentence: str) -> None:
     assert refusal(tmp_path, content) == sentence
 
 
-def test_a_machine_finds_itself_by_its_names_then_by_its_addresses() -> None:
+def test_host_is_matched_by_name_then_by_address() -> None:
     named = {"influx1": "10.0.0.1", "influx2.example.org": "10.0.0.2", "c": "10.0.0.3"}
     found = [read_machine(name, {"address": address})[0] for name, address in named.items()]
     machines = [machine for machine in found if machine is not None]
@@ -247,7 +247,7 @@ def test_no_listener_loses_an_explicit_loopback_address(tmp_path: Path) -> None:
                 assert getattr(section.entries(config)[0][1], setting.attribute) == address
 
 
-def test_only_the_loopback_address_of_a_package_yields(tmp_path: Path) -> None:
+def test_cluster_file_overrides_only_packaged_loopback_address(tmp_path: Path) -> None:
     packaged = render_config(load_config(None, {}, base="/var/lib/dsdb"))
     config = load_with_conf(tmp_path, packaged)
     assert (config.http.bind_address, config.warnings) == (":9000", ())
@@ -263,6 +263,6 @@ def test_only_the_loopback_address_of_a_package_yields(tmp_path: Path) -> None:
         assert (config.http.bind_address, config.warnings) == ("127.0.0.1:8088", ())
 
 
-def test_a_handwritten_default_that_yields_is_reported(tmp_path: Path) -> None:
+def test_overridden_handwritten_default_is_reported(tmp_path: Path) -> None:
     (warning,) = load_with_conf(tmp_path, '[http]\nbind-address = ":8088"\n[data]\nenabled = true\n').warnings
     assert warning.values["setting"] == "[http] bind-address" and '":9000"' in warning.values["reason"]

@@ -29,14 +29,14 @@ def test_each_address_is_listed_once(tmp_path: Path) -> None:
     ]
 
 
-def test_optional_addresses_are_where_the_api_is() -> None:
+def test_optional_addresses_use_api_host() -> None:
     config = load_config(None, {"HOME": "/h", "DSDB_HTTP_BIND_ADDRESS": "127.0.0.1:8088"})
     found = {one.setting: one.address for one in bind_addresses(config)}
     assert found["[http] alias-bind-address"] == "127.0.0.1:8086"
     assert found["[admin] bind-address"] == "127.0.0.1:8083"
 
 
-def test_the_program_that_has_a_port_is_named() -> None:
+def test_process_using_port_is_reported() -> None:
     with socket.create_server(("127.0.0.1", 0)) as server:
         port = server.getsockname()[1]
         for address in (f"127.0.0.1:{port}", f":{port}", f"localhost:{port}"):
@@ -50,7 +50,7 @@ def test_the_program_that_has_a_port_is_named() -> None:
     assert found(f"127.0.0.1:{port}").measured == "free"
 
 
-def test_ports_of_datagrams_and_of_ipv6_are_seen() -> None:
+def test_udp_and_ipv6_ports_are_detected() -> None:
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as receiver:
         receiver.bind(("127.0.0.1", 0))
         assert found(f":{receiver.getsockname()[1]}", is_udp=True).urgency is Urgency.FAIL
@@ -60,15 +60,15 @@ def test_ports_of_datagrams_and_of_ipv6_are_seen() -> None:
         assert found(f"127.0.0.1:{port}").measured == "free"
 
 
-def test_a_name_that_does_not_resolve_is_named() -> None:
+def test_unresolvable_name_is_reported() -> None:
     assert found("no.such.name.invalid:8088").measured == "the name does not resolve"
 
 
-def test_an_address_of_another_machine_is_named() -> None:
+def test_non_local_address_is_reported() -> None:
     # This range is reserved for documentation, so no host has the address.
     assert found("192.0.2.1:8088").measured == "not an address of this host"
 
 
-def test_this_process_is_not_taken_for_the_node(tmp_path: Path) -> None:
+def test_current_process_is_not_mistaken_for_node(tmp_path: Path) -> None:
     with (tmp_path / "open").open("w"):
         assert node_process(visible_processes(), [tmp_path]) is None

@@ -22,7 +22,7 @@ def found(directory: Path, account: Account, what: str) -> Finding:
     return next(finding for finding in findings if finding.subject.startswith(what))
 
 
-def test_a_directory_is_measured_and_left_as_it_was(tmp_path: Path) -> None:
+def test_directory_is_measured_and_left_unchanged(tmp_path: Path) -> None:
     (tmp_path / "file").touch()
     mine = account_of(os.geteuid())
     assert found(tmp_path, mine, "directory data").urgency is Urgency.PASS
@@ -31,7 +31,7 @@ def test_a_directory_is_measured_and_left_as_it_was(tmp_path: Path) -> None:
     assert [path.name for path in tmp_path.iterdir()] == ["file"]
 
 
-def test_a_missing_directory_is_made_at_the_start_if_that_is_allowed(tmp_path: Path) -> None:
+def test_missing_directory_passes_only_if_it_can_be_created(tmp_path: Path) -> None:
     tmp_path.chmod(0o755)
     new = tmp_path / "a" / "b"
     assert found(new, account_of(os.geteuid()), "directory").urgency is Urgency.PASS
@@ -51,7 +51,7 @@ def shared_path() -> Iterator[Path]:
 
 
 @pytest.mark.root
-def test_what_another_account_may_not_use_is_named(shared_path: Path) -> None:
+def test_directory_inaccessible_to_service_account_is_reported(shared_path: Path) -> None:
     data = shared_path / "data"
     data.mkdir(mode=0o700)
     finding = found(data, OTHER, "directory")
@@ -65,7 +65,7 @@ def test_what_another_account_may_not_use_is_named(shared_path: Path) -> None:
 
 
 @pytest.mark.root
-def test_a_user_who_may_not_look_is_told_who_may(shared_path: Path) -> None:
+def test_unprivileged_user_is_advised_to_run_as_root(shared_path: Path) -> None:
     data = shared_path / "closed" / "data"
     data.mkdir(parents=True)
     data.parent.chmod(0o700)

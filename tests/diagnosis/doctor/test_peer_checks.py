@@ -21,11 +21,11 @@ NOW_S = 1_800_000_000
         (NOW_S - 60, NOW_S, NOW_S + 0.5, 59),
     ],
 )
-def test_only_a_difference_that_is_certain_counts(
+def test_clock_skew_excludes_measurement_uncertainty(
     shown_s: float, sent_s: float, received_s: float, apart_s: float
 ) -> None:
     assert clock_skew_s(formatdate(shown_s, usegmt=True), sent_s, received_s) == apart_s
 
 
-def test_an_answer_without_a_time_says_nothing() -> None:
+def test_response_without_valid_date_has_no_skew() -> None:
     assert clock_skew_s("", NOW_S, NOW_S) == clock_skew_s("noon", NOW_S, NOW_S) == 0

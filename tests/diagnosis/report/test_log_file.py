@@ -15,7 +15,7 @@ def _line(logger: str, level: str, event: str) -> str:
     return json.dumps({"level": level, "logger": logger, "event": event})
 
 
-def test_lines_of_requests_are_left_out(tmp_path: Path) -> None:
+def test_request_log_lines_are_omitted(tmp_path: Path) -> None:
     kept = [_line("daemon", "info", "ready"), _line("query", "warning", "slow query"), "Traceback: {x", "{broken"]
     human = "2026-12-24T04:00:00Z [info     ] 10.0.0.1 - - GET /query  [http]"
     path = tmp_path / "log"
@@ -25,7 +25,7 @@ def test_lines_of_requests_are_left_out(tmp_path: Path) -> None:
     assert last_lines(path) == kept
 
 
-def test_of_a_long_log_the_end_is_taken(tmp_path: Path) -> None:
+def test_only_tail_of_long_log_is_read(tmp_path: Path) -> None:
     path = tmp_path / "log"
     line = _line("daemon", "info", "x" * 1000)
     path.write_text(f"{line}\n" * 2000 + "last\n")
@@ -34,7 +34,7 @@ def test_of_a_long_log_the_end_is_taken(tmp_path: Path) -> None:
     assert sum(map(len, lines)) <= MAX_RECENT_LOG_CHARS < sum(map(len, lines)) + len(line)
 
 
-def test_a_log_that_is_closed_to_this_user_is_named(tmp_path: Path) -> None:
+def test_unreadable_log_raises(tmp_path: Path) -> None:
     with pytest.raises(IsADirectoryError):
         last_lines(tmp_path)
 

@@ -27,7 +27,7 @@ def test_secrets_and_points_are_removed(text: str, left: str) -> None:
     assert without_secrets(["quite-secret", "on", ""])(text) == left
 
 
-def test_each_text_of_a_document_is_cleaned_by_itself() -> None:
+def test_each_string_in_document_is_redacted_separately() -> None:
     clean = without_secrets([])
     document = {"a": ["Authorization: Basic dTpw", "stays"], "b": {"u:p=x&p=y": 1.5}}
     cleaned = {"a": [f"Authorization: {REDACTED}", "stays"], "b": {f"u:p=x&p={REDACTED}": 1.5}}
@@ -84,7 +84,7 @@ def test_names_and_addresses_get_the_same_pseudonym_everywhere() -> None:
     )
 
 
-def test_ordinary_words_stay_and_hosts_of_urls_go() -> None:
+def test_common_words_are_kept_and_url_hosts_are_replaced() -> None:
     names = Pseudonyms({"measurement": ["disk", "cellar"], "host": ["db1"]}, ["# Reserve of the disk."])
     assert names.replace("disk is full: cellar") == "disk is full: measurement-1"
     assert names.replace("http://u:[REDACTED]@collector.lan:80/x udp://db1:1 http://localhost") == (

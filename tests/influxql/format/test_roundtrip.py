@@ -237,7 +237,7 @@ WORDS = st.sampled_from(
 
 @settings(max_examples=examples(1000), deadline=None)
 @given(st.lists(WORDS, max_size=25), st.sampled_from(["", " "]))
-def test_random_words_parse_or_fail_with_a_parse_error(words: list[str], glue: str) -> None:
+def test_random_tokens_parse_or_raise_parse_error(words: list[str], glue: str) -> None:
     with contextlib.suppress(QueryParseError):
         for statement in parse(glue.join(words), {"x": 1}):
             to_text(statement)

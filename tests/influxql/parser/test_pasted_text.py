@@ -24,7 +24,7 @@ TYPED = 'SELECT "t" FROM "my room" WHERE host = \'a\' AND time > now() - 1h'
         TYPED.replace(" ", "\u00a0").replace("my\u00a0room", "my room"),
     ],
 )
-def test_a_pasted_statement_is_the_typed_one(pasted: str) -> None:
+def test_pasted_statement_parses_like_typed_statement(pasted: str) -> None:
     assert parse(pasted) == parse(TYPED)
 
 
@@ -36,29 +36,29 @@ def test_a_pasted_statement_is_the_typed_one(pasted: str) -> None:
         "SELECT mean(/‘ü/) FROM db.rp./“m”/ /* “c” */ WHERE time > 5µ",
     ],
 )
-def test_quoted_text_and_regexes_stay(text: str) -> None:
+def test_quoted_strings_and_regexes_are_unchanged(text: str) -> None:
     assert normalize_pasted_query(text) == text
 
 
-def test_a_regex_after_a_pasted_blank_stays() -> None:
+def test_regex_after_non_breaking_space_is_unchanged() -> None:
     assert normalize_pasted_query("WHERE x =~\u00a0/a\u00a0b/\u00a0AND") == "WHERE x =~ /a\u00a0b/ AND"
 
 
 @pytest.mark.parametrize("piece", [",", "/* ", "'\\", '"\\', "=~ ", "“", "‘\n", "(/\\", "from ", "--", "“'", ",/a\n"])
-def test_what_is_never_closed_costs_its_length(piece: str) -> None:
+def test_unterminated_constructs_take_linear_time(piece: str) -> None:
     text = "ü" + piece * 300_000
     assert len(normalize_pasted_query(text)) == len(text)
 
 
-def test_a_division_is_no_regex() -> None:
+def test_division_is_not_mistaken_for_regex() -> None:
     assert normalize_pasted_query("SELECT a / “b” / 2 FROM m") == 'SELECT a / "b" / 2 FROM m'
 
 
-def test_a_character_without_a_meaning_is_named() -> None:
+def test_control_character_is_identified_in_error() -> None:
     with pytest.raises(QueryParseError, match=r"found <U\+0007 control character>, expected ; at line 1, char 16"):
         parse("SELECT t FROM m\x07")
 
 
 @given(st.text(alphabet=st.characters(max_codepoint=127)))
-def test_ascii_is_as_it_was_meant(text: str) -> None:
+def test_ascii_is_unchanged(text: str) -> None:
     assert normalize_pasted_query(text) == text

@@ -45,6 +45,6 @@ def test_consistency_among_the_other_options(text: str, formatted: str) -> None:
         ("ALTER RETENTION POLICY p ON d CONSISTENCY one CONSISTENCY all", "found duplicate CONSISTENCY option"),
     ],
 )
-def test_error_names_the_invalid_level(text: str, reason: str) -> None:
+def test_invalid_consistency_option_is_rejected(text: str, reason: str) -> None:
     with pytest.raises(QueryParseError, match=reason):
         parse(text)

@@ -44,7 +44,7 @@ def test_good_statements_print_in_normal_form(case: dict[str, str]) -> None:
 
 
 @pytest.mark.parametrize("case", BAD, ids=lambda case: ascii(case["query"][:60]))
-def test_bad_statements_give_the_exact_error(case: dict[str, str]) -> None:
+def test_invalid_statements_raise_exact_error(case: dict[str, str]) -> None:
     assert error(case["query"]) == case["error"]
 
 
@@ -168,7 +168,7 @@ def test_a_parameter_is_a_value_and_never_syntax() -> None:
     assert select.condition == ast.BinaryExpr("=", ast.VarRef("a"), ast.StringLiteral("1' OR 'a' = 'a"))
 
 
-def test_long_queries_are_refused_before_they_are_read() -> None:
+def test_oversized_and_invalid_queries_are_rejected_before_parsing() -> None:
     assert "characters" in error("x" * (MAX_QUERY_CHARS + 1))
     assert "not valid text at character 8" in error("SELECT \ud800 FROM m")
 
@@ -182,7 +182,7 @@ def test_long_queries_are_refused_before_they_are_read() -> None:
         "SELECT a FROM m WHERE a = " + "-(" * 5000 + "1" + ")" * 5000,
     ],
 )
-def test_deep_nesting_is_refused(text: str) -> None:
+def test_deep_nesting_is_rejected(text: str) -> None:
     assert f"nested more than {MAX_QUERY_NESTING} levels deep" in error(text)
 
 
@@ -191,7 +191,7 @@ def test_deepest_allowed_nesting_prints_and_parses() -> None:
     assert to_text(one(text)) == text
 
 
-def test_long_arithmetic_is_refused_and_long_conditions_are_not() -> None:
+def test_long_arithmetic_is_rejected_but_long_conditions_are_accepted() -> None:
     assert "operators deep" in error("SELECT " + "a + " * 5000 + "a FROM m")
     for op in ("AND", "OR"):
         text = "SELECT a FROM m WHERE " + f" {op} ".join(f"host = 'h{n}'" for n in range(5000))

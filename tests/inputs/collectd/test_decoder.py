@@ -57,7 +57,7 @@ def test_points(sent: bytes, series: str, value: float, time: int) -> None:
 @pytest.mark.parametrize(
     "sent", [text(0, "h") + number(0x101, 1) + text(0x100, "disk full"), packet("p", (GAUGE, math.nan))]
 )
-def test_notifications_and_missing_values_are_no_points(sent: bytes) -> None:
+def test_notifications_and_missing_values_are_skipped(sent: bytes) -> None:
     parsed = decode(sent)
     assert (parsed.rows, parsed.error_count) == (0, 0)
 
@@ -65,7 +65,7 @@ def test_notifications_and_missing_values_are_no_points(sent: bytes) -> None:
 LOAD = packet("load", (GAUGE, 1), (GAUGE, math.nan), (GAUGE, 3), type_="load")
 
 
-def test_values_that_were_read_together() -> None:
+def test_multi_value_types_are_split_or_joined() -> None:
     split = [f"load_longterm,host=web1,type=load value=3 {NOON}", f"load_shortterm,host=web1,type=load value=1 {NOON}"]
     assert lines_of(decode(LOAD)) == split
     assert lines_of(decode(LOAD, joined=True)) == [f"load,host=web1,type=load longterm=3,shortterm=1 {NOON}"]
@@ -80,7 +80,7 @@ def test_values_that_were_read_together() -> None:
         (packet(time=2**64 - 1), "the timestamp is after the year 2262"),
     ],
 )
-def test_values_that_cannot_be_stored_cost_only_themselves(bad: bytes, reason: str) -> None:
+def test_unstorable_values_do_not_affect_other_values(bad: bytes, reason: str) -> None:
     parsed = decode(packet("before") + bad + packet("after"))
     assert (parsed.rows, parsed.error_count) == (2, 1)
     assert (parsed.errors[0].text.split("/")[:2], parsed.errors[0].reason) == (["web1", "p"], reason)
@@ -101,12 +101,12 @@ def test_values_that_cannot_be_stored_cost_only_themselves(bad: bytes, reason: s
         b"",
     ],
 )
-def test_a_packet_that_cannot_be_read_gives_no_points(bad: bytes) -> None:
+def test_malformed_packet_yields_no_points(bad: bytes) -> None:
     parsed = decode(bad, packet("good"))
     assert (parsed.rows, parsed.error_count, parsed.errors[0].line_number) == (1, 1, 1)
 
 
-def test_what_collectd_sends() -> None:
+def test_captured_collectd_packet() -> None:
     lines = lines_of(decode(read_capture(DATA / "plain.b64")))
     assert len(lines) == 41
     assert "load_shortterm,host=web1,type=load value=1.53271484375 1797636100129848716" in lines

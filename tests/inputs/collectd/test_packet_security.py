@@ -29,7 +29,7 @@ def auth(tmp_path: Path) -> AuthFile:
     [(PLAIN, {NONE}), (SIGNED, {NONE, SIGN}), (ENCRYPTED, {NONE, SIGN, ENCRYPT})],
     ids=["plain", "signed", "encrypted"],
 )
-def test_security_level_is_the_least_that_is_taken(auth: AuthFile, sent: bytes, taken: set[SecurityLevel]) -> None:
+def test_security_level_is_minimum_accepted(auth: AuthFile, sent: bytes, taken: set[SecurityLevel]) -> None:
     for least in SecurityLevel:
         if least in taken:
             assert open_packet(sent, auth, least) == PLAIN
@@ -39,7 +39,7 @@ def test_security_level_is_the_least_that_is_taken(auth: AuthFile, sent: bytes, 
 
 
 @pytest.mark.parametrize("name", ["signed", "encrypted"])
-def test_what_collectd_sends(auth: AuthFile, name: str) -> None:
+def test_captured_collectd_packets(auth: AuthFile, name: str) -> None:
     assert open_packet(read_capture(DATA / f"{name}.b64"), auth, SIGN).startswith(b"\0\0\0\x09web1\0")
 
 
@@ -53,18 +53,18 @@ def test_every_altered_byte_is_noticed(auth: AuthFile, sent: bytes) -> None:
 
 
 @pytest.mark.parametrize("seal", [signed, encrypted])
-def test_other_senders(auth: AuthFile, seal: object) -> None:
+def test_wrong_password_and_unknown_user_are_rejected(auth: AuthFile, seal: object) -> None:
     assert callable(seal)
     for bad in (seal("bob", "secret", PLAIN), seal("carol", "secret", PLAIN), seal("", "", PLAIN)):
         with pytest.raises(BadPacket):
             open_packet(bad, auth, NONE)
 
 
-def test_signature_without_passwords_is_taken_for_a_plain_packet() -> None:
+def test_signed_packet_is_treated_as_plain_without_auth_file() -> None:
     assert open_packet(SIGNED, AuthFile(None, NONE), NONE) == PLAIN
 
 
-def test_changed_auth_file_is_read_again(auth: AuthFile, tmp_path: Path) -> None:
+def test_changed_auth_file_is_reloaded(auth: AuthFile, tmp_path: Path) -> None:
     (tmp_path / "auth").write_text("alice: new\n")
     os.utime(tmp_path / "auth", ns=(5, 5))
     assert auth.passwords() == {b"alice": b"new"}
@@ -72,7 +72,7 @@ def test_changed_auth_file_is_read_again(auth: AuthFile, tmp_path: Path) -> None
     assert auth.passwords() == {b"alice": b"new"}
 
 
-def test_level_without_passwords(tmp_path: Path) -> None:
+def test_security_level_requires_passwords(tmp_path: Path) -> None:
     for path in (tmp_path / "none", None):
         assert AuthFile(path, NONE).passwords() == {}
         with pytest.raises(ConfigError, match="security-level sign, but no password can be read from its auth-file"):

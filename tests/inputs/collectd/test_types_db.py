@@ -18,7 +18,7 @@ if_octets  rx:DERIVE:0:U tx:derive:0:U  # two values
 
 
 @pytest.mark.parametrize("line", ["load", "load value", "load value:GAUGE", "load value:FLOAT:0:U", "[section]"])
-def test_lines_without_a_type(line: str) -> None:
+def test_invalid_type_definitions_are_rejected(line: str) -> None:
     with pytest.raises(ValueError, match="line 2 has no type"):
         parse_types(f"a value:GAUGE:0:U\n{line}\n".encode())
 
@@ -32,7 +32,7 @@ def test_folder(tmp_path: Path) -> None:
     assert read_types(tmp_path) == {"mine": ("z",), "yours": ("y",)}
 
 
-def test_table_that_cannot_be_read(tmp_path: Path) -> None:
+def test_unreadable_types_file_is_reported(tmp_path: Path) -> None:
     (tmp_path / "bad").write_text("<Query>\n")
     (tmp_path / "empty").mkdir()
     for path, reason in (

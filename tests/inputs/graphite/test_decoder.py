@@ -42,7 +42,7 @@ def test_points(line: str, expected: str) -> None:
 
 
 @pytest.mark.parametrize("value", ["nan", "NaN", "-nan"])
-def test_nan_is_left_out_without_a_word(value: str) -> None:
+def test_nan_is_silently_skipped(value: str) -> None:
     assert decode(f"a {value} 1\nb 1 1\n\n".encode()).rows == 1
     alone = decode(f"a {value} 1\n".encode())
     assert (list(alone.points), alone.rows, alone.error_count) == ([], 0, 0)
@@ -65,24 +65,24 @@ def test_nan_is_left_out_without_a_word(value: str) -> None:
         (b"a" * (limits.MAX_KEY_BYTES + 1) + b" 1 1", "max key length exceeded: 65536 > 65535"),
     ],
 )
-def test_refused_lines_cost_only_themselves(line: bytes, reason: str) -> None:
+def test_rejected_lines_do_not_affect_other_lines(line: bytes, reason: str) -> None:
     parsed = decode(b"b 1 1\n" + line + b"\nb 2 2\n")
     assert lines_of(parsed) == ["b value=1 1000000000", "b value=2 2000000000"]
     assert (parsed.error_count, [error.reason for error in parsed.errors]) == (1, [reason])
 
 
-def test_no_field_is_named_time() -> None:
+def test_field_named_time_is_rejected() -> None:
     parsed = GraphiteDecoder(Templates(["measurement.field"]))([Message(b"m.time 1 1\nm.free\\ 2 2\n", 0)])
     assert lines_of(parsed) == ["m free=2 2000000000"]
     assert parsed.errors[0].reason == 'invalid field name: input field "time" on measurement "m" is invalid'
 
 
-def test_every_refused_line_is_counted() -> None:
+def test_every_rejected_line_is_counted() -> None:
     parsed = decode(b"a x 1\n" * 30 + b"a\n" * 30)
     assert (parsed.error_count, len(parsed.errors)) == (60, limits.MAX_REPORTED_LINES)
 
 
-def test_lines_without_a_time_get_that_of_their_arrival() -> None:
+def test_lines_without_timestamp_use_arrival_time() -> None:
     parsed = decode(b"a 1\na 2 -1", b"a 3\nb 4 1")
     assert lines_of(parsed) == [
         f"a value=1 {NOW_NS}",
@@ -92,7 +92,7 @@ def test_lines_without_a_time_get_that_of_their_arrival() -> None:
     ]
 
 
-def test_names_of_one_series_are_joined() -> None:
+def test_names_mapping_to_same_series_are_merged() -> None:
     parsed = decode(b"servers.a.disk 1 1\ndisk;host=a 2 2\n")
     (points,) = parsed.points
     assert (points.series, points.series_index.tolist()) == ([b"disk,host=a"], [0, 0])
@@ -104,7 +104,7 @@ PARTS = st.sampled_from(
 
 
 @given(st.lists(st.lists(PARTS | st.binary(max_size=3), max_size=30).map(b"".join), max_size=3))
-def test_no_bytes_raise_and_every_line_is_read_or_counted(messages: list[bytes]) -> None:
+def test_arbitrary_bytes_never_raise(messages: list[bytes]) -> None:
     parsed = decode(*messages)
     lines = sum(1 for data in messages for line in data.split(b"\n") if line.strip())
     assert parsed.rows == sum(map(len, parsed.points))
@@ -112,11 +112,11 @@ def test_no_bytes_raise_and_every_line_is_read_or_counted(messages: list[bytes])
 
 
 @given(st.lists(PARTS, max_size=30).map(b"".join))
-def test_plain_lines_give_the_same_beside_others(data: bytes) -> None:
+def test_fast_path_matches_general_path(data: bytes) -> None:
     plain, beside = decode(data), decode(data, b"\t")
     assert (lines_of(plain), plain.error_count) == (lines_of(beside), beside.error_count)
 
 
-def test_lines_as_collectd_ends_them() -> None:
+def test_crlf_line_endings_from_collectd() -> None:
     data = b"a 1 1\r\nb nan 1\r\n\r\na 2 2\r\n"
     assert lines_of(decode(data)) == ["a value=1 1000000000", "a value=2 2000000000"]

@@ -62,7 +62,7 @@ def stored(server: Influxd, database: str) -> set[str]:
 @pytest.mark.debian
 @pytest.mark.slow
 @needs_influxd
-def test_influxd_makes_the_same_of_these_names(tmp_path: Path) -> None:
+def test_influxd_maps_names_identically(tmp_path: Path) -> None:
     ports = {f"d{number}": free_port() for number in range(len(CASES))}
     sections = [
         listener(port, database, case) for (database, port), case in zip(ports.items(), CASES.values(), strict=True)
@@ -94,11 +94,11 @@ def test_influxd_makes_the_same_of_these_names(tmp_path: Path) -> None:
         (["a.* measurement", "a.* x.measurement"], 'is the second template with the filter "a.*"'),
     ],
 )
-def test_a_bad_template_is_named(templates: list[str], problem: str) -> None:
+def test_invalid_template_is_reported(templates: list[str], problem: str) -> None:
     with pytest.raises(ConfigError, match=re.escape(problem)):
         Templates(templates)
 
 
-def test_a_bad_tag_is_named() -> None:
+def test_invalid_tag_is_reported() -> None:
     with pytest.raises(ConfigError, match='tags: "region" is not a tag; write key=value'):
         Templates(tags=["region"])

@@ -52,7 +52,7 @@ def test_points(line: str, expected: str) -> None:
         (f"put a {NOON_S} 1 time=x", 'invalid tag key: input tag "time" on measurement "a" is invalid'),
     ],
 )
-def test_refused_lines_cost_only_themselves(line: str, reason: str) -> None:
+def test_rejected_lines_do_not_affect_other_lines(line: str, reason: str) -> None:
     parsed = decode(f"put a {NOON_S} 1\n{line}\r\nput a {NOON_S} 1\n".encode())
     (error,) = parsed.errors
     assert (parsed.rows, error.line_number, error.text, error.reason) == (2, 2, line, reason)
@@ -63,7 +63,7 @@ def test_lines_without_a_sample() -> None:
     assert (parsed.rows, parsed.error_count) == (0, 0)
 
 
-def test_what_collectd_sends() -> None:
+def test_captured_collectd_lines() -> None:
     sent = (DATA / "collectd.txt").read_bytes()
     lines = lines_of(decode(sent))
     assert len(lines) == sent.count(b"\n")
@@ -76,7 +76,7 @@ WORDS = st.sampled_from(
 
 
 @given(st.lists(WORDS, max_size=40).map(b"".join))
-def test_any_bytes_are_points_or_refused(data: bytes) -> None:
+def test_arbitrary_bytes_are_parsed_or_rejected(data: bytes) -> None:
     parsed = decode(data)
     assert len(lines_of(parsed)) == parsed.rows <= data.count(b"\n") + 1
     assert parsed.rows + parsed.error_count <= data.count(b"\n") + 1

@@ -53,7 +53,7 @@ def test_points(changes: dict[str, Any], expected: str) -> None:
         (POINT | {"tags": dict.fromkeys(map(str, range(20_000)), 1)}, "20000 tags exceed the limit for a series"),
     ],
 )
-def test_refused_data_points_cost_only_themselves(bad: object, reason: str) -> None:
+def test_rejected_data_points_do_not_affect_other_points(bad: object, reason: str) -> None:
     parsed = decode_put(json.dumps([POINT, bad, POINT]).encode())
     (error,) = parsed.errors
     assert (parsed.rows, error.line_number, json.loads(error.text), error.reason) == (2, 2, bad, reason)
@@ -66,18 +66,18 @@ def test_arrays_without_a_data_point() -> None:
 @pytest.mark.parametrize(
     "body", [b"", b"x", b"[", b"7", b'"a"', b"\xff", b'{"a":"\xff"}', b"[" * 100_000, b"put a 1 1"]
 )
-def test_no_json(body: bytes) -> None:
+def test_invalid_json_is_rejected(body: bytes) -> None:
     with pytest.raises(RequestError):
         decode_put(body)
 
 
 @pytest.mark.parametrize("entry", [b"{}", b"1", b'"a"', b"[]", b"{            }"])
-def test_millions_of_entries_without_a_sample(entry: bytes) -> None:
+def test_excessive_json_entries_are_rejected(entry: bytes) -> None:
     with pytest.raises(RequestError, match="too many JSON entries"):
         decode_put(b"[" + b",".join([entry] * 20_000) + b"]")
 
 
-def test_what_netdata_sends() -> None:
+def test_captured_netdata_request() -> None:
     sent = (DATA / "netdata.json").read_bytes()
     lines = lines_of(decode_put(sent))
     assert len(lines) == len(json.loads(sent))
@@ -94,7 +94,7 @@ JSON = st.recursive(
 
 
 @given(st.lists(JSON, max_size=4), st.integers(0, 300))
-def test_any_json_is_points_or_refused(body: list[object], cut: int) -> None:
+def test_arbitrary_json_is_parsed_or_rejected(body: list[object], cut: int) -> None:
     sent = json.dumps(body).encode()
     parsed = decode_put(sent)
     assert len(lines_of(parsed)) == parsed.rows <= len(body) - parsed.error_count

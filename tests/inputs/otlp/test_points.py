@@ -124,7 +124,7 @@ def total(temporality: int, *, monotonic: bool) -> dict[str, Any]:
         ),
     ],
 )
-def test_kinds(metric: dict[str, Any], expected: str) -> None:
+def test_metric_types(metric: dict[str, Any], expected: str) -> None:
     parsed = read_both(request_of(metric))
     assert lines(parsed) == ([expected + "\n"] if expected else [])
     assert parsed.error_count == 0
@@ -141,13 +141,13 @@ def test_kinds(metric: dict[str, Any], expected: str) -> None:
         (gauge(asInt="1", attributes=attributes(time="now")), 'invalid tag key: input tag "time"'),
     ],
 )
-def test_refused_data_points(metric: dict[str, Any], reason: str) -> None:
+def test_invalid_data_points_are_rejected(metric: dict[str, Any], reason: str) -> None:
     parsed = read_both(request_of(metric, gauge(asInt="2")))
     assert lines(parsed) == ["m gauge=2 5\n"]
     assert (parsed.error_count, parsed.errors[0].reason[: len(reason)]) == (1, reason)
 
 
-def test_tags_are_those_of_data_point_scope_and_resource() -> None:
+def test_tags_combine_data_point_scope_and_resource_attributes() -> None:
     resource = attributes(**{"service.name": "shop", "host.name": "collector", "empty": ""})
     scope = {"name": "lib", "version": "2", "attributes": attributes(layer="scope", shared="scope")}
     point = gauge(asInt="1", attributes=attributes(**{"host.name": "web 1", "shared": "point"}))
@@ -167,12 +167,12 @@ def test_tags_are_those_of_data_point_scope_and_resource() -> None:
         ({"kvlistValue": {"values": [{"key": "a", "value": {"doubleValue": 1.5}}]}}, '{"a":1.5}'),
     ],
 )
-def test_texts_of_attributes(value: dict[str, Any], text: str) -> None:
+def test_attribute_values_are_converted_to_strings(value: dict[str, Any], text: str) -> None:
     parsed = read_both(request_of(gauge(asInt="1", attributes=[{"key": "k", "value": value}])))
     assert lines(parsed) == [f"m,k={text} gauge=1 5\n"]
 
 
-def test_attributes_nested_as_deep_as_messages_can_be() -> None:
+def test_deeply_nested_attributes() -> None:
     value: dict[str, Any] = {"stringValue": "a"}
     for _ in range(45):
         value = {"arrayValue": {"values": [value]}}
@@ -188,14 +188,14 @@ def test_attributes_nested_as_deep_as_messages_can_be() -> None:
         [{}] * 2000,
     ],
 )
-def test_long_attributes_of_a_resource_are_not_repeated_for_ever(scopes: list[dict[str, Any]]) -> None:
+def test_expansion_of_long_resource_attributes_is_limited(scopes: list[dict[str, Any]]) -> None:
     resource = {"attributes": attributes(long="x" * 60_000)}
     body = json.dumps({"resourceMetrics": [{"resource": resource, "scopeMetrics": scopes}]}).encode()
     with pytest.raises(BodyTooLarge, match="omit long resource attributes"):
         points_of(read_json(body))
 
 
-def test_json_takes_numbers_null_and_names_that_are_not_known() -> None:
+def test_json_accepts_numbers_null_and_unknown_keys() -> None:
     point = {"timeUnixNano": 5, "asInt": 1, "attributes": None, "later": {"a": [1]}}
     body = {
         "resourceMetrics": [
@@ -205,7 +205,7 @@ def test_json_takes_numbers_null_and_names_that_are_not_known() -> None:
     assert lines(points_of(read_json(json.dumps(body).encode()))) == ["m gauge=1 5\n"]
 
 
-def test_json_with_more_objects_than_data_points_is_refused() -> None:
+def test_excessive_json_entries_are_rejected() -> None:
     points = b"{}," * 1_000_000
     with pytest.raises(RequestError, match="too many JSON entries"):
         read_json(b'{"resourceMetrics":[{"scopeMetrics":[{"metrics":[{"gauge":{"dataPoints":[%s{}]}}]}]}]}' % points)
@@ -214,7 +214,7 @@ def test_json_with_more_objects_than_data_points_is_refused() -> None:
 @pytest.mark.parametrize(
     "body", [b"", b"[]", b'{"resourceMetrics":5}', b'{"resourceMetrics":[{"schemaUrl":"', b"[" * 100_000]
 )
-def test_json_that_is_no_request(body: bytes) -> None:
+def test_invalid_json_request_is_rejected(body: bytes) -> None:
     with pytest.raises(ValueError, match=r"\w"):
         read_json(body)
 
@@ -265,7 +265,7 @@ METRICS = st.one_of(
 
 
 @given(st.lists(METRICS, max_size=3))
-def test_any_request_is_read_and_the_same_in_json(metrics: list[dict[str, Any]]) -> None:
+def test_protobuf_and_json_yield_same_points(metrics: list[dict[str, Any]]) -> None:
     request = Request(resource_metrics=[{"scope_metrics": [{"metrics": metrics}]}])  # type: ignore[list-item]
     text = MessageToJson(request, use_integers_for_enums=True)
     parsed = points_of(read_protobuf(request.SerializeToString()))
@@ -274,7 +274,7 @@ def test_any_request_is_read_and_the_same_in_json(metrics: list[dict[str, Any]])
 
 
 @given(st.binary(max_size=60))
-def test_any_bytes_are_read_or_refused(body: bytes) -> None:
+def test_arbitrary_bytes_are_parsed_or_rejected(body: bytes) -> None:
     for read in (read_protobuf, read_json):
         try:
             points_of(read(body))

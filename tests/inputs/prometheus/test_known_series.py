@@ -13,7 +13,7 @@ labels = st.dictionaries(st.sampled_from(["__name__", "job", "mode"]) | texts, t
 
 
 @given(labels, st.booleans())
-def test_labels_become_the_series_of_their_texts(tags: dict[str, str], in_order: bool) -> None:
+def test_labels_map_to_equivalent_series(tags: dict[str, str], in_order: bool) -> None:
     sent = [(name.encode(), value.encode()) for name, value in (sorted(tags.items()) if in_order else tags.items())]
     series = series_of(tags.get("__name__") or "prom_metric_not_specified", tags)
     reason = rejection_reason(series, series.key())

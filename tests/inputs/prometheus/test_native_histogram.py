@@ -61,7 +61,7 @@ def span(offset: int, length: int) -> dict[str, int]:
         ({"count_int": 0}, {}),
     ],
 )
-def test_buckets_count_what_is_below_their_bound(histogram: dict, wanted: dict[str, float]) -> None:
+def test_buckets_are_cumulative(histogram: dict, wanted: dict[str, float]) -> None:
     count = histogram.get("count_int", histogram.get("count_float"))
     assert buckets(**histogram) == {**wanted, "+Inf": count}
 
@@ -74,7 +74,7 @@ def test_buckets_count_what_is_below_their_bound(histogram: dict, wanted: dict[s
         ({"positive_spans": [span(0, 2_000)], "positive_deltas": [0] * 2_000}, "2000 buckets"),
     ],
 )
-def test_histograms_that_cannot_be(histogram: dict, reason: str) -> None:
+def test_invalid_histograms_are_rejected(histogram: dict, reason: str) -> None:
     with pytest.raises(BadHistogram, match=reason):
         buckets(count_int=1, **histogram)
 
@@ -95,7 +95,7 @@ def test_bounds_are_written_as_prometheus_does(bound: float, text: str) -> None:
 
 
 @pytest.mark.parametrize("version", [1, 2])
-def test_people_find_the_ordinary_series(version: int) -> None:
+def test_native_histogram_is_stored_as_classic_series(version: int) -> None:
     histogram = {"count_int": 1, "sum": 0.75, "timestamp": TIME_MS, "positive_spans": [span(0, 1)]}
     sent = series({"__name__": "rpc", "job": "a"}, histograms=[{**histogram, "positive_deltas": [1]}])
     parsed = read(version, sent)
@@ -109,5 +109,5 @@ def test_people_find_the_ordinary_series(version: int) -> None:
     assert (parsed.samples, parsed.histograms) == (0, 1)
 
 
-def test_the_end_of_a_histogram_is_no_value() -> None:
+def test_stale_histogram_marker_is_skipped() -> None:
     assert buckets(sum=math.nan) == {}

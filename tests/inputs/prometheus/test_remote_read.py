@@ -18,7 +18,7 @@ def query_of(*matchers: tuple[int, str, str], **times: int) -> Query:
     return query
 
 
-def test_the_question_of_prometheus_is_a_select() -> None:
+def test_prometheus_query_becomes_select() -> None:
     (query,) = read_queries(captured("prometheus-read.b64"))
     assert query.measurements(["other", "node_network_receive_bytes_total"]) == ["node_network_receive_bytes_total"]
     text = to_text(query.statement("d", "p", ["m"]))
@@ -56,7 +56,7 @@ def test_conditions_on_labels(matcher: tuple[int, str, str], condition: str) -> 
     assert f"AND {condition} GROUP BY" in to_text(query_of(matcher).statement("d", "p", ["m"]))
 
 
-def test_times_are_whole_milliseconds_within_what_points_can_have() -> None:
+def test_time_range_covers_whole_milliseconds_and_is_clamped() -> None:
     query = query_of((0, "a", "b"), start_timestamp_ms=5, end_timestamp_ms=6)
     assert (query.min_ns, query.max_ns) == (5_000_000, 6_999_999)
     query = query_of((0, "a", "b"), start_timestamp_ms=-(2**63), end_timestamp_ms=2**63 - 1)
@@ -71,13 +71,13 @@ def test_times_are_whole_milliseconds_within_what_points_can_have() -> None:
         ([(2, "a", "(")], r"error parsing regexp: missing closing \): `\(`"),
     ],
 )
-def test_questions_that_cannot_be_answered(matchers: list, reason: str) -> None:
+def test_invalid_queries_are_rejected(matchers: list, reason: str) -> None:
     with pytest.raises(RequestError, match=reason):
         query_of(*matchers)
 
 
 @pytest.mark.parametrize("first_ms", [TIME_MS, 0, -1, 2**42 - 1])
-def test_an_answer_has_the_series_by_their_labels(first_ms: int) -> None:
+def test_response_series_are_sorted_by_labels(first_ms: int) -> None:
     result = QueryResult()
     times = np.array([first_ms, first_ms + 1], np.int64) * 1_000_000
     result.add("up", {"job": "b", "gone": ""}, times, np.array([1.0, 0.0]))
@@ -95,7 +95,7 @@ def test_an_answer_has_the_series_by_their_labels(first_ms: int) -> None:
     ]
 
 
-def test_of_a_millisecond_the_last_sample_is_told() -> None:
+def test_last_sample_per_millisecond_is_returned() -> None:
     result = QueryResult()
     result.add("m", {}, np.array([1, 2, 1_000_000], np.int64), np.array([1.0, 2.0, 3.0]))
     (answer,) = ReadResponse.FromString(encode_response([result])).results

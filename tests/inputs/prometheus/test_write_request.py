@@ -20,7 +20,7 @@ UP = {"__name__": "up", "job": "node"}
 KEY = "up,__name__=up,job=node"
 
 
-def test_what_prometheus_sends_becomes_a_measurement_for_each_metric() -> None:
+def test_captured_request_yields_one_measurement_per_metric() -> None:
     parsed = RemoteWriteReader().read(captured("prometheus-write.b64"))
     common = "instance=127.0.91.1:9100,job=node,monitor=lab"
     network = "node_network_receive_bytes_total"
@@ -80,7 +80,7 @@ def test_one_bad_series_does_not_lose_the_others(version: int, bad: bytes, reaso
     assert reason in parsed.errors[0].reason
 
 
-def test_a_symbol_that_is_not_there_refuses_its_series_only() -> None:
+def test_missing_symbol_rejects_only_its_series() -> None:
     request = Request2.FromString(request_2(series(UP, (TIME_MS, 1.0))))
     request.timeseries.add(labels_refs=[1, 99], samples=[{"value": 1}])
     parsed = RemoteWriteReader().read_2(request.SerializeToString())
@@ -88,12 +88,12 @@ def test_a_symbol_that_is_not_there_refuses_its_series_only() -> None:
 
 
 @pytest.mark.parametrize("read", [RemoteWriteReader().read, RemoteWriteReader().read_2])
-def test_other_bytes_are_refused_with_a_sentence(read) -> None:
+def test_invalid_protobuf_is_rejected(read) -> None:
     with pytest.raises(RequestError, match="not a valid protobuf"):
         read(b"\x0a\xff\xff\xff\xff\xff")
 
 
-def test_few_bytes_cannot_ask_for_much_memory() -> None:
+def test_small_request_cannot_allocate_excessive_memory() -> None:
     """In Remote Write 2.0, a short series can reference long labels."""
     long = [b"x%05d" % number + b"y" * 60_000 for number in range(2)]
     refs = [{"labels_refs": [1, 2 + number % 2, 4 + number, 1], "samples": [{"value": 1}]} for number in range(2_000)]
@@ -102,7 +102,7 @@ def test_few_bytes_cannot_ask_for_much_memory() -> None:
         RemoteWriteReader().read_2(Request2(symbols=symbols, timeseries=refs).SerializeToString())
 
 
-def test_the_memory_of_labels_is_bounded_and_keeps_those_that_come_again() -> None:
+def test_label_cache_is_bounded_and_retains_recently_used_series() -> None:
     known = KnownSeries(max_bytes=100_000)
     up = Target("up", b"up,__name__=up")
     for number in range(5_000):
@@ -122,7 +122,7 @@ requests = st.lists(st.tuples(labels, st.lists(st.tuples(times, values), max_siz
 
 
 @given(requests, requests)
-def test_known_series_and_both_versions_give_the_same_points(first: list, second: list) -> None:
+def test_cached_series_and_both_versions_yield_same_points(first: list, second: list) -> None:
     readers = [RemoteWriteReader(), RemoteWriteReader(), RemoteWriteReader(is_compiled=False)]
     for request in (first, second):
         encoded = [series(labels, *samples) for labels, samples in request]
@@ -133,7 +133,7 @@ def test_known_series_and_both_versions_give_the_same_points(first: list, second
 
 
 @given(st.integers(0, 2**32), st.integers(1, 8))
-def test_damaged_bodies_are_refused_or_read(seed: int, changes: int) -> None:
+def test_corrupt_bodies_are_parsed_or_rejected(seed: int, changes: int) -> None:
     choose = random.Random(seed)
     reader, reference = RemoteWriteReader(), RemoteWriteReader(is_compiled=False)
     good = [series({**UP, "n": str(number)}, (TIME_MS, float(number))) for number in range(4)]
