@@ -96,7 +96,7 @@ def test_verification_detects_corrupt_truncated_and_missing_files(tmp_path: Path
 
     assert damages() == ""
     path.write_bytes(b"contenT")
-    assert f"{path} is damaged" in damages()
+    assert f"{path} is corrupt" in damages()
     path.write_bytes(b"conten")
     assert "has 6 bytes" in damages()
     path.unlink()

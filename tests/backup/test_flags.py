@@ -189,7 +189,7 @@ def test_at_flag_is_parsed_and_invalid_combinations_are_rejected() -> None:
     assert options.at_ns == 1_450_952_460 * 10**9
     with pytest.raises(UsageError, match="use only one of them"):
         restore("-at 2015-12-24T10:21Z -number 1 /a")
-    with pytest.raises(UsageError, match="give both"):
+    with pytest.raises(UsageError, match="-every requires -keep"):
         backup("-every 24h /a")
     with pytest.raises(UsageError, match="AWS_ACCESS_KEY_ID"):
         backup("s3://key:hidden@bucket/a")

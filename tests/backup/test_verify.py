@@ -16,7 +16,7 @@ def test_restore_of_influxdb_files_suggests_import(tmp_path: Path, name: str) ->
     (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
     (tmp_path / name).write_bytes(b"{}")
     options = parse_restore([str(tmp_path)], {})
-    with pytest.raises(ShellError, match=f"InfluxDB 1.x: 'dsdb import {tmp_path}' copies"):
+    with pytest.raises(ShellError, match=f"InfluxDB 1.x files: 'dsdb import {tmp_path}' copies"):
         open_directory(options)
     with pytest.raises(ShellError, match="dsdb import"):
         list_backups(options, print)

@@ -37,9 +37,9 @@ def test_options_that_arrived_are_not_lost(tmp_path: Path, content: str) -> None
         (f'INFLUXD_OPTS = "{JOIN}"', "INFLUXD_OPTS was not parsed as intended; write "),
         (f"INFLUXD_OPTS=“{JOIN}”", "INFLUXD_OPTS was not parsed as intended; write "),
         (f"\ufeffINFLUXD_OPTS=“{JOIN}”", "INFLUXD_OPTS was not parsed as intended; write "),
-        (f'INFLUXDB_OPTS="{JOIN}"', "nothing reads INFLUXDB_OPTS; write "),
-        (f"influxd_opts='{JOIN}'", "nothing reads influxd_opts; write "),
         (f"–{JOIN.removeprefix('-')}", "the option is not assigned to a variable; write "),
+        (f'INFLUXDB_OPTS="{JOIN}"', "INFLUXDB_OPTS is not used; write "),
+        (f"influxd_opts='{JOIN}'", "influxd_opts is not used; write "),
     ],
 )
 def test_an_order_to_join_that_got_lost_is_named(tmp_path: Path, line: str, sentence: str) -> None:

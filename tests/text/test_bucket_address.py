@@ -20,10 +20,10 @@ def test_an_address_has_a_bucket_a_path_and_options() -> None:
     [
         ("s3://key:hidden@home/a", "set AWS_ACCESS_KEY_ID"),
         ("s3:///a", "use s3://bucket/path"),
-        ("s3://home/../a", "write the whole path"),
-        ("s3://home/a?hidden=1", "there are region"),
+        ("s3://home/../a", "use the full path"),
+        ("s3://home/a?hidden=1", "valid options are region"),
         ("s3://home/a?scheme=ftp", "scheme=http"),
-        ("s3://home/a#b", "no meaning"),
+        ("s3://home/a#b", "is not allowed in the address"),
     ],
 )
 def test_a_mistake_is_explained_without_what_may_be_a_password(text: str, advice: str) -> None:

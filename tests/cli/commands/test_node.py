@@ -23,10 +23,10 @@ def test_flags_may_precede_or_follow_node_ids() -> None:
 @pytest.mark.parametrize(
     ("words", "reason"),
     [
-        ("", "dsdb node needs a command: it has list, add"),
+        ("", "dsdb node needs a command: expected one of list, add"),
         ("ad 4", 'unknown command "ad"'),
         ("add", "takes one node ID, not 0"),
-        ("replace 4", "takes two node IDs (old and new), not 1"),
+        ("replace 4", r"takes two node IDs \(old and new\), not 1"),
         ("list 4", "takes no node IDs, not 1"),
         ("add four", '"four" is not a valid node ID'),
         ("add 0", '"0" is not a valid node ID'),
@@ -55,7 +55,7 @@ def test_a_plan_lists_the_moves_with_their_bytes() -> None:
     added = {**move, "shard": 4, "replaces": None, "bytes": 500}
     plan = {"moves": [move, added], "removals": [], "bytes": 2_500_500, "seconds": 200.0, "refusals": []}
     assert plan_lines(plan) == [
-        "2 copies, 2.5 MB, about 3 min:",
+        "2 shard transfers, 2.5 MB, about 3 min:",
         "  shard 3 of d.rp to data node 8, in place of data node 6: 2.5 MB",
         "  shard 4 of d.rp to data node 8: 500 B",
     ]
@@ -65,7 +65,7 @@ def test_a_plan_lists_the_moves_with_their_bytes() -> None:
     ]
     assert plan_lines({**plan, "moves": []}) == ["no shards need to move"]
     assert plan_lines({**plan, "refusals": ["shard 7 has no other copy"]}) == [
-        "refused:",
+        "rejected:",
         "  shard 7 has no other copy",
     ]
 
@@ -75,8 +75,13 @@ def test_progress_shows_the_first_error() -> None:
         {"state": "copying", "bytes": 10, "total_bytes": 20, "error": ""},
         {"state": "failed", "bytes": 0, "total_bytes": 0, "error": "no owner of shard 3 answers"},
     ]
-    assert progress_line(moves, 9) == "7 of 9 copies made, 1 under way: 10 B of 20 B; no owner of shard 3 answers"
-    assert progress_line([{**moves[0], "state": "waiting", "error": ""}], 1) == "0 of 1 copy made, 0 under way"
+    assert progress_line(moves, 9) == (
+        "7 of 9 shard transfers complete, 1 in progress: 10 B of 20 B; no owner of shard 3 answers"
+    )
+    assert (
+        progress_line([{**moves[0], "state": "waiting", "error": ""}], 1)
+        == "0 of 1 shard transfer complete, 0 in progress"
+    )
 
 
 def test_plan_lists_leaving_nodes_and_remaining_meta_nodes() -> None:

@@ -290,7 +290,7 @@ def test_connection_error_lists_both_default_ports(
     monkeypatch.setattr(connecting, "FALLBACK_PORT", second)
     with pytest.raises(ConnectionFailed) as caught:
         connecting.connect("127.0.0.1", None, use_ssl=False, unsafe_ssl=False, credentials=Credentials())
-    assert f"http://127.0.0.1:{first}: connection refused (nor does port {second} answer)" in caught.value.message
+    assert f"http://127.0.0.1:{first}: connection refused (also tried port {second})" in caught.value.message
     assert "ensure 'dsdbd' is running" in caught.value.message
 
 
@@ -340,7 +340,7 @@ def test_exit_status_reflects_cluster_status(peer: Any, dsdb: Any, status: str, 
     [
         (answer(b'{"error":"authorization failed"}', "401 Unauthorized"), "requires authentication"),
         (answer(b"404 page not found\n", "404 Not Found"), "not a DSDB node"),
-        (answer(b'{"error":"no leader"}', "503 Service Unavailable"), "with 503: no leader."),
+        (answer(b'{"error":"no leader"}', "503 Service Unavailable"), "with status 503: no leader."),
         (answer(b"[]"), "with status 200: the response is not a cluster status."),
     ],
 )

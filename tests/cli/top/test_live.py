@@ -52,9 +52,9 @@ def test_query_is_listed_and_killed_while_node_is_down(
     try:
         shown(terminal, "SELECT holt_winters(")
         third.kill()
-        shown(terminal, f"{third.address} does not answer")
+        shown(terminal, f"{third.address} is unreachable")
         terminal.send("k")
-        shown(terminal, f"Kill query {running_at(first)[0][0]} of 127.0.0.1 on {first.address}? y/n")
+        shown(terminal, f"Kill query {running_at(first)[0][0]} from 127.0.0.1 on {first.address}? y/n")
         terminal.send("n")
         shown(terminal, "q quit")
         assert running_at(first)
@@ -62,7 +62,7 @@ def test_query_is_listed_and_killed_while_node_is_down(
         asking.join(30)
         assert not running_at(first)
         second.kill()
-        shown(terminal, f"{second.address} does not answer")
+        shown(terminal, f"{second.address} is unreachable")
         shown(terminal, first.address)
         terminal.send("q")
         assert terminal.wait() == 0

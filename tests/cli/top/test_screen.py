@@ -61,7 +61,7 @@ def test_screen_on_standard_terminal() -> None:
         "",
         " TIME  ID  USER      DATABASE  QUERY",
         "1m05s   7  anna      home      SELECT * FROM cpu",
-        " 1.5s   3  10.0.0.8  -         (ending) SHOW SERIES",
+        " 1.5s   3  10.0.0.8  -         (killed) SHOW SERIES",
         "",
         "POINTS/S  MEASUREMENT                    POINTS/S  WRITER",
         "    1.9k  home.cpu                           1.9k  telegraf",

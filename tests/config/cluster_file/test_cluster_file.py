@@ -180,8 +180,8 @@ def test_hostname_can_be_set_in_environment(tmp_path: Path) -> None:
             '[machines.a]\nport = 1\naddress = "h"\n[machines.b]\naddress = "h"\nport = 1\nmeta-port = 2\n',
             "FILE:5: a and b have the same address h:1; correct one",
         ),
-        ("machines = 3", "FILE:1: machines: not a table; write [machines.NAME] above the keys of each"),
-        ("[[machines]]\nname = 3", "FILE:1: machines: not a table; write [machines.NAME] above the keys of each"),
+        ("machines = 3", "FILE:1: machines: not a table; write [machines.NAME] above the keys of each host"),
+        ("[[machines]]\nname = 3", "FILE:1: machines: not a table; write [machines.NAME] above the keys of each host"),
         ("settings = 3\n[machines.a]", "FILE:1: settings: not a table; write [settings.SECTION] above its keys"),
         (
             'hostname = "x"\n[machines.a]',
@@ -218,7 +218,7 @@ def test_host_is_matched_by_name_then_by_address() -> None:
     assert find(["influx1.example.org", "influx1"]) is machines[0]
     assert find(["influx2"]) is machines[1]
     assert find(["box"], "10.0.0.3") is machines[2]
-    assert str(find(["box"])).startswith("this machine, box, matches none of the listed hosts: influx")
+    assert str(find(["box"])).startswith("this host (box) matches none of the listed hosts: influx")
     assert "matches several of the listed hosts: influx1, c;" in str(find(["box"], "10.0.0.1", "10.0.0.3"))
 
 

@@ -19,7 +19,7 @@ if_octets  rx:DERIVE:0:U tx:derive:0:U  # two values
 
 @pytest.mark.parametrize("line", ["load", "load value", "load value:GAUGE", "load value:FLOAT:0:U", "[section]"])
 def test_invalid_type_definitions_are_rejected(line: str) -> None:
-    with pytest.raises(ValueError, match="line 2 has no type"):
+    with pytest.raises(ValueError, match="line 2 is not a type definition"):
         parse_types(f"a value:GAUGE:0:U\n{line}\n".encode())
 
 
@@ -36,7 +36,7 @@ def test_unreadable_types_file_is_reported(tmp_path: Path) -> None:
     (tmp_path / "bad").write_text("<Query>\n")
     (tmp_path / "empty").mkdir()
     for path, reason in (
-        (None, "typesdb of .* is empty"),
+        (None, "typesdb in .* is empty"),
         (tmp_path / "none", "cannot read .*/none: No such file or directory; copy types.db"),
         (tmp_path / "bad", "/bad is not a valid collectd types file: line 1 is not a type definition"),
         (tmp_path / "empty", "/empty does not contain a valid collectd types file"),

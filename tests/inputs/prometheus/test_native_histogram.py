@@ -70,7 +70,7 @@ def test_buckets_are_cumulative(histogram: dict, wanted: dict[str, float]) -> No
     ("histogram", "reason"),
     [
         ({"schema": 9}, "its schema is 9"),
-        ({"positive_spans": [span(0, 2**32 - 1)], "positive_deltas": [1]}, "do not fit"),
+        ({"positive_spans": [span(0, 2**32 - 1)], "positive_deltas": [1]}, "spans do not match"),
         ({"positive_spans": [span(0, 2_000)], "positive_deltas": [0] * 2_000}, "2000 buckets"),
     ],
 )

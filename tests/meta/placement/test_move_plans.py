@@ -277,7 +277,7 @@ def test_concurrent_plans_do_not_remove_too_many_replicas():
 def test_surplus_copies_of_a_drained_node_are_removed_without_a_replacement():
     machine = cluster(3, 4, 3)
     assert (
-        "3 copies of shards 1, 2, 3, 4; add a node, or lower"
+        "3 replicas of shards 1, 2, 3, 4; first add a node, or lower"
         in move_plans.plan_drain(machine.state, {}, (), 2).refusals[0]
     )
     machine.put_back(c.UpdateRetentionPolicy("d", "autogen", replica_n=2))

@@ -197,7 +197,7 @@ def test_corruption_is_reported_and_remaining_points_are_imported(data_directory
     lost = "it is truncated, and its series index is missing"
     block = "v of m,t=a from 1970-01-01T00:00:00Z to 1970-01-01T00:00:00Z"
     assert _mistakes(items) == [
-        f"{shard}/000000002-000000001.tsm, byte {len(whole) - 100}: the file is damaged: {lost}",
+        f"{shard}/000000002-000000001.tsm, byte {len(whole) - 100}: the file is corrupt: {lost}",
         f"{data_directory}/wal/home/autogen/1/_00004.wal, byte {len(log)}: the log ends in the middle of an entry",
         f"{shard}/000000001-000000001.tsm, byte 5: a block is corrupt: checksum mismatch. It contained {block}",
     ]
@@ -307,7 +307,7 @@ def test_missing_and_foreign_files_of_a_backup_are_reported(tmp_path: Path) -> N
     write_file(tmp_path / "20260103T000000Z.s1.tar.gz.pending", b"")
     items = _backups(tmp_path, {"1-1.tsm": _tsm(0, 10)}, {"1-1.tsm": _tsm(0, 20)})
     assert len(_lines(items)) == 21
-    assert f"not part of a backup in {tmp_path}: 20260103T000000Z.s1.tar.gz.pending" in _notes(items)
+    assert f"{tmp_path} because they are not part of a backup: 20260103T000000Z.s1.tar.gz.pending" in _notes(items)
     manifest = (tmp_path / "20260101T000000Z.manifest").rename(tmp_path / "moved")
     assert "20260101T000000Z.manifest: the manifest is missing" in _mistakes(_read(tmp_path))[0]
     manifest.rename(tmp_path / "20260101T000000Z.manifest")

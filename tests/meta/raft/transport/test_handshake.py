@@ -124,7 +124,7 @@ def test_frames_are_refused_when_repeated_reordered_or_changed():
         with pytest.raises(ValueError, match="modified, replayed or lost"):
             for number in order:
                 back.unwrap(bodies[number])
-    with pytest.raises(ValueError, match="changed"):
+    with pytest.raises(ValueError, match="modified"):
         FrameAuthenticator(b"k" * 32).unwrap(b"")
 
 
