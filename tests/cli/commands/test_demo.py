@@ -163,7 +163,7 @@ def test_failed_demo_reports_cause_and_cleans_up(install: Install, shell_environ
     command = install("echo starting; echo 'the disk is made of cheese' >&2; exit 10")
     done = run([*command, "demo", "-nodes", "2"], {**shell_environment, "TMPDIR": str(temporary)})
     assert done.returncode == 1
-    assert "Node 1 ended with exit status 10.\nThe end of its log, " in done.stderr
+    assert "Node 1 exited with exit status 10.\nThe end of its log, " in done.stderr
     assert done.stderr.endswith("  starting\n  the disk is made of cheese\n")
     assert list(temporary.iterdir()) == []
 
