@@ -167,7 +167,7 @@ class IndexRelease:
             if time.monotonic() < last.at_s + factor * last.took_s:
                 return None
         started_s = time.thread_time()
-        # Read first: series that are added during the count must not look unused.
+        # Read the total first, so that series that are added during the count do not look unused.
         total = catalog.series_count + _SERIES_PER_FIELD * len(catalog.fields)
         fields = set[int]().union(*(shard.state.fields.places().tolist() for shard in shards))
         used = count_series(shards).series + _SERIES_PER_FIELD * len(fields)

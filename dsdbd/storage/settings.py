@@ -101,7 +101,8 @@ class StoreSettings(msgspec.Struct, frozen=True):
         limits = {name: budget.limit_bytes(share, fraction) for name, (share, fraction) in _BUDGET_PARTS.items()}
         return replace(
             self,
-            # The index may also use the caches' share: an eviction only costs time, but a full index rejects points.
+            # The series index may also use the caches' share of the budget: evicting a cache entry only costs time,
+            # whereas a full index rejects points.
             series_bytes=budget.limit_bytes(Share.SERIES) + budget.limit_bytes(Share.CACHES),
             key_cache_bytes=budget.limit_bytes(Share.CACHES, 0.07),
             **{name: min(getattr(self, name), limit) for name, limit in limits.items()},

@@ -96,7 +96,8 @@ class _Coverage:
     def trimmed_keys(self, older: Sequence[_File]) -> set[bytes]:
         """Return the keys whose earliest values were deleted since the older files were backed up.
 
-        ``-start`` omits whole blocks, so it cannot make a key start inside its first block, unless that block is full.
+        A backup with ``-start`` omits only whole blocks. If a key now starts inside its former first block, and that
+        block was not full, the earlier values must have been deleted.
         """
         earliest: dict[bytes, tuple[BlockLocation, TsmFile]] = {}
         for file in older:
@@ -179,8 +180,8 @@ def _still_needed(
     first = next(
         (index for index in range(start, len(files)) if _is_merged(files[index], successor, newer)), len(files)
     )
-    # The files before a merged file were compacted as well. If their time range is not in the newer archive, they may
-    # be part of a file that no backup has.
+    # Files that precede a merged file were compacted too. If the newer archive does not cover their time range, they
+    # may have been merged into a file that is not in any backup.
     presumed = first
     while start < presumed < len(files) and files[presumed - 1].order[1] < _TOP_LEVEL:
         presumed -= 1

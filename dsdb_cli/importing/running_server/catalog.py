@@ -61,7 +61,7 @@ def read_users(server: Server) -> list[User]:
 def read_measurements(server: Server, database: str, policy: str) -> list[Measurement]:
     """Return the measurements of a retention policy with the types of their fields."""
     found: dict[str, dict[str, frozenset[FieldType]]] = {}
-    # With FROM and a regular expression InfluxDB takes minutes for hundreds of measurements in many shards.
+    # Omit FROM: with a regular expression there, InfluxDB takes minutes for hundreds of measurements in many shards.
     for name, row in server.show("SHOW FIELD KEYS", database, policy):
         types = found[name] = _take(found, name) or {}
         kind = FieldType.INTEGER if row["fieldType"] == "unsigned" else FieldType(row["fieldType"])

@@ -177,7 +177,7 @@ def _separating_tags(table: Table, groups: _Groups) -> list[str]:
     for row in rows:
         for name, value in row.values.items():
             values[name].add(value)
-    # An identifier repeats from one time to the next, whereas a measured value usually does not.
+    # A column that identifies a series repeats its values across timestamps, whereas a measured value rarely does.
     largest = max(map(len, groups))
     most = max(len(rows) // 4, largest if len(groups) > 1 else 0)
     tiers: list[list[str]] = [[], [], [], []]

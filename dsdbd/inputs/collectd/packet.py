@@ -90,7 +90,7 @@ def _time(body: bytes, *, precise: bool) -> int:
     time = int.from_bytes(body, "big")
     if not precise:
         return time * 10**9
-    # Units of 2^-30 s, rounded as collectd and InfluxDB round them.
+    # High-resolution timestamps are in units of 2^-30 s. Round them as collectd and InfluxDB do.
     return (time >> 30) * 10**9 + ((time & (1 << 30) - 1) * 10**9 + (1 << 29) >> 30)
 
 

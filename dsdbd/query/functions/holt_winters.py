@@ -31,7 +31,7 @@ _INITIAL_GUESSES = (0.3, 0.7)
 _EPSILON = 1.0e-4
 _HALF = 0.5
 _MIN_VECTOR_POWERS = 64
-"""The number of powers above which NumPy is faster than scalar arithmetic."""
+"""The minimum number of powers for which computing them with NumPy is faster than scalar arithmetic."""
 _PARAMETERS_WITHOUT_SEASON = 6
 """The number of parameters in a non-seasonal model."""
 _PRECISION_BITS = 56

@@ -48,14 +48,15 @@ def shortest_digits(values: Any) -> tuple[Int64s, Int64s, Bools]:
     reads_back = away < reach
     unsure = np.where(reads_back, unsure_16, unsure) | (np.abs(away - reach) <= _ERROR_16)
     digits = np.where(reads_back, digits_16 * 10, digits)
-    # A power of two has a closer neighbour below than above.
+    # At a power of two, the next lower float is closer than the next higher float, so treat the result as undecided.
     unsure |= np.frexp(values)[0] == 0.5
     # With up to 15 digits, the round trip can be checked exactly by scaling and dividing.
     scale = _POWERS[fraction_17 - 2]
     digits_15 = np.rint(values * scale)
     short = digits_15 / scale == values
     digits = np.where(short, digits_15.astype(np.int64) * 100, digits)
-    # Every integer in range is a float, so the shortest decimal never lies beyond the next integer.
+    # Every integer in this range is exactly representable, so the shortest decimal has the same integer part as the
+    # float.
     whole = values.astype(np.int64)
     fraction = (digits - whole * _INTEGER_POWERS[fraction_17]) * _INTEGER_POWERS[FRACTION_DIGITS - fraction_17]
     return whole, fraction, unknown | (unsure & ~short)

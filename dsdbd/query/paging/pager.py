@@ -115,7 +115,7 @@ def _bucket_pages(plan: SelectPlan, estimates: Mapping[str, RowEstimate], goal: 
 
 def _raw_point_pages(plan: SelectPlan, estimates: Mapping[str, RowEstimate], goal: int) -> Steps:
     if plan.soffset and not plan.dimensions:
-        return  # Each measurement is one series, and SOFFSET excludes it.
+        return  # Without GROUP BY, each measurement is a single series, which SOFFSET skips.
     batches: list[list[str]] = []
     rows = 0.0
     for name, estimate in estimates.items():

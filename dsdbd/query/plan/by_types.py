@@ -184,7 +184,7 @@ class _Level:
             for field, kinds in schema.mixed_fields.items():
                 uses = self.uses.get(field, {})
                 unread = [kind.value for kind in TYPES if kind in kinds and not can_cast(kind, schema.fields[field])]
-                # count() includes every type.
+                # count() includes values of every type, so it omits nothing.
                 if omitted := [kind for kind in unread if uses.get(kind, set()) - {"count"}]:
                     yield measurement, field, omitted
 

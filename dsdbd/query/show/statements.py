@@ -134,7 +134,7 @@ def _rows(statement: show.SchemaStatement, listing: Listing) -> Iterator[SeriesR
         assert isinstance(listing, NameListing)
         yield from _listing(statement, listing)
     elif statement.offset:
-        return  # every group has one row
+        return  # every group has one row, which OFFSET skips
     elif isinstance(listing, NameListing):
         yield from _name_counts(statement, listing)
     elif is_estimate(statement):

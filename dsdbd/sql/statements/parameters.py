@@ -206,7 +206,7 @@ def _walk(tree: object) -> Iterator[_NodeLocation]:
 
 
 def _shapes(locations: list[_NodeLocation]) -> dict[int, int]:
-    """Return a hash for each node, by its ID, that ignores positions, aliases and the names of parameters."""
+    """Return a structural hash of each node, keyed by ``id()``, that ignores positions, aliases and parameter names."""
     shapes: dict[int, int] = {}
     for location in reversed(locations):
         items = location.node.items() if isinstance(location.node, dict) else enumerate(location.node)

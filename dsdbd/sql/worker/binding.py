@@ -97,9 +97,12 @@ class Binder:
     def _renamed(
         self, bound: BoundStatement, new_names: Mapping[str, str], numbered: Collection[str]
     ) -> BoundStatement:
-        """Apply the column renames that the statement uses. ``numbered`` has the names that collide in a table."""
+        """Apply the column renames that the statement needs.
+
+        ``numbered`` holds the names that collide within a table.
+        """
         edits, used = rename_identifiers(Source(bound.written), new_names, bound.edits.values())
-        # If the statement also uses a numbered name itself, both spellings mean the same column.
+        # If the statement also uses a suffixed name such as temp_1 itself, both spellings refer to the same column.
         restored = {old: new for old, new in used.items() if new.lower() not in bound.statement.columns}
         if any(map(_matches_by_name, bound.statement.typed_nodes)):
             used |= {name: new_names[name] for name in numbered}

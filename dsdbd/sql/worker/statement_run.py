@@ -53,7 +53,7 @@ def pushed_down(bound: BoundStatement, instance: Instance, daemon: DaemonLink) -
         view = instance.view(table.name.path[-1], key, view_columns(pushdown.parts), create)
         for edit in pushdown.edits:
             for start in edits.keys() & range(edit.start, edit.start + edit.length):
-                del edits[start]  # the edit of a qualified column name within the replaced text
+                del edits[start]  # drop the edit of a qualified column name inside the replaced text
         edits |= {edit.start: edit for edit in (*source.replace(table.name, view), *pushdown.edits)}
     return bound.explain + edited(bound.written, [*edits.values(), *bound.order_edits])
 
@@ -140,7 +140,8 @@ class StatementRun:
                 self._reader = instance.run_small(pushed, parameters, BATCH_ROWS)
                 return self._next_batch(), names or self._reader.schema.names
             except _DUCKDB_ERRORS:
-                # Unless a read failed, run the original, so that the error message refers to the client's text.
+                # Unless a read failed, retry without pushdown, so that any error message refers to the client's
+                # original text.
                 if self._daemon.failure is not None:
                     raise
         self._reader = instance.run(bound.text, parameters, BATCH_ROWS)

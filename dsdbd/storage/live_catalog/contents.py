@@ -61,7 +61,7 @@ def find_contents(shards: Sequence[ShardSchema], names: AbstractSet[str]) -> dic
         columns, excluded = _add_tables(found, shard, position, names)
         for part in columns:
             fields = fields_of(part)
-            # A field that was added since the mask was built invalidates the result anyway.
+            # A field that was added after the mask was built can be ignored, because it invalidates the result anyway.
             keep = wanted[np.minimum(fields, len(wanted) - 1)]
             parts.append(part[keep & ~np.isin(fields, excluded) if excluded else keep])
             pending += len(parts[-1])

@@ -148,7 +148,7 @@ class TimeStrings:
         """
         first, second, years = ({date[index] for date in self._dates} for index in range(3))
         if len(years) > 1 and sorted((len(first), len(second))) == [1, 12]:
-            # One row per month is far more likely than twelve days in each year.
+            # One row on the same day of every month is far more likely than rows on twelve days of one month per year.
             return "month-first" if len(first) == 12 else "day-first"
         orders = [order for order in ("day-first", "month-first") if self._counts[f"midnights {order}"]]
         is_usual = len(orders) == 1 and 2 * self._counts[f"midnights {orders[0]}"] > self._counts["date changes"]
@@ -224,7 +224,7 @@ class TimeStrings:
         numbers, compact = self._magnitudes.count, self._counts["compact"]
         if self._unit or self._is_influx or not numbers:
             return ""
-        # Epoch seconds from 2023 to 2030 look like years from 1700 to 1899.
+        # Epoch seconds from 2023 to 2030 can be mistaken for compact dates in the years 1700 to 1899.
         if 2 * compact > numbers and ("modern compact" in self._examples or compact >= _MIN_UNAMBIGUOUS_ROWS):
             return patterns.COMPACT
         return patterns.YEAR_OR_MONTH if self._counts["years"] == numbers > self._counts["dates"] else ""
