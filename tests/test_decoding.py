@@ -1,4 +1,4 @@
-"""Tests of ``dsdbd.decoding``: threads that create decoders for types with a common struct at once."""
+"""Tests of ``dsdbd.decoding``: threads concurrently create decoders for types that share a struct."""
 
 from __future__ import annotations
 

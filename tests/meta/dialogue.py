@@ -1,12 +1,12 @@
-"""Readable dialogues with the metadata state machine: commands and questions, with the answers below them.
+"""Scripted tests of the metadata state machine: commands and queries, each followed by its expected output.
 
-A script holds lines of three kinds; everything else is an answer and is compared with what the code gives::
+A script has three kinds of input lines. All other lines are expected output::
 
-    # a remark
-    > CreateDatabase(name="db")        a command, arguments by name
-    ? policies db                      a question
+    # a comment
+    > CreateDatabase(name="db")        a command with keyword arguments
+    ? policies db                      a query
 
-``python -m tests.meta.dialogue FILE…`` writes the answers again; read the difference before committing it.
+``python -m tests.meta.dialogue FILE…`` regenerates the expected output. Review the diff before committing it.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ SECOND_NS = 10**9
 
 
 class Machine:
-    """A state and the commands given to it; each takes one index and one second."""
+    """A metadata state machine in which each command advances the index by one and the clock by one second."""
 
     def __init__(self) -> None:
         self.state = MetaState()
@@ -41,7 +41,7 @@ class Machine:
 
 
 def run(script: str) -> str:
-    """The script with the answers the code gives."""
+    """Run ``script`` and return it with the actual output in place of the expected output."""
     machine = Machine()
     out: list[str] = []
     for line in script.splitlines():
@@ -114,7 +114,7 @@ def _copy(shard: state.Shard) -> tuple[show_tables.Cell, ...]:
 
 
 def _literal(node: ast.expr) -> object:
-    """Constants, containers, calls of command classes and members of the enumerations; nothing else is evaluated."""
+    """Evaluate an expression that contains only constants, containers, command constructors and enum members."""
     match node:
         case ast.Call(func=ast.Name(id=name), args=[], keywords=keywords):
             return getattr(commands, name)(**{word.arg: _literal(word.value) for word in keywords})

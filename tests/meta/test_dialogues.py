@@ -1,4 +1,4 @@
-"""Every script in tests/meta/scripts gives the answers written in it."""
+"""Every script in tests/meta/scripts produces its expected output."""
 
 from pathlib import Path
 

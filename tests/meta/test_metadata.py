@@ -1,4 +1,4 @@
-"""A node continues after its own change only with metadata that include it."""
+"""After proposing a change, a node continues only when its local metadata includes the change."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from dsdbd.system.clock import SystemClock
 
 
 class Elsewhere:
-    """The meta nodes of a node without a vote: they commit at once, and it hears of it when ``tell`` is called."""
+    """Fake meta nodes for a non-voter. They commit immediately, but publish the state only on ``tell``."""
 
     def __init__(self, metadata: Metadata) -> None:
         self.state = MetaState()
@@ -71,7 +71,7 @@ def test_a_committed_change_that_is_not_applied_here_has_an_unknown_outcome(
 
 def test_a_successful_change_is_in_the_metadata_of_this_node() -> None:
     async def act(metadata: Metadata, elsewhere: Elsewhere) -> None:
-        # The time for committing it is over by then.
+        # The commit timeout has expired by then.
         asyncio.get_running_loop().call_later(0.2, elsewhere.tell)
         await metadata.propose(CreateDatabase("d"), timeout_s=0.05)
         assert "d" in metadata.state.databases

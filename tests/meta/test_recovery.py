@@ -1,4 +1,4 @@
-"""When a lost majority may be ended, and the metadata after it."""
+"""Quorum recovery: when it is allowed, and the resulting metadata."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ def survey(answers: Mapping[str, Witness] | None = None, *, voters: str = "abc",
         (survey({"b:1": Witness(1, recovered_ns=5)}), "b:1 has already been recovered: start this node"),
         (survey({"d:1": Witness(1, leader="b:1")}), "d:1 follows the leader b:1"),
         (survey(voters="a"), "this node is the only voter"),
-        # A node without a vote knows the voters from another one, or takes those for voters that do not answer.
+        # A non-voter learns the voters from a peer, or assumes that the unreachable nodes are voters.
         (survey(voters=""), ""),
         (survey({"b:1": Witness(1, voters=("b:1", "c:1", "d:1"))}, voters=""), ""),
         (survey({"b:1": Witness(1, voters=("b:1",))}, voters=""), "a majority of the 1 voters is available"),
@@ -70,7 +70,7 @@ def test_what_the_lost_nodes_may_have_numbered_is_left_out() -> None:
     assert state.max_node_id > STATE.max_node_id
     assert "a:1 on 2023-11-14T22:13:20Z: the voters b:1, c:1" in notices(state, AT_NS)[0]
     assert not notices(state, 2 * AT_NS)
-    # Also by a clock that was set back.
+    # The index also increases if the clock was set back.
     again = recovered(survey(state=state), 1)
     assert again.index > state.index
     assert again.recovered_ns > state.recovered_ns
@@ -84,7 +84,7 @@ def test_the_log_has_one_voter_and_the_old_one_is_kept(tmp_path: Path) -> None:
     assert stored is not None
     assert former is not None
     assert (stored.voters, stored.last_index, former.last_index) == ({"a:1"}, 60, 50)
-    # A crash between its two files: the snapshot counts, and the journal does not continue it.
+    # After a crash between writing the two files, the snapshot applies and the stale journal is ignored.
     (tmp_path / "raft" / "raft.journal").write_bytes((tmp_path / "50" / "raft.journal").read_bytes())
     stored = read_stored(tmp_path / "raft")
     assert stored is not None

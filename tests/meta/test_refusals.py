@@ -1,4 +1,4 @@
-"""The sentences of refusals, compared with those of InfluxDB 1.x where it is installed."""
+"""Error messages of rejected commands, compared with InfluxDB 1.x if it is installed."""
 
 import pytest
 
@@ -16,7 +16,8 @@ LONG = "n" * 300
 CQ = "CREATE CONTINUOUS QUERY c ON db BEGIN SELECT mean(v) INTO m2 FROM m GROUP BY time(1h) END"
 CQ2 = CQ.replace("mean", "max")
 
-# Statement of InfluxQL, the command it becomes, the sentence (None: it succeeds). Run in this order on both sides.
+# Each step is an InfluxQL statement, its command, and the error message (None on success). Both servers run the steps
+# in this order.
 STEPS = [
     ("CREATE DATABASE db", c.CreateDatabase("db"), None),
     ("CREATE DATABASE db", c.CreateDatabase("db"), None),

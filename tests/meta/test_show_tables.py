@@ -1,4 +1,4 @@
-"""Durations and times in the tables of SHOW statements."""
+"""Formatting of durations and timestamps in the results of SHOW statements."""
 
 import pytest
 

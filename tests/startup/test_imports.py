@@ -1,4 +1,4 @@
-"""A start loads what the node needs and no more, and loading changes nothing else in the process."""
+"""Startup imports only the modules that the node needs, without side effects on the process."""
 
 from __future__ import annotations
 
@@ -74,7 +74,7 @@ def test_loading_leaves_environment_and_garbage_collection_as_they_were(own: dic
     environ = {name: text for name, text in os.environ.items() if not name.startswith("SSL_CERT_")} | own
     done = subprocess.run([sys.executable, "-c", _PROGRAM], env=environ, capture_output=True, timeout=120, check=False)
     assert json.loads(done.stdout) == {"gc": True, "environ": True, "rich": False, "numpy.ma": False}
-    # Where rich is installed, other modules can still import it.
+    # If rich is installed, other modules can still import it.
     assert done.returncode == 0 or b"No module named 'rich'" in done.stderr
 
 

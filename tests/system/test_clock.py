@@ -1,4 +1,4 @@
-"""The waits of periodic work, which ends together."""
+"""Periodic tasks align their waits so that they wake up together."""
 
 from __future__ import annotations
 
@@ -16,5 +16,5 @@ def test_a_wait_ends_at_a_multiple_of_its_period(period_s: float) -> None:
     wait_s = until_next_period_s(period_s)
     after_s = time.monotonic()
     assert wait_s > 0
-    # A multiple lies between the earliest and the latest end, less the millisecond that timers are early.
+    # A multiple of the period falls between the earliest and latest wake-up, allowing for timers firing 1 ms early.
     assert math.floor((after_s + wait_s) / period_s) > math.floor((before_s + wait_s - 0.001) / period_s)

@@ -1,4 +1,4 @@
-"""Tests of ``dsdbd.system.directories``: start errors of unmounted disks, full disks and missing permissions."""
+"""Tests of ``dsdbd.system.directories``: startup errors for unmounted disks, full disks and missing permissions."""
 
 from __future__ import annotations
 

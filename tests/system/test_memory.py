@@ -1,4 +1,4 @@
-"""The memory of a process: that of the machine, or its limit."""
+"""Reuse and release of freed process memory."""
 
 from __future__ import annotations
 

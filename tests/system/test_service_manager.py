@@ -123,7 +123,7 @@ def test_a_pid_file_that_cannot_be_written_is_reported_in_one_sentence(tmp_path:
 
 
 def _contend(path: str, rounds: int) -> int:
-    """Lock the pid file repeatedly; returns the number of locks, and fails when two processes hold it at once."""
+    """Lock the pid file repeatedly and return the number of successes. Fail if two processes hold it together."""
     taken = 0
     for _ in range(rounds):
         try:
@@ -143,7 +143,7 @@ def _contend(path: str, rounds: int) -> int:
 
 @pytest.mark.slow
 def test_two_starts_at_once_never_both_succeed(tmp_path: Path) -> None:
-    # Processes, because the lock belongs to an open file and its owner's id names the temporary file.
+    # Use processes, because the lock belongs to an open file and the temporary file is named after the PID.
     with get_context("spawn").Pool(3) as pool:
         results = pool.starmap(_contend, [(str(tmp_path / "dsdb.pid"), 300)] * 3)
     assert sum(results) > 0

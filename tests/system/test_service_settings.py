@@ -70,7 +70,7 @@ def test_a_file_that_is_no_text_is_named_and_a_missing_one_is_not(tmp_path: Path
 def test_the_packaged_file_says_nothing_that_could_get_lost(tmp_path: Path) -> None:
     packaged = Path(__file__).parents[2] / "packaging" / "default" / "dsdb"
     assert lost(tmp_path / "dsdb", packaged.read_bytes()) == []
-    # Every example in it is a line that the shell reads.
+    # Every example in the file is valid shell syntax.
     examples = "\n".join(line[1:] for line in packaged.read_text().splitlines() if line[:1] == "#" and line[1:2] != " ")
     printed = subprocess.run(["sh", "-ac", f"{examples}\nenv"], capture_output=True, text=True, check=True).stdout
     environ = dict(line.split("=", 1) for line in printed.splitlines() if "=" in line)

@@ -1,4 +1,4 @@
-"""Addresses of places in buckets."""
+"""Parsing of bucket addresses."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""No password survives in a text that others read."""
+"""Passwords are redacted from all logged and displayed strings."""
 
 from __future__ import annotations
 
@@ -69,7 +69,7 @@ from tests.helpers.passwords import encode, leaks, new_password, spell_parameter
         ("CREATE USER u WITH /* x */ PASSWORD 'p'", "CREATE USER u WITH /* x */ PASSWORD [REDACTED]"),
         ("CREATE USER u WITH PASSWORD secret; SHOW USERS", "CREATE USER u WITH PASSWORD [REDACTED]; SHOW USERS"),
         ("/query?q=CREATE+USER+u+WITH+PASSWORD+secret&db=d", "/query?q=CREATE+USER+u+WITH+PASSWORD+[REDACTED]&db=d"),
-        # Mistyped, and a password all the same.
+        # Mistyped statements that still contain a password.
         ("CREATE USER u WITH PASSWORD = 'p' WITH ALL", "CREATE USER u WITH PASSWORD [REDACTED] [REDACTED] WITH ALL"),
         ("/query?q=CREATE+USER+u+PASSWORD+%3D+%27p%27&db=d", "/query?q=CREATE+USER+u+PASSWORD+%3D+[REDACTED]&db=d"),
         ("SET PASSWORD u = 'p'; SHOW USERS", "SET PASSWORD u = [REDACTED]; SHOW USERS"),

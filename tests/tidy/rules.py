@@ -11,7 +11,7 @@ from pathlib import Path
 PRODUCT_MODULES = ("dsdbd/**/*.py", "dsdb_cli/**/*.py", "dsdb_tools/**/*.py", "client/**/*.py")
 MAX_FUNCTION_LINES = 60
 
-# Modules without input and output: they get the time, random numbers and data as arguments.
+# Modules that perform no I/O. They receive the time, random numbers and data as arguments.
 PURE_MODULES = (
     "dsdbd/meta/recovery.py",
     "dsdbd/model/**/*.py",
@@ -64,7 +64,7 @@ UNFINISHED_WORK = re.compile(r"\b([T]ODO|[F]IXME|[X]XX)\b")
 
 
 def tracked_files(root: Path) -> list[Path]:
-    """Return all files under version control; without version control, all files in the project's directories."""
+    """Return all files under version control, or all files in the project's directories outside a checkout."""
     if (root / ".git").exists():
         listed = subprocess.run(["git", "ls-files", "-z"], cwd=root, capture_output=True, check=True).stdout
         paths = [root / name for name in listed.decode().split("\0") if name]
@@ -82,7 +82,7 @@ def functions(tree: ast.AST) -> Iterator[ast.FunctionDef | ast.AsyncFunctionDef]
 
 
 def imported_modules(tree: ast.AST) -> set[str]:
-    """Return the top-level names of all absolute imports, also of those inside functions."""
+    """Return the top-level names of all absolute imports, including imports inside functions."""
     names: set[str] = set()
     for node in ast.walk(tree):
         if isinstance(node, ast.Import):
@@ -107,7 +107,7 @@ def dangers(tree: ast.AST) -> list[str]:
 
 
 def unguarded_decoders(tree: ast.AST) -> list[str]:
-    """Calls of msgspec that create a decoder for a type, which only dsdbd/decoding.py may do."""
+    """Return the msgspec calls that create a typed decoder, which only dsdbd/decoding.py may do."""
     found = []
     for node in ast.walk(tree):
         if not isinstance(node, ast.Call):
@@ -135,7 +135,7 @@ def aiohttp_internals(tree: ast.AST) -> list[str]:
 
 
 def has_assertion(tree: ast.AST) -> bool:
-    """Whether there is an assertion, or a call of pytest.raises, pytest.warns or pytest.fail."""
+    """Return True if ``tree`` has an assertion or calls pytest.raises, pytest.warns or pytest.fail."""
     for node in ast.walk(tree):
         if isinstance(node, ast.Assert):
             return True

@@ -97,7 +97,7 @@ a_command = st.one_of(
     st.builds(c.CreateSubscription, names, policies, names, st.sampled_from(SubscriptionMode), st.just(("udp://h:1",))),
     st.builds(c.DropSubscription, names, policies, names),
 )
-# A history opens with something to work on, so that random commands meet objects that exist.
+# Every history starts with some objects, so that random commands often refer to objects that exist.
 SETTING = (
     c.CreateDataNode("n", "n", "n"),
     c.CreateDataNode("m", "m", "m"),

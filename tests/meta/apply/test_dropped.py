@@ -16,7 +16,7 @@ HOUR_NS = 3600 * 10**9
 
 
 def settled(database):
-    """A database without copies under way and without groups that were deleted before."""
+    """Return ``database`` without pending shard transfers and previously deleted shard groups."""
     policies = {
         name: msgspec.structs.replace(
             policy,

@@ -15,11 +15,11 @@ from tests.meta.dialogue import Machine
 HOUR = 3_600 * 10**9
 GROUPS = 10_000
 FLOOR_PER_S = 3_000
-FLOOR_IN_ONE_POLICY_PER_S = 1_000  # a new group copies the references to all groups of its policy
+FLOOR_IN_ONE_POLICY_PER_S = 1_000  # creating a group copies the references to all groups of its retention policy
 
 
 def rate(state, commands):
-    """The state after ``commands`` and how many a second were applied, in processor time of this thread."""
+    """Return the state after ``commands``, and the commands applied per second of this thread's CPU time."""
     blobs = [encode_envelope(Envelope(f"q{n}", n, command)) for n, command in enumerate(commands)]
     start = time.thread_time()
     for index, blob in enumerate(blobs):
@@ -29,7 +29,10 @@ def rate(state, commands):
 
 
 def filled(policies):
-    """A state with 10,000 groups of an hour, spread evenly over that many policies, and 1,000 measurements in each."""
+    """Build a state with 10,000 hourly shard groups across ``policies`` retention policies.
+
+    Each retention policy has 1,000 measurements.
+    """
     machine = Machine()
     for number in range(5):
         machine.put_back(c.CreateDataNode(f"u{number}", f"h{number}:1", f"h{number}:2"))

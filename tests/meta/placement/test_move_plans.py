@@ -1,4 +1,4 @@
-"""Plans for moving copies, over random clusters: the rules of every plan, and the purpose of each."""
+"""Replica move plans on random clusters: the invariants of all plans, and the goal of each kind of plan."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ MIB = 1 << 20
 
 
 def cluster(nodes: int, groups: int, copies: int) -> Machine:
-    """Data nodes 1 to ``nodes`` and one policy with that many groups."""
+    """Build a cluster with data nodes 1 to ``nodes`` and one retention policy with ``groups`` shard groups."""
     machine = Machine()
     for number in range(nodes):
         join(machine, f"n{number}")
@@ -72,7 +72,7 @@ def loads(state: MetaState, sizes: dict[int, int]) -> dict[int, int]:
 
 
 def check_copies(before: dict[int, tuple[int, ...]], after: dict[int, tuple[int, ...]]) -> None:
-    """Every shard has as many copies as before or more, each on another node."""
+    """Check that no shard has lost replicas, and that each shard's replicas are on distinct nodes."""
     assert before.keys() == after.keys()
     for shard_id, nodes in after.items():
         assert len(set(nodes)) == len(nodes) >= len(before[shard_id])
@@ -98,7 +98,7 @@ def test_adding_a_node_gives_it_its_share_and_moves_no_more(shape):
     plan = move_plans.plan_add(machine.state, sizes, (), new)
     assert not plan.refusals
     assert {move.node_id for move in plan.moves} <= {new}
-    # A node holds a shard once, so the shards of the policy bound what it can take.
+    # A node has at most one replica of a shard, so the shard count limits how many it can receive.
     assert abs(len(plan.moves) - min(held / (shape[0] + 1), len(before))) <= 1
     assert plan.size_bytes == 5 * MIB * len(plan.moves)
     carry_out(machine, plan)
@@ -222,14 +222,14 @@ def test_rebalancing_evens_the_load_and_then_has_nothing_to_do(shape, joining, k
     if joining == 0 and kind != "any":
         assert plan.moves == (), "a cluster whose groups were placed evenly needs no move"
     begin(machine, plan)
-    # Moves under way count as done, so a second plan meanwhile adds nothing.
+    # Pending moves are treated as complete, so a concurrent second plan adds nothing.
     assert move_plans.plan_rebalance(machine.state, sizes, ()).moves == ()
     complete(machine)
     check_copies(before, owners(machine.state))
     if kind != "any":
         assert move_plans.plan_rebalance(machine.state, sizes, ()).moves == ()
         check_even(machine.state, dict.fromkeys(sizes, 1))
-    for _ in range(4):  # copies that have just moved may move on once they are there, but it comes to an end
+    for _ in range(4):  # a replica that has just arrived may move again, but the process converges
         carry_out(machine, move_plans.plan_rebalance(machine.state, sizes, ()))
     assert move_plans.plan_rebalance(machine.state, sizes, ()).moves == ()
 
@@ -286,7 +286,7 @@ def test_surplus_copies_of_a_drained_node_are_removed_without_a_replacement():
     assert [shard_id for shard_id, _ in plan.removals] == [1, 2, 3, 4]
     carry_out(machine, plan)
     assert machine.put_back(c.DropDataNode(2)).ok
-    # The copy that is left must be on a node that is up.
+    # The remaining replica must be on a node that is up.
     machine.put_back(c.UpdateRetentionPolicy("d", "autogen", replica_n=1))
     assert move_plans.plan_drain(machine.state, {}, (1,), 3).removals == ()
 

@@ -1,4 +1,4 @@
-"""Owners of new shard groups: balanced, distinct, and the same on every machine."""
+"""Owners of new shard groups are balanced, distinct and deterministic."""
 
 import itertools
 import math
@@ -38,7 +38,7 @@ def test_examples():
 
 
 def test_the_same_owners_on_every_machine():
-    """Each node of a cluster works out the owners itself, so they must never depend on the process."""
+    """Each node computes the owners independently, so the result must not depend on the process."""
     assert plan_group([1, 2, 3, 4, 5], 2, 2_600) == ((2, 3), (4, 5), (1, 2), (3, 4), (5, 1))
     assert group_seed("db", "autogen", -5, 10) == zlib.crc32(b"db/autogen") - 1
 
@@ -55,7 +55,7 @@ def test_over_consecutive_groups_every_node_is_as_often_first_as_any_other(node_
 
 @pytest.mark.parametrize(("nodes", "copies"), [(4, 2), (6, 2), (6, 3), (9, 3), (50, 3)])
 def test_over_many_groups_every_node_shares_shards_with_every_other(nodes, copies):
-    """What a failed node held is then borne by all the others, and read from all of them when it is restored."""
+    """This spreads a failed node's load, and the reads that restore its replicas, over all remaining nodes."""
     shared = Counter(
         frozenset(pair)
         for seed in range(20 * nodes)

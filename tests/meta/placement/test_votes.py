@@ -1,4 +1,4 @@
-"""Who votes on the metadata, as a cluster grows, shrinks and loses nodes."""
+"""Selection of Raft voters as a cluster grows, shrinks and loses nodes."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ THERE, AWAY, LOST = Presence.THERE, Presence.AWAY, Presence.LOST
 
 
 def settle(candidates: Sequence[Candidate], voters: set[str], leader: str) -> set[str]:
-    """Make one change after the other; each leaves a majority that is there."""
+    """Apply voter changes until none remain, checking that a majority is available after each change."""
     voters = set(voters)
     for _ in range(3 * len(candidates) + 3):
         change = next_change(candidates, voters, leader)
@@ -32,7 +32,7 @@ def settle(candidates: Sequence[Candidate], voters: set[str], leader: str) -> se
 
 
 def nodes(zones: str, states: str = "") -> list[Candidate]:
-    """One node for each letter, which is its zone; ``states``: - away, x lost."""
+    """Return one candidate per zone letter in ``zones``. In ``states``, "-" is briefly down and "x" is lost."""
     presences = {" ": THERE, "-": AWAY, "x": LOST}
     return [
         Candidate(f"{zone}{number}", zone, presences[state])
@@ -43,7 +43,7 @@ def nodes(zones: str, states: str = "") -> list[Candidate]:
 def test_three_or_five_of_many_vote() -> None:
     for count, votes in enumerate((1, 2, 3, 3, 5, 5, 5, 5), 1):
         assert len(settle(nodes("a" * count), {"a0"}, "a0")) == votes == wanted_votes(count)
-    # More than before the rule.
+    # A cluster that predates this rule can have more voters.
     assert len(settle(nodes("a" * 9), {f"a{number}" for number in range(9)}, "a4")) == 5
 
 
@@ -56,9 +56,9 @@ def test_votes_are_spread_over_zones() -> None:
 def test_a_lost_voter_is_replaced_and_one_that_is_away_for_a_moment_is_not() -> None:
     assert settle(nodes("aaaa", "  - "), {"a0", "a1", "a2"}, "a0") == {"a0", "a1", "a2"}
     assert settle(nodes("aaaa", "  x "), {"a0", "a1", "a2"}, "a0") == {"a0", "a1", "a3"}
-    # Nobody can replace it: its vote waits for it.
+    # No replacement is available, so the node remains a voter.
     assert settle(nodes("aaa", "  x"), {"a0", "a1", "a2"}, "a0") == {"a0", "a1", "a2"}
-    # Three that are there bear one more loss than five of which two are lost.
+    # Three available voters tolerate one more failure than five voters of which two are lost.
     assert settle(nodes("aaaaa", "   xx"), {f"a{number}" for number in range(5)}, "a0") == {"a0", "a1", "a2"}
 
 

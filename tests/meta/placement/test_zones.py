@@ -1,4 +1,4 @@
-"""Copies of a shard lie in different zones, whatever happens to the nodes."""
+"""A shard's replicas remain in different zones through all node operations."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 
 
 def cluster(zones: Sequence[str], groups: int, copies: int) -> Machine:
-    """Data nodes 1, 2 … in these zones and one policy with that many groups."""
+    """Build a cluster with one data node per entry of ``zones`` and one retention policy with ``groups`` groups."""
     machine = Machine()
     machine.put_back(c.RaiseFeatureLevel(2))
     for number, zone in enumerate(zones):
@@ -43,7 +43,7 @@ def join_zone(machine: Machine, name: str, zone: str) -> int:
 
 
 def crowded(state: MetaState, away: Collection[int] = ()) -> list[int]:
-    """Shards with a copy that could move to a zone with fewer of them; ``away``: nodes that take none."""
+    """Return the shards with a replica that could move to a less used zone, excluding the nodes in ``away``."""
     zones, found = zones_of(state.data_nodes), []
     for shard_id, nodes in owners(state).items():
         held = Counter(zones[node] for node in nodes)
@@ -82,13 +82,13 @@ def test_equal_zones_cost_no_evenness(per_zone, zones, copies, seed):
 
 
 def test_the_same_owners_on_every_machine():
-    """Each node of a cluster works out the owners itself, so they must never depend on the process."""
+    """Each node computes the owners independently, so the result must not depend on the process."""
     places = {1: "a", 2: "a", 3: "b", 4: "b", 5: "c"}
     assert plan_group([1, 2, 3, 4, 5], 2, 2_600, places) == ((2, 3), (5, 1), (4, 5), (3, 2), (1, 4))
 
 
 def test_nodes_of_earlier_versions_come_to_the_same_owners():
-    """They know no zones; the cluster follows them from the feature level on that all of its nodes know."""
+    """Older versions do not support zones, so placement uses zones only after all nodes support them."""
     old, new = Machine(), Machine()
     for machine, level in ((old, 1), (new, 2)):
         machine.put_back(c.RaiseFeatureLevel(level))
@@ -151,7 +151,7 @@ def test_a_cluster_that_gets_zones_moves_its_copies_apart(nodes, copies):
 
 
 def test_unequal_zones_are_as_even_as_they_can_be():
-    """With two copies the only node of zone b has one of every shard; those of zone a share the others."""
+    """With two replicas, the only node in zone b owns every shard, and the nodes in zone a share the rest."""
     machine = cluster("aaaab", 12, 2)
     sizes = dict.fromkeys(owners(machine.state), MIB)
     join_zone(machine, "new", "a")

@@ -19,7 +19,7 @@ PREAMBLE = Purpose.RAFT.value[0]
 CLUSTER = "cluster-1"
 SECRET = b"a secret of the tests"
 RUNNING: set[Member] = set()
-"""Members that were started and not stopped."""
+"""The members that are currently running."""
 
 
 def free_address(host: str = "127.0.0.1") -> str:
@@ -40,7 +40,7 @@ async def eventually(what: Callable[[], object], timeout_s: float = 10.0, period
 
 
 class Listener:
-    """Accepts on the caller's loop, consumes the preamble, hands the socket to the Raft thread's loop."""
+    """A listener that accepts on the caller's loop, reads the preamble, and passes the socket to the Raft loop."""
 
     def __init__(self, address: str, node: RaftNode) -> None:
         host, port = address.rsplit(":", 1)
@@ -89,7 +89,7 @@ class Listener:
 
 
 class Member:
-    """A node with its listener, machine and everything it reported."""
+    """A Raft node with its listener, its state machine and the events that it reported."""
 
     def __init__(
         self,

@@ -1,4 +1,4 @@
-"""A small state machine for tests: a map with request ids, which counts how often each key was really set."""
+"""A small state machine for tests: a map that deduplicates requests and counts how often each key was set."""
 
 from __future__ import annotations
 

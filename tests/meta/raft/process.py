@@ -1,4 +1,4 @@
-"""A Raft node as a process, steered by JSON lines on a control port; its argument is its options, in JSON."""
+"""A Raft node process that is controlled by JSON lines on a control port. Its argument is a JSON object of options."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Starts and steers tests.meta.raft.process; shared by the live tests and benchmarks/meta_commit.py."""
+"""Control of tests.meta.raft.process, shared by the live tests and benchmarks/meta_commit.py."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ class Process:
         shutil.rmtree(self.directory)
 
     async def ask(self, op: str, timeout_s: float = 15.0, **arguments: object) -> object:
-        """One request; raises Refused, or OSError when the process does not answer."""
+        """Send one request. Raises Refused, or OSError if the process does not respond."""
         host, port = self.control.rsplit(":", 1)
         async with asyncio.timeout(timeout_s):
             reader, writer = await asyncio.open_connection(host, int(port), limit=1 << 24)
@@ -79,7 +79,7 @@ async def leader_among(processes: Sequence[Process], timeout_s: float = 15.0) ->
 
 
 async def grow(processes: Sequence[Process]) -> None:
-    """Found a cluster on the first, let the others join one after the other."""
+    """Bootstrap a cluster on the first process, and join the remaining processes one at a time."""
     first = processes[0]
     first.start([first.address])
     await leader_among([first])

@@ -1,4 +1,4 @@
-"""pysyncobj is the reviewed version, with every private name that RaftCore overrides and without its pickles."""
+"""pysyncobj is the reviewed version, has every private name that RaftCore overrides, and never uses pickle."""
 
 from __future__ import annotations
 
@@ -131,12 +131,12 @@ def append(previous: int, previous_term: int, *terms: int) -> dict:
     [
         (append(3, 1, 2, 2), (3, 1, [4, 5]), False),  # all new
         (append(1, 1, 1, 1, 2), (3, 1, [4]), False),  # overlap, then new
-        (append(1, 1, 1, 1), (3, 1, []), False),  # a repetition up to the end
-        (append(1, 1, 1), (2, 1, []), True),  # a repetition; what is behind stays
+        (append(1, 1, 1, 1), (3, 1, []), False),  # duplicates up to the end of the log
+        (append(1, 1, 1), (2, 1, []), True),  # a duplicate; later entries are kept
         (append(1, 1), (1, 1, []), True),  # an old heartbeat
-        (append(1, 1, 1, 2), (2, 1, [3]), False),  # a conflict: what is behind must go
-        (append(2, 7, 2), (2, 7, [3]), False),  # another previous entry: the library refuses it
-        (append(9, 1, 1), (9, 1, [10]), False),  # beyond the log: the library refuses it
+        (append(1, 1, 1, 2), (2, 1, [3]), False),  # a conflict; later entries must be removed
+        (append(2, 7, 2), (2, 7, [3]), False),  # the previous entry differs; the library rejects it
+        (append(9, 1, 1), (9, 1, [10]), False),  # past the end of the log; the library rejects it
     ],
 )
 def test_only_conflicting_entries_are_replaced(message, left, goes_on):

@@ -1,4 +1,4 @@
-"""RaftNode: start and failed start, proposals, voters, snapshots, full disks."""
+"""RaftNode: startup and startup failures, proposals, voters, snapshots and full disks."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ def run(body, *arguments) -> None:
 
     threads = threading.active_count()
     asyncio.run(with_cleanup())
-    # A name that is being looked up ends in its own time; what must not be is a thread that stays.
+    # A pending name lookup may take a while to finish, but no thread may remain indefinitely.
     deadline_s = time.monotonic() + 30
     while threading.active_count() > threads + 1:
         assert time.monotonic() < deadline_s, f"a thread was left behind: {threading.enumerate()}"
@@ -69,7 +69,7 @@ def test_a_single_node_leads_at_once_and_has_every_acknowledged_command_after_a_
         with pytest.raises(NotCommitted) as refused:
             await member.node.propose(b"x", 1)
         assert not refused.value.outcome_unknown
-        # The list at the second start is another one: the disk wins.
+        # The bootstrap list differs after the restart; the stored voters take precedence.
         again = await Member(address, tmp_path, ["127.0.0.9:1"]).start()
         status = again.node.status()
         assert (status.role, status.voters, status.term) == ("leader", (address,), term + 1)
@@ -170,7 +170,8 @@ def test_a_node_removed_while_it_was_down_learns_of_it_from_the_leader(tmp_path)
         members = await trio(tmp_path)
         leader = await leader_of(members)
         away = max((member for member in members if member is not leader), key=lambda member: member.address)
-        # A node that does not know that its vote is committed returns as a learner, and finds its removal in the log.
+        # A node that does not know its promotion is committed restarts as a learner and finds its removal in the Raft
+        # log.
         await away.node.barrier(3)
         await away.stop()
         leader.node.reach(away.address)  # as when the node was admitted a moment ago
@@ -371,7 +372,7 @@ def test_a_node_does_not_dial_its_previous_address(tmp_path):
         voters = [address, previous, foreign]
         moved = Member(address, tmp_path / "moved", voters, locate=lambda one: address if one == previous else one)
         await moved.start()
-        # Its rejection marks a round of dialing in which the first node was already listening.
+        # The foreign node's rejection proves that a round of dialing ran while the first node was listening.
         other = await Member(foreign, tmp_path / "other", [foreign], cluster_id="f" * 32).start()
         await eventually(lambda: foreign in dict(moved.refused))
         await moved.stop()

@@ -52,7 +52,7 @@ class Load:
         await asyncio.gather(*self.tasks)
 
     async def judge(self, processes: list[Process]) -> None:
-        """Every acknowledged command is everywhere, once, and all states are the same."""
+        """Check that every process applied every acknowledged command exactly once, and that all states are equal."""
         states = [await process.ask("values") for process in processes]
         for state in states:
             assert [key for key in self.acked if key not in state] == []
@@ -82,7 +82,7 @@ def test_kill_9_of_leaders_and_of_all_loses_nothing(processes):
             killed_s = time.monotonic()
             await leader_among([process for process in processes if process is not leader])
             elections_s.append(time.monotonic() - killed_s)
-            # What is on disk counts, not the list given here.
+            # The voters stored on disk take precedence over this bootstrap list.
             leader.start([leader.address])
             await leader_among(processes)
         for process in processes:
@@ -136,7 +136,7 @@ def test_members_leave_come_back_empty_and_hand_over(processes):
             async def refuses(process: Process = process) -> bool:
                 with pytest.raises(Refused) as refusal:
                     await process.ask("poison")
-                # On a busy machine an election may come in between; then the leader is missing.
+                # On a busy host, an election can intervene, and the error is then a missing leader.
                 return "rejected the command" in refusal.value.reason
 
             await eventually(refuses)
@@ -161,7 +161,7 @@ def test_a_busy_main_loop_costs_no_election_and_idle_costs_little(processes):
         assert (status["role"], status["term"]) == ("leader", term)
         assert status["tick_lag_max_s"] < 0.5
         before = [await process.ask("cpu") for process in processes]
-        await asyncio.sleep(4)  # measures use over a time, waits for nothing
+        await asyncio.sleep(4)  # a measurement interval, not a wait for a condition
         used = [await process.ask("cpu") - start for process, start in zip(processes, before, strict=True)]
         print(f"idle cpu {[f'{value / 4:.2%}' for value in used]}")
         assert max(used) / 4 < 0.04

@@ -1,4 +1,4 @@
-"""Administrators and the requirement to log in, decided by the state machine also for commands at the same time."""
+"""The state machine enforces the administrator and authentication rules, even for concurrent commands."""
 
 import pytest
 
@@ -27,7 +27,7 @@ def test_one_of_many_becomes_the_first_administrator() -> None:
     asked = [code(machine, c.CreateUser(name, "h", True, first=True)) for name in ("ann", "ben", "ann")]
     assert asked == ["", "administrator_exists", "administrator_exists"]
     assert list(machine.state.users) == ["ann"]
-    # Who is logged in, or needs no login, makes as many as he likes.
+    # An authenticated client, or any client if authentication is disabled, can create more administrators.
     assert code(machine, c.CreateUser("ben", "h", True)) == ""
 
 
@@ -43,7 +43,7 @@ def test_the_last_administrator_stays(remove: c.Command) -> None:
     machine.put_back(c.SetAdminPrivilege("eve", True))
     assert code(machine, remove) == ""
     assert code(machine, c.DropUser("eve")) == LAST
-    # Where nobody logs in, an administrator guards nothing.
+    # If authentication is disabled, no administrator is required.
     machine.put_back(c.DeclareAuthentication("a", False))
     assert code(machine, c.DropUser("eve")) == ""
 
@@ -63,7 +63,7 @@ def test_adding_or_removing_a_node_does_not_disable_authentication() -> None:
     machine.put_back(c.DeclareAuthentication("b", False))
     assert machine.state.authentication.required
     assert "b:8088" in authentication.problems(machine.state)[0]
-    # Nor does the removal of the only node that is configured with care.
+    # Removing the only node that has authentication enabled does not disable it either.
     machine.put_back(c.DropDataNode(1, force=True))
     machine.put_back(c.DeclareAuthentication("b", False))
     assert machine.state.authentication.required
@@ -83,7 +83,7 @@ def test_nodes_that_differ_are_named_and_lock_nobody_out() -> None:
     (problem,) = authentication.problems(machine.state)
     assert "b:8088" in problem
     assert "auth-enabled = true" in problem
-    # The node in question leaves: the others have it on, and say so again.
+    # After the mismatched node is removed, the remaining nodes declare again that authentication is enabled.
     assert authentication.is_declared(machine.state, "a", enabled=True)
     machine.put_back(c.DropDataNode(2, force=True))
     assert not authentication.is_declared(machine.state, "a", enabled=True)

@@ -1,4 +1,4 @@
-"""When a node begins a backup by itself, and what the operator hears of it."""
+"""Scheduling of automatic backups, and how their status is reported."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ FAILED = BackupRun("a", "/backup", DAY_NS, 2 * DAY_NS, 2 * DAY_NS + 1, "no space
 
 
 def begins_after(run: BackupRun, uuid: str, *, is_away: bool = False) -> float | None:
-    """After how many hours since the begin of the last backup a node may begin the next one, if ever in a week."""
+    """Return the hours from the last backup's start until a node may start the next, or None if over a week."""
     node = Candidate(uuid, "/backup", DAY_NS, 0)
     hours = (half / 2 for half in range(2 * 7 * 24))
     return next(

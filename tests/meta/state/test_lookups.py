@@ -1,4 +1,4 @@
-"""Lookups of policies, shard groups, shards, field types and privileges."""
+"""Lookups of retention policies, shard groups, shards, field types and privileges."""
 
 import pytest
 from hypothesis import given, settings

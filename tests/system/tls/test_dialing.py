@@ -1,4 +1,4 @@
-"""Tests of opening connections to nodes that know encryption, and to those that do not."""
+"""Tests of connecting to nodes with and without encryption support."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ MESSAGE = b"the number of points in the cellar"
 
 
 class Talker(asyncio.Protocol):
-    """Says its message, and closes the connection."""
+    """A protocol that sends one message and closes the connection."""
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         assert isinstance(transport, asyncio.Transport)
@@ -35,7 +35,7 @@ class Talker(asyncio.Protocol):
 
 
 class Listener(asyncio.Protocol):
-    """Notes what arrives until the connection is closed."""
+    """A protocol that records the received bytes until the connection closes."""
 
     def __init__(self, received: asyncio.Queue[bytes]) -> None:
         self.received = received
@@ -50,7 +50,7 @@ class Listener(asyncio.Protocol):
 
 @contextlib.asynccontextmanager
 async def node(security: LinkSecurity | None) -> AsyncIterator[tuple[int, asyncio.Queue[bytes]]]:
-    """The port of a node, and what arrives there; without ``security`` it is one of the first release."""
+    """Run a fake node and yield its port and received data. Without ``security``, it acts like the first release."""
     loop, received = asyncio.get_running_loop(), asyncio.Queue[bytes]()
 
     async def serve() -> None:
@@ -111,7 +111,7 @@ def test_the_first_release_is_called_without_encryption_while_it_may_be_there() 
 
 @pytest.mark.parametrize("run", [asyncio.run, uvloop.run])
 def test_a_broken_handshake_closes_its_own_socket_only(run: Callable[[Coroutine[Any, Any, None]], None]) -> None:
-    """The number of its socket is free at once, and the next file that is opened gets it."""
+    """The socket's descriptor is released immediately, and the next opened file reuses it."""
 
     async def act() -> None:
         security = LinkSecurity(SECRET, mode=Mode.ALWAYS)

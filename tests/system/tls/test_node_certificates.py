@@ -1,4 +1,4 @@
-"""Tests of certificates between nodes: who proves what to whom, in a handshake without a network."""
+"""Tests of certificate authentication between nodes, using in-memory handshakes."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ OLD, NEW = b"the secret that the cluster had", b"the secret that it gets"
 
 
 def shake_hands(server: NodeContexts, client: NodeContexts, name: str = "") -> bytes:
-    """The certificate that the client has accepted. Raises ssl.SSLError."""
+    """Perform a handshake and return the certificate that the client accepted. Raises ssl.SSLError."""
     to_server, to_client = ssl.MemoryBIO(), ssl.MemoryBIO()
     ends = (
         client.client.wrap_bio(to_client, to_server, server_hostname=name or None),

@@ -1,4 +1,4 @@
-"""Tests of reading the end of a certificate."""
+"""Tests of reading a certificate's expiry time."""
 
 from __future__ import annotations
 

@@ -109,7 +109,7 @@ def test_a_torn_tail_of_any_length_keeps_what_was_synced(operations, data, tmp_p
 
 
 def filled(path: Path, count: int = 12) -> list[int]:
-    """A journal of synced entries; returns the file size after each."""
+    """Write a journal of ``count`` synced entries, and return the file size after each entry."""
     journal = open_journal(path)
     ends = []
     for index in range(1, count + 1):

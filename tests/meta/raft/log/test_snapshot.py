@@ -1,4 +1,4 @@
-"""Snapshot files: damage is noticed, sizes are bounded, and a journal must continue its snapshot."""
+"""Snapshot files: corruption is detected, sizes are bounded, and a journal must continue its snapshot."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A connection over TLS to a peer that is gone without a word."""
+"""A TLS connection to a peer that disappears without closing it."""
 
 from __future__ import annotations
 

@@ -35,7 +35,7 @@ def shake(dialer: Credentials, acceptor: Credentials, target: str | None = None,
 
 
 def refusals(dialer: Credentials, acceptor: Credentials, target: str | None = None) -> tuple[str, str]:
-    """What both operators read."""
+    """Return the rejection messages that the dialer and the acceptor report."""
     one = Dialer(dialer, target or acceptor.address, "voter", os.urandom(32))
     other = Acceptor(acceptor, os.urandom(32))
     try:
@@ -205,7 +205,7 @@ async def body_silence(tmp_path: Path) -> None:
         )
         assert len(closed) == 6
         assert not any(isinstance(end, TimeoutError) for end in closed), "the excess is closed at once"
-        # The silent ones are closed by the deadline of the handshake.
+        # The handshake timeout closes the idle connections.
         await eventually(lambda: not member.node._connections.in_handshake, timeout_s=13)
         for _, writer in streams:
             writer.close()
@@ -241,7 +241,7 @@ async def body_replay(tmp_path: Path) -> None:
 
         await asyncio.gather(pump(reader, far_writer, True), pump(far_reader, writer, False))
 
-    # The joiner believes that the leader's address is the relay's; the leader calls itself so.
+    # The leader advertises the relay's address, so the joiner connects through the relay.
     founder = Member(middle, tmp_path / "a", [middle], listen=a)
     await founder.start()
     host, port = middle.rsplit(":", 1)
