@@ -28,7 +28,9 @@ def test_rows_of_a_measurement_are_one_table() -> None:
         (Series("m", ()), 2**63 - 1, "v", "time outside range -9223372036854775806 - 9223372036854775806"),
     ],
 )
-def test_refused_in_the_words_of_a_write(series: Series, time_ns: int, field: str, reason: str) -> None:
+def test_invalid_rows_are_rejected_with_write_error_messages(
+    series: Series, time_ns: int, field: str, reason: str
+) -> None:
     rows = RowCollector()
     rows.add(series, time_ns, [(field, 1.0)])
     parsed = rows.parsed()
@@ -36,7 +38,7 @@ def test_refused_in_the_words_of_a_write(series: Series, time_ns: int, field: st
     assert parsed.errors[0].reason == reason
 
 
-def test_thousands_of_tag_keys_are_refused_at_a_limit() -> None:
+def test_tag_keys_above_limit_are_rejected() -> None:
     rows = RowCollector()
     for start in range(0, 201_000, 1_000):
         tags = tuple((f"t{number:06}", "x") for number in range(start, start + 1_000))

@@ -18,7 +18,7 @@ def decode(*datagrams: bytes, precision: str = "n") -> Parsed:
     return line_decoder(precision)([Message(data, NOW_NS + number) for number, data in enumerate(datagrams)])
 
 
-def test_lines_without_a_time_get_that_of_their_datagram() -> None:
+def test_lines_without_timestamp_use_datagram_arrival_time() -> None:
     parsed = decode(b"m v=1\nm,t=a v=2\n", b"m v=3", b"n v=4\nm v=5 5", b"m v=6\r\n", precision="ms")
     assert lines_of(parsed) == [
         f"m v=1 {NOW_NS}",
@@ -31,7 +31,7 @@ def test_lines_without_a_time_get_that_of_their_datagram() -> None:
     assert len(parsed.points) == 2
 
 
-def test_bad_lines_cost_only_themselves() -> None:
+def test_invalid_lines_do_not_affect_other_lines() -> None:
     parsed = decode(b"m v=1 1\nm v=\nm v=2 2", b'm v="open 3', b"m v=3 3", b"\xff\xfem", b"m,time=x v=1", b"m v=4 4")
     assert lines_of(parsed) == [f"m v={number} {number}" for number in (1, 2, 3, 4)]
     assert (parsed.error_count, parsed.conflict_count) == (3, 1)
@@ -60,7 +60,7 @@ PIECES = st.sampled_from(
 @pytest.mark.parametrize("reader", [parser.read_bodies, line_reader.read_bodies], ids=["compiled", "python"])
 @settings(max_examples=examples(200))
 @given(datagrams=st.lists(st.lists(PIECES, max_size=6).map(b"".join), max_size=5))
-def test_datagrams_give_what_each_gives_alone(reader: object, datagrams: list[bytes]) -> None:
+def test_batched_datagrams_parse_like_individual_datagrams(reader: object, datagrams: list[bytes]) -> None:
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(parser, "read_bodies", reader)
         together = decode(*datagrams)

@@ -10,7 +10,7 @@ SCRIPTS = sorted((Path(__file__).parent / "scripts").glob("*.txt"))
 
 
 @pytest.mark.parametrize("path", SCRIPTS, ids=lambda path: path.stem)
-def test_script_gives_the_written_answers(path):
+def test_script_produces_expected_output(path):
     assert run(path.read_text()) == path.read_text()
 
 

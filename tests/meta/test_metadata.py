@@ -69,7 +69,7 @@ def test_a_committed_change_that_is_not_applied_here_has_an_unknown_outcome(
     with_metadata(act)
 
 
-def test_a_successful_change_is_in_the_metadata_of_this_node() -> None:
+def test_successful_change_is_applied_locally() -> None:
     async def act(metadata: Metadata, elsewhere: Elsewhere) -> None:
         # The commit timeout has expired by then.
         asyncio.get_running_loop().call_later(0.2, elsewhere.tell)
@@ -79,7 +79,7 @@ def test_a_successful_change_is_in_the_metadata_of_this_node() -> None:
     with_metadata(act)
 
 
-def test_a_refusal_is_raised_also_where_this_node_is_behind(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_rejection_is_raised_even_if_node_is_behind(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(store, "_CATCH_UP_S", 0.1)
 
     async def act(metadata: Metadata, _: Elsewhere) -> None:

@@ -48,19 +48,19 @@ def survey(answers: Mapping[str, Witness] | None = None, *, voters: str = "abc",
         (survey({"b:1": Witness(1, voters=("b:1",))}, voters=""), "a majority of the 1 voters is available"),
     ],
 )
-def test_it_is_refused_where_it_would_be_wrong(found: Survey, reason: str) -> None:
+def test_unsafe_or_unnecessary_recovery_is_rejected(found: Survey, reason: str) -> None:
     assert refusal(found).startswith(reason)
     assert bool(refusal(found)) == bool(reason)
 
 
-def test_it_says_what_is_given_up() -> None:
+def test_consequences_are_described() -> None:
     said = consequences(survey(), AT_NS)
     assert "given up:       b:1, c:1 (unreachable)" in said
     assert "index 100, written 2023-11-14T22:13:20Z" in said
     assert "1 of 2 have no reachable owner: 2" in said
 
 
-def test_what_the_lost_nodes_may_have_numbered_is_left_out() -> None:
+def test_recovery_skips_ids_that_lost_nodes_may_have_assigned() -> None:
     state = recovered(survey(), AT_NS)
     (recovery,) = state.recoveries
     assert (recovery.given_up, state.recovered_ns) == (("b:1", "c:1"), AT_NS)
@@ -76,7 +76,7 @@ def test_what_the_lost_nodes_may_have_numbered_is_left_out() -> None:
     assert again.recovered_ns > state.recovered_ns
 
 
-def test_the_log_has_one_voter_and_the_old_one_is_kept(tmp_path: Path) -> None:
+def test_recovered_raft_log_has_one_voter_and_old_log_is_backed_up(tmp_path: Path) -> None:
     for index in (50, 60):
         force_sole_voter(tmp_path / "raft", "a:1", index, encode_state(STATE))
         back_up_log(tmp_path / "raft", tmp_path / str(index))

@@ -214,7 +214,7 @@ def run_steps(machine):
     ]
 
 
-def test_every_step_gives_its_sentence():
+def test_every_step_returns_expected_error():
     assert run_steps(Machine()) == [(statement, sentence) for statement, _, sentence in STEPS]
 
 
@@ -231,7 +231,7 @@ def test_replication_must_be_positive():
         )
 
 
-def test_a_port_no_address_can_have_is_refused_where_influxdb_accepts_it():
+def test_out_of_range_port_is_rejected_unlike_influxdb():
     machine = Machine()
     machine.put_back(c.CreateDatabase("db"))
     refused = machine.put_back(c.CreateSubscription("db", "autogen", "s", ANY, ("http://h:70000",)))
@@ -246,7 +246,7 @@ def server(tmp_path):
 
 @pytest.mark.slow
 @pytest.mark.debian
-def test_error_texts_equal_those_of_influxdb(server):
+def test_error_messages_match_influxdb(server):
     machine = Machine()
     machine.put_back(c.CreateDataNode("n", "h:1", "h:2"))
     said = [(statement, server.result(statement).get("error")) for statement, _, _ in STEPS]

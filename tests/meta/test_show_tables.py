@@ -22,11 +22,11 @@ HOUR = 3_600 * 10**9
         (-HOUR, "-1h0m0s"),
     ],
 )
-def test_durations_read_as_in_go(duration_ns, text):
+def test_durations_are_formatted_like_go(duration_ns, text):
     assert show_tables.duration_text(duration_ns) == text
 
 
-def test_times_are_cut_to_the_second():
+def test_timestamps_are_truncated_to_seconds():
     assert show_tables.time_text(-1) == "1969-12-31T23:59:59Z"
     assert show_tables.time_text(2**63 - 1) == "2262-04-11T23:47:16Z"
     assert show_tables.time_text(-(2**63)) == "1677-09-21T00:12:43Z"

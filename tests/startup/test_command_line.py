@@ -78,7 +78,7 @@ def test_command_lines(line: str, expected: Invocation) -> None:
         ("config -packaged=maybe", 'invalid boolean value "maybe" for -packaged'),
     ],
 )
-def test_mistakes_on_the_command_line(line: str, message: str) -> None:
+def test_invalid_arguments_are_rejected(line: str, message: str) -> None:
     with pytest.raises(UsageError) as caught:
         parse(line.split())
     assert caught.value.message.startswith(message)
@@ -86,12 +86,12 @@ def test_mistakes_on_the_command_line(line: str, message: str) -> None:
     assert caught.value.exit_code == 2
 
 
-def test_help_names_every_command_and_flag() -> None:
+def test_help_lists_every_command_and_flag() -> None:
     words = [str(command) for command in Command] + ["-config", "-join", "-hostname", "-pidfile", "-packaged", "-yes"]
     assert all(f"  {word} " in HELP for word in words)
 
 
-def test_config_prints_the_configuration_in_force(tmp_path: Path) -> None:
+def test_config_prints_effective_configuration(tmp_path: Path) -> None:
     path = tmp_path / "dsdb.conf"
     path.write_text('[http]\nauth-enabled = true\n[meta]\ndir = "/m"\n')
     environ = {"HOME": "/home/u", "DSDB_META_DIR": "/e"}
@@ -106,7 +106,7 @@ def test_config_prints_the_configuration_in_force(tmp_path: Path) -> None:
         run_config(parse(["config", "-config", str(tmp_path / "none")]), environ)
 
 
-def test_config_warns_of_what_the_daemon_warns_of(tmp_path: Path) -> None:
+def test_config_prints_same_warnings_as_daemon(tmp_path: Path) -> None:
     path = tmp_path / "influxdb.conf"
     path.write_text('[data]\nindex-version = "tsi1"\n')
     environ = {"HOME": "/home/u", "DSDB_AUTH_ENABLED": "true"}
@@ -125,7 +125,7 @@ def test_version_text() -> None:
     assert version_text("main", "abc") == f"DSDB v{VERSION} (git: main abc)"
 
 
-def test_the_source_state_of_a_checkout_equals_what_git_says(tmp_path: Path) -> None:
+def test_source_state_matches_git(tmp_path: Path) -> None:
     def git(*words: str) -> str:
         command = ["git", "-C", str(tmp_path), "-c", "user.name=n", "-c", "user.email=e@example.org", *words]
         return subprocess.run(command, check=True, capture_output=True, text=True).stdout.strip()

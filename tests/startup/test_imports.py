@@ -62,7 +62,7 @@ print(json.dumps(sorted(sys.modules)))
         ),
     ],
 )
-def test_a_start_does_not_wait_for_modules_that_it_does_not_need(module: str, others: set[str]) -> None:
+def test_startup_does_not_import_unneeded_modules(module: str, others: set[str]) -> None:
     done = subprocess.run([sys.executable, "-c", _LOADED.format(module)], capture_output=True, timeout=120, check=True)
     loaded = set(json.loads(done.stdout))
     assert module in loaded and not loaded & others
@@ -78,7 +78,7 @@ def test_loading_leaves_environment_and_garbage_collection_as_they_were(own: dic
     assert done.returncode == 0 or b"No module named 'rich'" in done.stderr
 
 
-def test_subscriptions_trust_the_authorities_of_the_system() -> None:
+def test_subscriptions_trust_system_certificate_authorities() -> None:
     context = _tls(SimpleNamespace(insecure_skip_verify=False, ca_certs=None))  # type: ignore[arg-type]
     assert isinstance(context, ssl.SSLContext) and context.verify_mode is ssl.CERT_REQUIRED and context.check_hostname
     assert context.cert_store_stats() == ssl.create_default_context().cert_store_stats()

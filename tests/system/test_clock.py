@@ -11,7 +11,7 @@ from dsdbd.system.clock import until_next_period_s
 
 
 @pytest.mark.parametrize("period_s", [0.2, 0.5, 1.0, 2.0])
-def test_a_wait_ends_at_a_multiple_of_its_period(period_s: float) -> None:
+def test_wait_is_aligned_to_multiple_of_period(period_s: float) -> None:
     before_s = time.monotonic()
     wait_s = until_next_period_s(period_s)
     after_s = time.monotonic()

@@ -44,7 +44,7 @@ def test_plain_dsdbd_keeps_its_own_node(
     assert found.path == (service.config_file if uses_service else None)
 
 
-def test_another_node_gets_no_settings_of_the_service(service: Service) -> None:
+def test_other_node_does_not_inherit_service_settings(service: Service) -> None:
     service.settings_file.write_text('INFLUXD_OPTS="-cluster /c"\nDSDB_DATA_DIR=/d\n')
     assert discover(Path("/a"), {"DSDB_CONFIG_PATH": "/b"}, root=service.root) == Sources(Path("/a"))
     assert discover(None, {"DSDB_CONFIG_PATH": "/b"}, root=service.root) == Sources(Path("/b"))
@@ -92,7 +92,7 @@ def test_replaced_line_is_reported_only_if_a_needed_flag_is_lost(
     assert any(lost_settings({FILE_VARIABLE: str(service.settings_file), "DSDB_OPTS": later})) == is_reported
 
 
-def test_own_variables_override_those_of_the_service(service: Service) -> None:
+def test_process_environment_overrides_service_variables(service: Service) -> None:
     service.settings_file.write_text("DSDB_DATA_DIR=/d\nDSDB_HOSTNAME='a$b#c'\nUSER=other\n")
     assert discover(None, {"DSDB_DATA_DIR": "/e"}, root=service.root).variables == {"DSDB_HOSTNAME": "a$b#c"}
 
@@ -113,7 +113,7 @@ def test_unreadable_settings_are_an_error(service: Service) -> None:
         discover(None, {}, root=service.root)
 
 
-def test_own_bucket_credentials_are_never_mixed_with_those_of_the_service(service: Service) -> None:
+def test_user_and_service_bucket_credentials_are_never_mixed(service: Service) -> None:
     service.settings_file.write_text("AWS_ACCESS_KEY_ID=key\nDSDB_DATA_DIR=/d\n")
     home = {"HOME": str(service.root)}
     assert bucket_variables(home, root=service.root) == {"AWS_ACCESS_KEY_ID": "key"}

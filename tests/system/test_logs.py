@@ -136,7 +136,7 @@ def test_context_is_bound_and_exceptions_are_part_of_the_line() -> None:
 
 
 @pytest.mark.parametrize("form", ["json", "human"])
-def test_passwords_are_removed_wherever_they_stand_in_a_line(form: str) -> None:
+def test_passwords_are_redacted_anywhere_in_line(form: str) -> None:
     stream = io.StringIO()
     set_up_logging({"DSDB_LOG_FORMAT": form}, stream)
     statement = "CREATE USER a WITH PASSWORD 'hidden'"
@@ -170,7 +170,7 @@ def test_log_calls_survive_a_full_disk() -> None:
     logging.getLogger("y").info("lost too")
 
 
-def test_the_last_lines_are_kept_without_those_of_requests() -> None:
+def test_recent_lines_exclude_request_lines() -> None:
     set_up_logging({"DSDB_LOG_FORMAT": "human"}, io.StringIO())
     get_logger("http").info("10.0.0.1 - - GET /query")
     get_logger("query").info("statement", text="SELECT v FROM m")
@@ -181,7 +181,7 @@ def test_the_last_lines_are_kept_without_those_of_requests() -> None:
     assert last[0]["text"] == f"CREATE USER u WITH PASSWORD {REDACTED}"
 
 
-def test_old_lines_make_room_for_new_ones() -> None:
+def test_oldest_lines_are_evicted() -> None:
     recent = RecentLog(10)
     for line in ("one", "two", "three", "four"):
         recent.add(line)
@@ -190,7 +190,7 @@ def test_old_lines_make_room_for_new_ones() -> None:
     assert recent.lines() == []
 
 
-def test_the_configuration_knows_the_levels() -> None:
+def test_configuration_choices_match_log_levels() -> None:
     assert table.SECTIONS["logging"].settings["level"].choices == tuple(LEVELS)
 
 

@@ -10,7 +10,7 @@ import pytest
 
 
 @pytest.mark.skipif(not hasattr(ctypes.CDLL(None), "mallopt"), reason="the C library has no mallopt")
-def test_memory_that_was_freed_is_used_again_without_the_kernel() -> None:
+def test_freed_memory_is_reused_without_page_faults() -> None:
     program = """
 import resource
 from dsdbd.system.memory import keep_freed_memory
@@ -27,7 +27,7 @@ print(resource.getrusage(resource.RUSAGE_SELF).ru_minflt - before)
 
 
 @pytest.mark.skipif(not hasattr(ctypes.CDLL(None), "malloc_trim"), reason="the C library has no malloc_trim")
-def test_freed_memory_between_used_parts_is_given_back() -> None:
+def test_fragmented_free_memory_is_returned_to_kernel() -> None:
     program = """
 from pathlib import Path
 from dsdbd.system.memory import keep_freed_memory, return_freed_memory

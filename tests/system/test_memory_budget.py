@@ -36,7 +36,7 @@ def test_the_setting_applies_unless_it_exceeds_the_available_memory():
         assert (budget.total_bytes, budget.source) == available_memory()
 
 
-def test_the_shares_divide_the_budget():
+def test_shares_sum_to_budget():
     assert sum(map(MemoryBudget(512 << 20).limit_bytes, Share)) == pytest.approx((512 << 20) - PROGRAM_BYTES, abs=10)
 
 

@@ -33,7 +33,7 @@ def test_a_message_reaches_the_manager(tmp_path: Path, kind: str) -> None:
 
 
 @pytest.mark.parametrize("address", ["", "@", "/", "relative", "{own}/missing", "@{own}/missing", "/" + "x" * 200])
-def test_a_missing_listener_is_no_error(tmp_path: Path, address: str) -> None:
+def test_missing_listener_is_not_an_error(tmp_path: Path, address: str) -> None:
     assert notify(READY, {"NOTIFY_SOCKET": address.replace("{own}", str(tmp_path))}) is False
 
 
@@ -68,7 +68,7 @@ def test_pid_file_is_removed_when_the_daemon_fails(tmp_path: Path) -> None:
     assert list(tmp_path.iterdir()) == []
 
 
-def test_a_second_daemon_is_refused_and_the_first_named(tmp_path: Path) -> None:
+def test_second_daemon_is_rejected_with_pid_of_first(tmp_path: Path) -> None:
     path = tmp_path / "dsdb.pid"
     with PidFile(path):
         with pytest.raises(StartError, match=f"process id {os.getpid()} holds the pid file {path}") as caught:
@@ -97,7 +97,7 @@ def test_a_replaced_pid_file_is_not_removed(tmp_path: Path) -> None:
     assert path.read_text() == "other\n"
 
 
-def test_the_lock_ends_with_a_killed_daemon(tmp_path: Path) -> None:
+def test_lock_is_released_when_daemon_is_killed(tmp_path: Path) -> None:
     path = tmp_path / "dsdb.pid"
     code = (
         "import signal, sys; from pathlib import Path; from dsdbd.system.service_manager import PidFile\n"
@@ -116,7 +116,7 @@ def test_the_lock_ends_with_a_killed_daemon(tmp_path: Path) -> None:
         assert path.read_text() == f"{os.getpid()}\n"
 
 
-def test_a_pid_file_that_cannot_be_written_is_reported_in_one_sentence(tmp_path: Path) -> None:
+def test_unwritable_pid_file_is_reported(tmp_path: Path) -> None:
     (tmp_path / "file").write_text("")
     with pytest.raises(StartError, match=r"cannot write the pid file .*/file/dsdb\.pid: "):
         PidFile(tmp_path / "file" / "dsdb.pid").__enter__()
@@ -142,7 +142,7 @@ def _contend(path: str, rounds: int) -> int:
 
 
 @pytest.mark.slow
-def test_two_starts_at_once_never_both_succeed(tmp_path: Path) -> None:
+def test_concurrent_starts_never_both_succeed(tmp_path: Path) -> None:
     # Use processes, because the lock belongs to an open file and the temporary file is named after the PID.
     with get_context("spawn").Pool(3) as pool:
         results = pool.starmap(_contend, [(str(tmp_path / "dsdb.pid"), 300)] * 3)

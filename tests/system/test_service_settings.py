@@ -26,7 +26,7 @@ def lost(path: Path, content: str | bytes, **environ: str) -> list[str]:
         f'INFLUXD_OPTS="{JOIN}"\nDSDB_OPTS="$MORE"\nif [ -e /x ]; then\n  DSDB_OPTS="`cat /x`"\nfi\n',
     ],
 )
-def test_options_that_arrived_are_not_lost(tmp_path: Path, content: str) -> None:
+def test_correctly_passed_options_are_not_reported(tmp_path: Path, content: str) -> None:
     assert lost(tmp_path / "dsdb", content, INFLUXD_OPTS=JOIN) == []
 
 
@@ -42,24 +42,24 @@ def test_options_that_arrived_are_not_lost(tmp_path: Path, content: str) -> None
         (f"influxd_opts='{JOIN}'", "influxd_opts is not used; write "),
     ],
 )
-def test_an_order_to_join_that_got_lost_is_named(tmp_path: Path, line: str, sentence: str) -> None:
+def test_ignored_join_option_is_reported(tmp_path: Path, line: str, sentence: str) -> None:
     assert lost(tmp_path / "dsdb", f"# settings\n{line}\n") == [f'FILE:2: {sentence}INFLUXD_OPTS="{JOIN}"']
 
 
-def test_a_second_line_that_replaces_the_first_is_named(tmp_path: Path) -> None:
+def test_overridden_line_is_reported(tmp_path: Path) -> None:
     text = f'INFLUXD_OPTS="{JOIN}"\nINFLUXD_OPTS="-hostname a"\n'
     assert lost(tmp_path / "dsdb", text, INFLUXD_OPTS="-hostname a") == [
         "FILE:1: INFLUXD_OPTS is overridden on line 2; put all options on one line"
     ]
 
 
-def test_a_lost_setting_is_named_without_its_value(tmp_path: Path) -> None:
+def test_ignored_setting_is_reported_without_value(tmp_path: Path) -> None:
     (sentence,) = lost(tmp_path / "dsdb", "DSDB_HTTP_SHARED_SECRET = 4711\n")
     assert sentence.startswith("FILE:1: DSDB_HTTP_SHARED_SECRET was not parsed as intended; write ")
     assert "4711" not in sentence
 
 
-def test_a_file_that_is_no_text_is_named_and_a_missing_one_is_not(tmp_path: Path) -> None:
+def test_non_utf8_file_is_reported_but_missing_file_is_not(tmp_path: Path) -> None:
     assert "FILE:1: not UTF-8 text" in lost(tmp_path / "dsdb", b"DSDB_META_DIR=/\xfc\n")[0]
     saved = codecs.BOM_UTF16_LE + f'INFLUXD_OPTS="{JOIN}"\r\n'.encode("utf-16-le")
     assert len(lost(tmp_path / "dsdb", saved)) == 1
@@ -67,7 +67,7 @@ def test_a_file_that_is_no_text_is_named_and_a_missing_one_is_not(tmp_path: Path
     assert list(lost_settings({})) == []
 
 
-def test_the_packaged_file_says_nothing_that_could_get_lost(tmp_path: Path) -> None:
+def test_packaged_file_and_its_examples_produce_no_warnings(tmp_path: Path) -> None:
     packaged = Path(__file__).parents[2] / "packaging" / "default" / "dsdb"
     assert lost(tmp_path / "dsdb", packaged.read_bytes()) == []
     # Every example in the file is valid shell syntax.

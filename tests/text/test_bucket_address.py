@@ -26,7 +26,7 @@ def test_an_address_has_a_bucket_a_path_and_options() -> None:
         ("s3://home/a#b", "is not allowed in the address"),
     ],
 )
-def test_a_mistake_is_explained_without_what_may_be_a_password(text: str, advice: str) -> None:
+def test_invalid_address_is_explained_without_credentials(text: str, advice: str) -> None:
     with pytest.raises(ValueError, match=advice) as caught:
         parse_bucket(text)
     assert "key:hidden" not in str(caught.value)

@@ -36,7 +36,7 @@ SAVED = {
 
 
 @pytest.mark.parametrize("saved", SAVED.values(), ids=SAVED.keys())
-def test_a_text_is_the_same_however_it_was_saved(saved: bytes) -> None:
+def test_all_encodings_decode_to_same_string(saved: bytes) -> None:
     assert decode_text(saved) == TEXT
     assert to_utf8(saved) == TEXT.encode()
     for size in (4, 5, 1000):
@@ -45,11 +45,11 @@ def test_a_text_is_the_same_however_it_was_saved(saved: bytes) -> None:
 
 
 @pytest.mark.parametrize("end", ["\r\n", "\r"])
-def test_line_ends_of_other_systems_are_line_ends(end: str) -> None:
+def test_cr_and_crlf_line_endings_are_normalized(end: str) -> None:
     assert decode_text(TEXT.replace("\n", end).encode()) == TEXT
 
 
-def test_joined_files_have_no_marks_inside() -> None:
+def test_byte_order_marks_in_concatenated_files_are_removed() -> None:
     marked = codecs.BOM_UTF8 + b"cpu v=1\n"
     assert to_utf8(marked + marked) == b"cpu v=1\ncpu v=1\n"
 
@@ -71,7 +71,7 @@ def test_plain_bytes_are_not_copied() -> None:
         ("a\nb".encode("utf-16") + b"\x00\xd8a\x00", 2, "starts as UTF-16"),
     ],
 )
-def test_bytes_that_are_no_text_are_named_with_their_line(content: bytes, line: int, words: str) -> None:
+def test_undecodable_bytes_are_reported_with_line_number(content: bytes, line: int, words: str) -> None:
     with pytest.raises(TextError, match=f"line {line}: .*{words}") as caught:
         decode_text(content)
     assert (caught.value.line, str(caught.value)) == (line, f"line {line}: {caught.value.cause}")
@@ -85,27 +85,27 @@ def test_comments_may_be_in_another_encoding() -> None:
 
 
 @given(st.binary(max_size=40))
-def test_any_bytes_are_a_text_or_an_error_with_a_line(content: bytes) -> None:
+def test_arbitrary_bytes_decode_or_raise_with_line_number(content: bytes) -> None:
     try:
         assert "\r" not in decode_text(content)
     except TextError as error:
         assert error.line >= 1
 
 
-def test_what_is_meant_outside_of_quotes() -> None:
+def test_typographic_characters_are_normalized() -> None:
     pasted = "\ufeff–join\u00a0“dsdb1：8091”\u200b，‘b’ \u3000−1"
     assert plain_text(pasted) == "-join \"dsdb1:8091\",'b'  -1"
     assert plain_text("Zürich µs ☀") == "Zürich µs ☀"
 
 
-def test_quotes_of_any_form_and_blanks_go_once() -> None:
+def test_one_layer_of_quotes_and_whitespace_is_stripped() -> None:
     for text in ("a b", ' "a b"\r\n', "“a b”", "'a b' ", "\u200b‘a b’\u00a0"):
         assert unquoted(text) == "a b"
     assert unquoted("""'"a"'""") == '"a"'
     assert unquoted("\"a'") == "\"a'"
 
 
-def test_a_flag_from_a_web_page_is_a_flag() -> None:
+def test_pasted_flags_are_normalized() -> None:
     assert normalize_args(["–join", "—x", "/srv/2019–2020", "-x", ""]) == ["-join", "-x", "/srv/2019–2020", "-x", ""]
     assert normalize_args(["-join\u00a0dsdb1:8091", "-execute=a\u00a0b"]) == [
         "-join",
@@ -114,7 +114,7 @@ def test_a_flag_from_a_web_page_is_a_flag() -> None:
     ]
 
 
-def test_an_error_shows_what_nobody_sees() -> None:
+def test_invisible_characters_are_made_visible() -> None:
     assert (
         visible("a\u00a0b\u200b\r\n")
         == "a<U+00A0 NO-BREAK SPACE>b<U+200B ZERO WIDTH SPACE><U+000D control character>\n"
@@ -122,16 +122,16 @@ def test_an_error_shows_what_nobody_sees() -> None:
     assert character_name("“") == "U+201C LEFT DOUBLE QUOTATION MARK"
 
 
-def test_texts_in_smart_quotes_stay_as_they_are() -> None:
+def test_contents_of_smart_quotes_are_unchanged() -> None:
     quoted = re.compile(r'"[^"]*"|' + SMART_QUOTED)
     pasted = 'a\u00a0= “b\u00a0–” AND "c\u00a0" ≠ ‘it\u200b’\u200b'
     assert plain_outside(quoted, pasted) == 'a = "b\u00a0–" AND "c\u00a0" ≠ \'it\u200b\''
 
 
-def test_the_ends_of_a_text() -> None:
+def test_leading_and_trailing_whitespace_is_trimmed() -> None:
     assert trimmed("\ufeff\u00a0a\u00a0b \r\n") == "a\u00a0b"
 
 
-def test_json_shows_the_control_characters_itself() -> None:
+def test_control_characters_are_left_for_json_to_escape() -> None:
     assert visible_in_json("a\x1b") == "a\x1b"
     assert visible_in_json("a\u00a0") == "a<U+00A0 NO-BREAK SPACE>"

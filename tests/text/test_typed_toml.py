@@ -24,22 +24,22 @@ from dsdbd.text.typed_toml import repair_toml
         ("a:8091 b:8091", "a:8091 b:8091"),
     ],
 )
-def test_a_value_is_what_was_meant(typed: str, value: object) -> None:
+def test_loosely_typed_values_are_repaired(typed: str, value: object) -> None:
     assert tomli.loads(repair_toml(f"[data]\nkey = {typed}\n")) == {"data": {"key": value}}
 
 
 @pytest.mark.parametrize("line", ["dir = ", 'dir = "/x', "dir = \"/x'", "a = true b = false", "a: true", 'a = ["x"'])
-def test_a_line_that_can_mean_several_things_stays(line: str) -> None:
+def test_ambiguous_line_is_unchanged(line: str) -> None:
     assert repair_toml(f"{line}\nb = True\n") == f'{line}\nb = "True"\n'
 
 
-def test_headers_comments_and_fences_are_read_as_meant() -> None:
+def test_pasted_headers_comments_and_code_fences_are_repaired() -> None:
     text = "```toml\n\u00a0# ünix\n［meta］\nenabled ＝ yes\n```\n"
     assert tomli.loads(repair_toml(text)) == {"meta": {"enabled": "yes"}}
 
 
 @given(st.text(st.sampled_from("a= \n\"'#[]{},“”\u00a0"), max_size=30))
-def test_toml_stays_as_it_is(text: str) -> None:
+def test_valid_toml_is_unchanged(text: str) -> None:
     try:
         tomli.loads(text)
     except tomli.TOMLDecodeError:

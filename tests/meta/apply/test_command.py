@@ -179,7 +179,7 @@ def test_invariants_hold_after_every_command(history):
 
 @settings(max_examples=examples(60), deadline=None)
 @given(histories, st.integers(0, 30))
-def test_a_start_from_a_snapshot_gives_the_same_state(history, cut):
+def test_restart_from_snapshot_yields_same_state(history, cut):
     straight, restarted = Machine(), Machine()
     for step, command in enumerate(history):
         if step == cut:
@@ -192,7 +192,7 @@ def test_a_start_from_a_snapshot_gives_the_same_state(history, cut):
 
 @settings(max_examples=examples(60), deadline=None)
 @given(histories, st.data())
-def test_a_repeated_request_gets_the_first_answer_and_changes_nothing(history, data):
+def test_duplicate_request_returns_first_result_without_effect(history, data):
     machine = Machine()
     answers = [machine.put_back(command, f"id{step}") for step, command in enumerate(history)]
     again = data.draw(st.integers(0, len(history) - 1))
@@ -203,7 +203,7 @@ def test_a_repeated_request_gets_the_first_answer_and_changes_nothing(history, d
 
 @settings(deadline=None)
 @given(st.binary(max_size=200))
-def test_random_bytes_are_refused(junk):
+def test_random_bytes_are_rejected(junk):
     state, answer = apply(MetaState(), 7, junk)
     result = results.decode_result(answer)
     assert result.error.code == "bad_command"
@@ -212,7 +212,7 @@ def test_random_bytes_are_refused(junk):
 
 @settings(deadline=None)
 @given(a_command, st.data())
-def test_damaged_commands_never_raise(command, data):
+def test_corrupt_commands_never_raise(command, data):
     good = bytearray(encode_envelope(Envelope("r", 1, command)))
     position = data.draw(st.integers(0, len(good) - 1))
     good[position] = data.draw(st.integers(0, 255))
@@ -222,7 +222,7 @@ def test_damaged_commands_never_raise(command, data):
         assert results.decode_result(answer).index == 1
 
 
-def test_deep_and_unknown_commands_are_refused():
+def test_deeply_nested_and_unknown_commands_are_rejected():
     for blob in (b"\x91" * 100_000 + b"\xc0", msgspec.msgpack.encode(["r", 1, ["NoSuchCommand"]])):
         assert results.decode_result(apply(MetaState(), 1, blob)[1]).error.code == "bad_command"
 
@@ -231,7 +231,7 @@ def test_every_command_has_a_handler():
     assert set(HANDLERS) == set(typing.get_args(c.Command))
 
 
-def test_a_defect_in_a_handler_gives_an_error_result(monkeypatch):
+def test_handler_bug_returns_error_result(monkeypatch):
     def broken(_state, _command, _context):
         raise KeyError("x")
 
@@ -255,7 +255,7 @@ def test_the_table_of_recent_results_is_bounded_and_drops_the_oldest():
     assert sum(len(v) for chunk in answers.chunks for v in chunk.values()) <= 100 * REQUEST_DEDUPE_CHUNK_BYTES
 
 
-def test_tombstones_are_bounded():
+def test_removed_node_list_is_bounded():
     machine = Machine()
     machine.put_back(c.CreateMetaNode("stay", "stay", "stay"))
     for number in range(MAX_REMOVED_NODES + 5):
@@ -266,17 +266,17 @@ def test_tombstones_are_bounded():
 
 
 @pytest.mark.parametrize("data", [b"", b"\x92\x01", b"\x92\x02\x90", b"\x92\x01\x91\x05", b"\xff" * 50])
-def test_a_bad_snapshot_is_refused_by_name(data):
+def test_corrupt_snapshot_is_rejected(data):
     with pytest.raises(CorruptData, match="metadata snapshot"):
         decode_state(data)
 
 
-def test_another_snapshot_format_names_both():
+def test_unsupported_snapshot_format_reports_both_versions():
     with pytest.raises(CorruptData, match="format 4, this version of dsdbd reads formats up to 3"):
         decode_state(msgspec.msgpack.encode([4, []]))
 
 
-def test_a_state_that_follows_newer_rules_has_a_format_that_the_first_release_refuses():
+def test_raised_feature_level_uses_newer_snapshot_format():
     machine = Machine()
     assert msgspec.msgpack.decode(encode_state(machine.state))[0] == 1
     assert machine.put_back(c.RaiseFeatureLevel(1)).ok
@@ -287,7 +287,7 @@ def test_a_state_that_follows_newer_rules_has_a_format_that_the_first_release_re
     assert decode_state(encoded) == machine.state
 
 
-def test_too_many_groups_in_one_command_are_refused_whole():
+def test_command_with_too_many_groups_is_rejected_atomically():
     machine = Machine()
     machine.put_back(c.CreateDataNode("n", "n", "n"))
     machine.put_back(c.CreateDatabase("d", c.PolicySpec(shard_group_duration_ns=HOUR)))

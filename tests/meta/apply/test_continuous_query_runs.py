@@ -46,13 +46,13 @@ def test_a_run_is_stored_and_survives_a_snapshot() -> None:
     assert last_run(decode_state(encode_state(state))) == 60
 
 
-def test_creating_the_same_query_again_keeps_its_run() -> None:
+def test_duplicate_create_keeps_last_run() -> None:
     state, result = done(CREATED, ran(("d", "q", 60)), CreateContinuousQuery("d", "q", QUERY))
     assert result.ok
     assert last_run(state) == 60
 
 
-def test_a_query_that_is_created_again_has_not_run() -> None:
+def test_recreated_query_has_no_last_run() -> None:
     state, _ = done(CREATED, ran(("d", "q", 60)), DropContinuousQuery("d", "q"), CreateContinuousQuery("d", "q", QUERY))
     assert last_run(state) is None
 

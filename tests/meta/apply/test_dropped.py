@@ -75,7 +75,7 @@ def test_the_oldest_is_freed_when_the_list_is_full(machine, monkeypatch):
     assert [entry.content.name for entry in machine.state.dropped] == ["d2", "d3", "d4"]
 
 
-def test_the_bound_on_names_never_frees_the_last_dropped_object(machine, monkeypatch):
+def test_item_limit_never_frees_most_recently_dropped_object(machine, monkeypatch):
     monkeypatch.setattr("dsdbd.meta.apply.dropped.MAX_DROPPED_OBJECT_ITEMS", 3)
     for name in ("a", "b"):
         machine.put_back(c.CreateDatabase(name))
@@ -95,7 +95,7 @@ def test_groups_dropped_at_the_same_time_are_one_entry(machine):
     assert machine.state.databases["d"].policies["autogen"].shard_groups == groups
 
 
-def test_groups_of_the_same_times_are_restored_one_after_the_other(machine):
+def test_groups_with_same_time_range_are_restored_separately(machine):
     machine.put_back(c.CreateDatabase("d"))
     for _ in range(2):
         (group,) = machine.put_back(c.CreateShardGroups("d", "autogen", (0,))).value.groups
@@ -119,7 +119,7 @@ def test_undrop_restores_the_duration_before_several_corrections(machine):
     assert (policy.duration_ns, policy.shard_groups) == (30 * day_ns, (group,))
 
 
-def test_a_new_user_does_not_get_the_privileges_of_a_dropped_one(machine):
+def test_new_user_does_not_inherit_privileges_of_dropped_user(machine):
     machine.put_back(c.CreateDatabase("d"))
     for name in ("root", "reader"):
         machine.put_back(c.CreateUser(name, "x", admin=name == "root"))

@@ -90,7 +90,7 @@ shapes = st.tuples(st.integers(1, 9), st.integers(1, 12), st.integers(1, 3))
 
 @settings(max_examples=examples(40), deadline=None)
 @given(shapes)
-def test_adding_a_node_gives_it_its_share_and_moves_no_more(shape):
+def test_added_node_receives_exactly_its_share(shape):
     machine = cluster(*shape)
     sizes = dict.fromkeys(owners(machine.state), 5 * MIB)
     new = join(machine, "new")
@@ -109,7 +109,7 @@ def test_adding_a_node_gives_it_its_share_and_moves_no_more(shape):
 
 @settings(max_examples=examples(40), deadline=None)
 @given(shapes, st.integers(0, 10**6))
-def test_a_drained_node_holds_nothing_and_the_others_share_it(shape, seed):
+def test_drain_spreads_all_replicas_over_remaining_nodes(shape, seed):
     nodes, groups, copies = shape
     machine = cluster(nodes + 1, groups, copies)
     sizes = dict.fromkeys(owners(machine.state), 5 * MIB)
@@ -132,7 +132,7 @@ def test_a_drained_node_holds_nothing_and_the_others_share_it(shape, seed):
 
 @settings(max_examples=examples(40), deadline=None)
 @given(shapes, st.booleans())
-def test_all_copies_of_a_replaced_node_move_to_the_new_one(shape, dead):
+def test_replace_moves_all_replicas_to_new_node(shape, dead):
     nodes, groups, copies = shape
     machine = cluster(nodes, groups, copies)
     before = owners(machine.state)
@@ -152,7 +152,7 @@ def test_all_copies_of_a_replaced_node_move_to_the_new_one(shape, dead):
 
 @settings(max_examples=examples(40), deadline=None)
 @given(st.integers(2, 9), st.integers(1, 12), st.integers(2, 3), st.data())
-def test_restoring_replaces_owners_that_are_down_where_nodes_are_left(nodes, groups, copies, data):
+def test_restore_replaces_down_owners_if_nodes_are_available(nodes, groups, copies, data):
     machine = cluster(nodes, groups, copies)
     before = owners(machine.state)
     down = data.draw(st.sets(st.integers(1, nodes), max_size=2))
@@ -176,7 +176,7 @@ def test_restoring_replaces_owners_that_are_down_where_nodes_are_left(nodes, gro
 
 @settings(max_examples=examples(40), deadline=None)
 @given(st.integers(2, 9), st.integers(1, 12), st.integers(1, 3), st.booleans())
-def test_copies_on_a_draining_node_are_moved_away(nodes, groups, copies, lowered):
+def test_replicas_are_moved_off_draining_node(nodes, groups, copies, lowered):
     machine = cluster(nodes, groups, copies)
     if lowered:
         machine.put_back(c.UpdateRetentionPolicy("d", "autogen", replica_n=1))
@@ -190,7 +190,7 @@ def test_copies_on_a_draining_node_are_moved_away(nodes, groups, copies, lowered
     assert move_plans.plan_restore(machine.state, {}, ()) == move_plans.MovePlan()
 
 
-def test_an_empty_node_does_not_receive_all_copies_of_a_lost_one():
+def test_empty_node_does_not_receive_all_replicas_of_lost_node():
     machine = cluster(9, 20, 2)
     join(machine, "empty")
     plan = move_plans.plan_restore(machine.state, {}, (1,), (1,))
@@ -199,7 +199,7 @@ def test_an_empty_node_does_not_receive_all_copies_of_a_lost_one():
     assert len(taken) == 9
 
 
-def test_raised_replication_brings_copies_to_groups_that_exist():
+def test_raising_replication_factor_adds_replicas_to_existing_groups():
     machine = cluster(3, 4, 1)
     machine.put_back(c.UpdateRetentionPolicy("d", "autogen", replica_n=2))
     plan = move_plans.plan_restore(machine.state, {}, ())
@@ -211,7 +211,7 @@ def test_raised_replication_brings_copies_to_groups_that_exist():
 
 @settings(max_examples=examples(40), deadline=None)
 @given(shapes, st.integers(0, 4), st.sampled_from(["equal", "any", "none"]), st.integers(0, 10**6))
-def test_rebalancing_evens_the_load_and_then_has_nothing_to_do(shape, joining, kind, seed):
+def test_rebalance_evens_load_and_converges(shape, joining, kind, seed):
     machine = cluster(*shape)
     for number in range(joining):
         join(machine, f"new{number}")
@@ -274,7 +274,7 @@ def test_concurrent_plans_do_not_remove_too_many_replicas():
     assert sorted(sorted(nodes) for nodes in owners(machine.state).values()) == [[1, 3], [1, 3], [2, 3], [2, 3]]
 
 
-def test_surplus_copies_of_a_drained_node_are_removed_without_a_replacement():
+def test_drain_removes_surplus_replicas_without_replacement():
     machine = cluster(3, 4, 3)
     assert (
         "3 replicas of shards 1, 2, 3, 4; first add a node, or lower"
@@ -299,7 +299,7 @@ def test_surplus_copies_of_a_drained_node_are_removed_without_a_replacement():
     data=st.data(),
 )
 @settings(max_examples=examples(60))
-def test_surplus_copies_are_removed_and_the_wanted_number_stays(nodes, groups, copies, lowered, data):
+def test_surplus_replicas_are_removed_down_to_replication_factor(nodes, groups, copies, lowered, data):
     machine = cluster(nodes, groups, min(copies, nodes))
     before = owners(machine.state)
     machine.put_back(c.UpdateRetentionPolicy("d", "autogen", replica_n=lowered))
@@ -312,14 +312,14 @@ def test_surplus_copies_are_removed_and_the_wanted_number_stays(nodes, groups, c
     assert not move_plans.plan_surplus(machine.state, {}, whole).removals
 
 
-def test_surplus_copies_are_removed_from_the_nodes_with_most_load():
+def test_surplus_replicas_are_removed_from_most_loaded_nodes():
     machine = cluster(3, 6, 3)
     machine.put_back(c.UpdateRetentionPolicy("d", "autogen", replica_n=1))
     begin(machine, move_plans.plan_surplus(machine.state, {}, {1, 2, 3}))
     assert Counter(owners(machine.state).values()) == {(1,): 2, (2,): 2, (3,): 2}
 
 
-def test_a_refusal_names_the_nodes_that_do_not_count_and_a_remedy():
+def test_rejection_lists_ineligible_nodes_and_remedies():
     machine = cluster(4, 2, 3)
     machine.put_back(c.SetDraining(4, draining=True))
     shards = ", ".join(str(shard) for shard, nodes in owners(machine.state).items() if {2, 3} <= {*nodes})
@@ -348,7 +348,7 @@ def test_a_drain_waits_for_shards_that_are_moving():
     assert c.ShardMove(shard, first, second) in plan.moves
 
 
-def test_bytes_are_evened_as_well_as_numbers():
+def test_rebalance_evens_bytes_and_shard_counts():
     machine = cluster(2, 12, 1)
     sizes = {
         shard: 100 * MIB if nodes == (1,) and shard < 10 else MIB for shard, nodes in owners(machine.state).items()
@@ -360,7 +360,7 @@ def test_bytes_are_evened_as_well_as_numbers():
     assert abs(counts[1] - counts[2]) <= 8
 
 
-def test_a_plan_says_how_much_it_copies():
+def test_plan_reports_transfer_size():
     machine = cluster(2, 2, 2)
     join(machine, "c")
     plan = move_plans.plan_replace(machine.state, {1: 300, 2: 100}, (), 2, 3)
@@ -381,7 +381,7 @@ def test_a_plan_says_how_much_it_copies():
         ((move_plans.plan_replace, 1, 3), "data node 3 is draining and does not accept shards"),
     ],
 )
-def test_refusals_of_nodes(arguments, sentence):
+def test_invalid_nodes_are_rejected(arguments, sentence):
     machine = cluster(3, 2, 2)
     machine.put_back(c.SetDraining(3, draining=True))
     plan = arguments[0](machine.state, {}, (2,), *arguments[1:])

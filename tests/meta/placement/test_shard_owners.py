@@ -37,7 +37,7 @@ def test_examples():
     assert plan_group([], 3, 7) == ()
 
 
-def test_the_same_owners_on_every_machine():
+def test_owners_are_deterministic():
     """Each node computes the owners independently, so the result must not depend on the process."""
     assert plan_group([1, 2, 3, 4, 5], 2, 2_600) == ((2, 3), (4, 5), (1, 2), (3, 4), (5, 1))
     assert group_seed("db", "autogen", -5, 10) == zlib.crc32(b"db/autogen") - 1
@@ -45,7 +45,7 @@ def test_the_same_owners_on_every_machine():
 
 @settings(deadline=None)
 @given(node_lists, st.integers(1, 5), st.integers(-(10**6), 10**6))
-def test_over_consecutive_groups_every_node_is_as_often_first_as_any_other(node_ids, replica_n, seed):
+def test_first_owner_is_balanced_over_consecutive_groups(node_ids, replica_n, seed):
     turns = math.gcd(len(node_ids), min(replica_n, len(node_ids)))
     aligned = seed - seed % turns
     firsts = Counter(owners[0] for turn in range(turns) for owners in plan_group(node_ids, replica_n, aligned + turn))
@@ -67,9 +67,7 @@ def test_over_many_groups_every_node_shares_shards_with_every_other(nodes, copie
 
 @settings(deadline=None)
 @given(node_lists, st.sets(st.integers(1, 500)), st.sets(st.integers(1, 500)), st.integers(1, 5), st.integers(0, 99))
-def test_avoided_and_draining_nodes_are_used_only_when_copies_would_be_missing(
-    node_ids, avoid, draining, replica_n, seed
-):
+def test_avoided_and_draining_nodes_are_used_only_as_last_resort(node_ids, avoid, draining, replica_n, seed):
     chosen = eligible_nodes(node_ids, avoid, draining, replica_n, seed)
     wanted = min(replica_n, len(node_ids))
     stay = set(node_ids) - avoid - draining
@@ -86,7 +84,7 @@ def test_draining_and_avoided_nodes_are_rotated():
     assert firsts == {(4, 1), (4, 2), (4, 3)}
 
 
-def test_heir_is_the_preferred_or_the_least_loaded_node():
+def test_new_owner_is_preferred_or_least_loaded_node():
     assert choose_new_owner([(1,), (1, 2)], (1, 2, 3), None) == 3
     assert choose_new_owner([(1,), (2,), (3,)], (3, 2, 1), None) == 1
     assert choose_new_owner([(1,)], (1, 2), 1) == 1

@@ -40,20 +40,20 @@ def nodes(zones: str, states: str = "") -> list[Candidate]:
     ]
 
 
-def test_three_or_five_of_many_vote() -> None:
+def test_large_clusters_have_three_or_five_voters() -> None:
     for count, votes in enumerate((1, 2, 3, 3, 5, 5, 5, 5), 1):
         assert len(settle(nodes("a" * count), {"a0"}, "a0")) == votes == wanted_votes(count)
     # A cluster that predates this rule can have more voters.
     assert len(settle(nodes("a" * 9), {f"a{number}" for number in range(9)}, "a4")) == 5
 
 
-def test_votes_are_spread_over_zones() -> None:
+def test_voters_are_spread_over_zones() -> None:
     assert settle(nodes("aaaabbc"), {"a0"}, "a0") == {"a0", "a1", "b4", "b5", "c6"}
     assert settle(nodes("aaabc"), {"a0", "a1", "a2"}, "a1") == {"a0", "a1", "a2", "b3", "c4"}
     assert settle(nodes("aabc"), {"a0", "a1", "b2"}, "a0") == {"a0", "b2", "c3"}
 
 
-def test_a_lost_voter_is_replaced_and_one_that_is_away_for_a_moment_is_not() -> None:
+def test_lost_voter_is_replaced_but_briefly_down_voter_is_not() -> None:
     assert settle(nodes("aaaa", "  - "), {"a0", "a1", "a2"}, "a0") == {"a0", "a1", "a2"}
     assert settle(nodes("aaaa", "  x "), {"a0", "a1", "a2"}, "a0") == {"a0", "a1", "a3"}
     # No replacement is available, so the node remains a voter.
@@ -65,7 +65,7 @@ def test_a_lost_voter_is_replaced_and_one_that_is_away_for_a_moment_is_not() -> 
 @given(
     st.lists(st.tuples(st.sampled_from("abc"), st.sampled_from(Presence), st.booleans()), min_size=1, max_size=12),
 )
-def test_the_votes_settle_and_never_lose_their_majority(found: list[tuple[str, Presence, bool]]) -> None:
+def test_voters_converge_without_losing_quorum(found: list[tuple[str, Presence, bool]]) -> None:
     candidates = [Candidate(f"n{number}", zone, presence) for number, (zone, presence, _) in enumerate(found)]
     candidates[0] = replace(candidates[0], presence=THERE)
     voters = {"n0"} | {one.address for one, (_, _, votes) in zip(candidates, found, strict=True) if votes}

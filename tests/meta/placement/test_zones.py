@@ -75,19 +75,19 @@ def test_owners_of_new_groups_are_in_different_zones(zones, replica_n, seed):
 
 @settings(max_examples=examples(40), deadline=None)
 @given(st.integers(1, 5), st.integers(2, 4), st.integers(1, 4), st.integers(0, 99))
-def test_equal_zones_cost_no_evenness(per_zone, zones, copies, seed):
+def test_equal_zones_keep_load_even(per_zone, zones, copies, seed):
     places = {node: f"z{node % zones}" for node in range(per_zone * zones)}
     held = Counter(node for nodes in plan_group(list(places), copies, seed, places) for node in nodes)
     assert len({held[node] for node in places}) == 1
 
 
-def test_the_same_owners_on_every_machine():
+def test_owners_are_deterministic():
     """Each node computes the owners independently, so the result must not depend on the process."""
     places = {1: "a", 2: "a", 3: "b", 4: "b", 5: "c"}
     assert plan_group([1, 2, 3, 4, 5], 2, 2_600, places) == ((2, 3), (5, 1), (4, 5), (3, 2), (1, 4))
 
 
-def test_nodes_of_earlier_versions_come_to_the_same_owners():
+def test_zones_are_ignored_below_required_feature_level():
     """Older versions do not support zones, so placement uses zones only after all nodes support them."""
     old, new = Machine(), Machine()
     for machine, level in ((old, 1), (new, 2)):
@@ -102,7 +102,7 @@ def test_nodes_of_earlier_versions_come_to_the_same_owners():
 
 @settings(max_examples=examples(20), deadline=None)
 @given(zone_lists, st.integers(1, 8), st.integers(1, 4), st.integers(0, 10**6))
-def test_copies_stay_in_different_zones_through_all_plans(zones, groups, copies, seed):
+def test_all_plans_keep_replicas_in_different_zones(zones, groups, copies, seed):
     rng = random.Random(seed)
     machine = cluster(zones, groups, copies)
     sizes = {shard: rng.randint(1, 9) * MIB for shard in owners(machine.state)}
@@ -134,7 +134,7 @@ def test_copies_stay_in_different_zones_through_all_plans(zones, groups, copies,
 
 @settings(max_examples=examples(20), deadline=None)
 @given(st.lists(st.integers(1, 5), min_size=2, max_size=4), st.integers(1, 3))
-def test_a_cluster_that_gets_zones_moves_its_copies_apart(nodes, copies):
+def test_assigning_zones_spreads_existing_replicas(nodes, copies):
     zones = [zone for zone, count in zip("abcd", nodes, strict=False) for _ in range(count)]
     machine = cluster([""] * len(zones), 6, copies)
     sizes = dict.fromkeys(owners(machine.state), MIB)
@@ -162,14 +162,14 @@ def test_unequal_zones_are_as_even_as_they_can_be():
     assert max(others) - min(others) <= 2 * MIB
 
 
-def test_surplus_copies_that_share_a_zone_go_first():
+def test_surplus_replicas_in_same_zone_are_removed_first():
     machine = cluster("aab", 6, 3)
     machine.put_back(c.UpdateRetentionPolicy("d", "autogen", replica_n=2))
     carry_out(machine, move_plans.plan_surplus(machine.state, {}, {1, 2, 3}))
     assert all(3 in nodes for nodes in owners(machine.state).values())
 
 
-def test_closed_nodes_take_no_copies_and_keep_their_own():
+def test_closed_nodes_keep_replicas_but_receive_none():
     machine = cluster("aabb", 6, 2)
     before = owners(machine.state)
     plan = move_plans.plan_drain(machine.state, {}, (), 1, closed=(2,))
@@ -181,7 +181,7 @@ def test_closed_nodes_take_no_copies_and_keep_their_own():
     assert lookups.shards_owned(machine.state, 1) == ()
 
 
-def test_full_nodes_give_copies_away():
+def test_rebalance_moves_replicas_off_full_nodes():
     machine = cluster(["", ""], 8, 1)
     sizes = dict.fromkeys(owners(machine.state), MIB)
     new = join(machine, "new")

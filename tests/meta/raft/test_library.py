@@ -35,7 +35,7 @@ DIGESTS = {
 
 
 @pytest.mark.parametrize("module", DIGESTS, ids=lambda module: module.__name__)
-def test_the_library_is_byte_for_byte_the_reviewed_one(module):
+def test_library_matches_reviewed_version(module):
     assert hashlib.sha256(Path(module.__file__).read_bytes()).hexdigest() == DIGESTS[module]
 
 
@@ -100,7 +100,7 @@ def test_nothing_is_unpickled():
         {"type": "apply_command_response", "request_id": 1, "rt": 1},
     ],
 )  # fmt: skip
-def test_messages_the_library_could_not_take_are_refused(message):
+def test_malformed_messages_are_rejected(message):
     with pytest.raises(ValueError):
         check_message(message)
 
@@ -114,7 +114,7 @@ def test_messages_the_library_could_not_take_are_refused(message):
         RaftTimings(leader_lease_s=0.05),
     ],
 )
-def test_timings_that_allow_two_leaders_are_refused(timings):
+def test_timings_that_allow_two_leaders_are_rejected(timings):
     with pytest.raises(ValueError, match="must"):
         timings.validate()
     RaftTimings().validate()

@@ -54,7 +54,7 @@ async def trio(tmp_path: Path) -> list[Member]:
     return members
 
 
-def test_a_single_node_leads_at_once_and_has_every_acknowledged_command_after_a_restart(tmp_path):
+def test_single_node_becomes_leader_and_keeps_commands_across_restart(tmp_path):
     async def body() -> None:
         address = free_address()
         member = await Member(address, tmp_path, [address]).start()
@@ -80,7 +80,7 @@ def test_a_single_node_leads_at_once_and_has_every_acknowledged_command_after_a_
     run(body)
 
 
-def test_commands_have_limits_and_failures_have_names(tmp_path):
+def test_oversized_empty_and_failing_commands_raise_specific_errors(tmp_path):
     async def body() -> None:
         address = free_address()
         member = await Member(address, tmp_path, [address]).start()
@@ -98,7 +98,7 @@ def test_commands_have_limits_and_failures_have_names(tmp_path):
     run(body)
 
 
-def test_three_nodes_elect_forward_transfer_and_lose_their_quorum(tmp_path):
+def test_election_forwarding_leadership_transfer_and_quorum_loss(tmp_path):
     async def body() -> None:
         members = await trio(tmp_path)
         leader = await leader_of(members)
@@ -130,7 +130,7 @@ def test_three_nodes_elect_forward_transfer_and_lose_their_quorum(tmp_path):
     run(body)
 
 
-def test_a_node_with_an_older_copy_of_its_directory_neither_votes_nor_stands(tmp_path):
+def test_node_with_stale_directory_neither_votes_nor_campaigns(tmp_path):
     async def body() -> None:
         members = await trio(tmp_path)
         leader = await leader_of(members)
@@ -209,7 +209,7 @@ def test_names_resolve_at_each_dial_and_ipv6_works(tmp_path):
     run(body)
 
 
-def test_a_damaged_journal_or_a_missing_one_is_no_start(tmp_path):
+def test_corrupt_or_missing_journal_prevents_startup(tmp_path):
     async def body() -> None:
         address = free_address()
         member = await Member(address, tmp_path, [address]).start()
@@ -256,7 +256,7 @@ def test_a_snapshot_replaces_the_log_and_survives_a_restart(tmp_path):
     run(body)
 
 
-def test_a_failed_sync_ends_the_node_once(tmp_path):
+def test_failed_sync_reports_one_fatal_error(tmp_path):
     async def body() -> None:
         address = free_address()
         member = await Member(address, tmp_path, [address]).start()
@@ -278,7 +278,7 @@ def test_a_failed_sync_ends_the_node_once(tmp_path):
     run(body)
 
 
-def test_a_full_disk_refuses_commands_and_recovers(tmp_path):
+def test_full_disk_rejects_commands_and_recovers(tmp_path):
     async def body() -> None:
         address = free_address()
         member = await Member(address, tmp_path, [address]).start()
@@ -304,7 +304,7 @@ def test_a_full_disk_refuses_commands_and_recovers(tmp_path):
     run(body)
 
 
-def test_a_nearly_full_disk_admits_commands_that_drop_and_none_that_create():
+def test_nearly_full_disk_accepts_drops_but_not_creates():
     free = limits.MIN_METADATA_FREE_BYTES
 
     def taken() -> list[bool]:
@@ -335,14 +335,14 @@ def test_the_ballast_file_makes_space_for_drops_on_a_full_disk(tmp_path):
     assert takes(b"create") and spare.exists()
 
 
-def test_storage_errors_say_what_to_do():
+def test_storage_errors_include_remedy():
     full = storage_error("x", OSError(errno.ENOSPC, "No space"))
     assert isinstance(full, StorageFull)
     assert "free up space" in str(full)
     assert "check the disk" in str(storage_error("x", OSError(errno.EIO, "broken")))
 
 
-def test_refusals_are_repeated_once_a_minute_and_bounded():
+def test_rejection_reports_are_rate_limited():
     limiter = ReportLimiter()
     assert [limiter.allow("a", now) for now in (0.0, 1.0, 59.0, 61.0)] == [True, False, False, True]
     assert sum(limiter.allow(number, 62.0) for number in range(1000)) < 300

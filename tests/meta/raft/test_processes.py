@@ -68,7 +68,7 @@ def processes(tmp_path: Path):
         process.kill()
 
 
-def test_kill_9_of_leaders_and_of_all_loses_nothing(processes):
+def test_killing_leader_or_all_nodes_loses_no_commands(processes):
     async def body() -> None:
         await grow(processes)
         load = Load(processes)
@@ -100,7 +100,7 @@ def test_kill_9_of_leaders_and_of_all_loses_nothing(processes):
     asyncio.run(body())
 
 
-def test_members_leave_come_back_empty_and_hand_over(processes):
+def test_removal_wiped_rejoin_and_leadership_transfer(processes):
     async def body() -> None:
         await grow(processes)
         load = Load(processes)
@@ -146,7 +146,7 @@ def test_members_leave_come_back_empty_and_hand_over(processes):
     asyncio.run(body())
 
 
-def test_a_busy_main_loop_costs_no_election_and_idle_costs_little(processes):
+def test_busy_main_loop_causes_no_election_and_idle_cpu_is_low(processes):
     async def body() -> None:
         await grow(processes)
         leader = await leader_among(processes)

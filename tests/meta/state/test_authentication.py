@@ -22,7 +22,7 @@ def code(machine: Machine, command: c.Command) -> str:
     return "" if error is None else error.code
 
 
-def test_one_of_many_becomes_the_first_administrator() -> None:
+def test_only_one_request_creates_first_administrator() -> None:
     machine = cluster("a")
     asked = [code(machine, c.CreateUser(name, "h", True, first=True)) for name in ("ann", "ben", "ann")]
     assert asked == ["", "administrator_exists", "administrator_exists"]
@@ -32,7 +32,7 @@ def test_one_of_many_becomes_the_first_administrator() -> None:
 
 
 @pytest.mark.parametrize("remove", [c.DropUser("ann"), c.SetAdminPrivilege("ann", False)])
-def test_the_last_administrator_stays(remove: c.Command) -> None:
+def test_last_administrator_cannot_be_removed(remove: c.Command) -> None:
     machine = cluster("a")
     machine.put_back(c.DeclareAuthentication("a", True))
     machine.put_back(c.CreateUser("ann", "h", True))
@@ -48,7 +48,7 @@ def test_the_last_administrator_stays(remove: c.Command) -> None:
     assert code(machine, c.DropUser("eve")) == ""
 
 
-def test_the_first_release_has_the_same_effect_on_its_level() -> None:
+def test_feature_level_0_behaves_like_first_release() -> None:
     machine = cluster("a", level=0)
     for name in ("ann", "ben"):
         assert code(machine, c.CreateUser(name, "h", True, first=True)) == ""
@@ -75,7 +75,7 @@ def test_adding_or_removing_a_node_does_not_disable_authentication() -> None:
     assert decode_state(encode_state(machine.state)) == machine.state
 
 
-def test_nodes_that_differ_are_named_and_lock_nobody_out() -> None:
+def test_mismatched_nodes_are_reported_without_locking_out_clients() -> None:
     machine = cluster("a", "b", "c")
     for name, enabled in (("a", True), ("b", False), ("c", True)):
         machine.put_back(c.DeclareAuthentication(name, enabled))

@@ -21,18 +21,18 @@ def begins_after(run: BackupRun, uuid: str, *, is_away: bool = False) -> float |
     )
 
 
-def test_the_node_of_the_last_good_one_goes_first() -> None:
+def test_node_of_last_successful_backup_has_priority() -> None:
     assert may_start_backup(None, Candidate("b", "/backup", DAY_NS, 0), 0, is_away=False)
     assert begins_after(GOOD, "a") == 24
     assert begins_after(GOOD, "b") == 24.5
 
 
-def test_a_node_that_failed_lets_the_others_try_first() -> None:
+def test_failed_node_yields_to_other_nodes() -> None:
     assert begins_after(FAILED, "b") == 0.5
     assert begins_after(FAILED, "a") == 1
 
 
-def test_a_restart_with_better_settings_is_tried_at_once() -> None:
+def test_restart_retries_failed_or_reconfigured_backup_immediately() -> None:
     again = Candidate("a", "/backup", DAY_NS, FAILED.ended_ns + 1)
     assert may_start_backup(FAILED, again, FAILED.ended_ns + 2, is_away=False)
     assert not may_start_backup(FAILED, again._replace(uuid="b"), FAILED.ended_ns + 2, is_away=False)
@@ -40,7 +40,7 @@ def test_a_restart_with_better_settings_is_tried_at_once() -> None:
     assert may_start_backup(GOOD, again._replace(destination="/other"), GOOD.ended_ns + 2, is_away=False)
 
 
-def test_only_the_end_of_a_process_or_node_ends_a_backup_that_is_under_way() -> None:
+def test_running_backup_is_replaced_only_if_its_node_restarts_or_is_down() -> None:
     assert begins_after(RUNNING, "b") is None
     assert begins_after(RUNNING, "b", is_away=True) == 0.5
     assert begins_after(RUNNING, "a") == 0.5
@@ -50,7 +50,7 @@ def state_with(run: BackupRun | None) -> MetaState:
     return MetaState(data_nodes=(DataNode(1, "a", "db1:8086", "db1:8088"),), backup=run)
 
 
-def test_a_failed_and_a_late_backup_are_told() -> None:
+def test_failed_and_overdue_backups_are_reported() -> None:
     assert problems(state_with(None), 0) == []
     assert last_backup(state_with(None), 0) is None
     assert problems(state_with(GOOD), 2 * DAY_NS) == []

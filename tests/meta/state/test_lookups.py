@@ -44,7 +44,7 @@ def test_policies_are_found_by_name_alias_and_default(state):
         assert caught.value.message == text
 
 
-def test_the_error_for_a_dropped_default_policy_names_it():
+def test_error_includes_name_of_dropped_default_policy():
     machine = Machine()
     machine.put_back(c.CreateDatabase("d"))
     machine.put_back(c.CreateRetentionPolicy("d", "other", 0, 1))
@@ -79,7 +79,7 @@ def test_groups_by_time(state):
 
 @settings(deadline=None)
 @given(st.integers(-HOUR, 5 * HOUR), st.integers(-HOUR, 5 * HOUR))
-def test_overlapping_groups_equal_those_of_a_linear_search(low, high):
+def test_overlapping_groups_match_linear_search(low, high):
     machine = Machine()
     machine.put_back(c.CreateDataNode("a", "a", "a"))
     machine.put_back(c.CreateDatabase("d", c.PolicySpec(shard_group_duration_ns=HOUR)))
@@ -117,7 +117,7 @@ def test_privileges(state):
     assert lookups.has_admin(machine.state)
 
 
-def test_current_places_follow_moves_and_drops(state):
+def test_current_locations_follow_moves_and_drops(state):
     places = [place for place in lookups.all_shards(state) if place.database.name == "d"]
     assert list(lookups.current_places(state, places)) == places
     machine = Machine()

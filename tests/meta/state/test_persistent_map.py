@@ -8,7 +8,7 @@ from dsdbd.meta.state.persistent_map import PersistentMap
 
 @settings(deadline=None)
 @given(st.lists(st.tuples(st.integers(0, 400).map(str), st.none() | st.integers()), max_size=300))
-def test_the_persistent_map_is_a_map_and_old_versions_stay(changes):
+def test_persistent_map_matches_dict_and_preserves_old_versions(changes):
     model: dict[str, int] = {}
     current: PersistentMap[int] = PersistentMap()
     versions = [(current, {})]
@@ -27,7 +27,7 @@ def test_the_persistent_map_is_a_map_and_old_versions_stay(changes):
     assert current.get("absent") is None
 
 
-def test_buckets_of_the_persistent_map_follow_the_root_of_its_size():
+def test_bucket_count_grows_with_square_root_of_size():
     many: PersistentMap[int] = PersistentMap()
     for start in range(0, 20_000, 500):
         many = many.with_items({f"measurement{number}": number for number in range(start, start + 500)})

@@ -17,7 +17,7 @@ from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
 
 @settings(deadline=None)
 @given(st.integers(MIN_TIME_NS, MAX_TIME_NS), st.integers(HOUR_NS, 400 * DAY_NS))
-def test_bounds_hold_the_time_and_tile_the_axis(time_ns, duration_ns):
+def test_bounds_contain_timestamp_and_are_contiguous(time_ns, duration_ns):
     start, end = shard_group_bounds(time_ns, duration_ns)
     assert -(2**63) <= start <= time_ns < end <= 2**63 - 1
     if start > -(2**63) and end < 2**63 - 1:

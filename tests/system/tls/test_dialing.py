@@ -83,7 +83,7 @@ async def send(port: int, security: LinkSecurity) -> None:
     await dial("127.0.0.1", port, lambda _: Talker(), Purpose.HTTP, security, 10.0)
 
 
-def test_nodes_that_know_encryption_use_it() -> None:
+def test_nodes_that_support_encryption_use_it() -> None:
     async def act() -> None:
         async with node(LinkSecurity(SECRET)) as (port, received):
             await send(port, LinkSecurity(SECRET, mode=Mode.ALWAYS))
@@ -94,7 +94,7 @@ def test_nodes_that_know_encryption_use_it() -> None:
     asyncio.run(act())
 
 
-def test_the_first_release_is_called_without_encryption_while_it_may_be_there() -> None:
+def test_plaintext_fallback_is_allowed_only_below_feature_level_2() -> None:
     async def act() -> None:
         security = LinkSecurity(SECRET, on_loopback=False)
         async with node(None) as (port, received):
@@ -140,5 +140,5 @@ def test_a_broken_handshake_closes_its_own_socket_only(run: Callable[[Coroutine[
         (LinkSecurity(SECRET, mode=Mode.NEVER, on_loopback=False), False),
     ],
 )
-def test_when_a_node_encrypts(security: LinkSecurity, *, is_wanted: bool) -> None:
+def test_conditions_for_encryption(security: LinkSecurity, *, is_wanted: bool) -> None:
     assert security.is_wanted is is_wanted

@@ -43,7 +43,7 @@ def shake_hands(server: NodeContexts, client: NodeContexts, name: str = "") -> b
     return certificate
 
 
-def test_holders_of_a_secret_recognize_each_other() -> None:
+def test_nodes_with_same_secret_authenticate_each_other() -> None:
     server = from_secrets([OLD])
     certificate = shake_hands(server, from_secrets([OLD]))
     assert digest_of(certificate) == server.digest != from_secrets([OLD]).digest
@@ -51,7 +51,7 @@ def test_holders_of_a_secret_recognize_each_other() -> None:
         shake_hands(from_secrets([OLD]), from_secrets([NEW]))
 
 
-def test_a_node_accepts_several_secrets_and_proves_the_first() -> None:
+def test_node_accepts_several_secrets_and_presents_first() -> None:
     both = from_secrets([NEW, OLD])
     shake_hands(from_secrets([OLD]), both)
     shake_hands(both, from_secrets([NEW]))
@@ -59,7 +59,7 @@ def test_a_node_accepts_several_secrets_and_proves_the_first() -> None:
         shake_hands(both, from_secrets([OLD]))
 
 
-def test_certificates_of_the_administrator_name_the_node(tmp_path: Path) -> None:
+def test_configured_certificate_must_match_host_and_authority(tmp_path: Path) -> None:
     pem, other = tmp_path / "node.pem", tmp_path / "other.pem"
     make_certificate(pem)
     make_certificate(other)
@@ -71,7 +71,7 @@ def test_certificates_of_the_administrator_name_the_node(tmp_path: Path) -> None
         shake_hands(contexts, from_files(CertificateFiles(other, None, other)), "127.0.0.1")
 
 
-def test_files_that_cannot_be_used_are_named(tmp_path: Path) -> None:
+def test_unusable_certificate_files_are_reported(tmp_path: Path) -> None:
     missing, empty = tmp_path / "missing.pem", tmp_path / "empty.pem"
     empty.touch()
     with pytest.raises(ConfigError, match=r"cannot read .*missing\.pem: No such file"):

@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 
-def test_the_first_certificate_of_a_file_counts(tmp_path: Path) -> None:
+def test_first_certificate_in_file_is_used(tmp_path: Path) -> None:
     first, authority = tmp_path / "first.pem", tmp_path / "authority.pem"
     make_certificate(first, days=30)
     make_certificate(authority, days=1)

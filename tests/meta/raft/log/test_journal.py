@@ -65,7 +65,7 @@ def perform(journal: Journal, operation: str, argument: object) -> None:
 
 @relaxed
 @given(operations=operations)
-def test_reopening_gives_back_everything(operations, tmp_path):
+def test_reopening_restores_all_state(operations, tmp_path):
     path = tmp_path / "journal"
     path.unlink(missing_ok=True)
     journal = open_journal(path)
@@ -120,7 +120,7 @@ def filled(path: Path, count: int = 12) -> list[int]:
     return ends
 
 
-def test_every_bit_flip_before_the_last_record_is_refused(tmp_path):
+def test_every_bit_flip_before_last_record_is_detected(tmp_path):
     path, copy = tmp_path / "journal", tmp_path / "copy"
     ends = filled(path)
     data = path.read_bytes()
@@ -149,7 +149,7 @@ def test_pages_lost_out_of_order_before_a_sync_are_a_torn_tail(tmp_path):
     again.close()
 
 
-def test_a_record_inside_a_command_does_not_pass_for_a_witness(tmp_path):
+def test_record_embedded_in_command_is_not_mistaken_for_real_record(tmp_path):
     path = tmp_path / "journal"
     journal = open_journal(path)
     journal.add(b"\x01", 1, 0)
@@ -224,7 +224,7 @@ def test_after_a_failed_sync_every_call_fails(tmp_path):
     journal.close()
 
 
-def test_a_vote_that_is_not_durable_does_not_count(tmp_path):
+def test_vote_is_not_recorded_if_sync_fails(tmp_path):
     failing = False
 
     def sync(descriptor: int) -> None:
@@ -242,7 +242,7 @@ def test_a_vote_that_is_not_durable_does_not_count(tmp_path):
     journal.close()
 
 
-def test_a_full_disk_leaves_no_half_record(tmp_path):
+def test_full_disk_leaves_no_partial_record(tmp_path):
     small = Path("/dev/full")
     if not small.exists():
         pytest.skip("needs /dev/full")
@@ -263,14 +263,14 @@ def test_a_full_disk_leaves_no_half_record(tmp_path):
 
 
 @pytest.mark.parametrize("junk", [b"", b"DSDBRAFT", b"\0" * 4096, os.urandom(300), b"DSDBRAFT" + os.urandom(400)])
-def test_a_file_that_is_no_journal_is_refused(junk, tmp_path):
+def test_non_journal_file_is_rejected(junk, tmp_path):
     path = tmp_path / "journal"
     path.write_bytes(junk)
     with pytest.raises(CorruptData):
         open_journal(path)
 
 
-def test_a_gap_in_the_log_is_refused(tmp_path):
+def test_gap_in_journal_is_rejected(tmp_path):
     path = tmp_path / "journal"
     journal = open_journal(path)
     journal.add(b"\x01", 1, 0)
@@ -280,7 +280,7 @@ def test_a_gap_in_the_log_is_refused(tmp_path):
         open_journal(path)
 
 
-def test_the_file_header_is_where_the_format_says(tmp_path):
+def test_file_header_matches_format(tmp_path):
     path = tmp_path / "journal"
     filled(path, 1)
     data = path.read_bytes()

@@ -51,11 +51,11 @@ def take(store: SnapshotStore) -> None:
 
 @settings(deadline=None)
 @given(state=st.binary(max_size=2000))
-def test_what_is_written_is_read(state):
+def test_snapshot_round_trip(state):
     assert decode_snapshot(encode_snapshot(HEADER, state)) == (HEADER, state)
 
 
-def test_every_bit_flip_and_every_cut_is_refused():
+def test_every_bit_flip_and_truncation_is_detected():
     data = encode_snapshot(HEADER, b"some state " * 20)
     for position in range(len(data)):
         with pytest.raises(CorruptData):
@@ -67,14 +67,14 @@ def test_every_bit_flip_and_every_cut_is_refused():
 
 
 @pytest.mark.parametrize("claimed", [limits.MAX_RAFT_SNAPSHOT_BYTES + 1, 10, -1])
-def test_a_state_that_is_not_of_the_announced_size_is_refused(claimed):
+def test_state_size_mismatch_is_rejected(claimed):
     head = codec.encode((HEADER.entry, HEADER.previous, ["a:1"], claimed))
     body = head + zlib.compress(bytes(5_000_000))
     with pytest.raises(CorruptData):
         decode_snapshot(struct.pack("<8sII", b"DSDBSNAP", zlib.crc32(body, len(head)), len(head)) + body)
 
 
-def test_the_configuration_is_the_one_at_the_snapshots_entry(tmp_path):
+def test_snapshot_records_voters_at_its_index(tmp_path):
     store = store_in(tmp_path, Owner())
     take(store)
     assert store.checkSerializing() == (SERIALIZER_STATE.SUCCESS, 11)
@@ -84,7 +84,7 @@ def test_the_configuration_is_the_one_at_the_snapshots_entry(tmp_path):
     assert (state, store.index) == (b"state", 12)
 
 
-def test_a_snapshot_travels_in_pieces_and_is_checked_on_arrival(tmp_path):
+def test_snapshot_is_sent_in_chunks_and_verified(tmp_path):
     (tmp_path / "a").mkdir()
     (tmp_path / "b").mkdir()
     sender, receiver = store_in(tmp_path / "a", Owner(b"x" * 500)), store_in(tmp_path / "b", Owner(b"old"))
@@ -106,7 +106,7 @@ def test_a_snapshot_travels_in_pieces_and_is_checked_on_arrival(tmp_path):
     assert receiver.setTransmissionData(pieces[2]) is False, "the middle of a snapshot without its beginning"
 
 
-def test_an_unwanted_snapshot_leaves_the_file(tmp_path):
+def test_unwanted_snapshot_does_not_replace_file(tmp_path):
     owner = Owner()
     store = store_in(tmp_path, owner)
     take(store)
@@ -123,7 +123,7 @@ def test_without_any_snapshot_there_is_nothing_to_send(tmp_path):
 
 
 @pytest.mark.parametrize("broken", ["state", "directory"])
-def test_a_failed_snapshot_is_not_repeated_at_once(broken, tmp_path):
+def test_failed_snapshot_is_not_retried_immediately(broken, tmp_path):
     directory = tmp_path / "gone"
     directory.mkdir()
     owner = Owner(b"unable" if broken == "state" else b"state")
@@ -144,7 +144,7 @@ def entry(index: int, change: Change | None = None) -> LogEntry:
     return LogEntry(b"\x02" + encode_change(change) if change else b"\x00x", index, 1)
 
 
-def test_recovery_takes_the_voters_of_the_whole_log_not_only_of_its_committed_part():
+def test_recovery_includes_uncommitted_voter_changes():
     entries = [entry(1), entry(2, Change("add", "b:1")), entry(3, Change("rem", "a:1"))]
     recovery = recover("a:1", ["a:1"], None, entries)
     assert recovery.members == {"b:1"}
@@ -158,7 +158,7 @@ def test_recovery_aligns_a_journal_that_was_not_yet_truncated():
     assert (recovery.drop_entries, recovery.members) == (4, {"a:1"})
 
 
-def test_recovery_refuses_a_gap_between_snapshot_and_journal():
+def test_recovery_rejects_gap_between_snapshot_and_journal():
     entries = [entry(index) for index in range(20, 25)]
     with pytest.raises(CorruptData, match="begins at entry 20"):
         recover("a:1", ["a:1"], (entry(6), entry(5), ("a:1",)), entries)

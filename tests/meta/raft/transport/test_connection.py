@@ -27,7 +27,7 @@ class Silent(asyncio.Protocol):
         self.ended.set()
 
 
-def test_a_peer_that_does_not_confirm_the_end_is_left_at_the_second_close(tmp_path: Path) -> None:
+def test_second_close_aborts_connection_to_unresponsive_peer(tmp_path: Path) -> None:
     make_certificate(tmp_path / "pem")
     server_side = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
     server_side.load_cert_chain(tmp_path / "pem")

@@ -51,7 +51,7 @@ def refusals(dialer: Credentials, acceptor: Credentials, target: str | None = No
     return near.value.sentence, told.value.sentence
 
 
-def test_both_sides_get_the_same_keys_crosswise():
+def test_both_sides_derive_matching_session_keys():
     near, far = shake(A, B)
     assert (near.peer, far.peer) == ("b:1", "a:1")
     assert (near.send_key, near.receive_key) == (far.receive_key, far.send_key)
@@ -85,7 +85,7 @@ def test_the_wrong_node_is_reported_with_both_addresses():
     assert "b:1" in far
 
 
-def test_a_copy_of_this_node_is_refused():
+def test_peer_with_same_identity_is_rejected():
     near, far = refusals(A, Credentials("a:1", "c1", KEY))
     assert "same identity" in near
     assert "same identity" in far
@@ -93,7 +93,7 @@ def test_a_copy_of_this_node_is_refused():
 
 @settings(max_examples=examples(200), deadline=None)
 @given(position=st.integers(0, 400), bit=st.integers(0, 7), which=st.integers(0, 2))
-def test_no_changed_bit_gets_through(position, bit, which):
+def test_every_flipped_bit_is_detected(position, bit, which):
     bodies = 0
 
     def tamper(body: bytes) -> bytes:
@@ -111,13 +111,13 @@ def test_no_changed_bit_gets_through(position, bit, which):
 
 @settings(max_examples=examples(200), deadline=None)
 @given(body=st.binary(max_size=300))
-def test_junk_is_no_handshake(body):
+def test_junk_handshake_is_rejected(body):
     for side in (Acceptor(A, bytes(32)), Dialer(A, "b:1", "voter", bytes(32))):
         with pytest.raises((HandshakeRefused, ValueError)):
             side.receive(body)
 
 
-def test_frames_are_refused_when_repeated_reordered_or_changed():
+def test_replayed_reordered_or_modified_frames_are_rejected():
     for order in ([0, 0], [1, 0], [1]):
         out, back = FrameAuthenticator(b"k" * 32), FrameAuthenticator(b"k" * 32)
         bodies = [out.wrap(b"one"), out.wrap(b"two")]
@@ -129,14 +129,14 @@ def test_frames_are_refused_when_repeated_reordered_or_changed():
 
 
 @given(bodies=st.lists(st.binary(max_size=50), max_size=8), step=st.integers(1, 20))
-def test_frames_come_out_as_they_went_in(bodies, step):
+def test_frame_round_trip(bodies, step):
     stream = b"".join(frame(body) for body in bodies)
     reader = FrameReader(100)
     got = [body for at in range(0, len(stream), step) for body in reader.feed(stream[at : at + step])]
     assert got == bodies
 
 
-def test_an_oversized_frame_is_refused_by_its_prefix_alone():
+def test_oversized_frame_is_rejected_by_length_prefix():
     with pytest.raises(ValueError, match="exceeds the limit"):
         list(FrameReader(4096).feed(struct.pack("<I", 2**31 - 1)))
 
@@ -287,11 +287,11 @@ async def body_refused(tmp_path: Path, secret: bytes, cluster_id: str, expected:
         await founder.stop()
 
 
-def test_a_node_with_another_secret_is_refused_by_name(tmp_path):
+def test_node_with_different_secret_is_rejected_and_reported(tmp_path):
     asyncio.run(body_refused(tmp_path, b"another secret", CLUSTER, "different cluster secrets"))
 
 
-def test_a_node_of_another_cluster_is_refused_by_name(tmp_path):
+def test_node_of_another_cluster_is_rejected_and_reported(tmp_path):
     asyncio.run(body_refused(tmp_path, SECRET, "cluster-2", "cluster 'cluster-"))
 
 
@@ -308,5 +308,5 @@ async def body_wrong_address(tmp_path: Path) -> None:
         await founder.stop()
 
 
-def test_the_wrong_node_at_an_address_is_refused_by_name(tmp_path):
+def test_wrong_node_at_address_is_rejected_and_reported(tmp_path):
     asyncio.run(body_wrong_address(tmp_path))
