@@ -1,4 +1,4 @@
-"""Tests of the queries, the comparison of answers and the report of benchmarks.tsbs; without servers."""
+"""Tests for the queries, result comparison and report of benchmarks.tsbs. No servers are started."""
 
 from __future__ import annotations
 

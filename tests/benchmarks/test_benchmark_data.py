@@ -42,7 +42,7 @@ def lines_of(bodies: list[Body]) -> list[str]:
 
 
 def parts(line: str) -> tuple[str, dict[str, str], dict[str, str], int]:
-    """Measurement, tags, fields and time of a line without escapes and quotes."""
+    """Return the measurement, tags, fields and timestamp of a line that has no escapes or quotes."""
     key, fields, time_ns = line.split(" ")
     name, *tags = key.split(",")
     return name, dict(tag.split("=") for tag in tags), dict(one.split("=") for one in fields.split(",")), int(time_ns)
@@ -66,7 +66,7 @@ def test_cpu_bodies_hold_a_row_of_every_host_at_every_tick(workload: Workload, r
 
 
 def is_value(kind: ValueKind, text: str) -> bool:
-    """Whether a text is a number between 0 and 100 of the kind."""
+    """Return True if ``text`` is a number of the given kind between 0 and 100."""
     number = float(text.removesuffix("i"))
     whole = text.endswith("i")
     return 0 <= number <= 100 and whole == (kind == "int") and (kind != "decimal" or round(number, 2) == number)
@@ -165,6 +165,6 @@ def test_series_are_all_different() -> None:
 
 
 def test_the_small_benchmark_has_rows_of_high_cpu() -> None:
-    """``high-cpu-1`` selects ``host_3``, and a comparison of empty answers would be useless."""
+    """``high-cpu-1`` selects ``host_3``, and comparing empty results would prove nothing."""
     user = np.stack(list(walks(Workload(4, 720, seed=5))))[:, :, CPU_FIELDS.index("usage_user")]
     assert (user[:, 3] > 90).sum() > 100

@@ -25,7 +25,7 @@ BUSY = b"HTTP/1.1 503 Service Unavailable\r\nRetry-After: 0\r\nContent-Length: 4
 
 
 class Server:
-    """Fake server: answers each request on any connection with the next of ``answers``, and repeats the last one."""
+    """A fake server that sends the responses in ``answers`` in order, then repeats the last response."""
 
     def __init__(self, answers: list[bytes]) -> None:
         self.answers = answers
@@ -46,7 +46,7 @@ class Server:
             self.threads.append(thread)
 
     def serve(self, accepted: socket.socket) -> None:
-        # A stopped load closes its connections before the answer arrives.
+        # A stopped load generator closes its connections before the response arrives.
         with contextlib.suppress(ConnectionError), accepted, accepted.makefile("rb") as stream:
             while line := stream.readline():
                 assert line.split()[0] in (b"POST", b"GET")

@@ -1,4 +1,4 @@
-"""Small runs of the benchmarks with real servers: all phases succeed with equal answers; no speed is tested."""
+"""Small benchmark runs against real servers: all phases succeed and results match. Speed is not tested."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from benchmarks.tsbs.systems import SYSTEMS
 from tests.live.daemons import wait_until
 
 REPOSITORY = Path(__file__).resolve().parents[2]
-# One worker runs them all, so that the run they share is made once.
+# All tests run on one worker, so that the shared benchmark runs only once.
 pytestmark = [pytest.mark.slow]
 
 
@@ -32,7 +32,7 @@ def run(module: str, directory: Path, *arguments: str) -> subprocess.CompletedPr
 
 @pytest.fixture(scope="module")
 def document(tmp_path_factory: pytest.TempPathFactory) -> Any:
-    """The JSON report of a run with all installed systems."""
+    """Return the JSON report of a run against all installed systems."""
     directory = tmp_path_factory.mktemp("tsbs")
     done = run(
         "benchmarks.tsbs",

@@ -1,4 +1,4 @@
-"""A benchmark that is told to end takes its servers with it."""
+"""A benchmark stops its servers when it receives a termination signal."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from tests.live.daemons import wait_until
 
 
 def servers(root: Path, benchmark: int) -> set[int]:
-    """Other processes than the benchmark that have files below ``root`` open."""
+    """Return the IDs of processes, other than the benchmark, that have files open under ``root``."""
     found = set()
     for link in Path("/proc").glob("[0-9]*/fd/*"):
         with contextlib.suppress(OSError):

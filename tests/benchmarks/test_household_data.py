@@ -1,4 +1,4 @@
-"""Tests of the data and questions of benchmarks.household."""
+"""Tests for the data and queries of benchmarks.household."""
 
 from __future__ import annotations
 

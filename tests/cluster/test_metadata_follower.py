@@ -1,4 +1,4 @@
-"""A node without a vote follows the metadata of a meta node, which keeps each question open until they change."""
+"""A non-voter follows the metadata by long-polling a meta node."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ _STATE = MetaState("c", 7)
 
 
 async def _answer(request: web.Request) -> web.Response:
-    """Answer as a meta node whose metadata do not change."""
+    """Respond like a meta node whose metadata never changes."""
     if int(request.query["index"]) >= _STATE.index:
         await asyncio.Event().wait()
     return web.Response(body=b"leader:1\n" + encode_state(_STATE))

@@ -41,7 +41,7 @@ def test_an_offer_during_a_join_keeps_the_only_raft_instance(tmp_path: Path) -> 
             await asyncio.gather(own_vote.start(listener), own_vote.take(voters, 0))
             assert listener.opened == [node.metadata.raft]
 
-            # The response to the join was decided before the offer, and says that the node has no vote.
+            # The join response was created before the offer, and states that the node is not a voter.
             node.identity = replace(node.identity, phase=Phase.MEMBER, follows=True)
             await own_vote.give_up(voters, may_return=True)
             assert listener.opened == [node.metadata.raft]

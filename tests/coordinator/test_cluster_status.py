@@ -1,4 +1,4 @@
-"""Which clock the status of the cluster calls wrong, and how many replicas it says are to come or go."""
+"""Clock skew and pending replica counts in the cluster status."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from tests.meta.placement.test_move_plans import cluster, owners
     ],
 )
 def test_most_clocks_are_right(ahead_s: dict[str, float], expected: list[float | None]) -> None:
-    """``a`` is the node that tells, and ``c`` is down where nothing is known of its clock."""
+    """``a`` is the reporting node. ``c`` is down if there is no reading of its clock."""
     rows = [{"tcp_addr": name, "state": "up", "clock_ahead_s": None} for name in ("a", "b", "c")]
     if "c" not in ahead_s:
         rows[2]["state"] = "down"

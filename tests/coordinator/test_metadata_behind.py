@@ -1,4 +1,4 @@
-"""A node whose metadata is older than on the requesting node says so, and does nothing by them."""
+"""A node whose metadata is older than the requesting node's rejects the request without acting on it."""
 
 from __future__ import annotations
 

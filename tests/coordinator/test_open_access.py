@@ -1,4 +1,4 @@
-"""When the log and the status say that strangers may use the API. Pure."""
+"""Unit tests for the warnings about an API that is exposed without authentication."""
 
 from __future__ import annotations
 

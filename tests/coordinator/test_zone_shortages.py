@@ -1,4 +1,4 @@
-"""Which zones are named because they cannot hold their replicas."""
+"""Warnings about zones that cannot hold their share of replicas."""
 
 from __future__ import annotations
 

@@ -14,7 +14,7 @@ from tests.fault.report import load_report, render
 
 
 def end_on_signal(work: Path) -> None:
-    """The first SIGINT or SIGTERM ends the faults, and the round is checked and reported; a second one ends at once."""
+    """Make the first SIGINT or SIGTERM stop the faults and check the round. A second signal exits immediately."""
     end = work / sandbox.END_FILE
     end.unlink(missing_ok=True)
 
@@ -29,7 +29,7 @@ def end_on_signal(work: Path) -> None:
 
 
 def main() -> int:
-    """Run a campaign in a sandbox and print its report; 0 when no checker found a problem."""
+    """Run a campaign in a sandbox and print its report. Return 0 if no checker found a problem."""
     why = sandbox.missing()
     if why:
         print(f"no campaign can run: {why}", file=sys.stderr)
@@ -39,7 +39,7 @@ def main() -> int:
     work.mkdir(parents=True, exist_ok=True)
     begun_s = time.monotonic()
     end_on_signal(work)
-    # Starts and checks come on top of --minutes.
+    # Startup and checks take time in addition to --minutes.
     try:
         code = sandbox.run(
             "tests.fault.campaign", [*sys.argv[1:], "--work", str(work)], work, 60 * (3 * arguments.minutes + 15)

@@ -1,6 +1,6 @@
-"""Broken builds for testing the checkers: the daemon with parts of it replaced at its start.
+"""Deliberately broken builds for testing the checkers, created by patching the daemon at startup.
 
-``python -m tests.fault.broken NAME[,NAME…] -config …`` starts such a daemon. Nothing in the product knows of it.
+``python -m tests.fault.broken NAME[,NAME…] -config …`` starts a patched daemon. The product has no hooks for this.
 """
 
 from __future__ import annotations
@@ -24,9 +24,10 @@ _PAUSE_S = 2.0
 
 
 def replace_part(owner: Any, name: Any, part: Any) -> Any:
-    """Replace an attribute of a class or module, or an entry of a dictionary; returns the original.
+    """Replace a class attribute, module attribute or dictionary entry, and return the original.
 
-    Raises AttributeError or KeyError where there is none: after a rename in the product a breakage would break nothing.
+    Raises AttributeError or KeyError if it does not exist, so that a rename in the product cannot silently disable a
+    patch.
     """
     if isinstance(owner, dict):
         original, owner[name] = owner[name], part
@@ -37,13 +38,13 @@ def replace_part(owner: Any, name: Any, part: Any) -> Any:
 
 
 def _skip_fsync() -> None:
-    """Writes reach the disk when the kernel likes. Applied first, as modules import these functions by name."""
+    """Disable fsync. This patch is applied first, because modules import these functions by name."""
     for name in ("fsync", "fdatasync"):
         replace_part(os, name, lambda _descriptor: None)
 
 
 def _drop_hints_at_start() -> None:
-    """Hinted handoff in memory: a restart loses the hints."""
+    """Discard all hints at startup, as if they were kept only in memory."""
     from dsdbd.replication.handoff.queue import HandoffQueue
 
     def begin(self: HandoffQueue, directory: Any, **options: Any) -> None:
@@ -54,7 +55,7 @@ def _drop_hints_at_start() -> None:
 
 
 def _disable_anti_entropy() -> None:
-    """No repair: points whose hints are lost stay missing."""
+    """Disable anti-entropy repair, so that points whose hints are lost are never restored."""
     from dsdbd.replication.repair.service import AntiEntropy
 
     async def run(_self: AntiEntropy) -> None:
@@ -64,7 +65,7 @@ def _disable_anti_entropy() -> None:
 
 
 def _change_stored_batches(change: Callable[[Any], Any]) -> None:
-    """Let the storage engine take ``change(batch)`` for each batch."""
+    """Make the storage engine store ``change(batch)`` instead of each batch."""
     from dsdbd.storage.store import Store
 
     def submit(self: Store, key: Any, batch: Any, encoded: bytes | None = None, **options: Any) -> Any:
@@ -75,7 +76,7 @@ def _change_stored_batches(change: Callable[[Any], Any]) -> None:
 
 
 def _last_arrival_wins() -> None:
-    """On each replica the write that arrives last wins, whatever its version."""
+    """Make the last write to arrive at each replica win, regardless of its version."""
 
     def change(batch: Any) -> Any:
         points = tuple(structs.replace(one, versions=None) for one in batch.points)
@@ -85,7 +86,7 @@ def _last_arrival_wins() -> None:
 
 
 def _first_write_wins() -> None:
-    """On all replicas alike the oldest value of a cell wins."""
+    """Make the oldest value of a cell win on all replicas."""
 
     def change(batch: Any) -> Any:
         if not any(one.measurement == "shared" for one in batch.points):
@@ -103,7 +104,7 @@ def _first_write_wins() -> None:
 
 
 def _corrupt_values() -> None:
-    """One batch in twenty is stored with a flipped bit in each value."""
+    """Flip a bit in every value of one batch in twenty."""
     from dsdbd.model.columns import Column
 
     batches = 0
@@ -126,14 +127,14 @@ def _corrupt_values() -> None:
 
 
 def _ignore_deletes() -> None:
-    """Deletions are acknowledged and not carried out."""
+    """Acknowledge deletes without applying them."""
     from dsdbd.storage.store import Store
 
     replace_part(Store, "delete_all", lambda _self, _deletes: None)
 
 
 def _skip_read_barrier() -> None:
-    """Linearizable reads of the metadata return the local state, which may be stale."""
+    """Make linearizable metadata reads return the local state, which may be stale."""
     from dsdbd.meta.metadata import Metadata
 
     async def barrier(_self: Metadata, _timeout_s: float) -> None:
@@ -143,7 +144,7 @@ def _skip_read_barrier() -> None:
 
 
 def _lose_created_database() -> None:
-    """The creation of one database is acknowledged and not applied: the first that the load creates and keeps."""
+    """Acknowledge but discard the creation of the first database that the workload creates and never drops."""
     from dsdbd.meta.apply.command import HANDLERS
     from dsdbd.meta.commands import CreateDatabase
 
@@ -155,7 +156,7 @@ def _lose_created_database() -> None:
 
 
 def _wrap_counter() -> None:
-    """The counter of successful writes starts again at 0 after 4."""
+    """Make the counter of successful writes wrap to 0 after 4."""
     from dsdbd.coordinator.writes.replica_writer import WriteStats
 
     def count(self: WriteStats, value: int) -> None:
@@ -165,21 +166,21 @@ def _wrap_counter() -> None:
 
 
 def _require_all_acks() -> None:
-    """Every consistency level needs all replicas: one that is down stops every write."""
+    """Require all replicas at every consistency level, so that one down replica blocks all writes."""
     from dsdbd.coordinator.writes import replica_writer
 
     replace_part(replica_writer, "required_acks", lambda _level, count: count)
 
 
 def _keep_peers_down() -> None:
-    """Writes are never again sent to a node that was down once."""
+    """Never mark a node up again after it was down."""
     from dsdbd.cluster.rpc.client import PeerClient
 
     replace_part(PeerClient, "set_up", lambda _self, _address: None)
 
 
 def _leak_memory_and_files() -> None:
-    """Each write leaves memory mapped and files open. All mappings share their pages, to spare the machine."""
+    """Leak mapped memory and open files on each write. The mappings share pages to limit real memory use."""
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (max(soft, min(8192, hard)), hard))
     file = os.memfd_create("leak")
@@ -196,7 +197,7 @@ def _leak_memory_and_files() -> None:
 
 
 def _report_nothing() -> None:
-    """Health pages never report a problem, such as that another node is down or the leader missing."""
+    """Suppress all problems on the health endpoints, such as a down node or a missing leader."""
     from dsdbd.cluster.health import HealthRegistry
     from dsdbd.cluster.membership.failure_detector import FailureDetector
 
@@ -205,7 +206,7 @@ def _report_nothing() -> None:
 
 
 def _exit_after_pause() -> None:
-    """A daemon that was paused ends itself, as by a watchdog that does not know of pauses."""
+    """Exit after the process was paused, like a watchdog that does not account for pauses."""
 
     def watch() -> None:
         tick_s = time.monotonic()
@@ -243,7 +244,7 @@ def break_daemon(names: Iterable[str]) -> None:
 
 
 def main() -> int:
-    """Apply the breakages that the first argument names, then run the daemon with the other arguments."""
+    """Apply the breakages listed in the first argument, then run the daemon with the remaining arguments."""
     break_daemon(sys.argv.pop(1).split(","))
     from dsdbd.main import main as daemon
 

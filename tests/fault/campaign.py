@@ -44,8 +44,10 @@ _WARM_UP_POINTS = 1_000
 _WARM_UP_S = 120.0
 _LONGEST_ROUND_S = 480.0
 _APART_S = 3.0
-"""Least time between a write and one that supersedes it, in a round with wrong clocks and in the next: versions may be
-ahead of all clocks."""
+"""The minimum time between a write and a write that must supersede it, if clocks were skewed.
+
+It also applies in the following round, because versions may still be ahead of all clocks.
+"""
 _DISK_FULL_CODE = 10
 """The documented exit code of a daemon whose disk is full."""
 
@@ -78,7 +80,7 @@ class Campaign:
         end_s = time.monotonic() + arguments.minutes * 60
         number = 0
         while True:
-            # In rounds without wrong clocks a later write supersedes an earlier one for certain.
+            # Only in rounds without clock faults is a later write guaranteed to supersede an earlier write.
             chosen = [kind for kind in kinds if kind not in CLOCKS or number % 3 == arguments.clock_round]
             faults = schedule(arguments.seed + number, chosen)
             left_s = end_s - time.monotonic()
@@ -98,11 +100,11 @@ class Campaign:
             self.cluster.execute(f"DROP DATABASE f{number - 1} NOW")
 
     def _is_ending(self) -> bool:
-        """Whether a signal asked for an early end, with checks and a report."""
+        """Return True if a signal requested an early stop, with checks and a report."""
         return (self.work / sandbox.END_FILE).exists()
 
     def round(self, number: int, inject: Callable[[Nemesis], None]) -> list[Verdict]:
-        """One round: load and faults, heal, stop the nodes, check. ``inject`` injects the faults."""
+        """Run one round: apply load and call ``inject`` to inject faults, then heal, stop the nodes and check."""
         cluster, database = self.cluster, f"f{number}"
         base_ns = (time.time_ns() // DAY_NS - 4) * DAY_NS
         copies = min(_COPIES, len(cluster.nodes))
@@ -140,7 +142,7 @@ class Campaign:
             sampler.stop()
         nemesis.revive()
         healed_s = time.monotonic()
-        # Replicas have to become equal by themselves in this time.
+        # Replicas must converge automatically within this time.
         unsettled = cluster.settle(database, healed_s + self.arguments.settle_s)
         settled_s = time.monotonic() - healed_s
         observer.stop()
@@ -167,7 +169,7 @@ class Campaign:
 
     @staticmethod
     def _warm_up(load: Load) -> None:
-        """Wait for the first acknowledged points: without load before the first fault a round proves nothing."""
+        """Wait for the first acknowledged points, because faults without load prove nothing."""
         deadline_s = time.monotonic() + _WARM_UP_S
         while time.monotonic() < deadline_s:
             if load.acknowledged > _WARM_UP_POINTS:
@@ -225,7 +227,7 @@ class Campaign:
 
 
 def _size(text: str) -> int:
-    """Return the bytes of a size such as ``512m`` or ``1g``."""
+    """Parse a size such as ``512m`` or ``1g`` into bytes."""
     match = re.fullmatch(r"([1-9][0-9]*)([mg])", text.lower())
     if match is None:
         raise argparse.ArgumentTypeError(f"{text!r} is not a size such as 512m or 1g")
@@ -233,7 +235,7 @@ def _size(text: str) -> int:
 
 
 def parse(arguments: list[str]) -> argparse.Namespace:
-    """The command line of a campaign."""
+    """Parse the command line of a campaign."""
     parser = argparse.ArgumentParser(prog="python -m tests.fault", description=__doc__)
     parser.add_argument("--minutes", type=float, default=5.0, help="length of the campaign without the last checks")
     parser.add_argument("--seed", type=int, default=1, help="seed of the schedule of faults")
@@ -261,7 +263,7 @@ def parse(arguments: list[str]) -> argparse.Namespace:
 
 
 def main() -> int:
-    """Run inside the sandbox: 0 when all checkers pass, 1 when one found a problem, 2 when the run is void."""
+    """Run a campaign inside the sandbox. Return 0 on success, 1 if a checker failed, or 2 if the run is invalid."""
     arguments = parse(sys.argv[1:])
     sandbox.enter(Path(arguments.work), _IMAGES_BYTES)
     campaign = Campaign(arguments)

@@ -1,4 +1,4 @@
-"""The time that most clocks show: whatever a minority of them says, it never moves it beyond those of the others."""
+"""Agreed cluster time: a minority of wrong clocks cannot move it outside the range of the correct clocks."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Versions grow strictly whatever clocks, other coordinators and restarts do."""
+"""Versions increase strictly despite clock changes, other coordinators and restarts."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ def test_no_two_nodes_give_the_same_version(steps: list[tuple[int, int]]) -> Non
 
 @given(st.lists(st.tuples(st.sampled_from(("give", "see", "store", "crash")), times), max_size=80))
 def test_versions_that_went_out_are_older_than_those_after_a_crash(steps: list[tuple[str, int]]) -> None:
-    """A version goes out only under the stored ceiling; wall clocks may be set back at any time."""
+    """A version is released only if it is below the stored ceiling. The wall clock may be set back at any time."""
     clock, stored, newest_out = HybridLogicalClock(), 0, -1
     for kind, value in steps:
         if kind == "give":
@@ -104,7 +104,7 @@ def test_a_clock_is_wild_only_when_it_is_a_day_ahead_of_everybody_who_answers() 
 
 @given(st.lists(st.tuples(st.floats(0.0, 3.0), st.integers(0, 10**9)), min_size=1, max_size=60), st.booleans())
 def test_what_is_settled_was_given_so_long_ago(steps: list[tuple[float, int]], ahead: bool) -> None:
-    """Also while versions are an hour ahead of the wall clock, where its time says nothing of them."""
+    """This also applies if versions are an hour ahead of the wall clock, which then cannot indicate their age."""
     settled, now_s, last = SettledVersions(2.0), 0.0, NOW_NS + (HOUR_NS if ahead else -HOUR_NS)
     given_versions: list[tuple[float, int]] = []
     for pause_s, more in steps:

@@ -1,4 +1,4 @@
-"""A node whose clock is more than a day ahead of all others takes no writes: later ones would have to follow it."""
+"""A node whose clock is over a day ahead of all peers rejects writes, as later writes would inherit the error."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ DAY_S = 86_400.0
 
 @dataclass
 class Wall(SystemClock):
-    """This machine's clocks, of which the wall clock may be set."""
+    """The system clock, with an adjustable wall clock offset."""
 
     ahead_s: float = 0.0
 
@@ -30,7 +30,7 @@ class Wall(SystemClock):
 
 
 class Others:
-    """What the failure detector knows of the clocks of others."""
+    """A fake failure detector that supplies readings of the peers' clocks."""
 
     def __init__(self) -> None:
         self.looks: list[tuple[float, float]] = []
@@ -67,7 +67,7 @@ def test_a_clock_that_jumps_while_the_node_runs_gives_nothing_until_the_others_a
         assert clock.next() == NO_VERSION, "they have been looked at, and it is this clock"
         wall.ahead_s = 0.0
         assert before < await clock.next_reserved() < wall.now_ns() + 10**9
-        wall.ahead_s = 100 * DAY_S  # this machine was asleep, and so were the others
+        wall.ahead_s = 100 * DAY_S  # this host and its peers were suspended
         assert clock.next() == NO_VERSION
         others.looks = [(wall.monotonic_s(), 0.0)]
         assert await clock.next_reserved() > before + 99 * DAY_S * 1e9

@@ -1,4 +1,4 @@
-"""Every row of the table: what a directory is to a node, by its mark, its content and the number the node recorded."""
+"""Classification of a directory by its mark, its content and the number that the node recorded."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def mark(number: int = 7, cluster: str = CLUSTER, node: str = NODE, directory: s
 @pytest.mark.parametrize(
     ("found", "has_points", "number", "had_points", "situation"),
     [
-        # Never recorded: a fresh node, a role that is new, or what the first release left.
+        # No recorded number: a new node, a new role, or a directory from the first release.
         (None, BARE, None, False, Situation.NEW),
         (None, FULL, None, True, Situation.NEW),
         (None, BARE, None, True, Situation.EMPTY),
@@ -36,7 +36,7 @@ def mark(number: int = 7, cluster: str = CLUSTER, node: str = NODE, directory: s
         (mark(), FULL, None, False, Situation.NEW),
         (mark(cluster=OTHER_CLUSTER), FULL, None, False, Situation.FOREIGN),
         (mark(cluster=OTHER_CLUSTER), BARE, None, False, Situation.NEW),
-        # Recorded: equal, or one ahead after a crash between the mark and the record.
+        # Recorded number: the mark is equal, or one ahead after a crash between writing the mark and the record.
         (mark(7), FULL, 7, False, Situation.OWN),
         (mark(7), BARE, 7, False, Situation.OWN),
         (mark(8), FULL, 7, False, Situation.OWN),
@@ -68,10 +68,10 @@ def test_what_a_directory_is(
         (Situation.EMPTY, {3, 7}, True),
         (Situation.OLDER, {7}, True),
         (Situation.NEWER, {7}, True),
-        # A flag that was left in a service file is about an earlier loss.
+        # A flag left over in a service file refers to an earlier data loss.
         (Situation.EMPTY, {6}, False),
         (Situation.EMPTY, (), False),
-        # What belongs to another node is never taken, whatever the flag says.
+        # A directory that belongs to another node is never accepted, regardless of the flag.
         (Situation.FOREIGN, {7}, False),
     ],
 )

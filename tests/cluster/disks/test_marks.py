@@ -1,4 +1,4 @@
-"""What a node finds at its start after its directories were copied, put back, or could not be marked."""
+"""Startup checks after a node's directories were copied, restored from a copy, or could not be marked."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ def test_a_copy_made_while_the_node_ran_is_older_than_what_was_stored_since(
     running = started(config)
     shutil.copytree(tmp_path / name, tmp_path / "copy" / name)
     running.renew()
-    # It crashes, and its disk with it.
+    # The node crashes and loses its disk.
     put_back(tmp_path, frozenset((name,)))
     marks = started(config)
     assert list(marks.problems) == [name] and "older copy" in marks.problems[name]
@@ -101,7 +101,7 @@ def test_only_the_metadata_went_back(config: Config, tmp_path: Path) -> None:
     assert "newer than the metadata directory" in started(config).problems[Kind.DATA]
     marks = started(config, running.number)
     assert marks.has_storage and not marks.problems and not marks.refill
-    # Also after a crash, until it has caught up.
+    # The flag survives a crash and is cleared only after the node catches up.
     assert started(config, marks.number).has_old_metadata
     marks.caught_up()
     assert not started(config, marks.number).has_old_metadata

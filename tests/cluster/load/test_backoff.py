@@ -1,4 +1,4 @@
-"""Pauses between attempts: they double up to the longest."""
+"""Exponential backoff between retries."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Groups of a sequence: every item once, in order."""
+"""Batching a sequence yields every item once, in order."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Bytes per second stay within the limit, whatever the sizes of the pieces and the pauses between them."""
+"""The byte rate is within the limit for any chunk sizes and delays between chunks."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ def test_bytes_stay_within_the_rate(bytes_per_s: int, pieces: list[tuple[int, fl
         wait_s = rate.wait_s(size_bytes, now_s)
         assert wait_s >= 0
         now_s += wait_s
-        # A tenth of a second of bytes may come at once.
+        # A burst of 0.1 seconds' worth of bytes is allowed.
         assert total <= bytes_per_s * (now_s - begun_s + 0.1) * 1.001 + 1
 
 

@@ -1,4 +1,4 @@
-"""Who may join, whose vote may go, and how often a waiting node says why: without processes."""
+"""Unit tests for join admission, voter removal, and logging while a node waits to join."""
 
 from __future__ import annotations
 
@@ -87,7 +87,7 @@ def test_votes_without_registration_tell_removed_nodes_from_newcomers() -> None:
 
 
 def waiting(clock: Callable[[], float], sentences: list[str]) -> list[str]:
-    """The log lines of a node that waits for these things one after the other."""
+    """Return the reasons that a joining node logs when it waits for each of ``sentences`` in turn."""
 
     class Loop(asyncio.SelectorEventLoop):
         def time(self) -> float:

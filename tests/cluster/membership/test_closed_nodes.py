@@ -1,4 +1,4 @@
-"""Nodes that get no shards for now: paused ones, and those with a full disk."""
+"""Nodes that are paused or have a full disk temporarily receive no shards."""
 
 from __future__ import annotations
 

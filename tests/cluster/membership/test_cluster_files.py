@@ -7,7 +7,7 @@ def test_nodes_with_another_file_than_most_are_named_everywhere_alike() -> None:
     assert difference({}) == difference({"a": ""}) == difference({"a": "1", "b": "", "c": "1"}) == ""
     said = "the cluster file on b differs from the file on a, c: copy the correct file to all hosts"
     assert difference({"c": "1", "b": "2", "a": "1"}) == difference({"b": "2", "a": "1", "c": "1", "d": ""}) == said
-    # Of two groups of the same size the one with the first address.
+    # If two groups have the same size, the group with the lowest address is the reference.
     assert difference({"b": "2", "a": "1"}).startswith("the cluster file on b differs from the file on a:")
     many = {f"{number}": "1" for number in range(9)}
     assert "the file on 0, 1, 2 and 6 more:" in difference(many | {"x": "2"})

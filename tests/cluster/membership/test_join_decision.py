@@ -1,4 +1,4 @@
-"""The rule that forms a cluster, in a world of nodes that start, die, restart and answer late: one founder, always."""
+"""Exactly one node bootstraps the cluster, even if nodes start, crash, restart and respond late."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ from tests.helpers.examples import examples
 
 @dataclass
 class Machine:
-    """One node: what its disk keeps, and what its process knows."""
+    """A simulated node with its persistent and in-memory state."""
 
     number: int
     join: tuple[str, ...]
@@ -44,7 +44,7 @@ class Machine:
 
     @property
     def uuid(self) -> str:
-        # Only a stored identity keeps the uuid over a restart.
+        # The UUID survives a restart only if the identity was stored.
         return self.kept_uuid or f"uuid-{self.number}-{self.boots}"
 
     @property
@@ -60,7 +60,7 @@ class Machine:
 
 
 class World:
-    """All machines; every address also has an alias that leads to the same place."""
+    """All simulated nodes. Each node is reachable at its address and at an alias."""
 
     def __init__(self, machines: list[Machine]) -> None:
         self.machines = machines
@@ -68,7 +68,7 @@ class World:
         self.places = {m.address: m for m in machines} | {f"alias{m.number}:8091": m for m in machines}
 
     def ask(self, machine: Machine, address: str) -> None:
-        """One answer arrives; others of the same round may be older."""
+        """Deliver one response. Other responses in the same round may be older."""
         if machine.up and not machine.cluster:
             machine.answers[address] = self.answer(address)
 
@@ -79,7 +79,7 @@ class World:
         return Hello(there.uuid, there.address, there.cluster, there.join, there.heard, there.can_found)
 
     def judge(self, machine: Machine) -> None:
-        """Decide on the answers of a round that is complete, as the daemon does."""
+        """Make the join decision once all responses of a round have arrived, as the daemon does."""
         if not machine.up or machine.cluster or any(address not in machine.answers for address in machine.asked):
             return
         answers = {address: machine.answers[address] for address in machine.asked}
@@ -100,7 +100,7 @@ class World:
 
 
 def reached(machines: list[Machine], first: int) -> frozenset[int]:
-    """The machines to which the lists lead from one, itself included."""
+    """Return the nodes that are reachable from ``first`` through join lists, including ``first``."""
     numbers, todo = {first}, [first]
     while todo:
         for address in machines[todo.pop()].join:
@@ -119,7 +119,7 @@ def worlds(draw: st.DrawFn) -> World:
         others = draw(st.lists(st.integers(0, count - 1), max_size=count, unique=True))
         join = tuple(f"alias{n}:8091" if draw(st.booleans()) else f"10.0.0.{n}:8091" for n in others)
         machines.append(Machine(number, join, can_found=draw(st.integers(0, 4)) > 0))
-    # Two groups of lists that lead to different ends are two clusters by the operator's own words.
+    # If the join lists lead to two disjoint groups, the operator has configured two clusters.
     core = frozenset.intersection(*(reached(machines, machine.number) for machine in machines))
     assume(core)
     ends = frozenset(n for n in core if reached(machines, n) == core)

@@ -1,4 +1,4 @@
-"""What a node makes of others' answers and silence, and when it leaves one alone: the pure parts."""
+"""Unit tests for peer failure detection, clock skew estimation and the circuit breaker."""
 
 from __future__ import annotations
 
@@ -78,14 +78,14 @@ TICK_S = 0.2
 def test_silence_is_seen_within_two_seconds_and_its_end_within_five(
     last_answer: float, last_heard: float, phase: float, silent_s: float, look_phase: float
 ) -> None:
-    """At most half a second before all packets are lost it answered; one of its own looks was on its way then."""
+    """The peer responded at most 0.5 s before total packet loss, and one of its own probes was in flight."""
     peer = PeerState.begin(-last_answer)
     peer.heard(last_heard)
     now_s = phase
     while not peer.tick(now_s):
         now_s += TICK_S
     assert now_s <= 2.0
-    # Looks at a silent node end after a second and begin anew; one that begins after the heal is answered.
+    # Probes of an unresponsive node time out after a second and restart. The first probe after the heal succeeds.
     healed_s = now_s + silent_s
     look_s = now_s + look_phase
     while look_s < healed_s:
@@ -215,7 +215,7 @@ def test_a_node_that_did_not_run_knows_it_also_where_its_machine_was_suspended(g
         elapsed += gap_s + suspended_s
         assert ticks.was_paused(elapsed) == (elapsed - ticks.elapsed_s > PAUSED_S)
         assert ticks.was_paused(elapsed) or gap_s + suspended_s < PAUSED_S + 1e-6
-        # Nobody's silence counts for longer than this node could have heard anything.
+        # Only the time during which this node could receive responses counts toward a peer's timeout.
         assert abs(ticks.late_s(now_s) - (now_s - before_s - 0.1)) < 1e-6
         ticks.tick(now_s, elapsed)
         assert not ticks.was_paused(elapsed + PAUSED_S / 2)
@@ -224,7 +224,7 @@ def test_a_node_that_did_not_run_knows_it_also_where_its_machine_was_suspended(g
 def test_the_clock_that_counts_a_suspended_machine_goes_on_as_the_other_one_does() -> None:
     first, begun_s = elapsed_s(), time.monotonic()
     assert elapsed_s() >= first
-    # One is read between two of the other, so its steps cannot be shorter than theirs.
+    # The monotonic interval is nested in the interval of ``elapsed_s``, so it cannot be longer.
     while time.monotonic() - begun_s < 0.01:
         pass
     assert elapsed_s() - first >= 0.009

@@ -1,4 +1,4 @@
-"""A vote is never given to an address that its node is leaving."""
+"""A node never becomes a voter under its previous address."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Answers of other nodes in whatever pieces they arrive, and bytes that are no answer."""
+"""Parsing of peer responses that arrive in arbitrary fragments, and rejection of malformed responses."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def chunked(parts: list[bytes]) -> bytes:
 
 
 def read(data: bytes, cuts: list[int], max_bytes: int = 1000) -> PeerResponse:
-    """Feed the data in pieces; only the last one may complete the answer."""
+    """Feed the data to a reader in fragments. Only the last fragment may complete the response."""
     reader, found = ResponseReader(max_bytes), None
     bounds = sorted({0, len(data), *(cut % len(data) for cut in cuts)})
     for start, stop in itertools.pairwise(bounds):

@@ -1,4 +1,4 @@
-"""Requests to a peer that is slow, down or back: kinds of requests keep out of each other's way, and nothing waits."""
+"""Requests to a peer that is slow, down or recovering: request lanes are isolated and failures are fast."""
 
 from __future__ import annotations
 
@@ -21,13 +21,13 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Awaitable, Callable
 
 DEADLINE_S = 60.0
-"""For what would hang otherwise."""
+"""The timeout for operations that would otherwise hang."""
 WRITE, READ, BULK, CONTROL = "/internal/shards/1?index=1", "/internal/read", "/internal/files/1", "/cluster/state"
 
 
 @dataclass
 class Peer:
-    """A server that answers, or does not, by path."""
+    """A fake peer that responds to requests, except on the paths in ``hanging``."""
 
     address: str
     hanging: set[str] = field(default_factory=set)

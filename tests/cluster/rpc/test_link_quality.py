@@ -1,4 +1,4 @@
-"""What packets tell of the way to a node: no false alarm, soon enough, and forgotten soon after it is mended."""
+"""Latency and packet loss on a link are reported promptly, without false alarms, and clear after recovery."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ SEEN_S, CLEARED_S = 2.0, 5.0
 
 
 class Connection:
-    """A connection as a kernel counts it."""
+    """The kernel's statistics for a simulated TCP connection."""
 
     def __init__(self, number: int = 1, rtt_s: float = 0.0002) -> None:
         self.number, self.rtt_s, self.resent, self.sent = number, rtt_s, 0, 0
@@ -45,9 +45,9 @@ def quiet(
 
 
 class Looker:
-    """Looks at a node as the detector does: twice a second, once more when in doubt, then with a new connection.
+    """Probes a node like the failure detector: twice a second, and with a new connection if in doubt.
 
-    ``busy_s``: how long the kernel there waits for its program before it confirms what came.
+    ``busy_s`` is how long the peer's kernel delays an ACK while it waits for the application.
     """
 
     def __init__(self) -> None:
@@ -87,7 +87,7 @@ def test_a_way_that_gets_slow_is_named_and_forgotten_in_time(delay_s: float, jit
         number += 1
         looker.look(now_s, delay_s * (1 + (jitter if number % 2 else -jitter)))
         if not looker.way.problem():
-            # A tick later, or at the next look.
+            # Probe again at the next tick if in doubt, and otherwise at the regular interval.
             now_s += 0.2 if looker.way.is_doubtful else LOOK_S
         assert now_s - begun_s <= SEEN_S
     assert number <= 1 + LATE_LEAST and "high latency" in looker.way.problem()
@@ -118,7 +118,7 @@ def test_packets_that_are_lost_are_named_while_they_are_and_not_for_long_after(r
         connection.packet(0.0002, resent=times)
         now_s += LOOK_S
         way.look(now_s, [connection.reading()])
-        # Looks at the ends of the window are both in it.
+        # The window includes the probes at both of its ends.
         late = resent[max(0, number - int(WINDOW_S / LOOK_S)) : number + 1]
         assert bool(way.problem()) == (sum(late) >= LEAST_RESENT)
     mended_s = now_s
@@ -144,7 +144,7 @@ def test_a_few_losses_among_many_packets_are_usual() -> None:
 def test_what_a_busy_machine_sends_again_needlessly_is_no_loss(looks: list[tuple[int, int]]) -> None:
     way, now_s, resent, sent, needless = LinkQuality(), 100.0, 0, 0, 0
     for packets, again in looks:
-        # The other side says of each that it has come twice, one look later.
+        # The peer reports each duplicate packet one probe later.
         needless, resent, sent = resent, resent + again, sent + packets + again
         now_s += LOOK_S / 5
         way.look(now_s, [LinkReading(1, 0.0002, resent, sent, needless)])
@@ -157,7 +157,7 @@ def test_what_a_busy_machine_sends_again_needlessly_is_no_loss(looks: list[tuple
 
 @given(st.integers(20, 2000), st.floats(0.08, 0.4))
 def test_losses_are_named_in_time_whatever_was_sent_before(packets: int, share: float) -> None:
-    """``packets``: for each look, ten looks a second, as a busy node sends them."""
+    """``packets`` is the number of packets per sample, at ten samples a second, as on a busy node."""
     way, now_s, resent, sent = LinkQuality(), 100.0, 0, 0
     for _ in range(100):
         now_s, sent = now_s + 0.1, sent + packets
@@ -181,7 +181,7 @@ def test_what_a_closed_connection_had_counted_is_not_counted_again() -> None:
     way.look(100.0, [LinkReading(1, 0.0002, 1, 10)])
     way.look(100.2, [LinkReading(1, 0.0002, 1, 20)])
     assert way.lost == (1, 20)
-    # Another one in its place: its number may be the same.
+    # A new connection may reuse the ID of the closed connection.
     way.look(100.4, [LinkReading(1, 0.0002, 0, 3)])
     assert way.lost == (1, 23) and way.problem() == ""
 

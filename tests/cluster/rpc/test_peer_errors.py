@@ -1,4 +1,4 @@
-"""What a peer answers becomes the error it had, also where a more special error shares its code."""
+"""A peer's error response is decoded to the original error class, even if a subclass shares its code."""
 
 from __future__ import annotations
 

@@ -36,7 +36,7 @@ def test_blanks_and_line_ends_around_a_secret_do_not_count(tmp_path: Path, end: 
 )
 def test_a_secret_that_only_looks_like_the_others_is_named(tmp_path: Path, content: bytes, words: str) -> None:
     path = save(tmp_path, content)
-    # Nodes that all have the very same file agree, as they did before.
+    # Nodes with byte-identical files still accept each other.
     assert read_secret(path) == content.strip()
     assert words in secret_encoding_warning(None, tmp_path) and str(path) in secret_encoding_warning(None, tmp_path)
 

@@ -1,4 +1,4 @@
-"""The manifest of a backup: its encoding, its digest, the choice of a part."""
+"""The backup manifest: encoding, checksum, and selection of shards."""
 
 from __future__ import annotations
 
@@ -27,13 +27,13 @@ def test_a_manifest_comes_back_as_it_was() -> None:
     assert [one.id for one in read.shards] == [1, 2]
     assert read.shards[0].digests == {"cpu": "00ff"}
     assert msgspec.json.decode(bytes(read.shards[0].tombstones)) == {"format": 1, "tombstones": []}
-    # Indented JSON, for people.
+    # The JSON is indented for readability.
     assert encode_manifest(written).count(b"\n") > 20
 
 
 @pytest.mark.parametrize("at", ["reader", "write", "60", "1.0", "c" * 32, "sha256", "00ff"])
 def test_a_manifest_that_changed_by_one_byte_is_refused(at: str) -> None:
-    """Also where it is still JSON with all its keys: a password's hash, a privilege, a duration, a file's digest."""
+    """The change is detected even if the JSON is still valid, such as in a password hash or a file checksum."""
     user = msgspec.convert({"name": "reader", "hash": "h", "admin": False, "privileges": {"db": 2}}, UserEntry)
     policy = {"name": "write", "duration_ns": 60, "shard_group_duration_ns": 60, "replica_n": 1}
     entry = {"name": "db", "policies": [{**policy, "replica_auto": False, "default": True}]}
@@ -44,7 +44,7 @@ def test_a_manifest_that_changed_by_one_byte_is_refused(at: str) -> None:
     content = encode_manifest(written)
     assert decode_manifest(content).shards[0].files == files
     place = content.rindex(at.encode()) + (len(at) if at == "sha256" else 0)
-    # One bit: another letter or digit. Behind the word "sha256" it is in the digest itself.
+    # Flipping one bit yields a different letter or digit. For "sha256", the bit is in the checksum value.
     place += content[place:].index(b": ") + 4 if at == "sha256" else 0
     changed = bytearray(content)
     changed[place] ^= 1

@@ -1,4 +1,4 @@
-"""What a backup says of the metadata, and the changes that bring it back."""
+"""The metadata stored in a backup, and the commands that restore it."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ def contents(machine: Machine, scope: Scope = EVERYTHING) -> Contents:
 
 
 def bring(machine: Machine, wanted: Preparation) -> int:
-    """Give the commands a restore would give, in its order; returns how many."""
+    """Apply the commands that a restore would issue, in order, and return their number."""
     count = 0
     for database in wanted.databases:
         name = target_name(wanted, database)
@@ -91,7 +91,7 @@ def test_everything_comes_back_and_a_second_time_changes_nothing() -> None:
     for before, after in zip(described.databases, again.databases, strict=True):
         assert after.continuous_queries == before.continuous_queries
         assert {policy.name for policy in after.policies} == {policy.name for policy in before.policies}
-    # The automatic policy has as many copies as this cluster has nodes.
+    # A retention policy with an automatic replication factor has one replica per node of the target cluster.
     by_name = {policy.name: policy for policy in again.databases[0].policies}
     assert by_name["autogen"].replica_n == 1
     assert by_name["short"] == described.databases[0].policies[1]

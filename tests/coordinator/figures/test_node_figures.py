@@ -1,4 +1,4 @@
-"""The figures of a node can be stored as points: names and tags tell them apart, and no field changes its type."""
+"""Node statistics can be stored as points: names and tags are unique, and field types never change."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 
 def gathered(tmp_path: Path) -> list[list[StatisticsRow]]:
-    """The figures of a node before its storage is open, then with two series, and when their database was dropped."""
+    """Return the node's statistics before the storage opens, with two series, and after the database is dropped."""
 
     async def gather() -> list[list[StatisticsRow]]:
         node = lone_node(tmp_path, state_of(Shard(7, (1,))))

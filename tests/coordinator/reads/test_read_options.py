@@ -1,4 +1,4 @@
-"""The options of one query, and the notes it takes of replicas and missing shards."""
+"""Per-query read options, and their tracking of repaired replicas and missing shards."""
 
 from __future__ import annotations
 

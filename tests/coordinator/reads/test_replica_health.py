@@ -1,4 +1,4 @@
-"""Which owner of a shard is asked first."""
+"""Selection of the replica from which a shard is read."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The list of running queries, with time as an argument."""
+"""The list of running queries, tested with explicit timestamps."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from dsdbd.query import QueryCancelled
 
 
 class Listing(RuleBasedStateMachine):
-    """Any order of beginning, ending, killing and timing out keeps list and counters right."""
+    """The list and counters are correct for any order of query starts, completions, kills and timeouts."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -63,7 +63,7 @@ class Listing(RuleBasedStateMachine):
 
     @rule(data=st.data())
     def time_out(self, data: st.DataObject) -> None:
-        """The timer of a query may fire after its end."""
+        """Fire a query's timer, which may happen after the query has finished."""
         every = [*self.running.values(), *self.ended]
         if every:
             query = data.draw(st.sampled_from(every))

@@ -1,4 +1,4 @@
-"""The slowest queries of the last hour, with time as an argument."""
+"""The slowest queries of the last hour, tested with explicit timestamps."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ START_NS = 1_700_000_000 * 10**9
 
 
 def run(queries: RunningQueries, text: str, now_s: float, duration_s: float) -> None:
-    """A query that ends at ``now_s``."""
+    """Record a query that finishes at ``now_s``."""
     query = queries.begin(lambda: text, "d", now_s - duration_s, lambda _: None, user="ann", address="10.0.0.9")
     queries.end(query, now_s, START_NS + round(now_s * 1e9))
 
@@ -31,7 +31,7 @@ def test_the_slowest_of_the_last_hour(groups: list[tuple[int, float, int]]) -> N
             run(queries, "q", now_s, duration_s)
             ended.append((now_s, duration_s))
         found = [round(query.duration_s, 3) for query in queries.slow.slowest(now_s)]
-        # Of the oldest ten minutes, which have partly passed, only the slowest are known.
+        # In the oldest, partly expired ten-minute bucket, only the slowest queries are retained.
         oldest = now_s - 3000
         sure = sorted((took for at, took in ended if at > oldest and took > 0.1), reverse=True)
         every = sorted((took for at, took in ended if at > now_s - 3600 and took > 0.1), reverse=True)

@@ -1,4 +1,4 @@
-"""Tables of statements: cells without a value, whichever row has the first one."""
+"""Null cells in the result tables of statements, regardless of which row has the first value."""
 
 from __future__ import annotations
 

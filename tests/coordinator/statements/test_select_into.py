@@ -1,4 +1,4 @@
-"""Rows of an answer as points: which are left out, what is a tag and what a field, in pieces of any size."""
+"""SELECT INTO converts result rows to points: skipped rows, tags versus fields, and any batch size."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The failure of an owner does not keep its batch in memory."""
+"""An owner's failure does not keep the write batch in memory."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What a client is told when owners did not take part in a deletion."""
+"""Errors that a client receives if some owners did not apply a delete."""
 
 from __future__ import annotations
 

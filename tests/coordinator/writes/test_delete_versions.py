@@ -1,4 +1,4 @@
-"""A deletion is newer than whatever other nodes had confirmed when it began."""
+"""A delete has a higher version than all writes that other nodes acknowledged before it started."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ AHEAD_NS = 90 * 10**9
 
 @dataclass
 class Ahead:
-    """Other nodes whose versions are far ahead of this node's clock; one of them may be silent."""
+    """Fake peers whose versions are far ahead of this node's clock. One peer may be unreachable."""
 
     version: int
     silent: int = 0

@@ -1,4 +1,4 @@
-"""A node that ceased to own a shard confirms no write of it, not even one that was on its way to its log."""
+"""A node that no longer owns a shard acknowledges no writes to it, even if they are already queued for the WAL."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def states(*owners: tuple[int, ...]) -> list[MetaState]:
 
 
 def during_the_sync(store: Store, act: Callable[[], None]) -> None:
-    """Do something when the next batch is in the log's queue and nobody was told of it yet."""
+    """Call ``act`` after the next batch is queued for the WAL, but before it is acknowledged."""
     submit = store.submit
 
     def submit_and_act(*args: Any, **kwargs: Any) -> Any:

@@ -1,4 +1,4 @@
-"""A deletion that meets a moving shard reaches whoever owns it at the end, or is not confirmed."""
+"""A delete that races with a shard transfer either reaches the final owner or is not acknowledged."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ def of(*shards: Shard, index: int = 1) -> MetaState:
 
 @dataclass
 class Committed:
-    """What the meta nodes have committed: this node sees each state when it asks for the newest."""
+    """A fake metadata backend that publishes the next committed state at each read barrier."""
 
     node: LocalNode
     states: list[MetaState] = field(default_factory=list)
@@ -50,7 +50,7 @@ class Committed:
 
 @dataclass
 class Others:
-    """What the other nodes are told, and how they answer: with an error, or by confirming."""
+    """Fake peers that record delete requests and respond with success or a configured error."""
 
     node: LocalNode
     errors: dict[int, Sequence[DSDBError | None]] = field(default_factory=dict)
@@ -74,7 +74,7 @@ class Others:
 
 
 def deleting(tmp_path: Path, before: MetaState, act: Callable[[Committed, Others], None]) -> Others:
-    """Delete in shards 7 and 8 by a coordinator with these metadata."""
+    """Delete from shards 7 and 8 through a coordinator whose metadata is ``before``."""
 
     async def all_of_it() -> Others:
         node = lone_node(tmp_path, before)
@@ -129,7 +129,7 @@ def test_no_owner_is_asked_twice_where_no_shard_moved(tmp_path: Path) -> None:
 
 
 def test_where_the_new_owner_does_not_confirm_the_statement_is_not_done(tmp_path: Path) -> None:
-    """And it is not said that nothing was deleted: the former owner had confirmed, and gives that on."""
+    """The error must not claim that nothing was deleted: the previous owner applied the delete and propagates it."""
 
     def act(committed: Committed, others: Others) -> None:
         committed.states = [of(Shard(7, (3,)), Shard(8, (3,)), index=2)]

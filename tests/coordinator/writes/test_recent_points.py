@@ -1,4 +1,4 @@
-"""Who writes what, counted in bounded memory."""
+"""Recent write rates by client and measurement, counted in bounded memory."""
 
 from __future__ import annotations
 
@@ -71,7 +71,7 @@ def test_points_are_counted_by_database_and_measurement() -> None:
 
 
 def test_of_many_writes_of_samples_some_are_counted_for_all() -> None:
-    """Each of eight clients has measurements of its own, and they take turns."""
+    """Eight clients take turns writing, each to a separate measurement."""
     recent = RecentPoints()
     clients = [
         Samples.of(

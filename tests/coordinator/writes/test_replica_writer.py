@@ -1,4 +1,4 @@
-"""What becomes of a batch that no owner takes."""
+"""Handling of a batch that no owner accepts."""
 
 from __future__ import annotations
 

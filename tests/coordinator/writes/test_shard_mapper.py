@@ -1,4 +1,4 @@
-"""How the points of a write are divided among shards."""
+"""Routing of the points of a write to shards."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ ROWS = st.lists(
 
 
 def groups(shards: int) -> list[ShardGroup]:
-    """Three hours, each with so many shards."""
+    """Return three one-hour shard groups with ``shards`` shards each."""
     return [
         ShardGroup(hour, hour * HOUR_NS, (hour + 1) * HOUR_NS, tuple(Shard(10 * hour + n, (1,)) for n in range(shards)))
         for hour in range(3)
@@ -38,7 +38,7 @@ def groups(shards: int) -> list[ShardGroup]:
 
 
 @given(ROWS, st.integers(1, 3), st.booleans())
-@example(  # the fields of a point come out in another order
+@example(  # the fields of a point are reordered
     [
         ("m,host=a", 0, "v={n}"),
         ("m,host=a", HOUR_NS, "b=t,w={n}i"),
@@ -52,7 +52,7 @@ def groups(shards: int) -> list[ShardGroup]:
 def test_each_shard_gets_its_points_and_hears_of_no_other_series(
     rows: list[tuple[str, int, str]], shards: int, may_join: bool
 ) -> None:
-    """With several fields the points of several measurements are samples."""
+    """Points of several measurements with several fields are represented as samples."""
     body = "\n".join(
         f"{series} {fields.format(n=number)} {time_ns}" for number, (series, time_ns, fields) in enumerate(rows)
     )
@@ -86,14 +86,14 @@ def test_tables_that_would_be_cut_into_many_small_ones_become_samples() -> None:
     by_series = [f"m{number // 100} v=1 {number % 100 * HOUR_NS // 10}" for number in range(700)]
     assert types(by_series) == {Samples}
     assert types(by_series, may_join=False) == {list}
-    # Rows that go to and fro between two shards are cut into two tables.
+    # Rows that alternate between two shards are split into two tables.
     assert types([f"m v=1 {number % 2 * HOUR_NS}" for number in range(100)]) == {list}
-    # What is left is dense.
+    # The resulting tables are dense.
     assert types([f"m a=1,b=2 {number * HOUR_NS // 100}" for number in range(1_000)]) == {list}
 
 
 class _CountedSchema(dict[str, FieldType]):
-    """Fields of a measurement that count how often somebody goes through all of them."""
+    """A measurement schema that counts how often it is iterated."""
 
     passes = 0
 

@@ -1,6 +1,7 @@
-"""A write whose version is far below what an owner has seen gets a newer one before anybody is told that it is stored.
+"""A write whose version is far below an owner's latest version gets a new version before it is acknowledged.
 
-The coordinator is no owner and knows of no other version: it has just come. Its clock is right, others' were not.
+The coordinator has just joined, is not an owner, and has seen no versions. Its clock is correct, but other clocks were
+ahead.
 """
 
 from __future__ import annotations
@@ -39,10 +40,11 @@ LEVELS = (Consistency.ONE, Consistency.QUORUM, Consistency.ALL)
 
 @dataclass
 class Owner:
-    """Another node: what it has seen, and how its answers to one write come.
+    """A fake owner with a latest observed version and scripted responses to one write.
 
-    ``lately``: it has seen it just now, not long ago. ``before``, ``after``: turns of the event loop until it stores,
-    and from then until it answers. ``fails``: how each of its answers ends, the last one for ever.
+    ``lately`` is True if the owner observed that version only recently. ``before`` is the number of event loop
+    iterations until the owner stores the write, and ``after`` is the number from then until it responds. ``fails``
+    lists the outcome of each attempt; the last outcome repeats.
     """
 
     ahead_s: float
@@ -56,7 +58,7 @@ class Owner:
     refusals: int = 0
 
     def confirmed_ns(self) -> int:
-        """The version below which it confirms no later write."""
+        """Return the version below which this owner rejects new writes."""
         return self.seen - (BEHIND_NS if self.lately else 0)
 
     async def take(self, version: int, *, compares: bool) -> None:
@@ -94,7 +96,7 @@ owners = st.builds(
 
 
 async def write(services: Services, others: list[Owner], level: Consistency) -> tuple[int, list[int], DSDBError | None]:
-    """Write once; returns the first version, the newest of each owner when the client was told, and its error."""
+    """Write once, and return the initial version, each owner's latest version at response time, and the error."""
     node, clock, path = services.node, services.versions, services.writer._replicas
     first = await clock.next_reserved()
     for one in others:
@@ -202,7 +204,7 @@ def test_the_version_an_owner_has_seen_travels_with_its_refusal() -> None:
 
 
 def test_an_owner_refuses_a_new_write_only_and_remembers_what_it_took(tmp_path: Path) -> None:
-    """A kept write, a restored or repaired row has an old version by right."""
+    """Hints, restored rows and repaired rows legitimately have old versions."""
 
     async def all_of_it() -> None:
         node = lone_node(tmp_path, state_of(Shard(7, (1, 2)), data_nodes=OTHERS))

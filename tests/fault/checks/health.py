@@ -1,9 +1,9 @@
-"""Health checker: every fault is reported on the health pages in time, and no longer soon after its heal.
+"""Checks that the health endpoints report every fault promptly and clear it soon after it is healed.
 
-A page reports a fault when a message on it names the victim or the broken part; any other problem does not count. Nodes
-that another fault hits meanwhile are no witnesses, and a fault whose message was there before it began is not judged.
-After the heal a message is ignored that also names the victim of another current or recent fault, such as "A does not
-reach B": it stands as long as that fault does, which is judged by itself.
+An endpoint reports a fault if one of its messages mentions the victim or the failed component; other problems are
+ignored. Nodes affected by a concurrent fault are not used as witnesses, and a fault whose message predates it is
+skipped. After the heal, a message that also mentions the victim of another current or recent fault, such as "A cannot
+reach B", is ignored: it persists for as long as that fault, which is checked separately.
 """
 
 from __future__ import annotations
@@ -29,11 +29,11 @@ JUDGED = _STOPPED | _CUT | _SLOW | _DISK | CLOCKS
 _HARMLESS = CLOCKS | {"join", "drain", "reload", "secret", "concurrent_secrets"}
 """Faults that make no node unreachable."""
 _ROUNDING_S = 0.001
-"""Of times in the history: a sample taken as the next fault begins belongs to that fault."""
+"""The precision of history timestamps. A sample taken as the next fault starts belongs to that fault."""
 _SETTLE_S = 0.5
-"""How long a victim is no witness after it is ready again."""
+"""How long a victim is excluded as a witness after it becomes ready again."""
 _RECENT_S = 5.0
-"""How long after its end a fault may still be reported itself."""
+"""How long a fault may still be reported after it is healed."""
 _MAX_OBSERVED_S = 20.0
 """How long after the heal a page is observed."""
 _PATH = re.compile(r"/\S+")
@@ -49,7 +49,10 @@ _BLOCKED_COPY = re.compile(".*" + re.escape(COPY_BLOCKED))
 
 
 class Detection(NamedTuple):
-    """How one kind of page reported one fault. Times in seconds, from the begin and from the heal; None for never."""
+    """How one endpoint reported one fault.
+
+    Delays are in seconds from the injection (``reported_s``) and from the heal (``cleared_s``). None means never.
+    """
 
     kind: str
     page: str
@@ -58,9 +61,9 @@ class Detection(NamedTuple):
     cleared_s: float | None = None
     length_s: float = 0.0
     skipped: str = ""
-    """Why the fault is not judged."""
+    """The reason why the fault was not checked."""
     remaining: str = ""
-    """The message that was still there at the last observation, ``cleared_s`` after the heal."""
+    """The message that was still present at the last observation, ``cleared_s`` after the heal."""
 
 
 @dataclass(frozen=True)
@@ -76,14 +79,14 @@ class _PageHistory:
         self.samples: list[_Sample] = []
 
     def between(self, begin_s: float, end_s: float) -> list[_Sample]:
-        """The samples of a period; the last one before it counts as taken at its begin."""
+        """Return the samples in a period. The last earlier sample is treated as taken at the start of the period."""
         before = [one for one in self.samples if one.t <= begin_s]
         first = [_Sample(begin_s, before[-1].messages)] if before else []
         return first + [one for one in self.samples if begin_s < one.t <= end_s]
 
 
 class _Target(NamedTuple):
-    """A fault as one node has to report it."""
+    """A fault from the perspective of a node that must report it."""
 
     kind: str
     is_victim: bool
@@ -96,7 +99,7 @@ class _Target(NamedTuple):
 def reporting_message(
     fault: dict[str, Any], node: int, page: str, messages: Iterable[str], healthy: Iterable[int]
 ) -> str:
-    """The message on a page of ``node`` that reports a fault; empty where none does. ``healthy``: unaffected nodes."""
+    """Return the message of ``node`` that reports a fault, or "". ``healthy`` lists the unaffected nodes."""
     victims = set(fault["nodes"])
     ends = set(fault["touched"]) - victims or set(healthy) - victims
     is_victim = node in victims
@@ -111,12 +114,12 @@ def _addresses(numbers: Iterable[int]) -> tuple[str, ...]:
 def _reports(target: _Target, page: str, message: str) -> bool:
     kind, is_victim, victims, far = target
     check = message.partition(": ")[0]
-    # The node that takes the copy is healthy; the message names the blocking node behind this part.
+    # The transfer target is healthy. The rest of the message identifies the node that blocks the transfer.
     message = _BLOCKED_COPY.sub("", message)
     if page == "ready":
         return is_victim
     if message == SILENT:
-        # A daemon that ended because of its disk answers nothing.
+        # A daemon that exited because of a disk fault does not respond.
         return is_victim and kind in _DISK
     names_victim = any(one in message for one in victims)
     is_down = page == "status" and check == "down" and names_victim
@@ -142,7 +145,7 @@ def _is_disk_problem(message: str) -> bool:
 
 
 def _without_other_faults(fault: dict[str, Any], others: list[dict[str, Any]], sample: _Sample) -> tuple[str, ...]:
-    """The messages of a sample; after the heal without those that other current or recent faults explain."""
+    """Return a sample's messages. After the heal, omit messages explained by other current or recent faults."""
     if sample.t <= fault["healed"]:
         return sample.messages
     recent = [
@@ -152,13 +155,13 @@ def _without_other_faults(fault: dict[str, Any], others: list[dict[str, Any]], s
     return tuple(
         message
         for message in sample.messages
-        # Another fault may have taken the leader away.
+        # Another fault may have caused the loss of the leader.
         if not _contains(message, ends) and not (recent and NO_LEADER in message)
     )
 
 
 def detections(history: Iterable[dict[str, Any]], nodes: Iterable[int]) -> list[Detection]:
-    """How each kind of page reported each fault of a history. ``nodes``: the members at its begin."""
+    """Return how each endpoint reported each fault in a history. ``nodes`` lists the initial members."""
     records = list(history)
     faults = sorted((one for one in records if one["kind"] == "fault"), key=lambda one: one["begun"])
     pages: dict[tuple[int, str], _PageHistory] = {}
@@ -231,7 +234,7 @@ class _Report(NamedTuple):
 
 
 def _report(samples: list[tuple[float, str]], begun_s: float, healed_s: float, until_s: float) -> _Report | None:
-    """When one witness reported a fault; None where it never did."""
+    """Return when one witness reported and cleared a fault, or None if it never reported it."""
     reporting = [number for number, (_, message) in enumerate(samples) if message]
     if not reporting:
         return None
@@ -242,7 +245,7 @@ def _report(samples: list[tuple[float, str]], begun_s: float, healed_s: float, u
 
 
 def _combine(result: Detection, reports: list[_Report | None]) -> Detection:
-    """The slowest witness counts. Of a wrong clock or a slow link one report is enough, and the first one counts."""
+    """Combine reports by using the slowest witness. For clock faults and slow links, the first report suffices."""
     known = [one for one in reports if one is not None]
     one_is_enough = result.kind in _SLOW | CLOCKS
     if not known or (len(known) < len(reports) and not one_is_enough):
@@ -256,7 +259,7 @@ def _combine(result: Detection, reports: list[_Report | None]) -> Detection:
 
 
 def _witnesses(fault: dict[str, Any], page: str, nodes: list[int]) -> list[int]:
-    """The nodes whose pages have to report a fault."""
+    """Return the nodes that must report a fault."""
     kind, victims = fault["name"], fault["nodes"]
     if page == "ready" or (kind in _DISK and page == "health"):
         return list(victims)
@@ -266,7 +269,7 @@ def _witnesses(fault: dict[str, Any], page: str, nodes: list[int]) -> list[int]:
 
 
 def _is_hit(node: int, touched: list[int], others: list[dict[str, Any]], begun_s: float, healed_s: float) -> bool:
-    """Whether another fault hits a node between the begin and the heal of this one."""
+    """Return True if another fault affects ``node`` between ``begun_s`` and ``healed_s``."""
     return node not in touched and any(
         node in one["touched"] and one["begun"] < healed_s and _end_s(one) > begun_s for one in others
     )
@@ -277,7 +280,7 @@ def _end_s(fault: dict[str, Any]) -> float:
 
 
 def check_health(history: list[dict[str, Any]], nodes: Iterable[int], seen_s: float, cleared_s: float) -> Verdict:
-    """Each fault is reported within ``seen_s`` if it lasts so long, and no longer ``cleared_s`` after its heal."""
+    """Check that faults are reported within ``seen_s`` and cleared within ``cleared_s`` of the heal."""
     verdict = Verdict("health")
     rows: dict[str, dict[str, list[float]]] = {}
     counts: dict[str, dict[str, int]] = {}
@@ -290,7 +293,7 @@ def check_health(history: list[dict[str, Any]], nodes: Iterable[int], seen_s: fl
             continue
         where = f"{one.kind} at {one.begun:.3f} for {one.length_s:g} s on /{one.page}"
         is_late = one.reported_s is None or one.reported_s > seen_s
-        # A fault that was healed before it had to be reported need not be; its message has to go in time all the same.
+        # A fault shorter than the reporting deadline need not be reported, but any report must still clear in time.
         is_short = is_late and one.length_s < seen_s
         count["short" if is_short else "judged"] += 1
         if is_late and not is_short:

@@ -1,6 +1,6 @@
-"""Messages of health pages as the observer notes them, about node 3 of the tests of the health checker.
+"""Sample health messages about node 3, as the observer records them, for the health checker's tests.
 
-``test_messages.py`` finds each in the source of the product, so that a message with new words fails there first.
+``test_messages.py`` looks up each message in the product's source, so a reworded message fails there first.
 """
 
 DOWN = "peers: 10.77.0.3:8088 is down: it is unreachable (down for Ns)"

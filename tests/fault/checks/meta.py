@@ -11,14 +11,14 @@ from tests.fault.workload.history import OK, REFUSED
 
 _EVER = float("inf")
 Operation = tuple[str, int, float, float]
-"""``read`` or ``write``, value, time of the call, time of the answer (infinite without one)."""
+"""A tuple of ``read`` or ``write``, the value, the call time, and the response time (infinity if none)."""
 
 
 def why_not_linearizable(operations: Iterable[Operation], initial: int = 0) -> str:
-    """Why the operations on a register with unique written values are not linearizable; empty where they are.
+    """Return why the operations on a register with unique values are not linearizable, or "" if they are.
 
-    The zones of Gibbons and Korach (Testing shared memories, 1997): a value's operations span a zone from their least
-    end to their greatest begin. Zones that run forward must not overlap, and none that runs backward may lie in one.
+    Uses the zones of Gibbons and Korach (Testing shared memories, 1997): the operations on a value span a zone from
+    their earliest finish to their latest start. Forward zones must not overlap, and must not contain a backward zone.
     """
     writes: dict[int, tuple[float, float]] = {initial: (-_EVER, -_EVER)}
     least_end: dict[int, float] = {initial: -_EVER}
@@ -39,7 +39,7 @@ def why_not_linearizable(operations: Iterable[Operation], initial: int = 0) -> s
             return f"value {value} was read before its write began"
         least_end[value] = min(least_end[value], ended_s)
         greatest_begin[value] = max(greatest_begin[value], begun_s)
-    # A write without an answer and with a value that was never read need not have taken effect.
+    # An unacknowledged write whose value was never read may not have taken effect.
     values = [value for value in writes if least_end[value] < _EVER]
     forward = sorted((least_end[v], greatest_begin[v], v) for v in values if least_end[v] < greatest_begin[v])
     for (_, end_s, value), (begin_s, _, other) in pairwise(forward):
@@ -56,7 +56,7 @@ def why_not_linearizable(operations: Iterable[Operation], initial: int = 0) -> s
 
 
 def check_registers(history: Iterable[dict[str, Any]]) -> Verdict:
-    """Every register is linearizable. A write of unknown outcome may take effect at any later time."""
+    """Check that every register is linearizable. A write with an unknown outcome may take effect at any later time."""
     verdict = Verdict("not linearizable")
     keys: dict[str, list[Operation]] = {}
     done = 0
@@ -78,9 +78,9 @@ def check_registers(history: Iterable[dict[str, Any]]) -> Verdict:
 
 
 def check_declared(history: list[dict[str, Any]], databases: Mapping[int, Iterable[str]]) -> Verdict:
-    """Every node shows the databases whose CREATE was acknowledged, and none whose DROP was.
+    """Check that every node reflects all acknowledged CREATE and DROP DATABASE statements.
 
-    ``databases``: the names that each node shows at the end. A name is created once and dropped at most once.
+    ``databases`` holds the names that each node lists at the end. A name is created once and dropped at most once.
     """
     verdict = Verdict("metadata lost")
     outcomes = {(record["name"], record["op"]): record["outcome"] for record in history if record["kind"] == "declare"}

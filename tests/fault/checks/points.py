@@ -1,7 +1,7 @@
-"""Checkers of points: none is lost, invented, superseded or resurrected, and replicas are equal.
+"""Checks that no point is lost, invented, superseded or resurrected, and that replicas are equal.
 
-They compare the history with the files of each stopped node (files.Content). They know the points of the load
-(workload/points.py) and nothing of the database.
+The checkers compare the history with the files of each stopped node (files.Content). They depend only on the workload's
+points (workload/points.py), not on the database code.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ _FEW = 5
 
 
 def acknowledged(history: Iterable[dict[str, Any]]) -> dict[int, Int64s]:
-    """The numbers of the ``unique`` points that were acknowledged at quorum or all, by writer."""
+    """Return, per writer, the sequence numbers of the ``unique`` points acknowledged at quorum or all."""
     found: dict[int, set[tuple[int, int]]] = {}
     for record in history:
         if record["kind"] == "write" and record["outcome"] == OK and record["level"] in _STRONG:
@@ -35,9 +35,10 @@ def acknowledged(history: Iterable[dict[str, Any]]) -> dict[int, Int64s]:
 
 
 def check_lost(history: list[dict[str, Any]], nodes: Mapping[int, Content], *, everywhere: bool) -> Verdict:
-    """Every acknowledged point is stored: on some node, or on every node if ``everywhere``, as all own all shards.
+    """Check that every acknowledged point is stored on some node, or on every node if ``everywhere`` is set.
 
-    Figures: ``lost`` points are on no node; ``missing`` points are counted for each node without them.
+    In the statistics, ``lost`` counts points that no node has, and ``missing`` counts a point once per node that does
+    not have it.
     """
     verdict = Verdict("lost")
     acked = acknowledged(history)
@@ -71,7 +72,7 @@ def _unique_values(content: Content) -> Int64s:
 def check_invented(
     base_ns: int, issued: Mapping[int, int], shared_issued: Mapping[int, int], nodes: Mapping[int, Content]
 ) -> Verdict:
-    """Every stored point was written: by an existing writer, with its series and time, and a number that was sent."""
+    """Check that the writer, series, timestamp and sequence number of every stored point match a sent point."""
     verdict = Verdict("invented")
     bad = 0
     for number, content in nodes.items():
@@ -115,7 +116,7 @@ def _wrong_shared(base_ns: int, issued: Mapping[int, int], table: pa.Table) -> A
 
 
 def check_equal(nodes: Mapping[int, Content], owners: Mapping[int, Iterable[int]]) -> Verdict:
-    """The replicas of each shard have equal values and versions. ``owners``: the nodes that own each shard."""
+    """Check that the replicas of each shard have equal values and versions. ``owners`` maps shards to nodes."""
     verdict = Verdict("diverged")
     different = 0
     for shard, holders in sorted(owners.items()):
@@ -142,7 +143,7 @@ def _digests(nodes: Mapping[int, Content]) -> dict[int, str]:
 
 
 def _difference(left: pa.Table | None, right: pa.Table | None) -> tuple[int, str]:
-    """The number of rows that only one of two replicas has, and an example."""
+    """Return the number of rows that only one of two replicas has, and an example."""
     if left is None and right is None:
         return 0, ""
     if left is None or right is None:
@@ -161,7 +162,7 @@ def _difference(left: pa.Table | None, right: pa.Table | None) -> tuple[int, str
 
 
 def check_hidden(history: Iterable[dict[str, Any]]) -> Verdict:
-    """No result without an error or a warning misses acknowledged points, and none has a point twice."""
+    """Check that no result omits acknowledged points without an error or warning, or has duplicate points."""
     verdict = Verdict("hidden")
     answers = [one for one in history if one["kind"] == "count" and one["outcome"] == OK]
     short = [one for one in answers if one["found"] < one["expected"]]
@@ -181,10 +182,10 @@ def check_hidden(history: Iterable[dict[str, Any]]) -> Verdict:
 
 
 def check_superseded(history: list[dict[str, Any]], nodes: Mapping[int, Content], *, apart_s: float = 0.0) -> Verdict:
-    """No cell holds a value that a later acknowledged write has overwritten.
+    """Check that no cell holds a value that a later acknowledged write overwrote.
 
-    A write is later when it began ``apart_s`` after the value's was acknowledged. A batch with an attempt of unknown
-    outcome may arrive at any time.
+    A write is later if it started at least ``apart_s`` after the stored value was acknowledged. A batch that had an
+    attempt with an unknown outcome may arrive at any time.
     """
     verdict = Verdict("superseded")
     begun: dict[tuple[int, int], float] = {}
@@ -228,7 +229,7 @@ def check_superseded(history: list[dict[str, Any]], nodes: Mapping[int, Content]
 
 
 def check_deleted(history: list[dict[str, Any]], nodes: Mapping[int, Content]) -> Verdict:
-    """No point of a series with an acknowledged deletion is stored."""
+    """Check that no point is stored for a series whose delete was acknowledged."""
     verdict = Verdict("resurrected")
     gone = {f"s=d{record['series']}" for record in history if record["kind"] == "delete" and record["outcome"] == OK}
     back = 0

@@ -1,4 +1,4 @@
-"""Service checkers: writes succeed while a majority is healthy, counters only grow, no process leaks or ends."""
+"""Checks that writes succeed while a majority is healthy, counters never decrease, and no daemon leaks or exits."""
 
 from __future__ import annotations
 
@@ -10,13 +10,13 @@ from tests.fault.checks.verdict import Verdict
 from tests.fault.workload.history import OK
 
 _COPIES = 3
-"""The replication factor of a campaign's shards, at most."""
+"""The maximum replication factor in a campaign."""
 
 
 def majority_times(
     history: Iterable[dict[str, Any]], nodes: Iterable[int], begin_s: float, end_s: float
 ) -> list[tuple[float, float]]:
-    """Periods in which a majority of nodes ran with healthy links among them. ``nodes``: the members at the begin."""
+    """Return the periods in which a majority of nodes was up and connected. ``nodes`` lists the initial members."""
     members = set(nodes)
     down: set[int] = set()
     cut: set[tuple[int, int]] = set()
@@ -43,7 +43,10 @@ def majority_times(
 
 
 def _has_majority(members: set[int], down: set[int], cut: set[tuple[int, int]]) -> bool:
-    """More than half of the nodes; of more than three all but one, as two down may be most owners of a shard."""
+    """Return True if a majority is up and connected.
+
+    With more than three nodes, at most one may be down, because two nodes may be a majority of a shard's owners.
+    """
     up = sorted(members - down)
     needed = max(len(members) // 2 + 1, len(members) - 1 if len(members) > _COPIES else 0)
     return any(
@@ -53,7 +56,7 @@ def _has_majority(members: set[int], down: set[int], cut: set[tuple[int, int]]) 
 
 
 def check_available(history: list[dict[str, Any]], nodes: Iterable[int], limit_s: float) -> Verdict:
-    """No period without an acknowledged write at quorum is longer than ``limit_s`` while a majority is healthy."""
+    """Check that quorum writes never stall for more than ``limit_s`` while a majority is healthy."""
     verdict = Verdict("unavailable")
     acked = sorted(
         record["t"]
@@ -79,7 +82,7 @@ def check_available(history: list[dict[str, Any]], nodes: Iterable[int], limit_s
 
 
 def check_counters(history: Iterable[dict[str, Any]]) -> Verdict:
-    """No counter of a process goes down."""
+    """Check that no counter decreases during the lifetime of a process."""
     verdict = Verdict("counters went down")
     last: dict[tuple[int, int, str], float] = {}
     compared = 0
@@ -97,7 +100,7 @@ def check_counters(history: Iterable[dict[str, Any]]) -> Verdict:
 
 
 def check_bounded(history: Iterable[dict[str, Any]], memory_bytes: int, files: int) -> Verdict:
-    """No process uses more memory or open files than its limit, and the kernel kills none for lack of memory."""
+    """Check that no process exceeds its memory or open file limit, or is killed by the OOM killer."""
     verdict = Verdict("not bounded")
     most_memory = most_files = 0
     for record in history:
@@ -114,7 +117,7 @@ def check_bounded(history: Iterable[dict[str, Any]], memory_bytes: int, files: i
 
 
 def check_last(history: Iterable[dict[str, Any]], nodes: Iterable[int], operations: int) -> Verdict:
-    """After the last heal every kind of operation succeeds on every node."""
+    """Check that every kind of operation succeeds on every node after the last heal."""
     verdict = Verdict("last operations failed")
     done: dict[int, int] = {}
     for record in history:
@@ -134,7 +137,7 @@ def check_last(history: Iterable[dict[str, Any]], nodes: Iterable[int], operatio
 
 
 def check_alive(history: Iterable[dict[str, Any]], allowed: frozenset[int] = frozenset()) -> Verdict:
-    """No daemon ended by itself, but with an ``allowed`` exit code, and each became ready after its fault."""
+    """Check that daemons exited only with ``allowed`` codes and became ready after each fault."""
     verdict = Verdict("ended or not ready")
     exits = 0
     for record in history:

@@ -1,4 +1,4 @@
-"""The health checker finds faults that pages report late, too long or never, and does not blame the wrong fault."""
+"""The health checker detects late, stale and missing reports, and attributes them to the correct fault."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ QUIET = [page(0, node, kind) for node in (1, 2, 3) for kind in ("health", "ready
 
 
 def detection(history: list[dict[str, Any]], name: str) -> tuple[float | None, float | None, str]:
-    """When the first fault was reported on a kind of page and when cleared, or why it is not judged."""
+    """Return when an endpoint reported and cleared the first fault, and why the fault was skipped, if it was."""
     one = next(one for one in detections([*QUIET, *history], [1, 2, 3]) if one.page == name)
     return one.reported_s, one.cleared_s, one.skipped
 

@@ -1,4 +1,4 @@
-"""The messages, checks and counters by which checkers judge the product exist in it under these names."""
+"""The messages, health checks and counters that the checkers rely on exist in the product."""
 
 from __future__ import annotations
 
@@ -15,15 +15,15 @@ from tests.fault.machine.sandbox import ROOT
 from tests.fault.nodes.cluster import COUNTERS
 
 _LEAST_CHARACTERS = 10
-"""A template with less text of its own, such as ``{address}: {problem}``, would match any message."""
+"""A template with less literal text, such as ``{address}: {problem}``, would match any message."""
 _PREFIX = re.compile(r"(\w+: )?(10\.77\.0\.\d:8088: )?")
-"""The name of the check and the address of the node, which stand before the message."""
+"""The check name and node address that precede a message."""
 _VALUE = "\0"
 
 
 @cache
 def templates() -> tuple[str, ...]:
-    """Every text in the source of the product, with ``_VALUE`` for each inserted value."""
+    """Return every string in the product's source, with ``_VALUE`` for each interpolated value."""
     return tuple(text for path in (ROOT / "dsdbd").rglob("*.py") for text in _texts(ast.parse(path.read_text())))
 
 

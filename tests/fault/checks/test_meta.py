@@ -1,4 +1,4 @@
-"""The checkers of metadata find stale reads of a register, and databases that were lost or came back."""
+"""The metadata checkers detect stale register reads, and lost or resurrected databases."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from tests.fault.checks.meta import Operation, check_declared, check_registers, 
 
 
 def is_linearizable(operations: list[Operation]) -> bool:
-    """Whether some order explains a register: tries all orders, with and without each uncertain write."""
+    """Check linearizability by brute force: try all orders, with and without each uncertain write."""
     certain = [one for one in operations if one[3] < float("inf")]
     unsure = [one for one in operations if one[3] == float("inf")]
     for chosen in range(1 << len(unsure)):
@@ -37,7 +37,7 @@ def _is_valid_order(order: tuple[Operation, ...]) -> bool:
 def histories(draw: st.DrawFn) -> list[Operation]:
     operations: list[Operation] = []
     for number in range(draw(st.integers(0, 6))):
-        # Times that differ: two calls at the very same time are ordered by no clock.
+        # Use distinct times, because simultaneous calls have no defined order.
         begun_s = draw(st.integers(0, 12)) + number / 100
         ended_s = begun_s + draw(st.integers(0, 8)) + 0.005
         if draw(st.booleans()):

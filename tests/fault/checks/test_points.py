@@ -22,7 +22,7 @@ PLACE = (1, "unique", "value")
 
 
 def content(lines: bytes, version: int = 7) -> Content:
-    """The content of a node that stored this line protocol, all in shard 1."""
+    """Return the content of a node that stored ``lines`` in shard 1."""
     found: dict[tuple[int, str, str], list[tuple[str, int, int, int]]] = {}
     for line in lines.decode().splitlines():
         key, fields, time_ns = line.split(" ")

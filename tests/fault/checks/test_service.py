@@ -1,4 +1,4 @@
-"""The checkers of the service find unavailability, counters that go down, leaks, and daemons that end."""
+"""The service checkers detect unavailability, decreasing counters, leaks and unexpected exits."""
 
 from __future__ import annotations
 

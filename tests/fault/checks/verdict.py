@@ -8,7 +8,7 @@ from typing import Any
 
 @dataclass
 class Verdict:
-    """The problems that a checker found, the first few as sentences, and its ``figures`` for the report."""
+    """The first few problems that a checker found, and its statistics (``figures``) for the report."""
 
     name: str
     problems: list[str] = field(default_factory=list)

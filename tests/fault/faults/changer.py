@@ -29,7 +29,7 @@ CHANGES: dict[str, Callable[[Nemesis, FaultNode], list[int]]] = {
 
 
 class MembershipChanger:
-    """Runs one membership change at a time beside other faults; the history gets those that fail."""
+    """Runs one membership change at a time, concurrently with other faults, and records failures in the history."""
 
     def __init__(self, nemesis: Nemesis) -> None:
         self._nemesis = nemesis
@@ -44,7 +44,7 @@ class MembershipChanger:
         self.start_deferred()
 
     def start_deferred(self) -> None:
-        """Start the oldest deferred change, unless another one runs."""
+        """Start the oldest deferred change, unless a change is running."""
         if self._deferred and not self._is_busy():
             kind = next(iter(self._deferred))
             self._started.add(kind)

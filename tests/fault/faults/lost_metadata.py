@@ -60,7 +60,7 @@ def _start_unsupervised(node: FaultNode, *arguments: str) -> None:
 
 
 def _expect_refusal(node: FaultNode) -> None:
-    """Raise RuntimeError unless the daemon refuses the directories and names the command that reads them."""
+    """Raise RuntimeError unless the daemon rejects the directories and suggests the import command."""
     _start_unsupervised(node)
     assert node.process is not None
     code = node.process.wait(READY_TIMEOUT_S)

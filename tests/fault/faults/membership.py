@@ -14,13 +14,13 @@ if TYPE_CHECKING:
     from tests.fault.faults.nemesis import Nemesis
 
 MOVE_TIMEOUT_S = 480.0
-"""Time-out of a membership change, which moves shards while other faults are injected."""
+"""The timeout for a membership change, which moves shards while other faults are injected."""
 REMOVED_CODE = 13
 _PAUSE_S = 0.1
 
 
 def data_id(nemesis: Nemesis, number: int) -> int:
-    """The data id of a node, from the first node that answers. Raises TimeoutError."""
+    """Return a node's data node ID, as reported by the first reachable node. Raises TimeoutError."""
     deadline_s = time.monotonic() + READY_TIMEOUT_S
     while time.monotonic() < deadline_s:
         for node in tuple(nemesis.nodes):
@@ -32,7 +32,7 @@ def data_id(nemesis: Nemesis, number: int) -> int:
 
 
 def drain(nemesis: Nemesis, node: FaultNode) -> list[int]:
-    """Drain a node of all its shards, then give it its share again."""
+    """Drain all shards from a node, then rebalance shards back onto it."""
     number = data_id(nemesis, node.number)
     change_members(nemesis.nodes, "drain", MOVE_TIMEOUT_S, node=number)
     change_members(nemesis.nodes, "cancel", MOVE_TIMEOUT_S, node=number)
@@ -49,7 +49,7 @@ def join(nemesis: Nemesis, _: FaultNode) -> list[int]:
 
 
 def remove(nemesis: Nemesis, node: FaultNode) -> None:
-    """Remove a node, which moves its shards away; its daemon ends by itself with ``REMOVED_CODE``."""
+    """Remove a node, which moves its shards away. Its daemon then exits with ``REMOVED_CODE``."""
     nemesis.hold(node)
     node.wanted = False
     change_members(nemesis.nodes, "remove", MOVE_TIMEOUT_S, node=data_id(nemesis, node.number))
@@ -77,7 +77,7 @@ def kill_permanently(nemesis: Nemesis, node: FaultNode) -> None:
 
 
 def replace(nemesis: Nemesis, lost: FaultNode) -> list[int]:
-    """Kill a node for good, and replace it by a new one with another address."""
+    """Kill a node permanently and replace it with a new node at a different address."""
     nemesis.hold(lost)
     kill_permanently(nemesis, lost)
     nemesis.history.add("state", node=lost.number, healthy=False)
