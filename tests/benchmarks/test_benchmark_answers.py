@@ -32,7 +32,7 @@ def test_queries_are_influxql_and_depend_only_on_the_seed(kind: str, seed: int) 
 
 @settings(max_examples=30)
 @given(ticks=st.integers(360, 8_640).map(lambda ticks: ticks // 360 * 360), hosts=st.integers(1, 20))
-def test_windows_lie_within_the_data(ticks: int, hosts: int) -> None:
+def test_query_windows_are_within_data_range(ticks: int, hosts: int) -> None:
     workload = Workload(hosts, ticks)
     for kind in KINDS:
         for query in queries(kind, workload, 3):
@@ -41,7 +41,7 @@ def test_windows_lie_within_the_data(ticks: int, hosts: int) -> None:
             assert asked.step_s is None or workload.start_ns // 10**6 <= asked.start_ms + asked.shift_ms < asked.end_ms
 
 
-def test_numbers_of_fields_and_hosts_match_the_name() -> None:
+def test_field_and_host_counts_match_query_name() -> None:
     query = queries("single-groupby-5-8-1", DAY, 1)[0]
     assert query.influxql.count("max(") == len(query.fields) == 5
     assert query.influxql.count("hostname = ") == 8
@@ -78,11 +78,11 @@ def test_a_value_is_equal_to_itself(value: Any) -> None:
         ([1.0], [1.0 + 1e-11], "[0]"),
     ],
 )
-def test_a_difference_is_reported_with_its_place(left: Any, right: Any, place: str) -> None:
+def test_difference_is_reported_with_its_path(left: Any, right: Any, place: str) -> None:
     assert place in (difference(left, right) or "")
 
 
-def test_the_last_digits_of_a_sum_are_not_a_difference() -> None:
+def test_rounding_errors_are_not_differences() -> None:
     assert difference([0.1 + 0.2], [0.3]) is None
 
 
@@ -93,7 +93,7 @@ def test_partial_is_ignored_and_a_missing_row_is_a_difference() -> None:
     assert difference_of_responses(left, influx({"name": "cpu", "columns": ["time", "max"], "values": []})) is not None
 
 
-def test_influxql_and_promql_answers_have_equal_points() -> None:
+def test_influxql_and_promql_results_are_compared_by_points() -> None:
     query = queries("double-groupby-1", DAY, 1)[0]
     time_s = (query.promql.start_ms + query.promql.shift_ms) // 1000
     text = "2016-01-01T00:00:00Z"
@@ -114,7 +114,7 @@ def test_influxql_and_promql_answers_have_equal_points() -> None:
         assert difference_of_points(query, left, prometheus({"metric": metric, "values": values})) is not None
 
 
-def test_rows_of_all_columns_are_points_of_their_fields() -> None:
+def test_wildcard_rows_are_split_into_points_per_field() -> None:
     query = queries("high-cpu-all", DAY, 1)[0]
     columns = ["time", "arch", "hostname", "rack", "usage_idle", "usage_user"]
     rows = [["2016-01-01T00:00:10.5Z", "x86", "host_7", "13", 4.0, 95.0]]
@@ -190,5 +190,5 @@ def test_every_field_has_a_column() -> None:
         ({"tsmOptimizeCompactionQueue": 1}, False),
     ],
 )
-def test_influxdb_is_busy_while_it_writes_or_merges(values: dict[str, int], busy: bool) -> None:
+def test_influxdb_is_busy_during_flush_or_compaction(values: dict[str, int], busy: bool) -> None:
     assert influxdb_is_busy({"cmdline": ["influxd"], "tsm1_engine:1": {"values": values}}) is busy

@@ -49,7 +49,7 @@ def parts(line: str) -> tuple[str, dict[str, str], dict[str, str], int]:
 
 
 @given(workload=workloads, rows=st.integers(1, 12))
-def test_cpu_bodies_hold_a_row_of_every_host_at_every_tick(workload: Workload, rows: int) -> None:
+def test_cpu_bodies_have_one_row_per_host_and_tick(workload: Workload, rows: int) -> None:
     bodies = list(cpu_bodies(workload, rows))
     assert [body.rows for body in bodies[:-1]] == [rows] * (len(bodies) - 1)
     assert sum(body.rows for body in bodies) == workload.rows
@@ -73,13 +73,13 @@ def is_value(kind: ValueKind, text: str) -> bool:
 
 
 @given(workload=workloads)
-def test_values_are_of_their_kind(workload: Workload) -> None:
+def test_values_match_requested_kind(workload: Workload) -> None:
     texts = [text for line in lines_of(list(cpu_bodies(workload, 5))) for text in parts(line)[2].values()]
     assert [text for text in texts if not is_value(workload.values, text)] == []
 
 
 @given(workload=workloads, rows=st.integers(1, 9))
-def test_the_same_workload_gives_the_same_bytes(workload: Workload, rows: int) -> None:
+def test_workload_is_deterministic(workload: Workload, rows: int) -> None:
     assert [bytes(body.data) for body in cpu_bodies(workload, rows)] == [
         bytes(body.data) for body in cpu_bodies(workload, rows)
     ]
@@ -90,32 +90,32 @@ def test_the_size_of_mixed_bodies_does_not_change_their_lines() -> None:
     assert lines_of(list(devops_bodies(workload, 9))) == lines_of(list(devops_bodies(workload, 100)))
 
 
-def test_another_seed_gives_other_values() -> None:
+def test_values_depend_on_seed() -> None:
     first, second = (lines_of(list(cpu_bodies(Workload(2, 3, seed=seed), 9))) for seed in (1, 2))
     assert first != second
 
 
-def test_full_precision_is_kept() -> None:
+def test_values_are_written_with_full_precision() -> None:
     workload = Workload(3, 50)
     written = [[float(text) for text in parts(line)[2].values()] for line in lines_of(list(cpu_bodies(workload, 20)))]
     assert np.array_equal(np.array(written), np.concatenate(list(walks(workload))))
 
 
-def test_data_do_not_depend_on_the_chunk_size(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_data_does_not_depend_on_chunk_size(monkeypatch: pytest.MonkeyPatch) -> None:
     workload = Workload(3, 20)
     whole = lines_of(list(cpu_bodies(workload, 7)))
     monkeypatch.setattr("benchmarks.tsbs.generator._CHUNK_ROWS", 8)
     assert lines_of(list(cpu_bodies(workload, 7))) == whole
 
 
-def test_walks_take_small_steps() -> None:
+def test_random_walk_steps_are_small() -> None:
     values = np.stack(list(walks(Workload(20, 200))))
     steps = np.abs(np.diff(values, axis=0))
     assert 0 <= values.min() <= values.max() <= 100
     assert 0.5 < steps.mean() < 1.0
 
 
-def test_a_mixed_body_holds_all_measurements_of_each_host() -> None:
+def test_mixed_body_has_all_measurements_of_each_host() -> None:
     bodies = list(devops_bodies(Workload(4, 30), 20))
     assert {body.rows for body in bodies} == {18}
     names = [line.partition(",")[0] for line in lines_of(bodies)]
@@ -124,7 +124,7 @@ def test_a_mixed_body_holds_all_measurements_of_each_host() -> None:
     assert hosts == [f"host_{number}" for number in range(4) for _ in MEASUREMENTS]
 
 
-def test_the_daemons_parser_reads_every_value_of_the_mix() -> None:
+def test_parser_accepts_every_value_of_mixed_workload() -> None:
     bodies = list(devops_bodies(Workload(10, 60), 1_000))
     text = b"".join(bytes(body.data) for body in bodies)
     parsed = parse_lines(text, precision="ns", default_time_ns=0)
@@ -141,7 +141,7 @@ def test_the_daemons_parser_reads_every_value_of_the_mix() -> None:
     by_ns=st.integers(0, 10**18),
     size=st.integers(1, 40),
 )
-def test_moved_lines_differ_in_their_times_only(rows: list[int], by_ns: int, size: int) -> None:
+def test_shifted_lines_differ_only_in_timestamps(rows: list[int], by_ns: int, size: int) -> None:
     lines = pa.array([f"m,number={number} value={time_ns}i {time_ns}\n" for number, time_ns in enumerate(rows)])
     later = [f"m,number={number} value={time_ns}i {time_ns + by_ns}" for number, time_ns in enumerate(rows)]
     bodies = list(cut(lines, np.ones(len(rows), np.int64), size))
@@ -149,13 +149,13 @@ def test_moved_lines_differ_in_their_times_only(rows: list[int], by_ns: int, siz
     assert lines_of(bodies) == [line.strip() for line in lines.to_pylist()]
 
 
-def test_a_time_of_twenty_digits_is_refused() -> None:
+def test_twenty_digit_timestamp_is_rejected() -> None:
     body = next(cut(pa.array([f"m value=1 {10**18}\n"]), np.ones(1, np.int64), 1))
     with pytest.raises(ValueError, match="19 digits"):
         moved(body, 9 * 10**18)
 
 
-def test_series_are_all_different() -> None:
+def test_generated_series_are_distinct() -> None:
     bodies = list(series_bodies(Workload(2_500, 2, 60), 1_000))
     found = [parts(line) for line in lines_of(bodies)]
     assert len({tags["id"] for _, tags, _, _ in found}) == 2_500
@@ -164,7 +164,7 @@ def test_series_are_all_different() -> None:
     assert [body.rows for body in bodies] == [1_000, 1_000, 500] * 2
 
 
-def test_the_small_benchmark_has_rows_of_high_cpu() -> None:
+def test_small_workload_has_high_cpu_rows() -> None:
     """``high-cpu-1`` selects ``host_3``, and comparing empty results would prove nothing."""
     user = np.stack(list(walks(Workload(4, 720, seed=5))))[:, :, CPU_FIELDS.index("usage_user")]
     assert (user[:, 3] > 90).sum() > 100

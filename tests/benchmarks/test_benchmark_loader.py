@@ -92,7 +92,7 @@ def test_accepted_rows_are_counted() -> None:
     assert loaded.figures()["p50_ms"] > 0
 
 
-def test_a_body_is_repeated_after_a_503() -> None:
+def test_request_is_retried_after_503() -> None:
     bodies = some_bodies(2, 1)
     with server(BUSY, OK, BUSY, BUSY, OK) as running:
         loaded = Load(running.target, iter(bodies), 1).wait()
@@ -100,7 +100,7 @@ def test_a_body_is_repeated_after_a_503() -> None:
     assert running.bodies == [bodies[0].data] * 2 + [bodies[1].data] * 3
 
 
-def test_any_other_error_ends_the_load() -> None:
+def test_other_errors_abort_load() -> None:
     refused = b"HTTP/1.1 400 Bad Request\r\nContent-Length: 9\r\n\r\nnot today"
     with server(OK, refused) as running, pytest.raises(WriteRejected, match="400 not today"):
         Load(running.target, iter(some_bodies(5, 1)), 2).wait()
@@ -108,7 +108,7 @@ def test_any_other_error_ends_the_load() -> None:
         load_one_by_one(running.target, [b"POST / HTTP/1.1\r\nContent-Length: 0\r\n\r\n"] * 3, 2)
 
 
-def test_a_load_at_a_fixed_rate_repeats_the_bodies_with_later_times() -> None:
+def test_fixed_rate_load_repeats_bodies_with_later_timestamps() -> None:
     bodies = some_bodies(2, 4)
     with server(OK) as running:
         load = Load(running.target, endless(bodies, 10**9), 1, rate=1_000)
@@ -121,7 +121,7 @@ def test_a_load_at_a_fixed_rate_repeats_the_bodies_with_later_times() -> None:
     assert times_ns[8] == 10**18 + 2 * 10**9
 
 
-def test_the_one_point_loader_sends_one_line_with_each_request() -> None:
+def test_one_point_loader_sends_one_line_per_request() -> None:
     with server(OK) as running:
         requests = one_point_requests(iter(some_bodies(3, 10)), 25, running.target)
         loaded = load_one_by_one(running.target, requests, 8)
@@ -144,7 +144,7 @@ def test_the_client_reads_chunked_and_fixed_bodies(answer: bytes) -> None:
 
 
 @pytest.mark.parametrize("answer", [b"HTTP/1.1 200 OK\r\n\r\nhello", b"SSH-2.0\r\n\r\n", b"HTTP/1.0 200 OK\r\n\r\n"])
-def test_the_client_refuses_invalid_answers(answer: bytes) -> None:
+def test_client_rejects_invalid_responses(answer: bytes) -> None:
     with (
         server(answer) as running,
         Connection(running.target.host, running.target.port) as connection,

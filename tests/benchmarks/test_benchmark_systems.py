@@ -67,13 +67,13 @@ def test_every_phase_runs(document: Any) -> None:
         pytest.param("influxdb and victoria-metrics", marks=[needs("influxdb"), needs("victoria-metrics")]),
     ],
 )
-def test_all_fifteen_queries_have_equal_answers(document: Any, pair: str) -> None:
+def test_all_fifteen_queries_have_equal_results(document: Any, pair: str) -> None:
     assert {kind: verdicts[pair] for kind, verdicts in document["answers"].items()} == dict.fromkeys(KINDS, "equal")
 
 
 @pytest.mark.debian
 @needs("influxdb")
-def test_the_cardinality_benchmark_has_equal_answers(tmp_path: Path) -> None:
+def test_cardinality_benchmark_has_equal_results(tmp_path: Path) -> None:
     done = run("benchmarks.cardinality", tmp_path, "--systems", "dsdb,influxdb", "--series", "2000")
     assert done.returncode == 0, done.stdout + done.stderr
     found = json.loads((tmp_path / "cardinality-2000.json").read_text())
@@ -84,7 +84,7 @@ def test_the_cardinality_benchmark_has_equal_answers(tmp_path: Path) -> None:
 
 @pytest.mark.debian
 @needs("influxdb")
-def test_every_part_of_the_household_benchmark_has_equal_answers(tmp_path: Path) -> None:
+def test_household_benchmark_has_equal_results(tmp_path: Path) -> None:
     sizes = ("--items", "20", "--weeks", "3", "--measurements", "30", "--fields", "50", "--agent-rows", "900")
     done = run("benchmarks.household", tmp_path, *sizes, "--requests", "100", "--budget-s", "0.1")
     assert done.returncode == 0, done.stdout + done.stderr
@@ -95,7 +95,7 @@ def test_every_part_of_the_household_benchmark_has_equal_answers(tmp_path: Path)
         assert all(one.keys() == {"dsdb", "influxdb"} for one in figures.values())
 
 
-def test_a_question_that_takes_too_long_is_cut_off_and_named(tmp_path: Path) -> None:
+def test_slow_query_is_aborted_and_reported(tmp_path: Path) -> None:
     sizes = ("--items", "20", "--weeks", "1", "--limit-s", "0.0001", "--only", "questions")
     done = run("benchmarks.household", tmp_path, "--systems", "dsdb", *sizes)
     assert done.returncode == 1
@@ -118,7 +118,7 @@ def test_inputs_store_every_line_of_a_slow_sender() -> None:
     assert done.stdout.count("0 of 1,000 ") == 3, done.stdout + done.stderr
 
 
-def test_an_unknown_system_is_refused(tmp_path: Path) -> None:
+def test_unknown_system_is_rejected(tmp_path: Path) -> None:
     done = run("benchmarks.tsbs", tmp_path, "--systems", "dsdb,cassandra")
     assert done.returncode == 1
     assert "no system is called cassandra; there are dsdb, influxdb, victoria-metrics" in done.stderr

@@ -26,7 +26,7 @@ def servers(root: Path, benchmark: int) -> set[int]:
 
 @pytest.mark.slow
 @pytest.mark.parametrize(("program", "number"), [("household", signal.SIGINT), ("cluster_times", signal.SIGTERM)])
-def test_no_server_is_left_behind(tmp_path: Path, program: str, number: signal.Signals) -> None:
+def test_signal_stops_all_servers(tmp_path: Path, program: str, number: signal.Signals) -> None:
     options = {"household": ["--only", "one-point", "--systems", "dsdb", "--work", str(tmp_path), "--items", "5"]}
     command = [sys.executable, "-m", f"benchmarks.{program}", *options.get(program, [])]
     with subprocess.Popen(

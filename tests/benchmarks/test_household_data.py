@@ -31,7 +31,7 @@ workloads = st.builds(household, st.integers(1, 25), st.integers(1, 4), st.integ
 
 
 @given(workload=workloads, rows=st.integers(1, 12))
-def test_both_orders_hold_the_same_points(workload: Workload, rows: int) -> None:
+def test_both_orders_contain_identical_points(workload: Workload, rows: int) -> None:
     by_series, by_time = (lines_of(list(make(workload, rows))) for make in (bodies_by_series, bodies_by_time))
     assert len(by_series) == workload.rows
     assert by_series == sorted(by_series, key=lambda line: (int(line.split(",")[0][5:]), time_ns(line)))
@@ -48,7 +48,7 @@ def test_each_item_has_its_points_in_each_week() -> None:
     assert len(weeks) == 4 * len(set(weeks))
 
 
-def test_of_ten_items_one_has_strings_and_one_has_booleans() -> None:
+def test_one_in_ten_items_is_string_and_one_is_boolean() -> None:
     value_of = {
         line.split(",")[0]: line.split("=")[2].split(" ")[0]
         for line in lines_of(list(bodies_by_series(household(20, 1, 2), 100)))
@@ -57,13 +57,13 @@ def test_of_ten_items_one_has_strings_and_one_has_booleans() -> None:
     assert {name for name, value in value_of.items() if value in ("true", "false")} == {"item_9", "item_19"}
 
 
-def test_each_line_of_a_sparse_body_has_a_field_of_its_own() -> None:
+def test_sparse_body_has_distinct_field_per_line() -> None:
     (body,) = sparse_bodies(Workload(500, 1), 500)
     assert len(set(re.findall(rb"(f\d+)=", body.data))) == body.rows == 500
 
 
 @given(workload=workloads, turn=st.integers(0, 300))
-def test_questions_about_one_item_choose_one_with_numbers(workload: Workload, turn: int) -> None:
+def test_single_item_queries_select_numeric_items(workload: Workload, turn: int) -> None:
     for question in household_queries(workload):
         for found in re.findall(r'"item_(\d+)"', question.text(workload, turn)):
             assert int(found) < workload.hosts

@@ -29,7 +29,7 @@ async def _answer(request: web.Request) -> web.Response:
     return web.Response(body=b"leader:1\n" + encode_state(_STATE))
 
 
-def test_a_start_with_current_metadata_learns_the_leader_before_they_change(tmp_path: Path) -> None:
+def test_follower_with_current_metadata_learns_leader_at_startup(tmp_path: Path) -> None:
     async def scenario() -> None:
         port = free_port()
         app = web.Application()

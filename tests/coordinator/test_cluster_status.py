@@ -21,7 +21,7 @@ from tests.meta.placement.test_move_plans import cluster, owners
         ({"b": -5.0}, [0.0, -5.0, None]),
     ],
 )
-def test_most_clocks_are_right(ahead_s: dict[str, float], expected: list[float | None]) -> None:
+def test_clock_skew_is_relative_to_majority(ahead_s: dict[str, float], expected: list[float | None]) -> None:
     """``a`` is the reporting node. ``c`` is down if there is no reading of its clock."""
     rows = [{"tcp_addr": name, "state": "up", "clock_ahead_s": None} for name in ("a", "b", "c")]
     if "c" not in ahead_s:
@@ -30,7 +30,7 @@ def test_most_clocks_are_right(ahead_s: dict[str, float], expected: list[float |
     assert [row["clock_ahead_s"] for row in rows] == expected
 
 
-def test_replicas_to_come_and_to_go_are_those_that_nothing_is_done_about_yet() -> None:
+def test_unassigned_replica_counts_exclude_running_transfers() -> None:
     machine = cluster(3, 4, 2)
     shards = len(owners(machine.state))
     assert unassigned_replicas(machine.state) == (0, 0)

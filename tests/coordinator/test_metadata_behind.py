@@ -72,7 +72,7 @@ async def absorb(services: Services, index: int) -> None:
 
 
 @pytest.mark.parametrize("ask", [write, delete, read, digests_for_a_backup, summaries, digests, complete, absorb])
-def test_a_node_waits_for_the_metadata_of_the_coordinator(
+def test_request_is_rejected_while_metadata_is_behind(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, ask: Callable[[Services, int], Awaitable[None]]
 ) -> None:
     for module in ("transfer.final_sync", "repair.read_repair", "repair.digest_server"):

@@ -45,17 +45,17 @@ USERS = {"DSDB_HTTP_AUTH_ENABLED": "true"}
         ({**USERS, "DSDB_HTTP_SHARED_SECRET": "hunter2"}, WITH_ADMIN, "[http] shared-secret is too short"),
     ],
 )
-def test_an_open_api_is_told(environ: dict[str, str], state: MetaState, told: str) -> None:
+def test_warns_when_api_is_exposed_without_authentication(environ: dict[str, str], state: MetaState, told: str) -> None:
     found = list(notices(load_config(None, {"HOME": "/x", **environ}), state))
     assert [sentence[: len(told)] for sentence in found] == ([told] if told else [])
 
 
-def test_only_open_addresses_are_named() -> None:
+def test_warning_lists_only_exposed_addresses() -> None:
     environ = {"DSDB_HTTP_ALIAS_BIND_ADDRESS": "0.0.0.0:8086", "DSDB_ADMIN_BIND_ADDRESS": "0.0.0.0:8083"}
     (told,) = notices(load_config(None, {"DSDB_HTTP_BIND_ADDRESS": "127.0.0.1:8088", **environ}, base="/x"), EMPTY)
     alias, admin = '[http] alias-bind-address = "127.0.0.1:8086"', '[admin] bind-address = "127.0.0.1:8083"'
     assert told.endswith(f"with {alias} and {admin}")
 
 
-def test_a_new_installation_has_nothing_to_tell() -> None:
+def test_new_installation_has_no_warnings() -> None:
     assert not list(notices(load_config(None, {}, base="/x"), EMPTY))

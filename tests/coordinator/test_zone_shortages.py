@@ -22,15 +22,13 @@ from tests.meta.placement.test_zones import cluster
         (["", "", ""], 3, (2,), []),
     ],
 )
-def test_a_zone_is_named_where_its_replicas_lie_elsewhere(
-    zones: str, copies: int, full: tuple[int, ...], found: list[str]
-) -> None:
+def test_zone_without_capacity_is_reported(zones: str, copies: int, full: tuple[int, ...], found: list[str]) -> None:
     told = list(shortages(cluster(zones, 1, copies).state, full))
     assert [sentence.split()[1] for sentence in told] == found
     assert all("d.autogen" in sentence for sentence in told)
 
 
-def test_the_sentence_says_what_to_do() -> None:
+def test_message_includes_remedy() -> None:
     (told,) = shortages(cluster("aabbcc", 1, 3).state, (3, 4))
     assert told == (
         "zone b should hold 1 of the replicas of each shard of d.autogen, but only 0 of its 2 data nodes can accept "
@@ -39,7 +37,7 @@ def test_the_sentence_says_what_to_do() -> None:
     )
 
 
-def test_nodes_without_a_zone_are_named_beside_others() -> None:
+def test_nodes_without_zone_are_reported_if_other_nodes_have_one() -> None:
     (told,) = nodes_without_zone(cluster(["a", "", "b"], 1, 3).state)
     assert told.startswith("data node 2 has no [cluster] zone")
     assert nodes_without_zone(cluster(["", ""], 1, 2).state) == []

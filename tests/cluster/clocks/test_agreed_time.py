@@ -12,7 +12,7 @@ TIMES = st.integers(-(2**63), 2**63 - 1)
 
 
 @given(st.data(), st.integers(1, 9))
-def test_no_minority_of_clocks_moves_it_beyond_the_clocks_of_the_majority(data: st.DataObject, members: int) -> None:
+def test_minority_cannot_move_time_outside_majority_range(data: st.DataObject, members: int) -> None:
     majority = members // 2 + 1
     right = data.draw(st.lists(TIMES, min_size=majority, max_size=members))
     wrong = data.draw(st.lists(TIMES, max_size=members - len(right)))
@@ -24,9 +24,7 @@ def test_no_minority_of_clocks_moves_it_beyond_the_clocks_of_the_majority(data: 
 
 
 @given(st.data(), st.integers(1, 9), TIMES)
-def test_where_a_majority_shows_one_time_it_is_certain_and_that_one(
-    data: st.DataObject, members: int, now_ns: int
-) -> None:
+def test_time_is_certain_if_majority_agrees(data: st.DataObject, members: int, now_ns: int) -> None:
     majority = members // 2 + 1
     right = [now_ns + data.draw(st.integers(0, TOLERANCE_NS)) for _ in range(majority)]
     wrong = data.draw(st.lists(TIMES, max_size=members - majority))
@@ -35,26 +33,26 @@ def test_where_a_majority_shows_one_time_it_is_certain_and_that_one(
     assert now_ns <= agreed.now_ns <= now_ns + TOLERANCE_NS
 
 
-def test_without_a_majority_that_answers_nobody_knows() -> None:
+def test_time_is_unknown_without_reachable_majority() -> None:
     assert agreed_time([5], 1) == AgreedTime(5, is_certain=True)
     assert agreed_time([5], 2) is None
     assert agreed_time([5, 5], 4) is None
 
 
-def test_of_two_clocks_that_differ_the_earlier_one_counts_and_is_not_certain() -> None:
+def test_tie_uses_earlier_clock_and_is_uncertain() -> None:
     assert agreed_time([DAY_NS, 0], 2) == AgreedTime(0, is_certain=False)
     assert agreed_time([DAY_NS, 0, DAY_NS, 0], 4) == AgreedTime(0, is_certain=False)
     assert agreed_time([DAY_NS, 0], 3) == AgreedTime(0, is_certain=False)
 
 
-def test_a_clock_is_corrected_from_a_second_on_until_it_is_right() -> None:
+def test_correction_starts_at_one_second_and_lasts_until_clock_is_right() -> None:
     assert correction_ns(9 * 10**8, 0) == 0
     assert correction_ns(-DAY_NS, 0) == -DAY_NS
     assert correction_ns(9 * 10**8, 10**9) == 9 * 10**8
     assert correction_ns(10**7, 10**9) == 0
 
 
-def test_a_time_stands_from_the_first_look_or_the_last_time_it_was_set() -> None:
+def test_stable_duration_resets_when_clock_jumps() -> None:
     standing = StableClock()
     shown = [(0, 10.0), (5, 15.0), (5 + DAY_NS, 20.0), (DAY_NS + 7 * 10**9, 22.0), (27 * 10**9, 37.0)]
     assert [standing.look(now_ns, now_s) for now_ns, now_s in shown] == [0.0, 5.0, 0.0, 2.0, 0.0]

@@ -26,7 +26,7 @@ nodes = st.integers(0, 2 * NODES)
 
 
 @given(st.lists(st.tuples(st.booleans(), times)), nodes)
-def test_each_version_is_newer_than_all_given_and_seen_before(steps: list[tuple[bool, int]], node: int) -> None:
+def test_version_exceeds_all_issued_and_observed_versions(steps: list[tuple[bool, int]], node: int) -> None:
     clock, newest = HybridLogicalClock(), -1
     for seen, value in steps:
         if seen:
@@ -41,14 +41,14 @@ def test_each_version_is_newer_than_all_given_and_seen_before(steps: list[tuple[
 
 
 @given(st.lists(st.tuples(st.integers(0, 4), times), max_size=60))
-def test_no_two_nodes_give_the_same_version(steps: list[tuple[int, int]]) -> None:
+def test_versions_are_unique_across_nodes(steps: list[tuple[int, int]]) -> None:
     clocks = [HybridLogicalClock() for _ in range(5)]
     given_versions = [clocks[node].next(now_ns, node) for node, now_ns in steps]
     assert len(set(given_versions)) == len(given_versions)
 
 
 @given(st.lists(st.tuples(st.sampled_from(("give", "see", "store", "crash")), times), max_size=80))
-def test_versions_that_went_out_are_older_than_those_after_a_crash(steps: list[tuple[str, int]]) -> None:
+def test_versions_increase_across_crash(steps: list[tuple[str, int]]) -> None:
     """A version is released only if it is below the stored ceiling. The wall clock may be set back at any time."""
     clock, stored, newest_out = HybridLogicalClock(), 0, -1
     for kind, value in steps:
@@ -69,7 +69,7 @@ def test_versions_that_went_out_are_older_than_those_after_a_crash(steps: list[t
             clock = HybridLogicalClock(stored)
 
 
-def test_the_ceiling_is_read_back_and_a_torn_place_leaves_the_other(tmp_path: Path) -> None:
+def test_ceiling_file_survives_torn_slot(tmp_path: Path) -> None:
     path = tmp_path / "versions"
     assert CeilingFile(path).load() == 0
     file = CeilingFile(path)
@@ -90,7 +90,7 @@ def test_the_ceiling_is_read_back_and_a_torn_place_leaves_the_other(tmp_path: Pa
 NOW_NS, HOUR_NS = 1_700_000_000 * 10**9, 3_600 * 10**9
 
 
-def test_a_clock_is_wild_only_when_it_is_a_day_ahead_of_everybody_who_answers() -> None:
+def test_clock_is_far_ahead_only_if_day_ahead_of_all_reachable_peers() -> None:
     never, day_s = float("-inf"), FAR_NS / 1e9
     assert not is_far_ahead([], never), "nobody to compare with"
     assert is_far_ahead([(1.0, -day_s - 1), (2.0, -2 * day_s)], never)
@@ -103,7 +103,7 @@ def test_a_clock_is_wild_only_when_it_is_a_day_ahead_of_everybody_who_answers() 
 
 
 @given(st.lists(st.tuples(st.floats(0.0, 3.0), st.integers(0, 10**9)), min_size=1, max_size=60), st.booleans())
-def test_what_is_settled_was_given_so_long_ago(steps: list[tuple[float, int]], ahead: bool) -> None:
+def test_settled_versions_are_older_than_settle_time(steps: list[tuple[float, int]], ahead: bool) -> None:
     """This also applies if versions are an hour ahead of the wall clock, which then cannot indicate their age."""
     settled, now_s, last = SettledVersions(2.0), 0.0, NOW_NS + (HOUR_NS if ahead else -HOUR_NS)
     given_versions: list[tuple[float, int]] = []

@@ -51,7 +51,7 @@ async def begin(tmp_path: Path) -> tuple[VersionClock, Wall, Others]:
     return VersionClock(node, others), wall, others
 
 
-def test_a_clock_that_jumps_while_the_node_runs_gives_nothing_until_the_others_agree(tmp_path: Path) -> None:
+def test_clock_jump_blocks_versions_until_peers_agree(tmp_path: Path) -> None:
     async def act() -> None:
         clock, wall, others = await begin(tmp_path)
         others.looks = [(wall.monotonic_s(), 0.0)]
@@ -76,7 +76,7 @@ def test_a_clock_that_jumps_while_the_node_runs_gives_nothing_until_the_others_a
     asyncio.run(act())
 
 
-def test_at_a_start_the_others_decide_and_without_any_the_clock_is_right(tmp_path: Path) -> None:
+def test_startup_checks_clock_against_peers_if_there_are_any(tmp_path: Path) -> None:
     async def act() -> None:
         clock, wall, others = await begin(tmp_path)
         others.looks = [(wall.monotonic_s(), -2 * DAY_S), (wall.monotonic_s(), -3 * DAY_S)]
@@ -88,7 +88,7 @@ def test_at_a_start_the_others_decide_and_without_any_the_clock_is_right(tmp_pat
     asyncio.run(act())
 
 
-def test_versions_far_ahead_that_others_bring_are_followed_and_no_lasting_problem(tmp_path: Path) -> None:
+def test_future_versions_from_peers_are_adopted_without_warning(tmp_path: Path) -> None:
     async def act() -> None:
         clock, wall, _ = await begin(tmp_path)
         brought = (wall.now_ns() + int(3_600 * 1e9)) >> 10 << 10 | 3

@@ -52,7 +52,7 @@ def mark(number: int = 7, cluster: str = CLUSTER, node: str = NODE, directory: s
         (mark(directory="wal"), FULL, 7, False, Situation.FOREIGN),
     ],
 )
-def test_what_a_directory_is(
+def test_directory_classification(
     found: Mark | None, has_points: bool, number: int | None, had_points: bool, situation: Situation
 ) -> None:
     assert (
@@ -75,12 +75,14 @@ def test_what_a_directory_is(
         (Situation.FOREIGN, {7}, False),
     ],
 )
-def test_what_the_flag_accepts(situation: Situation, numbers: set[int], accepted: bool) -> None:
+def test_accept_lost_data_flag_applies_only_to_matching_loss(
+    situation: Situation, numbers: set[int], accepted: bool
+) -> None:
     assert is_accepted(situation, 7, frozenset(numbers)) is accepted
 
 
 @pytest.mark.parametrize("situation", list(Situation))
-def test_a_problem_names_the_directory_and_what_to_do_and_never_says_delete(situation: Situation) -> None:
+def test_message_has_directory_and_remedy_and_never_advises_deletion(situation: Situation) -> None:
     said = problem({Kind.WAL: "/srv/wal"}, situation, mark(node=OTHER_NODE), 7, NODE)
     if situation in (Situation.OWN, Situation.NEW):
         assert said == ""
@@ -91,13 +93,13 @@ def test_a_problem_names_the_directory_and_what_to_do_and_never_says_delete(situ
     assert not any(word in said for word in ("delete", "remove it", "wipe"))
 
 
-def test_directories_that_are_alike_share_a_sentence() -> None:
+def test_directories_with_same_problem_share_one_message() -> None:
     said = problem({Kind.DATA: "/d", Kind.WAL: "/w", Kind.HH: "/h"}, Situation.EMPTY, None, 7, NODE)
     assert said.startswith("[data] dir /d, [data] wal-dir /w and [hinted-handoff] dir /h are empty")
     assert "swap them back" in problem({Kind.DATA: "/d"}, Situation.FOREIGN, mark(directory="wal"), 7, NODE)
 
 
-def test_a_node_without_an_identity_is_told_whose_points_it_would_begin_beside() -> None:
+def test_foreign_data_message_identifies_owner() -> None:
     said = foreign_data_message({Kind.DATA: "/d", Kind.HH: "/h"}, {Kind.DATA: None, Kind.HH: mark()}, "/m")
     assert "[data] dir /d and [hinted-handoff] dir /h hold points" in said
     assert f"node {NODE} of cluster {CLUSTER}" in said and "directories elsewhere" in said

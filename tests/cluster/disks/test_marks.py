@@ -42,9 +42,7 @@ def put_back(root: Path, names: frozenset[str]) -> None:
 
 
 @pytest.mark.parametrize("name", sorted(POINTS))
-def test_a_copy_made_while_the_node_ran_is_older_than_what_was_stored_since(
-    config: Config, tmp_path: Path, name: str
-) -> None:
+def test_copy_of_running_node_is_detected_as_outdated(config: Config, tmp_path: Path, name: str) -> None:
     running = started(config)
     shutil.copytree(tmp_path / name, tmp_path / "copy" / name)
     running.renew()
@@ -55,7 +53,7 @@ def test_a_copy_made_while_the_node_ran_is_older_than_what_was_stored_since(
     assert marks.has_storage is (name == "hh")
 
 
-def test_a_node_that_went_back_as_a_whole_hears_it_from_others(config: Config, tmp_path: Path) -> None:
+def test_rollback_of_all_directories_is_detected_through_peers(config: Config, tmp_path: Path) -> None:
     running = started(config)
     running.is_confirmed = True
     running.others["o"] = RememberedPeer("b:8088", 3)
@@ -73,7 +71,7 @@ def test_a_node_that_went_back_as_a_whole_hears_it_from_others(config: Config, t
     assert not started(config, marks.number).problems
 
 
-def test_an_older_copy_does_not_catch_up_by_starting_without_its_peers(config: Config, tmp_path: Path) -> None:
+def test_restarts_without_peers_do_not_hide_rollback(config: Config, tmp_path: Path) -> None:
     before = started(config).number
     for name in POINTS | {"meta"}:
         shutil.copytree(tmp_path / name, tmp_path / "copy" / name)
@@ -91,7 +89,7 @@ def test_an_older_copy_does_not_catch_up_by_starting_without_its_peers(config: C
     assert not started(config, marks.number).problems
 
 
-def test_only_the_metadata_went_back(config: Config, tmp_path: Path) -> None:
+def test_rollback_of_metadata_only_keeps_storage(config: Config, tmp_path: Path) -> None:
     running = started(config)
     running.is_confirmed = True
     shutil.copytree(tmp_path / "meta", tmp_path / "copy" / "meta")
@@ -107,7 +105,7 @@ def test_only_the_metadata_went_back(config: Config, tmp_path: Path) -> None:
     assert not started(config, marks.number).has_old_metadata
 
 
-def test_nothing_is_written_below_the_mount_point_of_a_disk_that_is_gone(config: Config, tmp_path: Path) -> None:
+def test_nothing_is_written_to_mount_point_of_detached_disk(config: Config, tmp_path: Path) -> None:
     running = started(config)
     assert running.gone() == ""
     (tmp_path / "wal").rename(tmp_path / "detached")
@@ -117,7 +115,7 @@ def test_nothing_is_written_below_the_mount_point_of_a_disk_that_is_gone(config:
     assert str(tmp_path / "wal") in running.gone()
 
 
-def test_directories_that_could_not_be_marked_are_still_the_right_ones(config: Config, tmp_path: Path) -> None:
+def test_failure_to_write_marks_does_not_invalidate_directories(config: Config, tmp_path: Path) -> None:
     started(config)
     blocked = tmp_path / "meta" / (RECORD_FILE + ".tmp")
     blocked.mkdir()

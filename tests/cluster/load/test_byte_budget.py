@@ -6,7 +6,7 @@ from dsdbd.cluster.load.byte_budget import ByteBudget
 from dsdbd.errors import Overloaded
 
 
-def test_requests_share_the_budget_and_give_it_back() -> None:
+def test_requests_share_and_release_budget() -> None:
     budget = ByteBudget(10, "points")
     with budget.held() as one, budget.held() as two:
         one.grow(6)
@@ -19,7 +19,7 @@ def test_requests_share_the_budget_and_give_it_back() -> None:
     assert budget.held_bytes == 0
 
 
-def test_a_request_that_comes_in_parts_fits_alone_whatever_its_size() -> None:
+def test_single_streamed_request_may_exceed_budget() -> None:
     budget = ByteBudget(10, "points")
     with budget.held() as large:
         for _ in range(5):

@@ -9,7 +9,7 @@ from dsdbd.cluster.load.rate_limiter import RateLimiter
 
 
 @given(st.integers(1, 10**9), st.lists(st.tuples(st.integers(1, 1 << 20), st.floats(0, 2)), max_size=50))
-def test_bytes_stay_within_the_rate(bytes_per_s: int, pieces: list[tuple[int, float]]) -> None:
+def test_byte_rate_is_limited(bytes_per_s: int, pieces: list[tuple[int, float]]) -> None:
     rate, now_s, total = RateLimiter(bytes_per_s), 1000.0, 0
     begun_s = now_s
     for size_bytes, busy_s in pieces:
@@ -22,5 +22,5 @@ def test_bytes_stay_within_the_rate(bytes_per_s: int, pieces: list[tuple[int, fl
         assert total <= bytes_per_s * (now_s - begun_s + 0.1) * 1.001 + 1
 
 
-def test_no_rate_is_no_wait() -> None:
+def test_zero_rate_means_unlimited() -> None:
     assert RateLimiter(0).wait_s(1 << 30, 5.0) == 0

@@ -32,7 +32,7 @@ def stone(number: int, uuid: str, role: Role, tcp: str) -> Tombstone:
     return Tombstone(number, uuid, role, tcp, tcp, 0, "")
 
 
-def test_a_taken_address_names_every_registration_to_drop() -> None:
+def test_address_conflict_lists_all_registrations_to_drop() -> None:
     state = MetaState(meta_nodes=(MetaNode(3, "old", "n:2", "n:1"),), data_nodes=(DataNode(4, "old", "n:1", "n:1"),))
     found = refusal(state, request("new"))
     assert isinstance(found, MembershipRejected)
@@ -41,12 +41,12 @@ def test_a_taken_address_names_every_registration_to_drop() -> None:
     assert refusal(state, request("new", "m:1", "m:2", "m:1")) is None
 
 
-def test_an_address_taken_in_the_other_role_counts() -> None:
+def test_address_conflict_applies_across_roles() -> None:
     state = MetaState(data_nodes=(DataNode(4, "old", "n:1", "n:1"),))
     assert isinstance(refusal(state, request("new", data="")), MembershipRejected)
 
 
-def test_a_removed_node_stays_away_while_no_role_is_left() -> None:
+def test_removed_node_is_rejected_unless_it_has_another_role() -> None:
     state = MetaState(tombstones=(stone(3, "old", Role.META, "n:1"),))
     assert isinstance(refusal(state, request("old")), NodeRemoved)
     assert "meta node 3" in removed_reason(state, "old")
@@ -60,7 +60,7 @@ def test_a_removed_node_stays_away_while_no_role_is_left() -> None:
     connected=st.sets(st.sampled_from(VOTERS)),
     leaving=st.sampled_from(VOTERS),
 )
-def test_a_vote_may_go_when_a_majority_of_the_rest_answers(
+def test_voter_can_be_removed_if_remaining_majority_is_reachable(
     voters: tuple[str, ...], connected: set[str], leaving: str
 ) -> None:
     rest = set(voters) - {leaving}
@@ -70,7 +70,7 @@ def test_a_vote_may_go_when_a_majority_of_the_rest_answers(
         assert all(silent in loss for silent in rest - connected)
 
 
-def test_votes_without_registration_tell_removed_nodes_from_newcomers() -> None:
+def test_unregistered_voters_are_classified_as_removed_or_joining() -> None:
     state = MetaState(
         meta_nodes=(MetaNode(1, "a", "a:2", "a:1"), MetaNode(9, "c2", "c:2", "c:1")),
         tombstones=(
@@ -117,13 +117,13 @@ def test_each_reason_is_logged_once_even_when_several_alternate() -> None:
     assert told == ["a", "b", "c"]
 
 
-def test_a_reason_is_logged_again_after_a_while() -> None:
+def test_reason_is_logged_again_after_interval() -> None:
     ticks = itertools.count(step=7)
     told = waiting(lambda: float(next(ticks)), ["a"] * 30)
     assert 2 <= len(told) <= 8
 
 
-def test_many_reasons_are_forgotten_in_the_end() -> None:
+def test_number_of_remembered_reasons_is_bounded() -> None:
     async def talk() -> int:
         progress = JoinProgress()
         for number in range(1000):
@@ -133,7 +133,7 @@ def test_many_reasons_are_forgotten_in_the_end() -> None:
     assert asyncio.run(talk()) <= 64
 
 
-def test_waiters_are_let_go_when_the_daemon_ends() -> None:
+def test_index_waiters_are_released_at_shutdown() -> None:
     async def scene() -> tuple[bool, bool]:
         metadata = Metadata(SystemClock())
         early = asyncio.create_task(metadata.wait_index(5, 60))

@@ -3,7 +3,7 @@ from __future__ import annotations
 from dsdbd.cluster.membership.cluster_files import difference
 
 
-def test_nodes_with_another_file_than_most_are_named_everywhere_alike() -> None:
+def test_warning_lists_minority_nodes_deterministically() -> None:
     assert difference({}) == difference({"a": ""}) == difference({"a": "1", "b": "", "c": "1"}) == ""
     said = "the cluster file on b differs from the file on a, c: copy the correct file to all hosts"
     assert difference({"c": "1", "b": "2", "a": "1"}) == difference({"b": "2", "a": "1", "c": "1", "d": ""}) == said

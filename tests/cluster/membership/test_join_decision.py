@@ -129,7 +129,7 @@ def worlds(draw: st.DrawFn) -> World:
 
 @settings(max_examples=examples(150), deadline=None)
 @given(world=worlds(), data=st.data())
-def test_one_founder_whatever_happens_and_one_cluster_when_all_are_up(world: World, data: st.DataObject) -> None:
+def test_exactly_one_node_bootstraps_and_all_nodes_join_it(world: World, data: st.DataObject) -> None:
     machines = world.machines
     for _ in range(data.draw(st.integers(0, 80), "steps")):
         machine = machines[data.draw(st.integers(0, len(machines) - 1), "machine")]
@@ -161,7 +161,7 @@ def test_one_founder_whatever_happens_and_one_cluster_when_all_are_up(world: Wor
 
 
 @given(world=worlds(), data=st.data())
-def test_nobody_founds_while_a_listed_node_is_silent(world: World, data: st.DataObject) -> None:
+def test_no_bootstrap_while_listed_node_is_unreachable(world: World, data: st.DataObject) -> None:
     silent = data.draw(st.sampled_from(world.machines))
     for machine in world.machines:
         if machine is not silent:
@@ -176,7 +176,7 @@ def test_nobody_founds_while_a_listed_node_is_silent(world: World, data: st.Data
             assert silent.number not in reached(world.machines, world.founders[0])
 
 
-def test_an_address_that_left_every_list_is_not_waited_for() -> None:
+def test_address_removed_from_all_join_lists_is_not_awaited() -> None:
     me = LocalCandidate("a", "a:1", ("b:1",))
     wrong = {"b:1": Hello("b", "b:1", "", ("typo:1",)), "typo:1": NoResponse("the name does not resolve")}
     assert "typo:1" in addresses_to_query(me, wrong)
@@ -186,7 +186,7 @@ def test_an_address_that_left_every_list_is_not_waited_for() -> None:
     assert decide(me, answers) == CreateCluster()
 
 
-def test_every_member_that_answers_is_named_in_the_order_of_the_list() -> None:
+def test_join_uses_reachable_members_in_list_order() -> None:
     me = LocalCandidate("z", "z:1", ("dead:1", "a:1", "b:1"))
     answers: dict[str, Answer] = {
         "dead:1": NoResponse("connection refused"),
@@ -196,7 +196,7 @@ def test_every_member_that_answers_is_named_in_the_order_of_the_list() -> None:
     assert decide(me, answers) == Join(("a:1", "b:1"), "c1")
 
 
-def test_a_list_that_leads_to_two_clusters_is_refused_with_both_named() -> None:
+def test_join_list_spanning_two_clusters_is_rejected() -> None:
     me = LocalCandidate("z", "z:1", ("a:1", "b:1"))
     found = decide(me, {"a:1": Hello("a", "a:1", "c1"), "b:1": Hello("b", "b:1", "c2")})
     assert isinstance(found, Conflict)

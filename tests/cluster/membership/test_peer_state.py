@@ -22,7 +22,7 @@ from dsdbd.cluster.rpc.circuit_breaker import FAILURES_TO_OPEN, FIRST_PAUSE_S, L
 from dsdbd.system.clock import elapsed_s
 
 
-def test_silence_makes_a_node_down_and_an_answer_up() -> None:
+def test_timeout_marks_peer_down_and_response_marks_it_up() -> None:
     peer = PeerState.begin(10.0)
     assert not peer.tick(10.0 + SILENT_S - 0.01)
     peer.failed("no answer", refused=False)
@@ -35,7 +35,7 @@ def test_silence_makes_a_node_down_and_an_answer_up() -> None:
     assert not peer.record_response(21.5)
 
 
-def test_refused_connections_make_a_node_down_at_once() -> None:
+def test_refused_connections_mark_peer_down_immediately() -> None:
     peer = PeerState.begin(0.0)
     for _ in range(MAX_REFUSED_CONNECTIONS - 1):
         peer.failed("connection refused", refused=True)
@@ -47,7 +47,7 @@ def test_refused_connections_make_a_node_down_at_once() -> None:
     assert peer.tick(0.3)
 
 
-def test_a_node_that_is_heard_is_merely_busy_and_not_for_ever() -> None:
+def test_incoming_requests_delay_marking_peer_down_for_limited_time() -> None:
     peer, now_s = PeerState.begin(10.0), 10.0
     while now_s + 0.2 < 10.0 + WEDGED_S:
         now_s += 0.2
@@ -75,7 +75,7 @@ TICK_S = 0.2
     silent_s=st.floats(0.0, 30.0),
     look_phase=st.floats(0.0, 1.0),
 )
-def test_silence_is_seen_within_two_seconds_and_its_end_within_five(
+def test_failure_is_detected_in_two_seconds_and_recovery_in_five(
     last_answer: float, last_heard: float, phase: float, silent_s: float, look_phase: float
 ) -> None:
     """The peer responded at most 0.5 s before total packet loss, and one of its own probes was in flight."""
@@ -95,7 +95,7 @@ def test_silence_is_seen_within_two_seconds_and_its_end_within_five(
 
 
 @given(st.lists(st.floats(0.01, 100.0), min_size=1, max_size=20))
-def test_time_in_which_this_node_did_not_run_counts_against_nobody(gaps_s: list[float]) -> None:
+def test_local_pause_does_not_mark_peers_down(gaps_s: list[float]) -> None:
     peer, now_s = PeerState.begin(0.0), 0.0
     for gap_s in gaps_s:
         now_s += gap_s
@@ -103,7 +103,7 @@ def test_time_in_which_this_node_did_not_run_counts_against_nobody(gaps_s: list[
         assert not peer.tick(now_s)
 
 
-def test_an_answer_that_came_in_after_a_pause_of_this_node_is_no_younger_for_it() -> None:
+def test_local_pause_does_not_extend_deadline_of_later_response() -> None:
     peer = PeerState.begin(0.0)
     peer.record_response(10.0)
     peer.heard(10.0)
@@ -113,14 +113,14 @@ def test_an_answer_that_came_in_after_a_pause_of_this_node_is_no_younger_for_it(
 
 
 @given(sent=st.integers(0, 10**12), took=st.integers(0, 10**10), at=st.floats(0, 1), off=st.integers(-(10**12), 10**12))
-def test_a_clock_is_never_called_more_wrong_than_it_is(sent: int, took: int, at: float, off: int) -> None:
+def test_clock_skew_is_never_overestimated(sent: int, took: int, at: float, off: int) -> None:
     found_s = clock_ahead_s(sent, sent + took, sent + int(took * at) + off)
     assert abs(found_s) <= abs(off) / 1e9 + 1e-9
     assert abs(off) / 1e9 - abs(found_s) <= took / 1e9 + 1e-9
     assert found_s * off >= 0
 
 
-def test_the_clock_that_is_off_is_named() -> None:
+def test_skew_warning_identifies_wrong_clock() -> None:
     assert clock_problems({"a": 0.2, "b": -0.9}) == []
     assert clock_problems({"a": 0.2, "b": -9.0}) == ["the clock of b is 9.0s behind this node's"]
     assert clock_problems({"a": 60.0, "b": 61.0}) == [
@@ -132,7 +132,7 @@ def test_the_clock_that_is_off_is_named() -> None:
     assert len(clock_problems({"a": 60.0, "b": -61.0})) == 2
 
 
-def test_a_breaker_opens_after_failures_in_a_row_and_lets_one_through() -> None:
+def test_breaker_opens_after_consecutive_failures_and_allows_one_trial() -> None:
     breaker = CircuitBreaker()
     for number in range(FAILURES_TO_OPEN):
         assert breaker.allows(number)
@@ -154,7 +154,7 @@ def test_a_breaker_opens_after_failures_in_a_row_and_lets_one_through() -> None:
     assert breaker.failures == 0
 
 
-def test_a_breaker_that_would_let_a_request_through_does_not_refuse() -> None:
+def test_checking_breaker_does_not_consume_trial() -> None:
     breaker = CircuitBreaker()
     assert not breaker.refuses(0.0)
     for _ in range(FAILURES_TO_OPEN):
@@ -171,7 +171,7 @@ def test_a_breaker_that_would_let_a_request_through_does_not_refuse() -> None:
     assert breaker.refuses(FIRST_PAUSE_S)
 
 
-def test_the_pause_of_a_breaker_grows_up_to_its_bound() -> None:
+def test_breaker_backoff_grows_up_to_maximum() -> None:
     breaker, now_s = CircuitBreaker(), 0.0
     for _ in range(FAILURES_TO_OPEN):
         breaker.failed(now_s)
@@ -188,9 +188,7 @@ def test_the_pause_of_a_breaker_grows_up_to_its_bound() -> None:
 
 
 @given(st.lists(st.tuples(st.floats(0.0, 3.0), st.booleans()), max_size=60), st.floats(0.0, 1.0))
-def test_a_peer_that_was_mended_is_tried_soon_whatever_went_before(
-    past: list[tuple[float, bool]], ask_s: float
-) -> None:
+def test_recovered_peer_is_retried_within_maximum_backoff(past: list[tuple[float, bool]], ask_s: float) -> None:
     breaker, now_s = CircuitBreaker(), 0.0
     for pause_s, answers in past:
         now_s += pause_s
@@ -205,7 +203,7 @@ def test_a_peer_that_was_mended_is_tried_soon_whatever_went_before(
 
 
 @given(st.lists(st.tuples(st.floats(0.0, 5.0), st.floats(0.0, 100.0)), max_size=30))
-def test_a_node_that_did_not_run_knows_it_also_where_its_machine_was_suspended(gaps: list[tuple[float, float]]) -> None:
+def test_local_pause_is_detected_including_host_suspension(gaps: list[tuple[float, float]]) -> None:
     ticks, now_s, elapsed = Ticks(0.1), 50.0, 70.0
     assert not ticks.was_paused(elapsed), "it has not begun"
     ticks.tick(now_s, elapsed)
@@ -221,7 +219,7 @@ def test_a_node_that_did_not_run_knows_it_also_where_its_machine_was_suspended(g
         assert not ticks.was_paused(elapsed + PAUSED_S / 2)
 
 
-def test_the_clock_that_counts_a_suspended_machine_goes_on_as_the_other_one_does() -> None:
+def test_suspend_aware_clock_advances_with_monotonic_clock() -> None:
     first, begun_s = elapsed_s(), time.monotonic()
     assert elapsed_s() >= first
     # The monotonic interval is nested in the interval of ``elapsed_s``, so it cannot be longer.

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 
-def test_a_former_address_gets_no_vote(tmp_path: Path) -> None:
+def test_previous_address_cannot_become_voter(tmp_path: Path) -> None:
     async def run() -> None:
         node = lone_node(tmp_path, state_of())
         node.peers.follow("b:1", "b:2")

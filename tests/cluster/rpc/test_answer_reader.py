@@ -38,7 +38,7 @@ def read(data: bytes, cuts: list[int], max_bytes: int = 1000) -> PeerResponse:
 
 
 @given(st.lists(st.binary(max_size=40), max_size=5), st.lists(st.integers(0, 10_000), max_size=8))
-def test_the_pieces_do_not_matter(parts: list[bytes], cuts: list[int]) -> None:
+def test_fragmentation_does_not_affect_response(parts: list[bytes], cuts: list[int]) -> None:
     body = b"".join(parts)
     assert read(plain(body), cuts) == PeerResponse(200, "a/b", body, keeps_open=True)
     usual = plain(body).replace(b"content-type: a/b; c=d", b"Content-Type: a/b")
@@ -47,7 +47,7 @@ def test_the_pieces_do_not_matter(parts: list[bytes], cuts: list[int]) -> None:
     assert read(chunked(parts), cuts) == PeerResponse(503, "", body, keeps_open=True)
 
 
-def test_an_answer_without_a_body() -> None:
+def test_response_without_body() -> None:
     assert read(b"HTTP/1.1 204 No Content\r\nConnection: close\r\n\r\n", []) == PeerResponse(
         204, "", b"", keeps_open=False
     )
@@ -65,12 +65,12 @@ def test_an_answer_without_a_body() -> None:
         b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n" + b"1" * 300,
     ],
 )
-def test_what_is_no_answer(data: bytes) -> None:
+def test_malformed_response_is_rejected(data: bytes) -> None:
     with pytest.raises(MalformedResponse):
         ResponseReader(1000).feed(data)
 
 
 @pytest.mark.parametrize("data", [plain(b"x" * 11), chunked([b"x" * 6, b"y" * 5])])
-def test_a_body_beyond_the_limit(data: bytes) -> None:
+def test_oversized_body_is_rejected(data: bytes) -> None:
     with pytest.raises(ResponseTooLarge):
         ResponseReader(10).feed(data)

@@ -74,7 +74,7 @@ async def until(condition: Callable[[], bool]) -> None:
             await asyncio.sleep(0.01)
 
 
-def test_paths_have_lanes() -> None:
+def test_paths_map_to_lanes() -> None:
     assert [lane_of(path) for path in (WRITE, READ, BULK, CONTROL, "/cluster/pulse", "/?index=3")] == [
         Lane.WRITE,
         Lane.READ,
@@ -85,7 +85,7 @@ def test_paths_have_lanes() -> None:
     ]
 
 
-def test_writes_that_hang_hold_up_nothing_else() -> None:
+def test_hanging_writes_do_not_block_other_lanes() -> None:
     async def scenario() -> None:
         async with peer_and_client() as (peer, client):
             peer.hanging.add("/internal/shards/1")
@@ -100,7 +100,7 @@ def test_writes_that_hang_hold_up_nothing_else() -> None:
     asyncio.run(scenario())
 
 
-def test_what_waits_for_a_slow_peer_is_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_queue_for_slow_peer_is_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(limits, "MAX_PEER_REQUESTS_WAITING", 3)
 
     async def scenario() -> None:
@@ -123,7 +123,7 @@ def test_what_waits_for_a_slow_peer_is_bounded(monkeypatch: pytest.MonkeyPatch) 
     asyncio.run(scenario())
 
 
-def test_nothing_waits_for_a_peer_that_is_down() -> None:
+def test_requests_to_down_peer_fail_immediately() -> None:
     async def scenario() -> None:
         async with peer_and_client() as (peer, client):
             peer.hanging |= {"/internal/shards/1", "/internal/read"}
@@ -150,7 +150,7 @@ def test_nothing_waits_for_a_peer_that_is_down() -> None:
     asyncio.run(scenario())
 
 
-def test_a_peer_that_keeps_failing_is_left_alone() -> None:
+def test_repeated_failures_open_circuit_breaker() -> None:
     async def scenario() -> None:
         async with peer_and_client() as (peer, client):
             peer.hanging.add("/internal/shards/1")
@@ -173,7 +173,7 @@ def test_a_peer_that_keeps_failing_is_left_alone() -> None:
     asyncio.run(scenario())
 
 
-def test_a_peer_whose_reads_failed_is_asked_again_once_it_answers() -> None:
+def test_reads_resume_after_peer_recovers() -> None:
     async def scenario() -> None:
         async with peer_and_client() as (peer, client):
             peer.hanging.add("/internal/read")
@@ -190,7 +190,7 @@ def test_a_peer_whose_reads_failed_is_asked_again_once_it_answers() -> None:
     asyncio.run(scenario())
 
 
-def test_a_last_resort_is_sent_although_the_circuit_is_open() -> None:
+def test_last_resort_request_bypasses_open_breaker() -> None:
     async def scenario() -> None:
         async with peer_and_client() as (peer, client):
             peer.hanging |= {READ, BULK}
@@ -206,7 +206,7 @@ def test_a_last_resort_is_sent_although_the_circuit_is_open() -> None:
     asyncio.run(scenario())
 
 
-def test_a_last_resort_reaches_a_peer_that_is_down_only_if_it_answers_a_probe() -> None:
+def test_last_resort_request_to_down_peer_requires_successful_probe() -> None:
     async def scenario() -> None:
         async with peer_and_client() as (peer, client):
             client.set_down(peer.address, "it is unreachable")
@@ -222,7 +222,7 @@ def test_a_last_resort_reaches_a_peer_that_is_down_only_if_it_answers_a_probe() 
 
 
 @pytest.mark.parametrize("path", [WRITE, "/internal/delete", READ, BULK])
-def test_a_restart_of_the_peer_opens_no_circuit(path: str) -> None:
+def test_peer_restart_does_not_open_breaker(path: str) -> None:
     async def scenario() -> None:
         port = free_port()
         client = PeerClient(LinkSecurity(b"secret" * 6), lambda: ("cluster", "node"))
@@ -243,7 +243,7 @@ def test_a_restart_of_the_peer_opens_no_circuit(path: str) -> None:
     asyncio.run(scenario())
 
 
-def test_a_peer_that_refuses_connections_says_so() -> None:
+def test_refused_connection_is_reported() -> None:
     async def scenario() -> None:
         client = PeerClient(LinkSecurity(b"secret" * 6), lambda: ("cluster", "node"))
         try:

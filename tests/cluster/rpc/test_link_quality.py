@@ -69,7 +69,7 @@ class Looker:
 
 
 @given(st.lists(st.floats(0.0, 0.04), max_size=80))
-def test_confirmations_that_a_kernel_holds_back_for_a_busy_program_are_no_slow_way(busy_s: list[float]) -> None:
+def test_delayed_acks_are_not_reported_as_high_latency(busy_s: list[float]) -> None:
     looker, now_s = Looker(), 100.0
     for one_s in busy_s:
         now_s += LOOK_S
@@ -78,7 +78,7 @@ def test_confirmations_that_a_kernel_holds_back_for_a_busy_program_are_no_slow_w
 
 
 @given(st.floats(0.04, 1.0), st.floats(0.0, 0.25), st.integers(0, 40))
-def test_a_way_that_gets_slow_is_named_and_forgotten_in_time(delay_s: float, jitter: float, longer: int) -> None:
+def test_high_latency_is_reported_and_cleared_in_time(delay_s: float, jitter: float, longer: int) -> None:
     looker = Looker()
     now_s = begun_s = looker.quiet(100.0, 10)
     number = 0
@@ -101,7 +101,7 @@ def test_a_way_that_gets_slow_is_named_and_forgotten_in_time(delay_s: float, jit
     assert now_s - mended_s <= CLEARED_S and not looker.way.is_doubtful
 
 
-def test_a_way_that_was_always_long_is_not_slow() -> None:
+def test_constant_high_latency_is_not_reported() -> None:
     looker, now_s = Looker(), 100.0
     looker.connection = Connection(1, 0.2)
     for rtt_s in [0.2] * 20 + [0.3] * 20:
@@ -112,7 +112,7 @@ def test_a_way_that_was_always_long_is_not_slow() -> None:
 
 
 @given(st.lists(st.integers(0, 3), min_size=1, max_size=40))
-def test_packets_that_are_lost_are_named_while_they_are_and_not_for_long_after(resent: list[int]) -> None:
+def test_packet_loss_is_reported_and_cleared_in_time(resent: list[int]) -> None:
     way, connection, now_s = LinkQuality(), Connection(), 100.0
     for number, times in enumerate(resent):
         connection.packet(0.0002, resent=times)
@@ -127,7 +127,7 @@ def test_packets_that_are_lost_are_named_while_they_are_and_not_for_long_after(r
     assert now_s - mended_s <= CLEARED_S
 
 
-def test_a_few_losses_among_many_packets_are_usual() -> None:
+def test_low_packet_loss_rate_is_not_reported() -> None:
     way, pulse, busy = LinkQuality(), Connection(1), Connection(2)
     pulse.packet(0.0002)
     for _ in range(1000):
@@ -141,7 +141,7 @@ def test_a_few_losses_among_many_packets_are_usual() -> None:
 
 
 @given(st.lists(st.tuples(st.integers(1, 40), st.integers(0, 8)), min_size=1, max_size=60))
-def test_what_a_busy_machine_sends_again_needlessly_is_no_loss(looks: list[tuple[int, int]]) -> None:
+def test_spurious_retransmissions_are_not_packet_loss(looks: list[tuple[int, int]]) -> None:
     way, now_s, resent, sent, needless = LinkQuality(), 100.0, 0, 0, 0
     for packets, again in looks:
         # The peer reports each duplicate packet one probe later.
@@ -156,7 +156,7 @@ def test_what_a_busy_machine_sends_again_needlessly_is_no_loss(looks: list[tuple
 
 
 @given(st.integers(20, 2000), st.floats(0.08, 0.4))
-def test_losses_are_named_in_time_whatever_was_sent_before(packets: int, share: float) -> None:
+def test_packet_loss_is_reported_in_time_regardless_of_earlier_traffic(packets: int, share: float) -> None:
     """``packets`` is the number of packets per sample, at ten samples a second, as on a busy node."""
     way, now_s, resent, sent = LinkQuality(), 100.0, 0, 0
     for _ in range(100):
@@ -176,7 +176,7 @@ def test_losses_are_named_in_time_whatever_was_sent_before(packets: int, share: 
         assert now_s - mended_s <= 0.75 * CLEARED_S
 
 
-def test_what_a_closed_connection_had_counted_is_not_counted_again() -> None:
+def test_packets_of_closed_connection_are_not_counted_twice() -> None:
     way = LinkQuality()
     way.look(100.0, [LinkReading(1, 0.0002, 1, 10)])
     way.look(100.2, [LinkReading(1, 0.0002, 1, 20)])
@@ -186,7 +186,7 @@ def test_what_a_closed_connection_had_counted_is_not_counted_again() -> None:
     assert way.lost == (1, 23) and way.problem() == ""
 
 
-def test_what_was_lost_while_a_node_was_out_of_reach_says_nothing_of_the_way_once_it_is_back() -> None:
+def test_reset_discards_packet_loss_during_outage() -> None:
     way = LinkQuality()
     way.look(100.0, [LinkReading(1, 0.0002, 4, 5)])
     assert way.problem()

@@ -24,14 +24,14 @@ from dsdbd.query import QueryCancelled
         QueryCancelled,
     ],
 )
-def test_an_error_of_a_peer_is_of_the_class_that_its_code_names(kind: type[DSDBError]) -> None:
+def test_peer_error_is_decoded_by_code(kind: type[DSDBError]) -> None:
     body = msgspec.json.encode({"error": "why", "code": kind.code})
     error = error_from_body(503, body, "other:8088")
     assert type(error) is kind
     assert error.message == "why"
 
 
-def test_an_error_that_shares_a_code_is_told_as_the_one_that_has_it() -> None:
+def test_shared_error_code_is_decoded_as_base_class() -> None:
     unreachable = PeerUnreachable("no response from third:8088", sent=True)
     body = msgspec.json.encode({"error": unreachable.message, "code": unreachable.code})
     assert type(error_from_body(503, body, "other:8088")) is errors.ShardUnavailable

@@ -3,7 +3,7 @@ from __future__ import annotations
 from dsdbd.cluster.rpc.refused_peers import RefusedPeers, SecretVerdicts
 
 
-def test_a_refusal_is_over_when_the_peer_is_connected_or_nobody_says_it_again() -> None:
+def test_rejection_clears_on_connection_or_expiry() -> None:
     now_s = 0.0
     refusals = RefusedPeers(lambda: now_s)
     refusals.note("a:1", "another secret")

@@ -18,7 +18,7 @@ def save(directory: Path, content: bytes) -> Path:
 
 
 @pytest.mark.parametrize("end", ["", "\n", "\r\n", " \n\n", "\t"])
-def test_blanks_and_line_ends_around_a_secret_do_not_count(tmp_path: Path, end: str) -> None:
+def test_whitespace_around_secret_is_ignored(tmp_path: Path, end: str) -> None:
     path = save(tmp_path, f"{end}{LETTERS}{end}".encode())
     assert read_secret(path) == LETTERS.encode()
     assert secret_encoding_warning(None, tmp_path) == secret_encoding_warning(path, tmp_path / "other") == ""
@@ -34,14 +34,14 @@ def test_blanks_and_line_ends_around_a_secret_do_not_count(tmp_path: Path, end: 
         (f"{LETTERS[:9]}\u200b{LETTERS}".encode(), "nobody sees, U+200B ZERO WIDTH SPACE,"),
     ],
 )
-def test_a_secret_that_only_looks_like_the_others_is_named(tmp_path: Path, content: bytes, words: str) -> None:
+def test_warns_about_encoding_and_invisible_characters(tmp_path: Path, content: bytes, words: str) -> None:
     path = save(tmp_path, content)
     # Nodes with byte-identical files still accept each other.
     assert read_secret(path) == content.strip()
     assert words in secret_encoding_warning(None, tmp_path) and str(path) in secret_encoding_warning(None, tmp_path)
 
 
-def test_random_bytes_and_a_missing_file_are_not_odd(tmp_path: Path) -> None:
+def test_no_warning_for_binary_or_missing_secret(tmp_path: Path) -> None:
     assert secret_encoding_warning(None, tmp_path) == ""
     save(tmp_path, bytes(range(255, 100, -1)))
     assert secret_encoding_warning(None, tmp_path) == ""

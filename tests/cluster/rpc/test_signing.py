@@ -7,7 +7,7 @@ import random
 from dsdbd.cluster.rpc import signing
 
 
-def test_a_signature_covers_everything_and_the_first_release_computes_the_same() -> None:
+def test_signature_covers_whole_request_and_matches_first_release() -> None:
     asked = {"method": "POST", "path_qs": "/join?a=1"}
     headers = signing.signed_headers(b"secret", **asked, cluster_id="c", sender="s", body=b"body")
     digest = headers[signing.DIGEST_HEADER]
@@ -23,7 +23,7 @@ def test_a_signature_covers_everything_and_the_first_release_computes_the_same()
         assert not wrong
 
 
-def test_the_usual_head_is_read_like_any_other() -> None:
+def test_fast_header_parser_matches_general_parser() -> None:
     choice = random.Random(33)
     signed = signing.signed_headers(b"k", method="POST", path_qs="/a?b=1", cluster_id="", sender="s", body=b"body")
     lines = "".join(f"{name}: {value}\r\n" for name, value in signed.items())

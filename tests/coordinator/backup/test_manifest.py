@@ -21,7 +21,7 @@ from dsdbd.errors import CorruptData, NotFound
 from tests.backup.manifests import manifest, shard
 
 
-def test_a_manifest_comes_back_as_it_was() -> None:
+def test_manifest_round_trip() -> None:
     written = manifest(shard(1), shard(2))
     read = decode_manifest(encode_manifest(written))
     assert [one.id for one in read.shards] == [1, 2]
@@ -32,7 +32,7 @@ def test_a_manifest_comes_back_as_it_was() -> None:
 
 
 @pytest.mark.parametrize("at", ["reader", "write", "60", "1.0", "c" * 32, "sha256", "00ff"])
-def test_a_manifest_that_changed_by_one_byte_is_refused(at: str) -> None:
+def test_manifest_with_changed_byte_is_rejected(at: str) -> None:
     """The change is detected even if the JSON is still valid, such as in a password hash or a file checksum."""
     user = msgspec.convert({"name": "reader", "hash": "h", "admin": False, "privileges": {"db": 2}}, UserEntry)
     policy = {"name": "write", "duration_ns": 60, "shard_group_duration_ns": 60, "replica_n": 1}
@@ -52,7 +52,7 @@ def test_a_manifest_that_changed_by_one_byte_is_refused(at: str) -> None:
         decode_manifest(bytes(changed))
 
 
-def test_a_manifest_without_a_digest_of_itself_is_read() -> None:
+def test_manifest_without_checksum_is_accepted() -> None:
     old = msgspec.json.decode(encode_manifest(manifest(shard(1))))
     del old["sha256"]
     assert decode_manifest(msgspec.json.encode(old)).shards[0].id == 1
@@ -68,12 +68,12 @@ def test_a_manifest_without_a_digest_of_itself_is_read() -> None:
         (b"\xff", "malformed"),
     ],
 )
-def test_content_that_is_no_manifest_is_refused(content: bytes, message: str) -> None:
+def test_invalid_manifest_is_rejected(content: bytes, message: str) -> None:
     with pytest.raises(CorruptData, match=message):
         decode_manifest(content)
 
 
-def test_a_key_the_format_does_not_know_is_refused() -> None:
+def test_unknown_key_is_rejected() -> None:
     content = encode_manifest(manifest()).replace(b'"since_ns"', b'"until_ns": 0, "since_ns"')
     with pytest.raises(CorruptData, match="until_ns"):
         decode_manifest(content)
@@ -82,11 +82,11 @@ def test_a_key_the_format_does_not_know_is_refused() -> None:
 @pytest.mark.parametrize(
     ("name", "number"), [("meta.00", 0), ("meta.117", 117), ("meta.0", None), ("meta.00.tmp", None)]
 )
-def test_names_of_manifests(name: str, number: int | None) -> None:
+def test_manifest_number_is_parsed_from_file_name(name: str, number: int | None) -> None:
     assert manifest_number(name) == number
 
 
-def test_digests_of_shards_add_up() -> None:
+def test_shard_digests_are_summed() -> None:
     assert add_digests([{"a": "ffffffffffffffff", "b": "01"}, {"a": "02"}, {"c": "ff"}]) == {
         "a": "0000000000000001",
         "b": "0000000000000001",
@@ -97,7 +97,7 @@ def test_digests_of_shards_add_up() -> None:
     assert differing({"a": "1", "b": "2"}, {"b": "2", "c": "3"}) == ["a", "c"]
 
 
-def test_a_part_of_a_backup_is_chosen_by_name() -> None:
+def test_scope_selects_shards() -> None:
     held = msgspec.structs.replace(
         manifest(shard(1), shard(2, policy="other"), shard(3, "db2")),
         databases=msgspec.convert(

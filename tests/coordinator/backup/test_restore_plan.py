@@ -79,7 +79,7 @@ def bring(machine: Machine, wanted: Preparation) -> int:
     return count
 
 
-def test_everything_comes_back_and_a_second_time_changes_nothing() -> None:
+def test_restore_is_complete_and_idempotent() -> None:
     described = contents(source())
     target = Machine()
     target.put_back(c.CreateDataNode("z", "z", "z"))
@@ -99,7 +99,7 @@ def test_everything_comes_back_and_a_second_time_changes_nothing() -> None:
     assert bring(target, wanted) == 0
 
 
-def test_a_new_name_leaves_out_queries_that_name_the_old_one() -> None:
+def test_restore_under_new_name_skips_continuous_queries_and_subscriptions() -> None:
     machine = source()
     described = contents(machine, Scope("d"))
     wanted = Preparation(described.databases, [], "copy")
@@ -111,7 +111,7 @@ def test_a_new_name_leaves_out_queries_that_name_the_old_one() -> None:
     assert copy.policies["short"].subscriptions == ()
 
 
-def test_existing_objects_stay_as_they_are() -> None:
+def test_existing_objects_are_unchanged() -> None:
     described = contents(source())
     target = Machine()
     target.put_back(c.CreateDataNode("z", "z", "z"))
@@ -125,7 +125,7 @@ def test_existing_objects_stay_as_they_are() -> None:
     assert lookups.user(target.state, "reader").privileges == {}
 
 
-def test_fields_of_another_type_are_found_before_anything_is_done() -> None:
+def test_field_type_conflicts_are_detected_before_restore() -> None:
     (database,) = contents(source(), Scope("d")).databases
     target = source()
     (autogen, _) = database.policies
@@ -136,7 +136,7 @@ def test_fields_of_another_type_are_found_before_anything_is_done() -> None:
     assert told == 'field "idle" of measurement "cpu" is float in d.autogen but integer in the backup'
 
 
-def test_a_part_of_a_cluster_is_described_by_itself() -> None:
+def test_scope_limits_backup_contents() -> None:
     machine = source()
     everything = contents(machine)
     assert [(one.database, one.policy) for one in everything.shards] == [
@@ -156,7 +156,7 @@ def test_a_part_of_a_cluster_is_described_by_itself() -> None:
     assert [policy.name for policy in alone.databases[0].policies] == ["short"]
 
 
-def test_missing_objects_are_named() -> None:
+def test_missing_objects_are_reported() -> None:
     machine = source()
     with pytest.raises(NotFound, match="database not found: x"):
         contents(machine, Scope("x"))

@@ -39,7 +39,7 @@ def gathered(tmp_path: Path) -> list[list[StatisticsRow]]:
     return asyncio.run(gather())
 
 
-def test_databases_have_figures_while_they_exist_and_the_storage_is_open(tmp_path: Path) -> None:
+def test_database_statistics_require_existing_database_and_open_storage(tmp_path: Path) -> None:
     found = [{one.name: one for one in figures} for figures in gathered(tmp_path)]
     of_storage = {"database", "shard", "tsm1_cache", "tsm1_filestore"}
     assert [of_storage & one.keys() for one in found] == [set(), of_storage, set()]
@@ -48,7 +48,7 @@ def test_databases_have_figures_while_they_exist_and_the_storage_is_open(tmp_pat
     assert found[1]["shard"].tags["id"] == "7"
 
 
-def test_names_and_tags_tell_figures_apart_and_their_types_stay(tmp_path: Path) -> None:
+def test_statistics_have_unique_keys_and_stable_types(tmp_path: Path) -> None:
     types: dict[tuple[str, str], type] = {}
     for figures in gathered(tmp_path):
         things = [(one.name, *sorted(one.tags.items())) for one in figures]

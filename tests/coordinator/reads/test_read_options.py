@@ -23,7 +23,7 @@ def test_an_owner_is_repaired_once_for_each_range() -> None:
     assert options.needs_repair(1, 5, wanted)
 
 
-def test_missing_shards_are_named_before_the_answer_begins() -> None:
+def test_shards_can_be_omitted_only_before_response_starts() -> None:
     options = ReadOptions(allows_partial=True)
     assert options.message() == ""
     assert options.may_omit(7)
@@ -57,7 +57,7 @@ def test_select_into_neither_omits_shards_nor_skips_repairs() -> None:
     assert options.may_omit(7) and options.may_skip_repair()
 
 
-def test_levels_of_queries() -> None:
+def test_read_consistency_level_parsing() -> None:
     assert {text: parse_read_level(text) for text in ("", "one", "QUORUM", "linearizable")} == {
         "": ReadLevel.ONE,
         "one": ReadLevel.ONE,

@@ -114,7 +114,7 @@ async def result_of(reads: SelectExecutor, select: ast.Statement, policy: str, n
 
 
 @pytest.mark.parametrize("seed", [1, 2])
-def test_cached_plans_follow_the_request(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, seed: int) -> None:
+def test_cached_plans_match_fresh_plans(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, seed: int) -> None:
     counts, expand_fields = Counter[str](), planner.expand_fields
 
     def counted(*arguments):

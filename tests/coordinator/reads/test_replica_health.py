@@ -13,7 +13,7 @@ SOME = st.sets(st.integers(1, 9))
 
 
 @given(OWNERS, st.lists(st.integers(0, 3), min_size=10, max_size=10), SOME, SOME)
-def test_the_best_owners_are_up_clean_and_near(
+def test_available_clean_and_nearest_owners_are_preferred(
     owners: list[int], distances: list[int], dirty: set[int], down: set[int]
 ) -> None:
     best = best_by_rank(

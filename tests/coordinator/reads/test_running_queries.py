@@ -92,7 +92,7 @@ class Listing(RuleBasedStateMachine):
 TestListing = Listing.TestCase
 
 
-def test_a_user_ends_his_own_queries() -> None:
+def test_users_can_kill_only_their_own_queries() -> None:
     queries, reasons = RunningQueries(), list[str]()
     queries.begin(lambda: "q", "d", 0.0, reasons.append, user="ann")
     with pytest.raises(RequestError, match="no such query id: 1"):
@@ -114,7 +114,7 @@ def test_a_user_ends_his_own_queries() -> None:
         (-1.0, "0s"),
     ],
 )
-def test_an_age_is_cut_to_its_greatest_unit(age_s: float, text: str) -> None:
+def test_query_age_is_truncated_for_display(age_s: float, text: str) -> None:
     queries = RunningQueries()
     queries.begin(lambda: "q", "d", 100.0, lambda _: None)
     assert row_of(queries.listed(100.0 + age_s)[0])[3] == text
@@ -144,13 +144,13 @@ def test_a_host_is_found_by_any_of_its_addresses(host: str, address: str) -> Non
     ("host", "why"),
     [("two", "several nodes.*two:8088, two:8188"), ("three", "no node.*one:8088, two:8088, two:8188"), ("", "no node")],
 )
-def test_a_host_must_be_one_node(host: str, why: str) -> None:
+def test_unknown_or_ambiguous_host_is_rejected(host: str, why: str) -> None:
     with pytest.raises(RequestError, match=why):
         find_host(NODES, host)
 
 
 @given(st.text(max_size=30))
-def test_any_name_of_a_host_gets_an_answer(host: str) -> None:
+def test_arbitrary_host_name_is_resolved_or_rejected(host: str) -> None:
     try:
         assert find_host(NODES, host) in ("one:8088", "two:8088", "two:8188")
     except RequestError as error:

@@ -22,7 +22,7 @@ def run(queries: RunningQueries, text: str, now_s: float, duration_s: float) -> 
         st.tuples(st.integers(0, 900), st.sampled_from([0.05, 0.09, 0.25, 1.0, 7.0]), st.integers(1, 60)), max_size=12
     )
 )
-def test_the_slowest_of_the_last_hour(groups: list[tuple[int, float, int]]) -> None:
+def test_slowest_queries_of_last_hour_are_listed(groups: list[tuple[int, float, int]]) -> None:
     queries, now_s = RunningQueries(), 10_000.0
     ended: list[tuple[float, float]] = []
     for pause_s, duration_s, count in groups:
@@ -41,7 +41,7 @@ def test_the_slowest_of_the_last_hour(groups: list[tuple[int, float, int]]) -> N
     assert queries.slow.slowest(now_s + 3600.0) == ()
 
 
-def test_what_is_told_of_a_query() -> None:
+def test_slow_query_details_are_redacted_and_truncated() -> None:
     queries = RunningQueries()
     run(queries, "SET PASSWORD FOR ann = 'hidden'", 50.0, 2.5)
     run(queries, "x" * 9999, 50.0, 1.5)
@@ -52,7 +52,7 @@ def test_what_is_told_of_a_query() -> None:
     assert len(second.text) == MAX_SHOWN_QUERY_CHARS
 
 
-def test_how_queries_ended() -> None:
+def test_query_outcome_is_recorded() -> None:
     queries = RunningQueries()
     killed, late, left, gone = (queries.begin(lambda: "q", "", float(n), lambda _: None) for n in range(4))
     queries.kill(killed.qid)
@@ -64,7 +64,7 @@ def test_how_queries_ended() -> None:
     assert [query.ended for query in queries.slow.slowest(9.0)] == ["killed", "timed out", "done", "broken off"]
 
 
-def test_no_text_is_made_of_fast_queries() -> None:
+def test_fast_queries_are_not_formatted() -> None:
     queries = RunningQueries()
     made = []
     for duration_s in [0.0, 0.05, *[5.0] * MAX_SLOW_QUERIES, 0.5]:

@@ -30,5 +30,5 @@ def _answered(cells: list[object]) -> list[Any]:
         [None] * 40 + [7],
     ],
 )
-def test_a_cell_without_a_value_is_null(cells: list[object]) -> None:
+def test_missing_cell_is_null(cells: list[object]) -> None:
     assert _answered(cells) == cells

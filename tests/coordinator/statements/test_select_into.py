@@ -58,7 +58,7 @@ def copied(statement: str, rows: list[Row], name: str = "", most_rows: int = 4) 
     st.lists(st.tuples(st.sampled_from("abc"), st.integers(0, 99), FLOATS, st.booleans()), min_size=1, max_size=30),
     st.integers(1, 9),
 )
-def test_a_copy_with_all_tags_is_what_was_read(rows: list[tuple[str, int, float, bool]], most_rows: int) -> None:
+def test_copy_grouped_by_all_tags_equals_source(rows: list[tuple[str, int, float, bool]], most_rows: int) -> None:
     points = [
         Row(f"m{host}", (("host", host),) if host != "c" else (), time, (("v", value),) if some else (("i", time),))
         for host, time, value, some in rows
@@ -77,7 +77,7 @@ def test_tags_that_are_not_grouped_by_become_fields() -> None:
     }
 
 
-def test_tags_that_top_picks_stay_tags() -> None:
+def test_tags_selected_by_top_remain_tags() -> None:
     found = copied("select top(v, host, 2) from cpu", ROWS, "x")
     assert found == {
         ("x", (("host", "b"),), 11 * S): {"top": 4.0},
@@ -85,7 +85,7 @@ def test_tags_that_top_picks_stay_tags() -> None:
     }
 
 
-def test_rows_without_values_and_with_infinite_ones_are_left_out() -> None:
+def test_empty_rows_and_rows_with_infinite_values_are_skipped() -> None:
     rows = [
         Row("m", (), 1, (("v", 1.0), ("w", 2.0))),
         Row("m", (), 2, (("v", math.inf), ("w", 2.0))),
@@ -97,12 +97,12 @@ def test_rows_without_values_and_with_infinite_ones_are_left_out() -> None:
     }
 
 
-def test_the_column_of_times_must_have_its_name() -> None:
+def test_renamed_time_column_is_rejected() -> None:
     (block,) = blocks("select time as t, v from cpu", ROWS)
     with pytest.raises(RequestError, match="error finding time index in result"):
         list(points_of(block, "x"))
 
 
-def test_names_are_kept_where_no_name_is_given() -> None:
+def test_source_measurement_names_are_used_by_default() -> None:
     names = {name for name, _, _ in copied("select v from cpu, mem", ROWS)}
     assert names == {"cpu", "mem"}, json.dumps(sorted(names))

@@ -21,7 +21,7 @@ OTHERS = (DataNode(2, "2" * 32, "127.0.0.1:1", "127.0.0.1:1"),)
 
 
 @pytest.mark.parametrize("is_upgraded", [True, False])
-def test_each_batch_has_its_own_result(tmp_path: Path, is_upgraded: bool) -> None:
+def test_each_batch_has_separate_result(tmp_path: Path, is_upgraded: bool) -> None:
     """The node sends to itself: the request goes straight to its handler."""
 
     async def run() -> None:

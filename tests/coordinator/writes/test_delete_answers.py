@@ -15,7 +15,7 @@ AWAY = PeerUnreachable("cannot reach b", sent=False)
 SHARDS = {10: (1, 2), 11: (2, 3)}
 
 
-def test_an_owner_of_each_shard_is_enough_where_the_others_have_hints() -> None:
+def test_one_owner_per_shard_suffices_if_hints_are_stored() -> None:
     raise_failures(SHARDS, {}, ())
     raise_failures(SHARDS, {2: AWAY}, ())
     raise_failures(SHARDS, {1: AWAY, 3: DiskFull("full"), 7: AWAY}, ())
@@ -26,7 +26,7 @@ def test_an_owner_of_each_shard_is_enough_where_the_others_have_hints() -> None:
         raise_failures(SHARDS, {2: AWAY}, {2})
 
 
-def test_one_of_three_owners_is_too_few_where_the_others_are_there() -> None:
+def test_delete_requires_majority_if_owners_are_up() -> None:
     many = DeletionRound({}, owners={10: (1, 2, 3), 11: (1, 2, 4), 12: (2,)})
     assert many.below_majority(()) == {}
     many.failures = {2: AWAY}
@@ -42,19 +42,19 @@ def test_one_of_three_owners_is_too_few_where_the_others_are_there() -> None:
         raise_failures({10: (1, 2, 3)}, {2: AWAY, 3: AWAY}, (), below_majority={2: [10], 3: [10]})
 
 
-def test_a_shard_without_any_owner_that_deleted_makes_it_fail() -> None:
+def test_delete_fails_if_no_owner_of_shard_confirms() -> None:
     with pytest.raises(OutcomeUnknown, match=r"^deleted in 1 of 2 shards, .*: data node 2: cannot reach b; data node"):
         raise_failures(SHARDS, {2: AWAY, 3: AWAY}, ())
 
 
-def test_nothing_done_is_said_only_when_it_is_certain() -> None:
+def test_nothing_deleted_is_reported_only_if_certain() -> None:
     with pytest.raises(Unavailable, match=r"^nothing was deleted: data node 1: full; data node 2: cannot reach b$"):
         raise_failures({10: (1, 2)}, {1: DiskFull("full"), 2: AWAY}, ())
     with pytest.raises(OutcomeUnknown, match=r"^the points were deleted in 0 of 1 shards"):
         raise_failures({10: (1,)}, {1: PeerUnreachable("no answer", sent=True)}, ())
 
 
-def test_only_shards_of_the_times_are_told_and_long_conditions_are_refused() -> None:
+def test_tombstones_go_to_overlapping_shards_and_have_size_limit() -> None:
     groups = tuple(ShardGroup(n, n * 10, n * 10 + 10, (Shard(n, (1,)), Shard(n + 10, (2,)))) for n in range(3))
     policy = RetentionPolicy("p", 0, 1, 10, shard_groups=groups)
     work: dict = {}

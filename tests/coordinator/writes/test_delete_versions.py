@@ -58,7 +58,7 @@ async def drop(services: Services) -> None:
 
 @pytest.mark.parametrize("silent", [0, 3])
 @pytest.mark.parametrize("act", [delete, drop])
-def test_a_new_node_deletes_points_that_others_confirmed(
+def test_new_node_deletes_points_acknowledged_by_peers(
     tmp_path: Path, act: Callable[[Services], Awaitable[None]], silent: int
 ) -> None:
     async def all_of_it() -> None:

@@ -59,18 +59,18 @@ async def receive(services: Services) -> None:
     await services.writer.receive(7, encode_batch(BATCH), 1)
 
 
-def test_a_batch_in_the_log_of_a_former_owner_is_not_confirmed(tmp_path: Path) -> None:
+def test_previous_owner_does_not_acknowledge_queued_batch(tmp_path: Path) -> None:
     before, after = states((1, 2), (2,))
     with pytest.raises(NotOwner):
         run(tmp_path, before, after, receive)
 
 
 @pytest.mark.parametrize("after", [states((1, 2), (1, 3))[1], state_of(index=2, data_nodes=OTHERS)])
-def test_it_is_where_the_node_stays_or_the_shard_was_dropped(tmp_path: Path, after: MetaState) -> None:
+def test_batch_is_acknowledged_if_node_remains_owner_or_shard_is_dropped(tmp_path: Path, after: MetaState) -> None:
     run(tmp_path, states((1, 2))[0], after, receive)
 
 
-def test_a_former_only_owner_sends_the_batch_to_the_new_owner(tmp_path: Path) -> None:
+def test_previous_sole_owner_forwards_batch_to_new_owner(tmp_path: Path) -> None:
     before, after = states((1,), (2,))
 
     async def store(services: Services) -> None:

@@ -97,21 +97,21 @@ def deleting(tmp_path: Path, before: MetaState, act: Callable[[Committed, Others
     return asyncio.run(all_of_it())
 
 
-def test_an_owner_that_came_while_the_others_were_told_is_told_as_well(tmp_path: Path) -> None:
+def test_owner_added_during_delete_receives_it(tmp_path: Path) -> None:
     def act(committed: Committed, _: Others) -> None:
         committed.states = [of(Shard(7, (3,)), Shard(8, (2,)), index=2)]
 
     assert deleting(tmp_path, of(Shard(7, (2,)), Shard(8, (2,))), act).told == [(2, [7, 8]), (3, [7])]
 
 
-def test_so_is_a_node_that_takes_a_copy(tmp_path: Path) -> None:
+def test_transfer_target_added_during_delete_receives_it(tmp_path: Path) -> None:
     def act(committed: Committed, _: Others) -> None:
         committed.states = [of(Shard(7, (2,), (IncomingCopy(3, 2),)), Shard(8, (2,)), index=2)]
 
     assert deleting(tmp_path, of(Shard(7, (2,)), Shard(8, (2,))), act).told == [(2, [7, 8]), (3, [7])]
 
 
-def test_a_node_that_is_no_owner_of_one_shard_any_more_is_told_of_the_other(tmp_path: Path) -> None:
+def test_delete_is_retried_for_shards_that_node_still_owns(tmp_path: Path) -> None:
     def act(committed: Committed, others: Others) -> None:
         committed.states = [of(Shard(7, (3,)), Shard(8, (2,)), index=2)]
         others.errors = {2: [NotOwner("moved"), None]}
@@ -121,14 +121,14 @@ def test_a_node_that_is_no_owner_of_one_shard_any_more_is_told_of_the_other(tmp_
     assert sorted(told[1:]) == [(2, [8]), (3, [7])]
 
 
-def test_no_owner_is_asked_twice_where_no_shard_moved(tmp_path: Path) -> None:
+def test_delete_is_sent_once_if_no_shard_moved(tmp_path: Path) -> None:
     def act(committed: Committed, _: Others) -> None:
         committed.states = [of(Shard(7, (2,)), Shard(8, (2, 1)), index=2)]
 
     assert deleting(tmp_path, of(Shard(7, (2,)), Shard(8, (2, 1))), act).told == [(2, [7, 8])]
 
 
-def test_where_the_new_owner_does_not_confirm_the_statement_is_not_done(tmp_path: Path) -> None:
+def test_outcome_is_unknown_if_new_owner_does_not_confirm(tmp_path: Path) -> None:
     """The error must not claim that nothing was deleted: the previous owner applied the delete and propagates it."""
 
     def act(committed: Committed, others: Others) -> None:
@@ -139,7 +139,7 @@ def test_where_the_new_owner_does_not_confirm_the_statement_is_not_done(tmp_path
         deleting(tmp_path, of(Shard(7, (2,)), Shard(8, (2,))), act)
 
 
-def test_without_a_leader_the_present_owner_is_unknown(tmp_path: Path) -> None:
+def test_outcome_is_unknown_without_leader(tmp_path: Path) -> None:
     def act(committed: Committed, _: Others) -> None:
         committed.has_leader = False
 
@@ -147,7 +147,7 @@ def test_without_a_leader_the_present_owner_is_unknown(tmp_path: Path) -> None:
         deleting(tmp_path, of(Shard(7, (2,)), Shard(8, (2,))), act)
 
 
-def test_a_shard_that_moves_on_and_on_is_given_up_honestly(tmp_path: Path) -> None:
+def test_outcome_is_unknown_if_shard_keeps_moving(tmp_path: Path) -> None:
     def act(committed: Committed, _: Others) -> None:
         committed.states = [of(Shard(7, (owner,)), Shard(8, (1,)), index=at) for at, owner in enumerate((3, 2, 3), 2)]
 
@@ -155,7 +155,7 @@ def test_a_shard_that_moves_on_and_on_is_given_up_honestly(tmp_path: Path) -> No
         deleting(tmp_path, of(Shard(7, (2,)), Shard(8, (1,))), act)
 
 
-def test_a_node_that_ceased_to_own_a_shard_while_it_deleted_does_not_confirm(tmp_path: Path) -> None:
+def test_node_that_loses_ownership_during_delete_does_not_confirm(tmp_path: Path) -> None:
     async def all_of_it() -> None:
         node = lone_node(tmp_path, of(Shard(7, (1,))))
         store = open_store(tmp_path)

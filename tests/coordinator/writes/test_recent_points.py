@@ -14,7 +14,7 @@ from dsdbd.model.line_protocol.parser import parse_lines
 from dsdbd.model.samples import Samples, Target
 
 
-def test_rates_are_those_of_the_last_slices() -> None:
+def test_rates_cover_most_recent_slices() -> None:
     counts: RecentCounts[str] = RecentCounts()
     counts.add("old", 1_000)
     counts.end_slice(2.0)
@@ -29,7 +29,7 @@ def test_rates_are_those_of_the_last_slices() -> None:
     assert counts.rates(9) == {"b": 4.0, "a": 3.0}
 
 
-def test_nothing_was_written() -> None:
+def test_rates_are_empty_without_writes() -> None:
     counts: RecentCounts[str] = RecentCounts()
     assert counts.rates(5) == {}
     counts.end_slice(2.0)
@@ -49,7 +49,7 @@ def test_few_names_are_counted_exactly(writes: list[tuple[str, int]], most: int)
     assert rates.items() <= expected.items()
 
 
-def test_any_number_of_names_leaves_the_busiest() -> None:
+def test_busiest_name_is_retained_when_limit_is_exceeded() -> None:
     counts: RecentCounts[int] = RecentCounts()
     for number in range(20 * MAX_COUNTED_NAMES):
         counts.add(number, 1)
@@ -70,7 +70,7 @@ def test_points_are_counted_by_database_and_measurement() -> None:
     assert recent.measurements.rates(5) == {("d", "cpu"): 2.0, ("d", long[:-1]): 1.0}
 
 
-def test_of_many_writes_of_samples_some_are_counted_for_all() -> None:
+def test_sampled_counts_approximate_rates() -> None:
     """Eight clients take turns writing, each to a separate measurement."""
     recent = RecentPoints()
     clients = [

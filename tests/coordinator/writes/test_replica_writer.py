@@ -16,7 +16,7 @@ from tests.storage.storage_model import make_batch
 KEY = ShardKey("d", "p", 7)
 
 
-def test_any_is_answered_while_a_copy_is_taken_and_no_owner_is_there(tmp_path: Path) -> None:
+def test_consistency_any_succeeds_during_transfer_with_all_owners_down(tmp_path: Path) -> None:
     shard = Shard(7, (2, 3), (IncomingCopy(4, 2),))
     batch = make_batch(1, [("h", 1, {"f": 1.0})])
 

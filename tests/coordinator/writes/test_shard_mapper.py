@@ -49,7 +49,7 @@ def groups(shards: int) -> list[ShardGroup]:
     1,
     True,
 )
-def test_each_shard_gets_its_points_and_hears_of_no_other_series(
+def test_each_shard_receives_only_its_points_and_series(
     rows: list[tuple[str, int, str]], shards: int, may_join: bool
 ) -> None:
     """Points of several measurements with several fields are represented as samples."""
@@ -74,7 +74,7 @@ def test_each_shard_gets_its_points_and_hears_of_no_other_series(
     assert all(len(shard) == 1 for shard in places.values()), "a series is in one shard of every group"
 
 
-def test_tables_that_would_be_cut_into_many_small_ones_become_samples() -> None:
+def test_highly_fragmented_tables_are_converted_to_samples() -> None:
     def types(lines: list[str], *, may_join: bool = True) -> set[type]:
         points = parse_lines("\n".join(lines).encode(), precision="ns", default_time_ns=0).points
         assert type(points) is not Samples
@@ -103,7 +103,7 @@ class _CountedSchema(dict[str, FieldType]):
 
 
 @pytest.mark.parametrize("measurements", [1, 2])
-def test_a_body_with_a_field_a_line_is_checked_in_one_pass(measurements: int) -> None:
+def test_body_with_distinct_field_per_line_is_checked_in_one_pass(measurements: int) -> None:
     body = "\n".join(f"m{number % measurements} f{number}=1 1" for number in range(2_000))
     points = parse_lines(body.encode(), precision="ns", default_time_ns=0).points
     schema = {

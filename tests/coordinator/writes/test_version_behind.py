@@ -173,7 +173,7 @@ def judge(
 
 
 @given(st.lists(st.tuples(st.floats(0, 2), st.integers(0, 4 * 10**9)), min_size=1, max_size=40))
-def test_only_versions_far_below_or_below_long_seen_ones_are_refused(steps: list[tuple[float, int]]) -> None:
+def test_version_floor_rejects_only_far_lower_or_long_superseded_versions(steps: list[tuple[float, int]]) -> None:
     floor, seen, now_s, last = VersionFloor(7), [(-10.0, 7)], 0.0, 7
     for pause_s, growth in steps:
         now_s += pause_s
@@ -186,7 +186,7 @@ def test_only_versions_far_below_or_below_long_seen_ones_are_refused(steps: list
         seen.append((now_s, last))
 
 
-def test_an_answer_for_an_earlier_version_is_neither_a_confirmation_nor_nothing() -> None:
+def test_ack_for_earlier_version_makes_outcome_unknown() -> None:
     count = AckCount(owners=2, required=2)
     count.confirm()
     count.restart()
@@ -196,14 +196,14 @@ def test_an_answer_for_an_earlier_version_is_neither_a_confirmation_nor_nothing(
     assert count.verdict() is Verdict.UNKNOWN
 
 
-def test_the_version_an_owner_has_seen_travels_with_its_refusal() -> None:
+def test_rejection_includes_latest_version_of_owner() -> None:
     error = error_from_body(503, error_body(VersionBehind("behind", 1 << 62)), "a:1")
     assert isinstance(error, VersionBehind)
     assert (error.message, error.seen) == ("behind", 1 << 62)
     assert b"seen" not in error_body(DiskFull("full")), "clients see no more than before"
 
 
-def test_an_owner_refuses_a_new_write_only_and_remembers_what_it_took(tmp_path: Path) -> None:
+def test_owner_rejects_only_new_writes_and_persists_version_ceiling(tmp_path: Path) -> None:
     """Hints, restored rows and repaired rows legitimately have old versions."""
 
     async def all_of_it() -> None:

@@ -42,7 +42,7 @@ def test_every_healthy_node_has_to_report_a_fault() -> None:
     assert detection([pause, *second], "health") == (1.8, 0.0, ""), "node 2 is a witness still"
 
 
-def test_a_fault_without_a_healthy_witness_is_not_judged() -> None:
+def test_fault_without_healthy_witness_is_skipped() -> None:
     pause = fault("pause", 10, 14, [3])
     assert detection([pause, fault("kill", 12, 13, [1])], "health") == (None, None, ""), "node 2 is healthy"
     overlapping = [fault("kill", 12, 13, [1]), fault("isolate", 12, 13, [2])]
@@ -51,7 +51,7 @@ def test_a_fault_without_a_healthy_witness_is_not_judged() -> None:
     assert detection([pause, fault("kill", 13, 16, [3])], "health")[2] == "another fault of the same node"
 
 
-def test_the_members_at_the_begin_of_a_fault_are_its_witnesses() -> None:
+def test_witnesses_are_members_at_start_of_fault() -> None:
     pause = fault("pause", 10, 14, [3])
     members = [
         {"kind": "member", "t": 9, "node": 1, "joined": False},
@@ -61,7 +61,7 @@ def test_the_members_at_the_begin_of_a_fault_are_its_witnesses() -> None:
     assert detection([pause, fault("kill", 12, 13, [2]), *members, *reports], "health") == (1.0, 0.0, "")
 
 
-def test_a_message_that_stands_until_the_next_fault_of_its_node_is_not_stale() -> None:
+def test_message_lasting_until_next_fault_is_not_stale() -> None:
     reports = [page(11, 1, "health", said.DOWN), page(11, 2, "health", said.DOWN)]
     history = [fault("pause", 10, 14, [3]), *reports, fault("loss", 16, 17, [1, 2], [1, 2])]
     verdict = check_health([*QUIET, *history], [1, 2, 3], 2.0, 5.0)
@@ -88,7 +88,7 @@ def test_a_message_that_stands_until_the_next_fault_of_its_node_is_not_stale() -
         ("pause", "health", 1, said.COPY_BLOCKED),
     ],
 )
-def test_a_message_reports_its_fault(kind: str, page_name: str, node: int, message: str) -> None:
+def test_message_is_matched_to_fault(kind: str, page_name: str, node: int, message: str) -> None:
     one_is_enough = kind in ("clock", "delay", "loss")
     witnesses = [node] if one_is_enough or node == 3 else [1, 2]
     reports = [page(11, witness, page_name, message) for witness in witnesses]
@@ -99,7 +99,7 @@ def test_a_message_reports_its_fault(kind: str, page_name: str, node: int, messa
     assert detection([fault(kind, 10, 14, [3]), *hints], page_name)[0] is None
 
 
-def test_messages_about_another_fault_too_do_not_count_after_the_heal() -> None:
+def test_messages_explained_by_other_fault_are_ignored_after_heal() -> None:
     pause = fault("pause", 10, 14, [3])
     reports = [page(11, node, "status", said.UNANSWERED) for node in (1, 2)] + [page(15, 2, "status")]
     cut = fault("isolate", 16, 20, [2])
@@ -122,7 +122,7 @@ def test_messages_about_another_fault_too_do_not_count_after_the_heal() -> None:
 @pytest.mark.parametrize(
     ("kind", "message"), [("disk_full", said.OPENING), ("pause", said.COPY_BLOCKED.replace(".3:", ".9:"))]
 )
-def test_a_message_about_another_problem_does_not_report_a_fault(kind: str, message: str) -> None:
+def test_unrelated_message_is_not_matched_to_fault(kind: str, message: str) -> None:
     reports = [page(11, node, "status", message) for node in (1, 2)]
     assert detection([fault(kind, 10, 14, [3]), *reports], "status")[0] is None
 
@@ -155,7 +155,7 @@ def test_a_short_fault_may_be_reported_late_and_has_to_be_cleared_in_time() -> N
     assert problems(17.0) == ["loss at 10.000 for 1 s on /health: cleared after 6 s"]
 
 
-def test_a_message_at_the_begin_of_the_next_fault_belongs_to_that() -> None:
+def test_message_at_start_of_next_fault_belongs_to_next_fault() -> None:
     faults = [fault("disk_full", 10, 12, [3]), fault("pause", 30, 34, [3])]
     pages = [page(10.5, 3, "health", said.DISK_FULL), page(12.5, 3, "health"), page(30, 3, "health", "silent")]
     assert detection([*faults, *pages], "health") == (0.5, 0.5, "")

@@ -48,21 +48,21 @@ def _could_make(template: str, text: str) -> bool:
 
 
 @pytest.mark.parametrize("message", MESSAGES)
-def test_each_message_of_the_tests_is_one_of_the_product(message: str) -> None:
+def test_sample_messages_exist_in_product(message: str) -> None:
     assert is_of_the_product(message)
 
 
-def test_a_reworded_message_is_found() -> None:
+def test_reworded_message_is_detected() -> None:
     assert not is_of_the_product("network: 10.77.0.3:8088: the link is too slow for packets")
 
 
 @pytest.mark.parametrize("part", [health.NO_LEADER, health.COPY_BLOCKED, *health.LINK_PROBLEMS, *health.WRITE_BACKLOG])
-def test_each_part_that_the_checker_looks_for_is_in_a_message_of_the_product(part: str) -> None:
+def test_checker_fragments_exist_in_product_messages(part: str) -> None:
     assert any(part in template for template in templates())
 
 
 @pytest.mark.parametrize("name", [*health.DISK_CHECKS, health.PARTITION_CHECK, "clock"])
-def test_each_check_that_the_checker_knows_exists(name: str) -> None:
+def test_health_check_names_exist_in_product(name: str) -> None:
     assert name in templates()
 
 

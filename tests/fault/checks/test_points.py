@@ -62,7 +62,7 @@ def test_a_point_missing_on_one_replica_is_found() -> None:
     assert check_lost(history, {1: short, 2: short}, everywhere=False).figures["lost"] == 1
 
 
-def test_an_answer_that_misses_acknowledged_points_or_doubles_some_is_found() -> None:
+def test_result_with_missing_or_duplicate_points_is_detected() -> None:
     full = {"kind": "count", "node": 1, "writer": 2, "way": "SQL", "begun": 1.0, "outcome": "ok", "expected": 30}
     full |= {"issued": 40, "doubled": 0}
     history = [{**full, "found": 30}, {**full, "found": 33}, {**full, "outcome": "unknown", "found": 0}]

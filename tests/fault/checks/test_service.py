@@ -39,7 +39,7 @@ def test_only_time_with_a_healthy_majority_counts_as_unavailable() -> None:
     assert not check_available([probe(1.0, "unknown")], [1, 2, 3], 1.5).ok, "nothing was ever acknowledged"
 
 
-def test_nodes_with_a_one_way_partition_are_no_majority() -> None:
+def test_one_way_partition_breaks_majority() -> None:
     history = [link(2, 1, 2, False), link(3, 3, 2, False), link(4, 1, 3, False), link(6, 1, 3, True)]
     assert majority_times(history, [1, 2, 3], 0, 10) == [(0, 4), (6, 10)]
     two_of_five = [state(1, 4, False), state(2, 5, False)]
@@ -48,7 +48,7 @@ def test_nodes_with_a_one_way_partition_are_no_majority() -> None:
     assert majority_times([*left, state(5, 2, True)], [1, 2, 3], 0, 9) == [(0, 2), (5, 9)]
 
 
-def test_a_counter_that_goes_down_is_found() -> None:
+def test_decreasing_counters_and_exceeded_limits_are_detected() -> None:
     def sample(pid: int, value: int) -> dict[str, Any]:
         return {
             "kind": "sample",
@@ -76,7 +76,7 @@ def test_a_node_that_fails_the_last_operations_is_found() -> None:
     assert not check_last([last(1), last(2, "unknown")], [1, 2], 1).ok
 
 
-def test_a_daemon_that_ended_is_not_ready_or_returned_an_invented_value_is_found() -> None:
+def test_exits_unready_nodes_and_invented_values_are_detected() -> None:
     assert check_alive([{"kind": "exit", "node": 1, "code": 10, "log": ""}], frozenset({10})).ok
     assert not check_alive([{"kind": "exit", "node": 1, "code": -6, "log": ""}], frozenset({10})).ok
     assert not check_alive([{"kind": "fault", "name": "kill", "nodes": [1], "ready": False}]).ok
