@@ -1,4 +1,4 @@
-"""The report of a campaign as one page of text: seed, faults, figures and the problems that checkers found."""
+"""The one-page report of a campaign: seed, faults, statistics, and the problems that the checkers found."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from tests.fault.workload.history import OK, read
 
 
 def load_report(work: Path) -> dict[str, Any]:
-    """Load ``report.json`` of a campaign; without one, a void report with the end of the output."""
+    """Load a campaign's ``report.json``. If it is missing, return a void report with the tail of the output."""
     path = work / "report.json"
     if path.exists():
         return dict(json.loads(path.read_text()))
@@ -21,17 +21,17 @@ def load_report(work: Path) -> dict[str, Any]:
 
 
 def acknowledged(report: dict[str, Any]) -> int:
-    """The number of points acknowledged at quorum or all, of all rounds."""
+    """Return the number of points acknowledged at quorum or all, across all rounds."""
     return sum(one["verdicts"]["lost"]["acknowledged"] for one in report["rounds"])
 
 
 def faults(report: dict[str, Any]) -> int:
-    """The number of faults of all rounds."""
+    """Return the number of faults across all rounds."""
     return sum(one["faults"] for one in report["rounds"])
 
 
 def problems(report: dict[str, Any]) -> list[str]:
-    """The problems that the checkers found, by round."""
+    """Return the problems that the checkers found, in round order."""
     found = [f"void: {report['void']}"] if "void" in report else []
     for one in report["rounds"]:
         for name, verdict in one["verdicts"].items():
@@ -40,12 +40,12 @@ def problems(report: dict[str, Any]) -> list[str]:
 
 
 def failed_checkers(report: dict[str, Any]) -> set[str]:
-    """Names of the checkers that found a problem."""
+    """Return the names of the checkers that found a problem."""
     return {name for one in report["rounds"] for name, verdict in one["verdicts"].items() if not verdict["ok"]}
 
 
 def render(report: dict[str, Any], work: Path, took_s: float) -> str:
-    """The report as text."""
+    """Format the report as text."""
     rounds = report["rounds"]
     kinds: Counter[str] = Counter()
     for one in rounds:
@@ -100,7 +100,7 @@ def _settled(one: dict[str, Any]) -> str:
 
 
 def _health(rounds: list[dict[str, Any]]) -> list[str]:
-    """How long the health pages took to report faults and to clear them, by kind of fault and page."""
+    """Format the time taken to report and clear faults, by fault kind and health endpoint."""
     total: dict[str, dict[str, Any]] = {}
     for one in rounds:
         for name, row in one["verdicts"].get("health", {}).get("faults", {}).items():

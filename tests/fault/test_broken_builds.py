@@ -1,4 +1,4 @@
-"""Every broken build is broken: the parts that it replaces exist in the product."""
+"""Every attribute that a broken build patches exists in the product."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ _APPLY_ALL = "from tests.fault.broken import BREAKAGES, break_daemon; break_daem
 
 
 def test_every_breakage_replaces_a_part_of_the_daemon() -> None:
-    # A process of its own, as a broken part would break the tests after this one.
+    # Use a subprocess, because the patches would break later tests.
     done = subprocess.run([sys.executable, "-c", _APPLY_ALL], cwd=ROOT, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stderr
 

@@ -1,4 +1,4 @@
-"""A campaign ends with checks and a report after one signal, and at once after two."""
+"""One signal stops a campaign with checks and a report. A second signal aborts it immediately."""
 
 from __future__ import annotations
 

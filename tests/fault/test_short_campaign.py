@@ -1,4 +1,4 @@
-"""A short campaign finds no problem in the product, and the checkers find those of each broken build."""
+"""A short campaign finds no problems in the product, and the checkers detect each broken build."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ def run(work: Path, *arguments: str) -> dict[str, object]:
 def test_no_fault_loses_data(tmp_path: Path) -> None:
     kinds = sorted(set(KINDS) - ALONE - MEMBERSHIP | {"power_cut_all"})
     options = ["--seed", "5", "--once", "--most", "15", "--least-points", "50000", "--points-s", "2000"]
-    # Limits for a busy machine.
+    # Relaxed limits for a busy host.
     options += [
         "--minutes",
         "8",

@@ -38,7 +38,7 @@ class MembershipChanger:
         self._started: set[str] = set()
 
     def request(self, kind: str, pick: int) -> None:
-        """Start a change. While another one runs, it is deferred if its kind has not run yet, and skipped otherwise."""
+        """Start a change. If a change is running, defer the request if its kind has never run, or skip it."""
         if not self._is_busy() or kind not in self._started:
             self._deferred.setdefault(kind, pick)
         self.start_deferred()

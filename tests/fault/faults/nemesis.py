@@ -19,18 +19,18 @@ _PAUSE_S = 0.1
 _OTHER_PORT = 8089
 _DELAY_MS = (20.0, 150.0)
 _WRONG_YEAR_S = 400 * 86400.0
-"""By a clock so far ahead every point of the campaign has expired."""
+"""A clock offset at which every point of the campaign has expired."""
 
 
 @dataclass
 class Nemesis:
-    """Injects faults, some at the same time; a fault reserves its victims until they are healed and ready."""
+    """Injects faults, sometimes concurrently. A fault reserves its victims until they are healed and ready."""
 
     nodes: list[FaultNode]
     network: Network
     history: History
     grow: Callable[[int], None]
-    """Adds this number of nodes to the cluster."""
+    """Adds the given number of nodes to the cluster."""
     busy: set[int] = field(default_factory=set)
     faults: int = 0
     kinds: dict[str, int] = field(default_factory=dict)
@@ -45,7 +45,7 @@ class Nemesis:
     # --- members
 
     def hold(self, node: FaultNode) -> None:
-        """Reserve a node, as soon as no other fault has it. Raises TimeoutError."""
+        """Reserve a node, waiting until no other fault holds it. Raises TimeoutError."""
         deadline_s = time.monotonic() + READY_TIMEOUT_S
         while time.monotonic() < deadline_s:
             with self._lock:
@@ -56,7 +56,7 @@ class Nemesis:
         raise TimeoutError(f"node {node.number} is still the victim of another fault")
 
     def release(self, node: FaultNode) -> None:
-        """End the reservation of ``hold``."""
+        """Release a node that ``hold`` reserved."""
         with self._lock:
             self.busy.discard(node.number)
 
@@ -67,7 +67,7 @@ class Nemesis:
             yield
 
     def join(self) -> FaultNode:
-        """Add a node; it can be a victim as soon as it is a member."""
+        """Add a node, which becomes eligible for faults once it has joined."""
         number = self.network.nodes + 1
         with self._lock:
             self.busy.add(number)
@@ -78,13 +78,13 @@ class Nemesis:
         return next(node for node in self.nodes if node.number == number)
 
     def leave(self, node: FaultNode) -> None:
-        """Take a node whose process has ended out of the cluster, with its disk."""
+        """Remove an exited node from the test cluster and delete its disk."""
         self.nodes.remove(node)
         self.history.add("member", node=node.number, joined=False)
         node.disk.drop()
 
     def count(self, kind: str) -> None:
-        """Count one more fault."""
+        """Increment the fault counters."""
         with self._lock:
             self.faults += 1
             self.kinds[kind] = self.kinds.get(kind, 0) + 1
@@ -92,9 +92,9 @@ class Nemesis:
     # --- the schedule
 
     def run(self, faults: Iterator[Fault], until_s: float, most: int, ending: Callable[[], bool]) -> None:
-        """Inject faults one after another, some two at once, until ``until_s``, ``most`` faults or ``ending()``.
+        """Inject faults, sometimes in pairs, until ``until_s``, ``most`` faults, or ``ending()`` returns True.
 
-        Membership changes run beside them. All faults are healed on return.
+        Membership changes run concurrently with the faults. All faults are healed on return.
         """
         while time.monotonic() < until_s and self.faults < most and not ending():
             self.changer.start_deferred()
@@ -166,7 +166,7 @@ class Nemesis:
         )
 
     def revive(self) -> None:
-        """Restart daemons that ended by themselves, as a service manager does, and record their exits."""
+        """Restart daemons that exited unexpectedly, as a service manager would, and record their exits."""
         for node in tuple(self.nodes):
             with node.lock:
                 if not node.wanted or node.alive:
@@ -194,7 +194,7 @@ class Nemesis:
         return chosen
 
     def leader(self) -> int:
-        """The leader of the meta nodes, as the first node that answers knows it; 0 when none is known."""
+        """Return the Raft leader's number as reported by the first reachable node, or 0 if it is unknown."""
         for node in tuple(self.nodes):
             if not node.alive or node.paused:
                 continue
@@ -206,7 +206,7 @@ class Nemesis:
     # --- the faults
 
     def _links(self, fault: Fault, node: FaultNode) -> set[tuple[int, int]]:
-        """The links that the fault breaks, among the current nodes."""
+        """Return the links between current nodes that the fault breaks."""
         victim = node.number
         others = [one.number for one in tuple(self.nodes) if one is not node]
         other = others[fault.victims[1] % len(others)]
@@ -214,7 +214,7 @@ class Nemesis:
             case "isolate" | "isolate_leader":
                 return between([victim], others)
             case "one_way":
-                # Half the time everything the node sends is lost, half the time everything sent to it.
+                # Drop either all outgoing or all incoming packets of the node, with equal probability.
                 return {(victim, one) if fault.amount < 0.5 else (one, victim) for one in others}
             case "bridge":
                 return between([victim], [other])
@@ -224,7 +224,7 @@ class Nemesis:
                 return set()
 
     def _begin(self, fault: Fault, nodes: list[FaultNode], links: set[tuple[int, int]]) -> float:
-        """Begin a fault; returns the time of its first effect."""
+        """Start a fault and return the time at which it took effect."""
         match fault.kind:
             case "kill" | "kill_leader" | "kill_all" | "kill_zone":
                 for node in nodes:
@@ -291,7 +291,7 @@ class Nemesis:
 
     @staticmethod
     def _cut_power(nodes: Sequence[FaultNode]) -> float:
-        """Cut the power of all nodes at one moment, which is returned: writes that were not synced by then are lost."""
+        """Cut the power to all ``nodes`` simultaneously, losing unsynced writes, and return the time of the cut."""
         for node in nodes:
             node.pause()
         stopped_s = time.monotonic()
@@ -302,7 +302,7 @@ class Nemesis:
         return stopped_s
 
     def _roll(self, nodes: Sequence[FaultNode]) -> None:
-        """Restart one node after the other, each when the one before is ready."""
+        """Perform a rolling restart, waiting for each node to become ready."""
         for node in nodes:
             self.history.add("state", node=node.number, healthy=False)
             code = node.stop()
@@ -315,7 +315,7 @@ class Nemesis:
     # --- the health of nodes and links
 
     def _record_health(self, fault: Fault, victims: list[int], links: set[tuple[int, int]], *, healthy: bool) -> None:
-        """Record the health of nodes or links; with a wrong clock or a slow network a node still counts as healthy."""
+        """Record the health of nodes or links. Clock skew and network delay do not make a node unhealthy."""
         if fault.kind in ("clock", "clock_leader", "delay", "rolling", "reload"):
             return
         for source, to in sorted(links):

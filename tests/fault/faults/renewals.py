@@ -32,14 +32,14 @@ def renew_concurrently(nemesis: Nemesis, node: FaultNode) -> list[int]:
     with ThreadPoolExecutor(len(nodes)) as pool:
         for _ in range(_CONCURRENT_ROUNDS):
             nemesis.history.add("renewals", errors=list(pool.map(_renew, nodes)))
-        # Among faults, most renewals fail at their first step, before they can interfere with each other.
+        # While faults are active, most renewals fail at their first step, before they can interfere with each other.
         with nemesis.suspended():
             nemesis.history.add("renewals", errors=list(pool.map(_renew, nodes)))
     return renew_secret(nemesis, node)
 
 
 def _retry(node: FaultNode, timeout_s: float) -> str:
-    """Repeat a renewal until it succeeds or the time is over, and return the last error."""
+    """Retry a renewal until it succeeds or times out, and return the last error."""
     deadline_s = time.monotonic() + timeout_s
     while (error := _renew(node)) and time.monotonic() < deadline_s:
         time.sleep(_PAUSE_S)

@@ -18,14 +18,14 @@ def _fault(kind: str, length_s: float) -> Fault:
 
 
 def power(nemesis: Nemesis) -> None:
-    """All nodes lose power at once, under load."""
+    """Cut the power to all nodes simultaneously, under load."""
     time.sleep(_LOAD_S)
     nemesis.inject(_fault("power_cut_all", 0.1))
     time.sleep(1.0)
 
 
 def away(nemesis: Nemesis) -> None:
-    """One node is down; the nodes with hints for it restart before it returns."""
+    """Take one node down, and restart the nodes that hold its hints before it returns."""
     first, second, third = nemesis.nodes
     third.kill()
     nemesis.history.add("state", node=third.number, healthy=False)
@@ -42,14 +42,14 @@ def away(nemesis: Nemesis) -> None:
 
 
 def leaders(nemesis: Nemesis) -> None:
-    """Two leaders of the meta nodes are isolated, one after the other."""
+    """Isolate two successive Raft leaders."""
     for _ in range(2):
         time.sleep(_LOAD_S / 2)
         nemesis.inject(_fault("isolate_leader", 4.0))
 
 
 def pause(nemesis: Nemesis) -> None:
-    """One node is paused, under load."""
+    """Pause one node under load."""
     time.sleep(_LOAD_S)
     nemesis.inject(_fault("pause", 3.0))
     time.sleep(_LOAD_S)
@@ -57,21 +57,21 @@ def pause(nemesis: Nemesis) -> None:
 
 
 def shrink(nemesis: Nemesis) -> None:
-    """A cluster of five shrinks to three nodes, under load."""
+    """Shrink a cluster from five nodes to three under load."""
     for node in list(nemesis.nodes)[:2:-1]:
         membership.remove(nemesis, node)
         nemesis.count("remove")
 
 
 def replace(nemesis: Nemesis) -> None:
-    """A node is lost for good and replaced by a new one, under load."""
+    """Kill a node permanently and replace it under load."""
     time.sleep(_LOAD_S)
     membership.replace(nemesis, nemesis.nodes[-1])
     nemesis.count("replace")
 
 
 def upgrade(nemesis: Nemesis) -> None:
-    """Nodes of the first release get this version one after the other, under load; each is killed in between."""
+    """Upgrade nodes from the first release one at a time under load, killing each node to restart it."""
     for node in tuple(nemesis.nodes):
         time.sleep(_LOAD_S)
         node.environ.clear()

@@ -38,13 +38,18 @@ WEIGHTS = {
 }
 KINDS = tuple(WEIGHTS)
 MEMBERSHIP = frozenset({"join", "replace", "drain", "secret", "concurrent_secrets", "lost_metadata"})
-"""Changes of the cluster, which run beside other faults: a node joins, takes its share and is removed; a node is lost
-for good and replaced; a node is drained and takes its share again, which needs more nodes than replicas; the secret is
-renewed on one node or on all nodes concurrently; a node loses its metadata directory and is recovered."""
+"""Cluster changes, which run concurrently with other faults.
+
+- ``join``: a node joins, receives its share of the shards, and is removed.
+- ``replace``: a node is lost permanently and replaced.
+- ``drain``: a node is drained and then refilled, which requires more nodes than replicas.
+- ``secret``, ``concurrent_secrets``: the secret is renewed on one node, or on all nodes concurrently.
+- ``lost_metadata``: a node loses its metadata directory and is recovered.
+"""
 ALONE = frozenset({"kill_all", "kill_zone", "power_cut_all", "rolling"})
-"""Faults of all nodes, or of all in a zone, injected while no other fault lasts."""
+"""Faults that affect all nodes or a whole zone. They never overlap other faults."""
 CLOCKS = frozenset({"clock", "clock_leader"})
-"""Wrong clocks: a write supersedes an earlier one for certain only some seconds after it."""
+"""Clock faults, during which a write is guaranteed to supersede only writes that are several seconds older."""
 LENGTH_S = {
     "kill": (0.2, 3.0),
     "power_cut": (0.2, 2.0),
@@ -67,9 +72,10 @@ _TWO_AT_ONCE = 0.45
 
 @dataclass(frozen=True)
 class Fault:
-    """One fault of the schedule. ``victims``: random numbers, taken modulo the number of nodes when it begins.
+    """One scheduled fault.
 
-    ``pause_s``: time before it; ``amount``: its strength from 0 to 1, in the sense of its kind.
+    ``victims`` holds random numbers, which are taken modulo the node count when the fault starts. ``pause_s`` is the
+    delay before the fault. ``amount`` is its severity from 0 to 1, interpreted according to its kind.
     """
 
     kind: str
@@ -81,7 +87,7 @@ class Fault:
 
 
 def schedule(seed: int, kinds: Collection[str] = KINDS) -> Iterator[Fault]:
-    """An endless schedule: first each kind once in random order, then random kinds by weight."""
+    """Yield an endless schedule: each kind once in random order, then weighted random kinds."""
     chance = random.Random(seed)
     first = sorted(kinds)
     chance.shuffle(first)

@@ -1,4 +1,4 @@
-"""Wrong clocks: a preloaded C library shifts CLOCK_REALTIME of one process while it runs."""
+"""Clock skew: a preloaded C library shifts CLOCK_REALTIME of a running process."""
 
 from __future__ import annotations
 
@@ -63,7 +63,7 @@ time_t time(time_t *t) {
 
 
 def build(directory: Path) -> Path | None:
-    """Compile the library into ``directory``; None without a compiler; faults of clocks are left out then."""
+    """Compile the library into ``directory``. Return None if that is not possible, which disables clock faults."""
     compiler = program("gcc") or program("cc")
     if compiler is None:
         return None
@@ -76,7 +76,7 @@ def build(directory: Path) -> Path | None:
 
 
 def build_or_skip(directory: Path) -> Path:
-    """Compile the library for a test, which is skipped without a compiler."""
+    """Compile the library, or skip the test if no compiler is available."""
     library = build(directory)
     if library is None:
         pytest.skip("no C compiler for the clock library")
@@ -99,6 +99,6 @@ class Clock:
         return {"LD_PRELOAD": str(self._library), "FAULT_CLOCK_FILE": str(self._file)}
 
     def shift(self, seconds: float) -> None:
-        """Set the clock this far ahead of the machine's."""
+        """Set the clock ``seconds`` ahead of the host's clock."""
         with self._file.open("r+b") as file:
             file.write(struct.pack("=q", int(seconds * 1e9)))

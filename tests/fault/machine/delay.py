@@ -1,9 +1,9 @@
-"""Delays packets: they wait in a queue of the kernel's packet filter (NFQUEUE) until this process releases them.
+"""Delays packets by holding them in a netfilter queue (NFQUEUE).
 
-``python -I -S delay.py QUEUE DELAY_MS JITTER_MS`` runs inside one node's network namespace. Packets of
-``NFQUEUE`` number QUEUE are released after DELAY_MS ± JITTER_MS, so that some overtake others. It prints ``ready`` when
-rules may be set, and ends when its input is closed, after it has released all packets. It needs the standard library
-only, and starts quickly. Formats: linux/netlink.h, linux/netfilter/nfnetlink_queue.h.
+``python -I -S delay.py QUEUE DELAY_MS JITTER_MS`` runs inside one node's network namespace. Packets in ``NFQUEUE``
+number QUEUE are released after DELAY_MS ± JITTER_MS, which also reorders them. The script prints ``ready`` when
+iptables rules may be added. When standard input is closed, it releases all packets and exits. It uses only the standard
+library, so it starts quickly. For the formats, see linux/netlink.h and linux/netfilter/nfnetlink_queue.h.
 """
 
 from __future__ import annotations
@@ -28,14 +28,14 @@ _BIND, _COPY_META, _FLAG_SEGMENTS_LATER = 1, 1, 4
 _PACKET_HEADER, _VERDICT_HEADER = 1, 2
 _ACCEPT = 1
 _MOST_PACKETS = 65_536
-"""The kernel drops further packets, as a full queue of a network does."""
+"""The queue length above which the kernel drops packets, as a congested network would."""
 _BUFFER_BYTES = 8 << 20
 _SO_RCVBUFFORCE = 33
 _IDLE_S = 1.0
 
 
 def message(kind: int, flags: int, queue: int, *attributes: tuple[int, bytes]) -> bytes:
-    """One netlink message about a queue."""
+    """Encode one netlink message for a queue."""
     body = struct.pack(">BBH", socket.AF_UNSPEC, 0, queue)
     for number, value in attributes:
         size = 4 + len(value)
@@ -44,7 +44,7 @@ def message(kind: int, flags: int, queue: int, *attributes: tuple[int, bytes]) -
 
 
 def packets(data: bytes) -> Iterator[int]:
-    """The packet numbers in netlink messages."""
+    """Yield the packet IDs in a buffer of netlink messages."""
     at = 0
     while at + 16 <= len(data):
         size, kind = struct.unpack_from("=IH", data, at)
@@ -60,13 +60,13 @@ def packets(data: bytes) -> Iterator[int]:
 
 
 def refusal(data: bytes) -> int:
-    """The error number of an answer to a request; 0 for an acknowledgement."""
+    """Return the errno in a netlink response, or 0 for an acknowledgement."""
     kind = struct.unpack_from("=H", data, 4)[0]
     return -struct.unpack_from("=i", data, 16)[0] if kind == _ERROR else 0
 
 
 class Delay:
-    """A delaying queue of this namespace. Raises OSError where the kernel has no NFQUEUE."""
+    """A delay queue in this network namespace. Raises OSError if the kernel does not support NFQUEUE."""
 
     def __init__(self, queue: int, delay_s: float, jitter_s: float) -> None:
         self._queue = queue
@@ -78,7 +78,7 @@ class Delay:
         for attributes in (
             [(_CFG_COMMAND, struct.pack(">BBH", _BIND, 0, socket.AF_INET))],
             [(_CFG_PARAMS, struct.pack(">IB", 0, _COPY_META)), (_CFG_LENGTH, struct.pack(">I", _MOST_PACKETS))],
-            # Large sends are not split into packets before the queue: a hundredth of the work.
+            # Do not segment large sends before queueing them, which reduces the work a hundredfold.
             [
                 (_CFG_MASK, struct.pack(">I", _FLAG_SEGMENTS_LATER)),
                 (_CFG_FLAGS, struct.pack(">I", _FLAG_SEGMENTS_LATER)),

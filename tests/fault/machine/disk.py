@@ -8,11 +8,11 @@ from pathlib import Path
 from tests.fault.machine.sandbox import command
 
 _OPTIONS = "loop,commit=600,discard,noatime"
-"""No commit of the journal by time: only synced writes survive a power cut."""
+"""Mount options that effectively disable periodic journal commits, so only synced writes survive a power cut."""
 
 
 class Disk:
-    """A file system at ``mount_point``, in a sparse file of ``images``."""
+    """A file system mounted at ``mount_point`` and backed by a sparse file in ``images``."""
 
     def __init__(self, mount_point: Path, images: Path, size_bytes: int) -> None:
         self.mount_point = mount_point
@@ -67,24 +67,24 @@ class Disk:
         self._frozen = True
 
     def thaw(self) -> None:
-        """End the stall, if there is one."""
+        """Unfreeze the file system if it is frozen."""
         if self._frozen:
             command("fsfreeze", "-u", str(self.mount_point))
             self._frozen = False
 
     def copy_as_after_power_cut(self) -> None:
-        """Copy the disk without the page cache. The node is paused, and has to be killed next."""
+        """Copy the disk without the page cache. The node must be paused, and must be killed afterwards."""
         after = self._images / f"{self.mount_point.parent.name}.{self._generation + 1}"
         command("cp", "--sparse=always", str(self._image), str(after))
 
     def become_copy(self) -> None:
-        """Replace the disk by the copy. The node's process has ended."""
+        """Replace the disk with the copy. The node must have exited."""
         command("umount", str(self.mount_point))
         self._image.unlink()
         self._generation += 1
         self._mount()
 
     def drop(self) -> None:
-        """Delete the disk, which frees its memory. The node's process has ended."""
+        """Delete the disk to free its memory. The node must have exited."""
         command("umount", str(self.mount_point))
         self._image.unlink()

@@ -16,21 +16,22 @@ from tests.fault.machine.sandbox import command
 
 _NET = "10.77.0"
 _JITTER = 0.25
-"""Jitter as a share of the delay, so that some packets overtake others."""
+"""The jitter as a fraction of the delay. It causes packet reordering."""
 
 _HOLD = ("-j", "NFQUEUE", "--queue-num", "0", "--queue-bypass")
 
 
 def address(number: int) -> str:
-    """The address of node ``number``, which counts from 1."""
+    """Return the IP address of node ``number``, counting from 1."""
     return f"{_NET}.{number}"
 
 
 @dataclass
 class Network:
-    """Links between nodes: all packets of the (from, to) pairs in ``cuts`` are dropped, and some of those in ``lossy``.
+    """The links between nodes and their current faults.
 
-    ``slow``: nodes whose packets from and to other nodes are delayed, each by its own process (delay.py).
+    ``cuts`` holds the (from, to) pairs that drop all packets, and ``lossy`` the pairs that drop a fraction. ``slow``
+    maps each node with delayed traffic to the process (delay.py) that delays it.
     """
 
     nodes: int = 0
@@ -47,7 +48,7 @@ class Network:
         command("ip", "link", "set", "bridge0", "up")
 
     def add(self) -> int:
-        """Add a namespace for a node; returns its number."""
+        """Create a network namespace for a node and return the node's number."""
         self.nodes += 1
         number, name = self.nodes, f"n{self.nodes}"
         command("ip", "netns", "add", name)
@@ -59,7 +60,7 @@ class Network:
         return number
 
     def can_delay(self) -> bool:
-        """Whether this kernel has NFQUEUE, which delays need."""
+        """Return True if the kernel supports NFQUEUE, which is required for delays."""
         try:
             command("iptables", "-A", "OUTPUT", "-d", address(0), *_HOLD)
             command(sys.executable, "-I", "-S", delay.__file__, "0", "1", "0", data="")
@@ -69,7 +70,7 @@ class Network:
         return True
 
     def inside(self, number: int) -> list[str]:
-        """The begin of a command line that runs in a node's namespace; the command keeps the process id."""
+        """Return the prefix that runs a command in a node's namespace without changing its process ID."""
         return ["nsenter", f"--net=/run/netns/n{number}", "--"]
 
     def cut(self, pairs: Iterable[tuple[int, int]]) -> None:
@@ -79,13 +80,13 @@ class Network:
             self._apply()
 
     def lose(self, pairs: Iterable[tuple[int, int]], share: float) -> None:
-        """Drop this share of the packets, chosen at random."""
+        """Drop a random fraction ``share`` of the packets on the given links."""
         with self._lock:
             self.lossy |= dict.fromkeys(pairs, share)
             self._apply()
 
     def delay(self, number: int, delay_ms: float) -> None:
-        """Delay every packet between a node and the others, both ways. Raises RuntimeError without NFQUEUE."""
+        """Delay all packets between a node and its peers in both directions. Raises RuntimeError without NFQUEUE."""
         jitter_ms = delay_ms * _JITTER
         holder = subprocess.Popen(
             [*self.inside(number), sys.executable, "-I", "-S", delay.__file__, "0", str(delay_ms), str(jitter_ms)],
@@ -103,7 +104,7 @@ class Network:
             self._apply()
 
     def undelay(self, number: int) -> None:
-        """End the delay of a node."""
+        """Stop delaying a node's packets."""
         with self._lock:
             holder = self.slow.pop(number, None)
             self._apply()
@@ -118,7 +119,7 @@ class Network:
             holder.wait(30)
 
     def heal(self, pairs: Iterable[tuple[int, int]] | None = None) -> None:
-        """Heal the links of these pairs; without ``pairs`` all links, and all delays."""
+        """Heal the links in ``pairs``, or all links and delays if ``pairs`` is None."""
         if pairs is None:
             for number in list(self.slow):
                 self.undelay(number)
@@ -148,11 +149,11 @@ def _directions(other: str) -> list[tuple[str, str]]:
 
 
 def both(pairs: Iterable[tuple[int, int]]) -> set[tuple[int, int]]:
-    """The pairs in both directions."""
+    """Return the pairs in both directions."""
     return {pair for a, b in pairs for pair in ((a, b), (b, a))}
 
 
 def between(left: Iterable[int], right: Iterable[int]) -> set[tuple[int, int]]:
-    """Both directions of every link from one group to the other."""
+    """Return all links between two groups of nodes, in both directions."""
     others = list(right)
     return both((a, b) for a in left for b in others if a != b)

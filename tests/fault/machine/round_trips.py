@@ -36,13 +36,13 @@ print(json.dumps([connected_s - begun_s, answered_s - connected_s]))
 
 
 def measure(network: Network, source: int, to: int, size_bytes: int = 1) -> list[float]:
-    """Seconds that a connection and then an echo of ``size_bytes`` take."""
+    """Return the seconds taken to connect, and the seconds taken to echo ``size_bytes``."""
     command = [*network.inside(source), sys.executable, "-I", "-S", "-c", _PING, address(to), str(size_bytes)]
     return list(json.loads(sandbox.command(*command)))
 
 
 def main() -> int:
-    """Measure inside the sandbox and write ``work/round_trips.json``; 3 where packets cannot be delayed."""
+    """Measure round trips and write ``work/round_trips.json``. Return 3 if packets cannot be delayed."""
     work = Path(sys.argv[1])
     sandbox.enter(work, 1 << 20)
     network = Network()

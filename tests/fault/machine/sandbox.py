@@ -1,7 +1,7 @@
-"""The sandbox of a campaign: namespaces for network, mounts and processes, which end with its first process.
+"""The sandbox of a campaign: network, mount and PID namespaces that are destroyed when it exits.
 
-``unshare`` runs the campaign as process 1 of a process namespace. However it ends, the kernel then kills its daemons,
-unmounts its file systems and removes its interfaces. Nothing outside is changed.
+``unshare`` runs the campaign as PID 1 of a PID namespace. When that process exits for any reason, the kernel kills its
+daemons, unmounts its file systems and removes its interfaces. Nothing outside the sandbox is changed.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ import time
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[3]
-"""The source tree whose daemon and harness run."""
+"""The source tree that contains the daemon and the harness."""
 _PROGRAMS = (
     "ip",
     "iptables",
@@ -31,12 +31,12 @@ _PROGRAMS = (
 )
 _END_TIMEOUT_S = 30.0
 END_FILE = "end"
-"""A file of this name in a campaign's directory ends it early, with checks and a report."""
+"""Creating this file in a campaign's directory stops the campaign early, with checks and a report."""
 _MS_PRIVATE_REC = 0x44000
 
 
 def missing() -> str:
-    """The reason why no campaign can run on this machine; empty when one can."""
+    """Return why campaigns cannot run on this host, or "" if they can."""
     if sys.platform != "linux":
         return "needs Linux"
     if os.geteuid() != 0:
@@ -58,7 +58,7 @@ def missing() -> str:
 
 
 def program(name: str) -> str | None:
-    """The path of a program, also of one in ``/usr/sbin`` or ``/sbin``."""
+    """Return the path of an executable, also searching ``/usr/sbin`` and ``/sbin``."""
     return shutil.which(name, path=os.environ.get("PATH", "") + ":/usr/sbin:/sbin")
 
 
@@ -68,13 +68,14 @@ def _unshare(command: list[str]) -> list[str]:
 
 
 def run(module: str, arguments: list[str], work: Path, timeout_s: float) -> int:
-    """Run a module of the harness in a sandbox; its output goes to ``work/output``. Returns its exit code.
+    """Run a harness module in a sandbox and return its exit code. Output is written to ``work/output``.
 
-    After ``timeout_s`` it is ended, and its file systems are thawed, as a frozen one would block its processes.
+    After ``timeout_s`` the sandbox is terminated. Its file systems are thawed, because a frozen file system would block
+    its processes.
     """
     environ = {key: value for key, value in os.environ.items() if not key.startswith(("DSDB_", "INFLUXDB_"))}
     environ["PYTHONPATH"] = str(ROOT)
-    # Each start of a daemon would compile all of its modules.
+    # Without cached bytecode, every daemon would compile all modules at startup.
     environ.pop("PYTHONDONTWRITEBYTECODE", None)
     environ["PATH"] = environ.get("PATH", "") + ":/usr/sbin:/sbin"
     with (work / "output").open("ab") as output:
@@ -85,7 +86,7 @@ def run(module: str, arguments: list[str], work: Path, timeout_s: float) -> int:
             stderr=output,
             env=environ,
             cwd=work,
-            # Otherwise Ctrl-C in a terminal would reach the daemons, too.
+            # Otherwise Ctrl-C in a terminal would also reach the daemons.
             start_new_session=True,
         )
         try:
@@ -96,7 +97,7 @@ def run(module: str, arguments: list[str], work: Path, timeout_s: float) -> int:
 
 
 def _end(process: subprocess.Popen[bytes], work: Path) -> None:
-    """End a sandbox by SIGTERM, so that it heals its faults; if it does not end, thaw its disks and kill it."""
+    """Send SIGTERM so that the sandbox heals its faults. If it does not exit, thaw its disks and kill it."""
     inner = _child(process.pid)
     if inner:
         os.kill(inner, signal.SIGTERM)
@@ -120,11 +121,11 @@ def _child(pid: int) -> int:
 
 
 def enter(work: Path, disk_bytes: int) -> None:
-    """Prepare the inside: memory file systems for namespace names and disk images, and an exit on SIGTERM."""
+    """Set up the sandbox: mount tmpfs for namespace names and disk images, and exit on SIGTERM."""
     libc = ctypes.CDLL(None, use_errno=True)
     if os.getpid() != 1:
         raise RuntimeError("run the campaign through tests.fault.machine.sandbox.run, or python -m tests.fault")
-    # unshare has done so already; without it mounts would be visible outside.
+    # unshare already made the mounts private. Repeat it as a safeguard, because shared mounts would be visible outside.
     if libc.mount(b"none", b"/", None, _MS_PRIVATE_REC, None) != 0:
         raise OSError(ctypes.get_errno(), "the mounts cannot be made private")
     command("mount", "-t", "tmpfs", "-o", "mode=755", "tmpfs", "/run")
@@ -139,7 +140,7 @@ def _exit_on_term(_number: int, _frame: object) -> None:
 
 
 def command(*arguments: str, data: str | None = None) -> str:
-    """Run a program of the system and return its output. Raises RuntimeError with its errors where it fails."""
+    """Run a system command and return its output. Raises RuntimeError with its stderr if it fails."""
     done = subprocess.run(list(arguments), input=data, capture_output=True, text=True, timeout=60, check=False)
     if done.returncode != 0:
         raise RuntimeError(f"{' '.join(arguments)}: {done.returncode}: {done.stderr.strip()}")

@@ -1,4 +1,4 @@
-"""A delay of one node slows its connections and answers in both directions, and those of no other node."""
+"""Delaying one node slows its traffic in both directions, and does not affect other nodes."""
 
 from __future__ import annotations
 
@@ -19,11 +19,11 @@ def test_packets_of_one_node_are_delayed_in_both_directions(tmp_path: Path) -> N
         pytest.skip("the kernel has no NFQUEUE")
     assert code == 0, (tmp_path / "output").read_text()
     figures = json.loads((tmp_path / "round_trips.json").read_text())
-    # Two delays a round trip, each up to a quarter shorter. A busy machine only adds to that.
+    # A round trip has two delays, each up to 25% shorter than nominal. Host load can only add to that.
     least_s = 2 * 0.75 * figures["delay_ms"] / 1000
     for name in ("to", "from", "still", "large"):
         connected_s, answered_s = figures[name]
         assert connected_s >= least_s, name
         assert answered_s >= least_s, name
-    # On a busy machine other round trips may take as long by chance, but not all of them.
+    # On a busy host, some undelayed round trips may be equally slow, but not all of them.
     assert min(sum(figures[name]) for name in ("before", "beside", "after")) < least_s

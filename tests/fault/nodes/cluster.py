@@ -29,7 +29,7 @@ COUNTERS = {
 
 
 class FaultCluster:
-    """Nodes 1 to n in one network. ``broken``: a broken build that all of them run. ``environ``: of new daemons."""
+    """Nodes 1 to n in one network. All nodes run the broken build ``broken``, and new daemons get ``environ``."""
 
     def __init__(self, work: Path, disk_bytes: int, broken: str = "", environ: Mapping[str, str] | None = None) -> None:
         self.work = work
@@ -111,11 +111,11 @@ class FaultCluster:
         return node
 
     def any(self) -> FaultNode:
-        """The first node that runs."""
+        """Return the first running node."""
         return next(node for node in self.nodes if node.alive and not node.paused)
 
     def execute(self, statement: str, timeout_s: float = READY_TIMEOUT_S) -> None:
-        """Run a statement, again after errors until ``timeout_s``."""
+        """Run a statement, retrying after errors for up to ``timeout_s``."""
         deadline_s = time.monotonic() + timeout_s
         while True:
             try:
@@ -127,7 +127,7 @@ class FaultCluster:
                 time.sleep(0.2)
 
     def owners(self, database: str) -> dict[int, list[int]]:
-        """The numbers of the nodes that own each shard of a database."""
+        """Return the numbers of the nodes that own each shard of a database."""
         node = self.any()
         ids = {number: name for name, number in data_ids(self.nodes, node).items()}
         found = {}
@@ -139,7 +139,7 @@ class FaultCluster:
         return found
 
     def databases(self) -> dict[int, list[str]]:
-        """The names of the databases that each node shows."""
+        """Return the database names that each node lists."""
         found = {}
         for node in self.nodes:
             series = node.query("SHOW DATABASES", consistency="linearizable")[0]["series"][0]
@@ -147,7 +147,7 @@ class FaultCluster:
         return found
 
     def settle(self, database: str, until_s: float) -> str:
-        """Wait until replicas are equal and nodes healthy; returns the remaining problem at ``until_s``, or nothing."""
+        """Wait until replicas are equal and nodes are healthy. Return the problem left at ``until_s``, or ""."""
         while True:
             why = self._unsettled(database)
             if not why or time.monotonic() > until_s:
@@ -198,7 +198,7 @@ class FaultCluster:
                 node.query(f"DELETE FROM last WHERE node = 'n{node.number}'", db=database)
 
     def contents(self, database: str) -> dict[int, Content]:
-        """The stored points of each node; all are stopped."""
+        """Return the stored points of each node. All nodes must be stopped."""
         return {node.number: read_content(node.disk.mount_point / "data", database) for node in self.nodes}
 
     def stop(self, history: History) -> None:
@@ -239,7 +239,7 @@ class Sampler:
         self._thread.start()
 
     def stop(self) -> None:
-        """End sampling."""
+        """Stop sampling."""
         self._ending.set()
         self._thread.join()
 

@@ -16,7 +16,7 @@ _SENDER = "0" * 32
 
 
 def totals(node: FaultNode, shards: Sequence[int], timeout_s: float = 10.0) -> dict[int, int]:
-    """A node's digest of each of these shards; 0 for an empty replica. Raises OSError."""
+    """Return a node's digest for each shard, with 0 for an empty replica. Raises OSError."""
     cluster_id = str(json.loads(node.request("GET", "/cluster/status", timeout_s=timeout_s)[1])["cluster_id"])
     body = msgspec.msgpack.encode(SummariesRequest(0, 0, [(shard, 0) for shard in shards]))
     secret = node.secret.read_bytes().strip()
@@ -33,14 +33,14 @@ def totals(node: FaultNode, shards: Sequence[int], timeout_s: float = 10.0) -> d
     with urllib.request.urlopen(asked, timeout=timeout_s) as answer:
         content = answer.read()
     if answer.headers.get_content_type() == "application/x-dsdb-kept-alive":
-        # Null bytes that kept the connection alive, a tag, and the answer.
+        # The body consists of keep-alive null bytes, a tag byte, and the response.
         content = content.lstrip(b"\0")[1:]
     found = {one.shard_id: one.total for one in msgspec.msgpack.decode(content, type=SummariesResponse).summaries}
     return {shard: found.get(shard, 0) for shard in shards}
 
 
 def differing(nodes: Sequence[FaultNode], owners: Mapping[int, Sequence[int]]) -> list[int]:
-    """The shards whose replicas have different digests. Raises OSError."""
+    """Return the shards whose replicas have different digests. Raises OSError."""
     held = {
         node.number: totals(node, [shard for shard, numbers in owners.items() if node.number in numbers])
         for node in nodes

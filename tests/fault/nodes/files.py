@@ -1,4 +1,4 @@
-"""Reads the points of a stopped node from its Parquet files by docs/format/segment.md, without code of the database."""
+"""Reads a stopped node's Parquet files according to docs/format/segment.md, independently of the database code."""
 
 from __future__ import annotations
 
@@ -16,13 +16,16 @@ import pyarrow.parquet as pq
 Place = tuple[int, str, str]
 """Shard, measurement, field."""
 _VALUES = ("float", "integer", "string", "boolean")
-"""Columns of a shared file, one for each type of field."""
+"""The value columns of a shared file, one per field type."""
 Content = dict[Place, pa.Table]
-"""Columns series (text), time (int64, ns), version (int64), value; sorted, one row for each series and time."""
+"""Sorted tables with the columns series (string), time (int64, ns), version (int64) and value.
+
+There is one row per series and timestamp.
+"""
 
 
 def read_content(data_dir: Path, database: str) -> Content:
-    """The stored points of one database on one node."""
+    """Return the stored points of one database on one node."""
     found: dict[Place, list[pa.Table]] = {}
     deleted: dict[int, list[list[Any]]] = {}
     for shard_dir in sorted((data_dir / database).glob("*/*")):
@@ -53,7 +56,7 @@ def _read_file(path: Path, shard: int, tombstones: Iterable[list[Any]]) -> Conte
 
 
 class _Part(NamedTuple):
-    """Rows of one measurement in a file: columns of the same length."""
+    """The rows of one measurement in a file, as columns of equal length."""
 
     measurement: str
     tags: dict[str, Any]
@@ -63,7 +66,7 @@ class _Part(NamedTuple):
 
 
 def _measurement(table: pa.Table, entry: bytes) -> _Part:
-    """The rows of a file that one measurement has for itself."""
+    """Return the rows of a file that holds a single measurement."""
     about = json.loads(json.loads(entry)["about"])
     keys = {name: (role, key) for name, role, key in about["columns"]}
     by_role: dict[str, dict[str, Any]] = {"tag": {}, "field": {}, "time": {}, "nanoseconds": {}, "version": {}}
@@ -77,7 +80,7 @@ def _measurement(table: pa.Table, entry: bytes) -> _Part:
 
 
 def _shared(table: pa.Table) -> Iterator[_Part]:
-    """The rows of a file of many measurements, which has a row for each value. No name has an escaped character."""
+    """Yield the rows of a shared file, which has one row per value. Names must not contain escaped characters."""
     for measurement in table["measurement"].unique().to_pylist():
         rows = table.filter(pc.equal(table["measurement"], measurement))
         series = rows["series"].cast(pa.string())
@@ -129,7 +132,7 @@ def _matches(predicate: list[Any], tags: dict[str, Any], size: int) -> Any:
 
 
 def _merge(tables: list[pa.Table]) -> pa.Table:
-    """The row of the highest version for each series and time."""
+    """Return the row with the highest version for each series and timestamp."""
     order = [("series", "ascending"), ("time", "ascending"), ("version", "ascending")]
     table = pa.concat_tables(tables).combine_chunks().sort_by(order)
     if len(table) < 2:
@@ -143,7 +146,7 @@ def _merge(tables: list[pa.Table]) -> pa.Table:
 
 
 def digest(content: Content) -> str:
-    """A hash of the content; equal contents have equal hashes."""
+    """Return a hash of the content."""
     hasher = hashlib.blake2b(digest_size=16)
     for place, table in sorted(content.items()):
         hasher.update(repr((place, len(table))).encode())

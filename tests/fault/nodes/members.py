@@ -13,7 +13,7 @@ _PAUSE_S = 0.3
 
 
 def data_ids(nodes: Sequence[FaultNode], asked: FaultNode) -> dict[int, int]:
-    """The data id of each node by its number, as ``asked`` knows them. Raises OSError."""
+    """Map node numbers to data node IDs, as reported by ``asked``. Raises OSError."""
     rows = {one["name"]: one.get("values", []) for one in asked.query("SHOW SERVERS")[0]["series"]}
     hosts = {node.host: node.number for node in nodes}
     found = {row[2].partition(":")[0]: row[0] for row in rows["data_nodes"]}
@@ -21,9 +21,9 @@ def data_ids(nodes: Sequence[FaultNode], asked: FaultNode) -> dict[int, int]:
 
 
 def change_members(nodes: Sequence[FaultNode], op: str, timeout_s: float, **members: int) -> None:
-    """Repeat a command until it is completed, on the first node that answers. Raises TimeoutError with the last answer.
+    """Send a command to the first reachable node until it completes, retrying after errors and timeouts.
 
-    As an operator would, it tries again after an error or a time-out.
+    Raises TimeoutError with the last response.
     """
     deadline_s = time.monotonic() + timeout_s
     last = "no node runs"
@@ -44,7 +44,7 @@ def change_members(nodes: Sequence[FaultNode], op: str, timeout_s: float, **memb
 
 
 def _send(node: FaultNode, command: dict[str, Any]) -> tuple[bool, str]:
-    """Send a command unless shards are moving; returns whether it is completed, and the answer."""
+    """Send a command unless shard transfers are running. Return whether it completed, and the response."""
     if under_way := moves(node):
         return False, f"{len(under_way)} moves under way, such as {under_way[0]}"
     body = json.dumps(command).encode()
@@ -54,7 +54,7 @@ def _send(node: FaultNode, command: dict[str, Any]) -> tuple[bool, str]:
 
 
 def moves(node: FaultNode) -> list[dict[str, Any]]:
-    """The shard transfers that run now, as a node knows them. Raises OSError, ValueError."""
+    """Return the running shard transfers, as reported by ``node``. Raises OSError or ValueError."""
     status, body = node.request("GET", "/cluster/moves")
     if status != 200:
         raise OSError(f"{status}: {body[:200]!r}")

@@ -26,7 +26,7 @@ from tests.helpers.control_group import ControlGroup
 
 HTTP_PORT, META_PORT, PGSQL_PORT = 8088, 8091, 9071
 READY_TIMEOUT_S = 180.0
-"""Long, as on a busy machine a start takes ten times as long."""
+"""The startup timeout. It is generous because startup can take ten times longer on a busy host."""
 _HIDDEN_DATA = "data-not-mounted"
 _SETTINGS = """
 [meta]
@@ -80,11 +80,11 @@ class FaultNode:
     process: subprocess.Popen[bytes] | None = None
     paused: bool = False
     port: int = HTTP_PORT
-    """Of the address that other nodes know it by; clients use ``HTTP_PORT``."""
+    """The port that peers connect to. Clients use ``HTTP_PORT``."""
     environ: dict[str, str] = field(default_factory=dict)
-    """Further variables of the daemon."""
+    """Additional environment variables for the daemon."""
     wanted: bool = False
-    """Whether it should run: a daemon that does not run then has ended by itself."""
+    """True if the daemon should be running, in which case an exit is unexpected."""
     control_group: ControlGroup | None = None
     """Limits the memory of the daemon and its workers."""
     lock: threading.RLock = field(default_factory=threading.RLock)
@@ -95,7 +95,7 @@ class FaultNode:
 
     @property
     def zone(self) -> str:
-        """One of three; the nodes of a cluster take turns."""
+        """The node's zone. Nodes are assigned to three zones in turn."""
         return "abc"[self.number % 3]
 
     @property
@@ -108,13 +108,13 @@ class FaultNode:
         return self.disk.mount_point / "meta" / "cluster.secret"
 
     def take_secret(self, content: bytes) -> None:
-        """Write the secret of the cluster that the node is to found or join."""
+        """Write the secret of the cluster that the node will bootstrap or join."""
         self.secret.parent.mkdir()
         write_atomic(self.secret, content, mode=0o600)
         fsync_dir(self.disk.mount_point)
 
     def run_dsdb(self, *arguments: str, timeout_s: float = 60.0) -> tuple[bool, str]:
-        """Run ``dsdb`` against this node on its own host. Return whether it succeeded, and its output."""
+        """Run ``dsdb`` in this node's network namespace. Return whether it succeeded, and its output."""
         program = str(Path(sys.executable).parent / "dsdb")
         command = [*self.network.inside(self.number), program, *arguments, "-host", f"{self.host}:{HTTP_PORT}"]
         done = subprocess.run(command, capture_output=True, text=True, timeout=timeout_s, check=False)
@@ -135,7 +135,7 @@ class FaultNode:
         return self.process is not None and self.process.poll() is None
 
     def start(self, join: Sequence[str] = (), arguments: Sequence[str] = ()) -> None:
-        """Start the daemon without waiting for it; ``join``: hosts of members of its cluster."""
+        """Start the daemon without waiting for readiness. ``join`` lists the hosts of existing members."""
         with self.lock:
             config = self.root / "dsdb.conf"
             text = _SETTINGS.format(disk=self.disk.mount_point, host=self.host, port=self.port)
@@ -156,7 +156,7 @@ class FaultNode:
             self.wanted = True
 
     def kill(self) -> None:
-        """Send SIGKILL and wait for the end."""
+        """Send SIGKILL and wait for the process to exit."""
         with self.lock:
             self.wanted = False
             if self.process is not None:
@@ -166,13 +166,13 @@ class FaultNode:
                 self.paused = False
 
     def hide_data(self) -> None:
-        """Put an empty directory in the place of the data directory, as if its disk was not mounted."""
+        """Replace the data directory with an empty directory, as if its disk were not mounted."""
         data = self.disk.mount_point / "data"
         data.rename(self.disk.mount_point / _HIDDEN_DATA)
         data.mkdir()
 
     def show_data(self) -> None:
-        """Bring the data directory back; files of the empty one are dropped, as a mount would hide them."""
+        """Restore the data directory. Files in the placeholder are discarded, as a mount would hide them."""
         data = self.disk.mount_point / "data"
         shutil.rmtree(data)
         (self.disk.mount_point / _HIDDEN_DATA).rename(data)
@@ -216,7 +216,7 @@ class FaultNode:
                 return error.code, error.read()
 
     def query(self, statement: str, *, timeout_s: float = 5.0, **params: str) -> list[dict[str, Any]]:
-        """Run statements and return their results. Raises OSError where one fails or times out."""
+        """Run statements and return their results. Raises OSError if a statement fails or times out."""
         body = urllib.parse.urlencode({"q": statement, **params}).encode()
         status, answer = self.request("POST", "/query", body, timeout_s=timeout_s)
         try:
@@ -230,7 +230,7 @@ class FaultNode:
         return list(results)
 
     def is_ready(self, timeout_s: float = 1.0) -> bool:
-        """Whether /ready answers 200."""
+        """Return True if /ready responds with 200."""
         if not self.alive or self.paused:
             return False
         with contextlib.suppress(OSError):
@@ -238,9 +238,9 @@ class FaultNode:
         return False
 
     def health(self, timeout_s: float = 1.0) -> tuple[str, str]:
-        """The status of /health and its messages; ``silent`` without an answer.
+        """Return the status and messages of /health. The status is ``silent`` if there is no response.
 
-        Checks of the clock are ignored: after a wrong clock, versions stay ahead until real time has reached them.
+        Clock checks are ignored, because after a clock fault versions remain ahead until real time catches up.
         """
         if not self.alive or self.paused:
             return "silent", ""
@@ -253,7 +253,7 @@ class FaultNode:
         return status, "; ".join(one["message"] for one in failed)
 
     def wait_ready(self, timeout_s: float) -> bool:
-        """Wait until it is ready; False after ``timeout_s`` or when it has ended."""
+        """Wait until the node is ready. Return False if it exits or ``timeout_s`` elapses."""
         deadline_s = time.monotonic() + timeout_s
         while time.monotonic() < deadline_s:
             if self.is_ready():
@@ -264,7 +264,7 @@ class FaultNode:
         return False
 
     def usage(self) -> tuple[int, int]:
-        """Resident bytes and open files of the process; zeros when it has ended."""
+        """Return the resident bytes and open file count of the process, or zeros if it has exited."""
         try:
             pages = int(Path(f"/proc/{self.pid}/statm").read_text().split()[1])
             return pages * os.sysconf("SC_PAGE_SIZE"), len(os.listdir(f"/proc/{self.pid}/fd"))  # noqa: PTH208 only names
@@ -272,5 +272,5 @@ class FaultNode:
             return 0, 0
 
     def log_tail(self, size: int = 1500) -> str:
-        """The last ``size`` characters of its log."""
+        """Return the last ``size`` characters of the daemon log."""
         return self.log_path.read_text(errors="replace")[-size:] if self.log_path.exists() else ""

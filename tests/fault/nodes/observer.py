@@ -1,6 +1,6 @@
-"""The observer: polls /health, /ready and /cluster/status (``dsdb status``) of every node all the time.
+"""The observer, which continuously polls /health, /ready and /cluster/status (``dsdb status``) on every node.
 
-The history gets the messages of a page whenever they change. ``checks/health.py`` finds the fault that each reports.
+It records an endpoint's messages in the history whenever they change. ``checks/health.py`` matches them to faults.
 """
 
 from __future__ import annotations
@@ -19,15 +19,18 @@ from tests.fault.workload.history import History
 _POLL_S = 0.2
 _STATUS_POLL_S = 0.4
 _TIMEOUT_S = 1.5
-"""A node whose page takes longer counts as silent. The status of the cluster waits longer for other nodes."""
+"""The timeout after which a node is recorded as silent. The cluster status has a longer timeout."""
 _STATUS_TIMEOUT_S = 4.0
 _CHANGING = re.compile(r"\d+(\.\d+)?(?=s\b| bytes)")
 SILENT = "silent"
 
 
 def messages_of(page: str, document: dict[str, Any]) -> list[str]:
-    """The problems on a page: ``check: message`` of /health, the reason of /ready, and of /cluster/status
-    ``down: address`` for nodes and all problems. Times and sizes, which change by themselves, become N."""
+    """Return the problems that an endpoint reports, with durations and sizes replaced by N.
+
+    The result is ``check: message`` for /health, the reason for /ready, and ``down: address`` plus all problems for
+    /cluster/status.
+    """
     match page:
         case "health":
             found = [f"{one['name']}: {one['message']}" for one in document.get("checks", [])]
@@ -40,7 +43,7 @@ def messages_of(page: str, document: dict[str, Any]) -> list[str]:
 
 
 class Observer:
-    """Two polling threads for each node, until ``stop``; ``nodes`` may gain and lose members meanwhile."""
+    """Runs two polling threads per node until ``stop`` is called. ``nodes`` may change in the meantime."""
 
     def __init__(self, nodes: Sequence[FaultNode], history: History) -> None:
         self._nodes = nodes
@@ -71,7 +74,7 @@ class Observer:
             self._threads.append(thread)
 
     def stop(self) -> None:
-        """End all threads."""
+        """Stop all threads."""
         self._ending.set()
         self._thread.join()
         for thread in self._threads:

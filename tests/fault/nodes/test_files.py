@@ -1,4 +1,4 @@
-"""Files of a stopped node are read as its storage engine would: newest versions, without deleted rows."""
+"""The file reader matches the storage engine: it returns the newest versions and omits deleted rows."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ def test_files_are_merged_by_version_without_deleted_rows(tmp_path: Path, negate
         {"series": "host=a", "time": 20, "version": 4, "value": 200},
         {"series": "host=b", "time": 30, "version": 3, "value": 3},
     ]
-    # Rows below version 4 of one host, times 10 to 29; the row of version 2 appears nowhere.
+    # Delete one host's rows below version 4 with timestamps 10 to 29. The row with version 2 must not reappear.
     marks = {"format": 1, "tombstones": [["m", ["equals", "host", "b" if negated else "a", negated], 10, 29, 4, []]]}
     (shard / "tombstones.json").write_text(json.dumps(marks))
     assert [row["value"] for row in read_content(tmp_path, "d")[5, "m", "v"].to_pylist()] == [200, 3]

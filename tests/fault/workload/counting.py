@@ -1,4 +1,4 @@
-"""Counts a writer's points in each language, by aggregates and by rows, for the checker of answers."""
+"""Counts a writer's points in each query language, with aggregates and raw rows, for the result checker."""
 
 from __future__ import annotations
 
@@ -18,11 +18,11 @@ if TYPE_CHECKING:
 
 STALE = "the result may be out of date"
 Count = Callable[["Client", "FaultNode", str, int], tuple[str, int, int]]
-"""Returns the outcome, the number of points, and how many of them were there twice."""
+"""A function that returns the outcome, the number of points, and the number of duplicates."""
 
 
 def by_influxql(client: Client, node: FaultNode, database: str, writer: int, level: str = "") -> tuple[str, int, int]:
-    """Count in InfluxQL; ``level``: the consistency level."""
+    """Count with InfluxQL at the consistency level ``level``."""
     params = {"db": database} | ({"consistency": level} if level else {})
     text = f"SELECT count(value) FROM unique WHERE writer = 'w{writer}'"
     outcome, content = client.statement(node.number, text, **params)
@@ -35,14 +35,14 @@ def at_quorum(client: Client, node: FaultNode, database: str, writer: int) -> tu
 
 
 def by_sql(client: Client, node: FaultNode, database: str, writer: int) -> tuple[str, int, int]:
-    """Let the owners count, for SQL."""
+    """Count with an SQL aggregate, which is pushed down to the owners."""
     text = f"SELECT count(value) FROM \"unique\" WHERE writer = 'w{writer}'"
     outcome, _, content = client.request(node.number, "POST", "/sql", text.encode(), db=database)
     return outcome, json.loads(content)["rows"][0][0] if outcome == OK else 0, 0
 
 
 def by_sql_rows(client: Client, node: FaultNode, database: str, writer: int) -> tuple[str, int, int]:
-    """Count the rows that SQL gives."""
+    """Count the rows of an SQL result."""
     text = f"SELECT time, value FROM \"unique\" WHERE writer = 'w{writer}'"
     outcome, _, content = client.request(node.number, "POST", "/sql", text.encode(), db=database, format="csv")
     if outcome != OK:
@@ -52,7 +52,7 @@ def by_sql_rows(client: Client, node: FaultNode, database: str, writer: int) -> 
 
 
 def by_postgresql(client: Client, node: FaultNode, database: str, writer: int) -> tuple[str, int, int]:
-    """Count the rows that a client of PostgreSQL gets."""
+    """Count the rows that a PostgreSQL client receives."""
     text = f"SELECT value FROM \"unique\" WHERE writer = 'w{writer}'"
     notices: list[str] = []
     try:
@@ -73,7 +73,7 @@ def by_postgresql(client: Client, node: FaultNode, database: str, writer: int) -
 
 
 def single(content: bytes) -> int | None:
-    """The only value of an answer in InfluxQL; None if there is none."""
+    """Return the single value of an InfluxQL result, or None if there is none."""
     try:
         return int(json.loads(content)["results"][0]["series"][0]["values"][0][1])
     except (ValueError, KeyError, IndexError, TypeError):
@@ -88,4 +88,4 @@ WAYS: dict[str, tuple[Count, int]] = {
     "rows in SQL": (by_sql_rows, 3),
     "PostgreSQL": (by_postgresql, 1),
 }
-"""Ways to count by their names, and how often each is chosen."""
+"""The counting methods by name, with their selection weights."""

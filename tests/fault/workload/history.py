@@ -10,11 +10,11 @@ from pathlib import Path
 from typing import Any
 
 OK, REFUSED, UNKNOWN = "ok", "refused", "unknown"
-"""Outcomes of a request: it took effect; it did not; it may have, or still may later."""
+"""Request outcomes: it took effect, it did not take effect, or it may take effect now or later."""
 
 
 class History:
-    """Writes the history; any thread may add records. Times are seconds of the machine's monotonic clock."""
+    """A thread-safe history writer. Times are in seconds on the host's monotonic clock."""
 
     def __init__(self, path: Path) -> None:
         self._file = path.open("w", buffering=1 << 20)

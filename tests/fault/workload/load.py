@@ -20,9 +20,9 @@ from tests.fault.workload.points import doomed_lines, shared_lines, unique_lines
 _TIMEOUT_S = 4.0
 _PROBE_S = 0.2
 CAUGHT_UP_S = 20.0
-"""Time in which a node has the points that it missed during a fault."""
+"""The time within which a node must recover the points that it missed during a fault."""
 _KEY_OPS = 150
-"""Number of operations on a register before the load goes on to the next."""
+"""The number of operations on a register before the workload moves to the next register."""
 
 
 class Client:
@@ -37,7 +37,10 @@ class Client:
         """Whether the last response warned that its result may be out of date."""
 
     def request(self, number: int, method: str, path: str, body: bytes, **params: str) -> tuple[str, int, bytes]:
-        """Send a request; returns outcome, status and body. Without an answer only a refused connection is certain."""
+        """Send a request and return the outcome, status and body.
+
+        If there is no response, the outcome is unknown unless the connection could not be established.
+        """
         connection = self._open.pop(number, None)
         fresh = connection is None
         if connection is None:
@@ -64,13 +67,13 @@ class Client:
         return _outcome(answer.status), answer.status, content
 
     def _host(self, number: int) -> str:
-        """The host of a node, also of one that has joined or left meanwhile."""
+        """Return the host of a node, including nodes that have since joined or left."""
         if number not in self._hosts:
             self._hosts |= {node.number: node.host for node in self._nodes}
         return self._hosts[number]
 
     def statement(self, number: int, statement: str, **params: str) -> tuple[str, bytes]:
-        """Run one statement; returns its outcome and the answer, which may report an error with status 200."""
+        """Run one statement and return its outcome and the response, which may report an error with status 200."""
         body = urllib.parse.urlencode({"q": statement, **params}).encode()
         outcome, status, content = self.request(number, "POST", "/query", body)
         if status == 0:
@@ -79,7 +82,7 @@ class Client:
             document = json.loads(content)
             failed = document.get("error") or document["results"][0].get("error")
             if failed:
-                # Only the text of an error would tell whether the statement took effect.
+                # The status does not indicate whether a failed statement took effect.
                 return UNKNOWN, content
         return outcome, content
 
@@ -98,7 +101,7 @@ def _outcome(status: int) -> str:
 
 @dataclass
 class Load:
-    """The client threads of one round. ``points_s``: target rate of ``unique`` points a second, over all writers."""
+    """The client threads of one round. ``points_s`` is the total target rate of ``unique`` points per second."""
 
     nodes: Sequence[FaultNode]
     history: History
@@ -116,7 +119,7 @@ class Load:
         self.issued: dict[int, int] = {}
         self.shared_issued: dict[int, int] = {}
         self._strong: dict[int, list[tuple[float, int]]] = {number: [(0.0, 0)] for number in range(self.writers)}
-        """Of each writer: times, and the points acknowledged at quorum or all until then."""
+        """For each writer, pairs of a time and the number of points acknowledged at quorum or all by that time."""
 
     @property
     def acknowledged(self) -> int:
@@ -137,7 +140,7 @@ class Load:
             self._threads.append(thread)
 
     def stop(self) -> None:
-        """End the threads, each after its last request."""
+        """Stop the threads after their current requests."""
         self._ending.set()
         for thread in self._threads:
             thread.join(60)
@@ -216,7 +219,7 @@ class Load:
         client.close()
 
     def _probe(self, node: int) -> None:
-        """Probe a node with small writes at quorum, which show when the cluster is available, until it leaves."""
+        """Send small quorum writes to a node until it leaves the cluster, to measure availability."""
         client, number = Client(self.nodes, timeout_s=1.5), 0
         while not self._ending.is_set() and node in self._numbers():
             number += 1
@@ -231,7 +234,7 @@ class Load:
             series += 1
             lines = doomed_lines(self.base_ns, series, 30)
             sent = self._send(client, chance.choice(self._numbers()), lines, "quorum", kind="doom", series=series)
-            # A write of unknown outcome may arrive after the deletion, so its series is not deleted.
+            # A write with an unknown outcome may arrive after the delete, so its series is not deleted.
             while sent == OK and not self._ending.is_set():
                 begun_s = time.monotonic()
                 node = chance.choice(self._numbers())
@@ -308,9 +311,9 @@ class Load:
         client.close()
 
     def _count(self, number: int) -> None:
-        """Count points by queries, whose answers have every point that was acknowledged before, and none twice.
+        """Run count queries, whose results must include every previously acknowledged point exactly once.
 
-        Without a consistency level, a node that was isolated may miss the newest points for ``CAUGHT_UP_S``.
+        Without a consistency level, a node that was isolated may be missing recent points for ``CAUGHT_UP_S``.
         """
         chance, client = self._random(number), Client(self.nodes)
         while not self._ending.is_set():
@@ -338,7 +341,7 @@ class Load:
 
 
 def _duration_h(content: bytes) -> int:
-    """The duration of a retention policy in hours; 0 for an infinite one."""
+    """Return the duration of a retention policy in hours, or 0 if it is infinite."""
     series = json.loads(content)["results"][0]["series"][0]
     text = str(dict(zip(series["columns"], series["values"][0], strict=True))["duration"])
     hours, unit, _ = text.partition("h")

@@ -1,8 +1,8 @@
-"""The points of the load: writer and number determine a point, and its value contains both.
+"""The workload's points. A writer ID and a sequence number determine each point and are encoded in its value.
 
-``unique``: every (series, time) is written once; the times of three days are out of order.
-``shared``: a few cells that all writers overwrite, in one field or both.
-``doomed``: series that are deleted after they were written.
+- ``unique``: each series and timestamp is written once, out of order, across three days.
+- ``shared``: a few cells that all writers overwrite, in one or both fields.
+- ``doomed``: series that are deleted after they are written.
 """
 
 from __future__ import annotations
@@ -20,23 +20,23 @@ _MIX = 2654435761
 
 
 def value_of(writer: int, number: int | Int64s) -> int | Int64s:
-    """The value of a writer's point, which is unique in a round."""
+    """Return the value of a writer's point, which is unique within a round."""
     return (writer << _BITS) + number
 
 
 def split_value(values: Int64s) -> tuple[Int64s, Int64s]:
-    """The writers and numbers that values contain."""
+    """Decode the writer IDs and sequence numbers from values."""
     return values >> _BITS, values & ((1 << _BITS) - 1)
 
 
 def unique_time_ns(base_ns: int, numbers: Int64s) -> Int64s:
-    """The times of a writer's points: unique, spread over three days, and out of order."""
+    """Return the timestamps of a writer's points, which are unique, out of order, and spread over three days."""
     swapped = numbers ^ 0x55
     return np.asarray(base_ns + (numbers % 3) * DAY_NS + swapped * 1_000_000, np.int64)
 
 
 def unique_lines(base_ns: int, writer: int, first: int, rows: int) -> bytes:
-    """A batch of line protocol of ``unique``; the numbers are ``first`` to ``first + rows - 1``."""
+    """Return line protocol for ``unique`` with sequence numbers ``first`` to ``first + rows - 1``."""
     numbers = np.arange(first, first + rows, dtype=np.int64)
     times = unique_time_ns(base_ns, numbers)
     start = writer << _BITS
@@ -47,17 +47,17 @@ def unique_lines(base_ns: int, writer: int, first: int, rows: int) -> bytes:
 
 
 def shared_cell(numbers: Int64s | int, writer: Int64s | int) -> Int64s | int:
-    """The cell that a point of ``shared`` overwrites."""
+    """Return the cell that a ``shared`` point overwrites."""
     return ((numbers * 31 + writer * 17) * _MIX >> 7) % CELLS
 
 
 def shared_fields(number: int) -> tuple[str, ...]:
-    """The fields that a point of ``shared`` sets."""
+    """Return the fields that a ``shared`` point sets."""
     return (("a",), ("b",), ("a", "b"))[number % 3]
 
 
 def shared_lines(base_ns: int, writer: int, first: int, rows: int) -> bytes:
-    """A batch of line protocol of ``shared``; if a cell occurs twice in it, the later row wins."""
+    """Return line protocol for ``shared``. If a cell occurs twice, the later row wins."""
     lines = []
     for number in range(first, first + rows):
         cell = int(shared_cell(number, writer))
@@ -68,7 +68,7 @@ def shared_lines(base_ns: int, writer: int, first: int, rows: int) -> bytes:
 
 
 def doomed_lines(base_ns: int, series: int, rows: int) -> bytes:
-    """The points of a series that will be deleted."""
+    """Return line protocol for a series that will be deleted."""
     return "\n".join(
         f"doomed,s=d{series} value={number}i {base_ns + (number % 3) * DAY_NS + number * 1000}"
         for number in range(rows)

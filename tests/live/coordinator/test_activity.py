@@ -1,4 +1,4 @@
-"""What the cluster does now, as ``dsdb top`` and the statistics show it."""
+"""Live cluster activity, as shown by ``dsdb top`` and the statistics."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ pytestmark = pytest.mark.slow
 
 
 def nodes(daemon: Daemon, **parameters: str) -> dict[str, dict[str, Any]]:
-    """The nodes by address."""
+    """Return the status and activity of each node, keyed by address."""
     document = daemon.get("/cluster/status", activity="1", **parameters).json
     return {node["tcp_addr"]: node for node in document["nodes"]}
 
@@ -88,7 +88,7 @@ def test_any_node_tells_of_all_and_of_one_that_is_down(cluster: Cluster) -> None
     third.kill()
 
     def oldest() -> Any:
-        found = nodes(second)[first.address]["activity"]  # None while a busy machine takes too long
+        found = nodes(second)[first.address]["activity"]  # None if the request times out on a busy host
         return found and found["oldest_queries"]
 
     (query,) = wait_until(oldest, "the query is listed", pause_s=0.1)

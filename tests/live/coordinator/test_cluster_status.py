@@ -1,4 +1,4 @@
-"""The picture of the cluster that ``dsdb status`` prints, and what its exit status says."""
+"""The output and exit status of ``dsdb status``."""
 
 from __future__ import annotations
 

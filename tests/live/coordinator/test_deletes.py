@@ -1,4 +1,4 @@
-"""Deletions in a cluster of three nodes: at every owner, at once or later, or an error that says what is done."""
+"""In a three-node cluster, a delete eventually reaches every owner or fails with an accurate error."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ def fill(node: Daemon, database: str) -> None:
 
 
 def counts(node: Daemon, database: str) -> dict[str, int]:
-    """Points by host."""
+    """Return the number of points per host."""
     answer = node.query("SELECT count(v) FROM cpu GROUP BY host", db=database)
     series = answer["results"][0].get("series", [])
     return {one["tags"]["host"]: one["values"][0][1] for one in series}
@@ -34,7 +34,7 @@ def test_deletions_show_at_every_node_and_last(cluster: Cluster) -> None:
         assert nodes[1].query("DELETE FROM cpu WHERE host = 'h1'", db=name) == DONE
         assert nodes[2].query(f"DELETE FROM cpu WHERE time < {2 * HOUR_NS}", db=name) == DONE
         assert nodes[0].query("DROP SERIES FROM /c/ WHERE host =~ /h[23]/", db=name) == DONE
-        # What is written at any node after a deletion is newer than it.
+        # A write through any node after a delete has a newer version than the delete.
         for number, node in enumerate(nodes):
             assert node.write(f"cpu,host=h{number} v=1 {number}", db=name, consistency="all").status == 204
         expected = {"h0": 3, "h1": 1, "h2": 1, "h4": 2, "h5": 2}
@@ -78,9 +78,9 @@ def test_an_owner_that_was_down_deletes_when_it_is_back(cluster: Cluster) -> Non
     assert second.query("DROP MEASUREMENT mem", db="d") == DONE
     left = {f"h{host}": 4 for host in (0, 2, 3, 4, 5)}
     assert counts(first, "d") == counts(second, "d") == left
-    # The types are gone with the points: new ones may have others.
+    # Dropping the measurement removed its field types, so new points may use different types.
     assert second.write('mem,host=h1 f="text" 1', db="d").status == 204
-    # What is kept is on disk: who keeps it may be killed as well.
+    # Hints are on disk, so they survive a kill of the nodes that hold them.
     for node in (first, second):
         node.kill()
     for node in nodes:
@@ -89,7 +89,7 @@ def test_an_owner_that_was_down_deletes_when_it_is_back(cluster: Cluster) -> Non
         node.wait_ready()
     wait_until(lambda: counts(victim, "d") == left, "the owner that was away has deleted", 30)
     wait_until(lambda: victim.rows("SELECT f FROM mem", db="d", epoch="ns") == [[1, "text"]], "the new type", 30)
-    # Until then others may have answered for it.
+    # The previous queries may have been served by other replicas.
     wait_until(lambda: are_equal(nodes, "d"), "all hold the same", 30)
     for node in (first, second):
         node.kill()
@@ -111,7 +111,7 @@ def test_a_shard_whose_only_owner_is_down_makes_the_statement_fail(cluster: Clus
     wait_until(lambda: first.query("DROP MEASUREMENT cpu", db="d") == DONE, "the owner takes part again")
     for node in nodes:
         assert node.rows("SHOW MEASUREMENTS", db="d") == [["mem"]]
-    # Nothing is left of the types either.
+    # The field types were also removed.
     assert first.write('cpu,host=h1 v="text" 1', db="d", consistency="all").status == 204
     for node in nodes:
         assert node.rows("SHOW FIELD KEYS FROM cpu", db="d") == [["v", "string"]]
@@ -143,7 +143,7 @@ def test_points_are_deleted_by_their_values_in_every_replica(cluster: Cluster) -
     assert others[0].query("DELETE FROM cpu WHERE v = 2 AND host =~ /h[01]/", db="d") == DONE
     victim.kill()
     assert others[1].query("DELETE WHERE v > 2 OR f = 1", db="d") == DONE
-    # Newer than the deletion: it stays, whatever its value.
+    # This point is newer than the delete, so it survives regardless of its value.
     assert others[0].write(f"cpu,host=h5 v=3 {3 * HOUR_NS}", db="d").status == 204
     victim.start()
     left = {f"h{host}": 2 if host < 2 else 3 for host in range(5)} | {"h5": 4}
@@ -161,7 +161,7 @@ def test_neighbouring_points_are_deleted_together(cluster: Cluster) -> None:
     assert node.rows("SELECT count(v), sum(v) FROM cpu", db="d", epoch="ns") == [
         [0, 10_999, sum(range(1_000)) + sum(range(30_000, 40_000)) - 35_000]
     ]
-    # Every other point stays: each is a deletion of its own, and too many are refused.
+    # Alternating matches need one tombstone per point, which exceeds the limit.
     more = "\n".join(f"many v={at % 2} {at}" for at in range(101_000))
     assert node.write(more, db="d").status == 204
     answer = node.query("DELETE FROM many WHERE v = 1", db="d")

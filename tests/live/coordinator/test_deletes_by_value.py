@@ -17,7 +17,7 @@ _names = (f"d{number}" for number in itertools.count())
 
 
 class Database:
-    """A new database; each request goes to the next node."""
+    """A new database whose requests are sent to the nodes in turn."""
 
     def __init__(self, nodes: list[Daemon]) -> None:
         self.name, self.nodes = next(_names), nodes
@@ -71,7 +71,7 @@ def test_points_without_the_field_survive_everywhere(db: Database, source: str) 
     db.run("CREATE RETENTION POLICY years ON $db DURATION INF REPLICATION 2")
     db.write('pump,id=1 flow=1,status="fault" 1', "pump,id=1 flow=2 2", f"pump,id=1 flow=3 {WEEK_S}", "pump2 flow=4 1")
     db.write("pump,id=1 mean=5 1", rp="years")
-    # The first statement removes the last value of the field; repeating it must not read the name as an absent tag.
+    # The first statement removes the field's last value. Repeating it must not treat the name as an absent tag.
     for times in ("", "", f" AND time >= {WEEK_S}s"):
         db.run(f"DELETE {source} WHERE status != 'ok'{times}")
         assert db.values("SELECT flow FROM /pump/") == [2, 3, 4]

@@ -1,4 +1,4 @@
-"""Each fault has its verdict in /health, /ready and the picture of the cluster, and loses it when it heals."""
+"""Each fault is reported by /health, /ready and the cluster status, and clears after recovery."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ DEADLINE_S = 60.0
 
 @pytest.fixture(scope="module")
 def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[Daemon]]:
-    """Three nodes with shards of one and of three owners."""
+    """Start three nodes with databases that have replication factors 1 and 3."""
     made = Cluster(tmp_path_factory.mktemp("verdicts"))
     try:
         found = made.grow(3, settings={"hinted-handoff": ['retry-interval = "200ms"']})
@@ -41,7 +41,7 @@ def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[Daemon]]:
 
 @pytest.fixture(autouse=True)
 def healed(nodes: list[Daemon]) -> Iterator[None]:
-    """Every test begins and ends with a whole cluster."""
+    """Wait for a healthy cluster before and after every test."""
     wait_whole(nodes)
     yield
     wait_whole(nodes)
@@ -54,7 +54,7 @@ def wait_whole(nodes: list[Daemon]) -> None:
 
 
 def checks(node: Daemon) -> dict[str, list[str]]:
-    """Messages of the failed checks of a node's /health, by name."""
+    """Return the messages of a node's failed /health checks, keyed by check name."""
     found: dict[str, list[str]] = {}
     for check in node.get("/health").json["checks"]:
         found.setdefault(check["name"], []).append(check["message"])
@@ -66,7 +66,7 @@ def ready(node: Daemon, purpose: str) -> int:
 
 
 def about(node: Daemon, peer: Daemon, name: str) -> float:
-    """What a node's metrics say of another one."""
+    """Return a metric that ``node`` reports about ``peer``."""
     return node.metric(f"dsdb_peer_{name}", peer=peer.address)
 
 
@@ -95,7 +95,7 @@ def test_a_node_that_hangs(nodes: list[Daemon]) -> None:
         for node in (first, second):
             wait_until(lambda node=node: "peers" in checks(node), "the node is missed", DEADLINE_S)
             wait_until(lambda node=node: ready(node, "write") == 200, "a leader that runs", DEADLINE_S)
-        # What it owns with others is stored and read without waiting for it.
+        # Replicated shards can be written and read without waiting for the hung node.
         assert second.write("m,host=later v=1 2", db="three", consistency="quorum").status == 204
         assert len(first.rows("SELECT v FROM m WHERE host = 'later'", db="three", consistency="quorum")) == 1
         wait_until(lambda: "handoff" in checks(second), "a write waits for it", DEADLINE_S)
@@ -110,7 +110,7 @@ def test_a_node_that_hangs(nodes: list[Daemon]) -> None:
         os.kill(third.process.pid, signal.SIGCONT)
     wait_until(lambda: about(first, third, "up") == 1, "it is back", DEADLINE_S)
     wait_until(lambda: about(first, third, "open_circuits") == 0, "it is asked anything", DEADLINE_S)
-    # A node that did not run finds nobody down because of that.
+    # A node that was paused does not mark its peers down because of the pause.
     wait_until(lambda: checks(third) == {}, "it finds nothing wrong", DEADLINE_S)
     wait_until(
         lambda: len(third.rows("SELECT v FROM m WHERE host = 'later'", db="three")) == 1, "it has it", DEADLINE_S
@@ -139,7 +139,7 @@ def test_a_node_without_the_others(nodes: list[Daemon]) -> None:
 
 
 def test_the_others_stay_ready_while_the_leader_is_restarted(nodes: list[Daemon]) -> None:
-    """A load balancer always finds a node, and a change of the metadata waits for no election."""
+    """A load balancer always finds a ready node, and metadata changes do not wait for an election."""
     leader = next(node for node in nodes if node.metric("dsdb_raft_is_leader"))
     others = [node for node in nodes if node is not leader]
     with ThreadPoolExecutor(1) as threads:
@@ -153,7 +153,7 @@ def test_the_others_stay_ready_while_the_leader_is_restarted(nodes: list[Daemon]
 
 
 def test_a_cluster_without_a_leader_answers_queries(nodes: list[Daemon]) -> None:
-    """With every shard at hand a node without a majority is ready for queries, and for nothing else."""
+    """A node without a majority is ready for queries, but not for writes, if it has a replica of every shard."""
     first = nodes[0]
     first.query("DROP DATABASE one")
     for node in nodes[1:]:

@@ -1,4 +1,4 @@
-"""A body in which each line has a name of its own is stored at once, and one of another type is refused as a whole."""
+"""A request with a new name on every line is stored, and a request with a type conflict on every line is rejected."""
 
 from __future__ import annotations
 

@@ -167,7 +167,7 @@ def test_count_of_many_measurements_includes_shards_that_have_only_an_earlier_ty
     """A node that holds only the strings of a field cannot know from its own shards that the type has changed."""
     names = [f"early{number:02}" for number in range(40)]
     write(nodes[0], *(f'{name} value="off" {10 + week * WEEK_S}' for name in names for week in (0, 1)))
-    # So many values get files of their own, which the scan of small measurements does not read.
+    # This many values are stored in dedicated files, which the scan of small measurements does not read.
     write(nodes[0], *(f"early00 value=1 {2 * WEEK_S + 10 + at}" for at in range(5_000)))
     for node in nodes:
         found = result(node, "SELECT count(value) FROM /^early/", db="e")["series"]

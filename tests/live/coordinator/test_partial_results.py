@@ -1,4 +1,4 @@
-"""Aggregates travel between nodes as partial results: their size is that of the answer, not of the points."""
+"""Nodes exchange aggregates as partial results, whose size depends on the result and not on the point count."""
 
 from __future__ import annotations
 
@@ -50,6 +50,6 @@ def test_a_node_that_owns_nothing_gets_results_and_no_points(cluster: Cluster) -
     points += write(owner, HOUR_NS // 100, 1)
     many = bytes_that_came(asker)
     assert asker.rows("SELECT count(v) FROM m", db="d")[0][1] == points > 50 * rows
-    # Ten times the points are as many windows and groups: the same bytes, but for what integers of another size take.
+    # Ten times as many points yield the same windows and groups. Only the encoded size of integers may differ.
     assert many < 1.2 * few
     assert many < 64 * rows, "a window of a group is a few numbers"

@@ -1,4 +1,4 @@
-"""Reads while owners are away: partial answers where they are asked for, and which forms say so."""
+"""Reads while owners are down: partial results on request, and how each response format marks them."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ SERIES = 60
 
 @pytest.fixture(scope="module")
 def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[Daemon]]:
-    """Three nodes with points at one owner each, of which one node is gone."""
+    """Start three nodes with an unreplicated and a replicated database, then kill one node."""
     root: Path = tmp_path_factory.mktemp("reads_levels")
     made = Cluster(root)
     try:
@@ -98,7 +98,7 @@ def test_nothing_is_stored_of_a_part(nodes: list[Daemon]) -> None:
 
 
 def test_schema_statements_see_the_whole_cluster(nodes: list[Daemon]) -> None:
-    """With an owner of every shard there each node lists everything; without one the list is refused, not short."""
+    """Each node lists everything if every shard has a live owner. Otherwise the statement fails."""
     for node in nodes[:2]:
         for statement in ("SHOW SERIES", "SHOW TAG VALUES FROM m WITH KEY = host"):
             assert len(node.rows(statement, db="three")) == SERIES

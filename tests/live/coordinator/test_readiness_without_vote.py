@@ -1,4 +1,4 @@
-"""A node without a vote follows the readiness of the voters."""
+"""The readiness of a non-voter depends on the voters."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ def send(number: signal.Signals, *nodes: Daemon) -> None:
 
 def test_no_election_is_expected_while_all_voters_hang(cluster: Cluster) -> None:
     voters = cluster.grow(2)
-    # With three of five nodes reachable, a follower does not consider itself cut off.
+    # With three of five nodes reachable, a follower does not consider itself partitioned.
     followers = [cluster.add(join=[voters[0].meta_address], settings={"meta": ["enabled = false"]}) for _ in range(3)]
     for follower in followers:
         follower.start()

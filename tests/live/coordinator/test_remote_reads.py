@@ -53,7 +53,7 @@ def ask(node: Daemon, statement: str, **params: str) -> Answer:
 
 
 def reads_served(node: Daemon) -> int:
-    """How many requests of other nodes for points a node has answered."""
+    """Return the number of read requests that a node has served for its peers."""
     return node.request_count("/internal/read")
 
 
@@ -123,7 +123,7 @@ def test_a_large_result_takes_several_requests(nodes: tuple[Daemon, Daemon]) -> 
 
 
 def test_an_outdated_schema_does_not_change_the_result(nodes: tuple[Daemon, Daemon]) -> None:
-    """Each week has its own fields, types and tags, so the schema of the previous query is often wrong."""
+    """Each week has different fields, types and tags, so the schema from the previous query is often wrong."""
     owner, other = nodes
     rng, week_s, requests = random.Random(33), 7 * 86_400, []
     statements = (

@@ -23,7 +23,7 @@ def test_a_measurement_is_renamed_in_every_replica(cluster: Cluster) -> None:
     victim = next(node for node in nodes if not node.is_leader())
     others = [node for node in nodes if node is not victim]
     victim.kill()
-    # Only the owner that is down may have some of the points.
+    # The rename must fail, because the down owner may have points that no other replica has.
     assert "error" in str(others[0].query(RENAME, db="d"))
     assert others[0].rows("SHOW MEASUREMENTS", db="d") == [["mem"], ["old"]]
     assert others[0].write(f"old,host=h0 v=7 {4 * HOUR_NS}", db="d").status == 204
@@ -34,7 +34,7 @@ def test_a_measurement_is_renamed_in_every_replica(cluster: Cluster) -> None:
     wait_until(lambda: are_equal(nodes, "d"), "the replicas agree", 30)
     for node in nodes:
         assert node.rows("SHOW MEASUREMENTS", db="d") == [["cpu"], ["mem"]]
-    # The old name is free, for values of another type as well.
+    # The old name can be reused, even with a different field type.
     assert nodes[0].write('old v="text" 1', db="d").status == 204
 
 

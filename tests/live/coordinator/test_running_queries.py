@@ -1,4 +1,4 @@
-"""SHOW QUERIES and KILL QUERY in real daemons: queries that wait for a client, and queries that take long."""
+"""SHOW QUERIES and KILL QUERY on real daemons, for queries that are blocked on a client or run for long."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ STALLED = "SELECT v, s FROM big"
 
 
 class Stalled:
-    """A client that asks for a big answer and takes nothing of it until told; by then the query waits for it."""
+    """A client that requests a large result and does not read it, which blocks the query."""
 
     def __init__(self, host: str, port: int, statement: str, route: str = "/query", **parameters: str) -> None:
         self.socket = socket.socket()
@@ -40,7 +40,7 @@ class Stalled:
         self.taken = b""
 
     def rest(self) -> tuple[bytes, bool]:
-        """What was sent, and whether the answer came to its end."""
+        """Read the remaining response, and return all received bytes and whether the response is complete."""
         self.socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 1 << 20)
         with self.socket, contextlib.suppress(ConnectionResetError):
             while block := self.socket.recv(1 << 16):
@@ -77,7 +77,7 @@ def filled(daemon: Daemon) -> Daemon:
 
 
 def running(daemon: Daemon, **parameters: str) -> list[list[Any]]:
-    """Rows of SHOW QUERIES without the one of itself."""
+    """Return the rows of SHOW QUERIES, excluding the SHOW QUERIES statement itself."""
     return [row for row in daemon.rows("SHOW QUERIES", **parameters) if row[1] != "SHOW QUERIES"]
 
 
@@ -110,7 +110,7 @@ def test_an_answer_that_its_client_does_not_read_is_listed_and_ended(lone: Daemo
         wait_until(lambda: not running(lone), "the query has ended")
         assert error_of(lone.query(f"KILL QUERY {qid}")) == f"no such query id: {qid}"
         taken, whole = client.rest()
-        # What was on its way when the query was ended may still arrive, with the reason at its end.
+        # Data that was in flight when the query was killed may still arrive, followed by the error.
         assert not whole or b'"error":"query interrupted"' in taken[-100:]
 
 
@@ -168,12 +168,12 @@ def test_a_long_query_and_its_passwords_in_list_and_log(lone: Daemon) -> None:
 
 
 SLOW = "SELECT holt_winters(first(v), 10, 2000) FROM m WHERE time < 900h GROUP BY time(3m) fill(0)"
-"""Minutes of work on 18,000 windows, after what other nodes hold of them has come."""
+"""A query that computes for minutes on 18,000 windows after it has fetched the remote data."""
 
 
 @pytest.fixture
 def split(cluster: Cluster) -> Iterator[list[Daemon]]:
-    """Three nodes, two of which have each point: a query goes on when the third stands still."""
+    """Start three nodes with replication factor 2, so that queries continue if the third node hangs."""
     settings = {"cluster": ['query-timeout = "3s"']}
     first = cluster.add().start()
     second = cluster.add(join=[first.meta_address], settings=settings).start()

@@ -27,7 +27,7 @@ def daemon(tmp_path: Path) -> Iterator[Daemon]:
 
 
 def lines(day_ns: int, changed: str = "") -> list[str]:
-    """Two values of each item; items 3 and 4 may have another type."""
+    """Return two points per item. Items 3 and 4 use the value ``changed``, if given."""
     return [
         f"item{item},room=r{item % 3} value={changed if changed and item in (3, 4) else number + item / 4},ok=t "
         f"{day_ns + 60 * 10**9 * number}"
@@ -40,9 +40,9 @@ def test_new_weeks_old_points_and_changed_types(daemon: Daemon) -> None:
     today_ns = time.time_ns() // DAY_NS * DAY_NS
     bodies = [
         lines(today_ns - 9 * DAY_NS),
-        # The values of two items have another type than in the same shard: only these points are refused.
+        # Two items conflict with the field type in the same shard, so only their points are rejected.
         lines(today_ns - 9 * DAY_NS + 3600 * 10**9, '"on"'),
-        # In another shard a field may change its type. The oldest points are beyond the policy.
+        # A field may have a different type in another shard. The oldest points are outside the retention period.
         [*lines(today_ns - 5 * DAY_NS, '"on"'), *lines(today_ns - 3 * DAY_NS, "7i"), *lines(today_ns - 40 * DAY_NS)],
     ]
     dropped = {}
@@ -68,7 +68,7 @@ def test_new_weeks_old_points_and_changed_types(daemon: Daemon) -> None:
 
 
 def test_many_days_of_few_items_in_one_body(daemon: Daemon) -> None:
-    """It is cut into many small pieces, which must be the same points as those of a body for each day."""
+    """The body is split into many small batches, which must store the same points as one request per day."""
     days = range(40)
     values = ("{n}", "{n},ok=t", '{n},text="at {n}"')
     by_item = [

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 pytestmark = [pytest.mark.slow]
 HOURS = 5
-"""The points of ``random_rows``, which are of one hour, are spread over so many, each with a shard."""
+"""The number of hours, each with one shard, over which the one-hour data of ``random_rows`` is spread."""
 
 
 @pytest.fixture(scope="module")
@@ -32,7 +32,8 @@ def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[Daemon]]:
     cluster.close()
 
 
-# What is written by one node is read at another: there, one owner's confirmation is not enough to see it.
+# These tests write through one node and read through another, where one owner's acknowledgement does not ensure
+# visibility.
 def written(node: Daemon, statement: str) -> int:
     document = node.query(statement, db="d")
     (series,) = document["results"][0]["series"]
@@ -87,7 +88,7 @@ def test_aggregates_of_subqueries_are_written(nodes: list[Daemon]) -> None:
 
 def test_more_points_than_are_written_at_a_time(nodes: list[Daemon]) -> None:
     lines = "\n".join(f"many,host=h{row % 7} v={row}i {row * 1_000_000}" for row in range(50_000))
-    # Another owner is read next, and it has to have them.
+    # The next query reads from another owner, which must have the points.
     assert nodes[0].write(lines, db="other", consistency="all").status == 204
     assert written(nodes[1], "SELECT v * 2 AS w INTO other..doubled FROM other..many GROUP BY host") == 50_000
     assert nodes[2].rows("SELECT count(w), sum(w) FROM doubled", db="other", consistency="quorum") == [

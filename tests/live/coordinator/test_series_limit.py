@@ -37,7 +37,7 @@ def test_limit_applies_to_new_series_of_one_database(cluster: Cluster) -> None:
         dropped = list(pool.map(lambda host: write(node, lines(range(host, host + 2))), range(0, 16, 2)))
     assert sum(dropped) == 6 and series_count(node) == 10
     assert node.metric("dsdb_series_rejected_points_total", reason="series_limit") == 6
-    # Another shard, after a restart.
+    # The limit also applies in another shard and after a restart.
     node.kill()
     node.start()
     assert write(node, lines(range(16), 1_000_000)) == 6

@@ -26,7 +26,7 @@ def test_every_node_lists_the_series_of_all_nodes(cluster: Cluster, tmp_path: Pa
     old.rows("CREATE DATABASE d WITH REPLICATION 1")
     old.rows("CREATE RETENTION POLICY other ON d DURATION INF REPLICATION 1")
     numbers: list[int] = []
-    # A node sends a short list, a list that released versions would compress, and an Arrow stream.
+    # Cover a short list, a list that released versions would compress, and an Arrow stream.
     for count, policy in ((20, ""), (2_000, "other"), (10_000, "")):
         added = range(len(numbers), len(numbers) + count)
         numbers += added

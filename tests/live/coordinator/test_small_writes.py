@@ -1,4 +1,4 @@
-"""Small writes of many clients in a cluster: stored together at each owner, and each has its own result."""
+"""Small writes from many clients are batched at each owner, and each write has a separate result."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ ROUTES = ("/internal/shards/{shard_id}", BATCHES_PATH)
 
 
 def write_from_all(daemon: Daemon) -> list[list[int]]:
-    """The statuses of each client's writes, some of which have an integer where others have a float."""
+    """Write from all clients and return each client's statuses. Some writes have a field type conflict."""
 
     def client(number: int) -> list[int]:
         found = []
@@ -58,7 +58,7 @@ def test_owners_get_small_writes_in_batches(cluster: Cluster) -> None:
             "every node shows all points",
         )
     assert sum(map(nodes[1].request_count, ROUTES)) - before < good
-    # With one of three owners gone a write still has its quorum, and the hint has all points of its batch.
+    # With one of three owners down, writes still reach quorum, and each hint contains its whole batch.
     nodes[2].kill()
     assert write_from_all(nodes[1])[0][0] == 204
     nodes[2].start()

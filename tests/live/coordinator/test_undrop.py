@@ -1,4 +1,4 @@
-"""What was dropped comes back whole, on every replica, whatever happened meanwhile; and its space is freed in time."""
+"""UNDROP restores data on every replica despite intervening changes, and dropped data is eventually deleted."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ def small(path):
     return os.statvfs_result(real)
 os.statvfs = small
 """
-"""Points may take as many bytes as a file says, beyond what is kept for deletions."""
+"""A patch that limits the disk space for points to the bytes specified in a file, plus the reserve for deletes."""
 
 
 def stored_bytes(node: Daemon, name: object) -> int:
@@ -66,7 +66,7 @@ def test_a_dropped_database_comes_back_on_every_replica(cluster: Cluster) -> Non
         assert first.write(lines, db="d", consistency="all").status == 204
     away.kill()
     must(restarted, "DELETE FROM m WHERE t = 'deleted'")
-    # Of these the node that is away has nothing but hints.
+    # For the down node, these points exist only as hints.
     for day in range(4):
         assert restarted.write(f"m,t=b v={day} {day * DAY_NS}", db="d", consistency="quorum").status == 204
 
@@ -74,7 +74,7 @@ def test_a_dropped_database_comes_back_on_every_replica(cluster: Cluster) -> Non
     wait_until(lambda: must(first, "SHOW DATABASES") == [], "dropped everywhere")
     restarted.stop()
     restarted.start()
-    # As an agent does that writes on.
+    # Recreate the database, as an agent that keeps writing would.
     must(first, "CREATE DATABASE d WITH REPLICATION 3 SHARD DURATION 1d NAME autogen")
     assert first.write(f"m,t=c v=9 {3 * DAY_NS}", db="d", consistency="quorum").status == 204
     ((_, kind, name, _, _, size_bytes),) = must(first, "SHOW DROPPED")
@@ -135,7 +135,7 @@ def test_points_written_since_are_never_lost(cluster: Cluster) -> None:
     ((_,), (beside,)) = must(node, "SHOW DATABASES")
     assert str(beside) in str(told), "where the one of another type is"
     assert must(node, f"SELECT v FROM {beside}..m") == [[2, "text"]]
-    # The shard of the moment goes, and writers go on.
+    # Drop the current shard while writes continue.
     ((shard, *_),) = (row for row in must(node, "SHOW SHARDS") if row[1] == "d")
     must(node, f"DROP SHARD {shard}")
     assert node.write("same v=3 3", db="d").status == 204

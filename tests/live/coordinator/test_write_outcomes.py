@@ -1,4 +1,4 @@
-"""A write has one of four outcomes, and each keeps its promise: the rows of the table in the HTTP reference."""
+"""A write has one of the four outcomes listed in the HTTP reference, and each outcome keeps its guarantee."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def every_error() -> list[type[errors.DSDBError]]:
     def below(root: type[errors.DSDBError]) -> list[type[errors.DSDBError]]:
         return [root] + [found for child in root.__subclasses__() for found in below(child)]
 
-    # Whatever else a process has loaded has classes of its own, made of more than a sentence.
+    # Skip subclasses from other loaded modules, whose constructors take more than a message.
     return [
         found
         for found in below(errors.DSDBError)
@@ -57,7 +57,7 @@ def test_a_defect_leaves_the_outcome_open() -> None:
 
 @pytest.fixture(scope="module")
 def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[Daemon]]:
-    """Three nodes; the first leads the writing."""
+    """Start three nodes. Most writes are sent to the first node."""
     made = Cluster(tmp_path_factory.mktemp("outcomes"))
     settings = {"cluster": ['write-timeout = "3s"'], "http": ["max-body-size = 100000"]}
     try:
@@ -73,7 +73,7 @@ def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[Daemon]]:
 
 
 def code(answer: Answer) -> str:
-    """The stable code of an error, which the body and the header agree on; known clients take it as it is meant."""
+    """Return the error code, after checking that body and header agree and that known clients react correctly."""
     assert answer.json["code"] == answer.headers["X-DSDB-Error-Code"]
     expected = Reaction.REPEATS if answer.status >= 500 else Reaction.DROPS
     exempt = {name for name, statuses in REPEATS_PERMANENT_ERRORS.items() if answer.status in statuses}
@@ -123,7 +123,7 @@ def test_never_retry(nodes: list[Daemon], body: str, params: dict[str, str], sta
 
 @pytest.mark.slow
 def test_acknowledged_points_are_seen_through_every_node(nodes: list[Daemon]) -> None:
-    """Each point is the first of a shard group, then overwritten, written and read through other nodes at once."""
+    """Create a shard group with each point, overwrite it through other nodes, and read it back immediately."""
     for copies in (1, 2, 3):
         name = f"seen{copies}"
         for number in range(12):
@@ -140,7 +140,7 @@ def test_acknowledged_points_are_seen_through_every_node(nodes: list[Daemon]) ->
 
 @pytest.mark.slow
 def test_acknowledged_points_are_seen_while_a_node_comes_back(nodes: list[Daemon]) -> None:
-    """Others go on without the node for a moment: it knows, and neither it nor a reader takes its copies for whole."""
+    """Peers briefly keep writing without the restarted node, so its replicas must not be read as complete."""
     first, second, third = nodes
     first.query("CREATE DATABASE back WITH REPLICATION 2")
     number = 0
@@ -158,14 +158,14 @@ def test_acknowledged_points_are_seen_while_a_node_comes_back(nodes: list[Daemon
                     answer = reader.query(f"SELECT v FROM m{number}", db="back")
                     assert "error" in answer or "series" in answer["results"][0], (turn, reader is third, answer)
                     if reader is third:
-                        # A second after its first answer the others have found it.
+                        # The peers detect the node within a second of its first response.
                         come_s = min(come_s, time.monotonic() + 1)
     third.wait_ready()
 
 
 @pytest.mark.slow
 def test_a_policy_sets_the_level_of_writes_without_one(nodes: list[Daemon]) -> None:
-    """Two copies on three nodes take writes at quorum whichever node is away; a level of the request counts more."""
+    """Two replicas on three nodes accept quorum writes with one node down. A request's level takes precedence."""
     first, second, third = nodes
     first.query("CREATE DATABASE sure WITH REPLICATION 2 CONSISTENCY quorum")
     first.query("CREATE RETENTION POLICY whole ON sure DURATION INF REPLICATION 3 CONSISTENCY all")
@@ -187,7 +187,7 @@ def test_a_policy_sets_the_level_of_writes_without_one(nodes: list[Daemon]) -> N
 
 @pytest.mark.slow
 def test_good_lines_of_a_partial_write_are_stored(nodes: list[Daemon]) -> None:
-    # For half a second after its start an owner may not be asked.
+    # An owner may be considered down for half a second after it starts.
     wait_until(lambda: nodes[0].write("m,host=a v=1 1", db="d", consistency="all").status == 204, "all owners")
     answer = nodes[0].write("m,host=good v=1 1\nm,host=worse\n", db="d", consistency="all")
     assert (answer.status, code(answer)) == (400, "partial_write")
@@ -197,7 +197,7 @@ def test_good_lines_of_a_partial_write_are_stored(nodes: list[Daemon]) -> None:
 
 @pytest.mark.slow
 def test_nothing_stored_and_retry(nodes: list[Daemon]) -> None:
-    """No owner is there, or no leader for a new field: 503, and the same request succeeds when it is."""
+    """Without an owner, or a leader for a new field, a write gets 503. It succeeds after recovery."""
     first, second, third = nodes
     third.kill()
     lines = [f"m,host=h{number} v=2 2" for number in range(60)]
@@ -225,7 +225,7 @@ def test_nothing_stored_and_retry(nodes: list[Daemon]) -> None:
 
 @pytest.mark.slow
 def test_unknown_and_a_retry_is_harmless(nodes: list[Daemon]) -> None:
-    """An owner hangs in the midst: all owners cannot confirm; when it runs again the repetition is the same point."""
+    """A hung owner prevents a write at ``all`` from being confirmed. A retry does not duplicate the point."""
     first, _, third = nodes
     wait_until(lambda: first.status()["status"] == "pass", "a whole cluster", DEADLINE_S)
     line = "m,host=unknown v=1 7"

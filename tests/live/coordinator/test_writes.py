@@ -1,4 +1,4 @@
-"""Points in a cluster of three nodes that all run: every node stores and shows the same."""
+"""In a healthy three-node cluster, every node stores and returns the same data."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ HOUR_NS = 3600 * 10**9
 @pytest.fixture(scope="module")
 def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[Daemon]]:
     cluster = Cluster(tmp_path_factory.mktemp("replication"))
-    # Points become files after a second, so that a test can see files go.
+    # Flush after a second, so that tests can observe the removal of files.
     yield cluster.grow(3, settings={"data": ['cache-snapshot-write-cold-duration = "1s"']})
     cluster.close()
 
@@ -93,7 +93,7 @@ STATEMENTS = [
 
 
 def sample(seed: int) -> str:
-    """Points in three measurements over six hours; values are halves, whose sums are exact in any order."""
+    """Return six hours of points. Values are multiples of 0.5, so sums are exact in any order."""
     source = random.Random(seed)
     lines = []
     for host in range(17):
@@ -109,7 +109,7 @@ def sample(seed: int) -> str:
 
 
 def close(ours: Any, theirs: Any) -> bool:
-    """Equal but for the last digits of floats, whose sums depend on the order."""
+    """Return True if the values are equal, apart from floating-point rounding."""
     if isinstance(ours, float) and isinstance(theirs, float):
         return ours == pytest.approx(theirs, rel=1e-12)
     if isinstance(ours, list) and isinstance(theirs, list):
@@ -144,7 +144,7 @@ def test_times_given_by_the_server_are_the_same_on_all_owners(nodes: list[Daemon
     create(nodes, "stamped", "REPLICATION 3")
     for node in nodes:
         assert node.write("now value=1\nnow,host=a value=2", db="stamped", consistency="all").status == 204
-    # Each node owns every shard and therefore answers from its own files.
+    # Each node owns every shard and therefore reads its local replica.
     answers = [node.rows("SELECT * FROM now", db="stamped", epoch="ns") for node in nodes]
     assert len(answers[0]) == 6
     assert answers[0] == answers[1] == answers[2]
@@ -169,7 +169,7 @@ def test_every_node_answers_the_same_of_a_field_written_with_three_types_at_once
 
 
 def write_three_types(nodes: list[Daemon], name: str) -> None:
-    """Each value is refused, or every node answers it with a cast to its type."""
+    """Check that each value is either rejected or returned by every node with a cast to its type."""
     sent: list[tuple[str, str, object]] = [
         ("1.5", "float", 1.5),
         ('"text"', "string", "text"),
@@ -189,7 +189,7 @@ def write_three_types(nodes: list[Daemon], name: str) -> None:
         else:
             assert answer.status == 204, answer
         for node in nodes:
-            # The owners that were not waited for may still be storing.
+            # Owners whose acknowledgement was not required may still be storing the point.
             cast = partial(node.rows, f"SELECT f::{field_type} FROM {name}", db="typed", epoch="ns")
             wait_until(lambda cast=cast, expected=expected: cast() == expected, f"{expected} at {node.address}")
     assert 204 in {answer.status for answer in answers}
@@ -231,7 +231,7 @@ def test_a_field_may_change_its_type_in_another_shard_group(nodes: list[Daemon])
     create(nodes, "types", "REPLICATION 3 SHARD DURATION 1h")
     first, second, third = nodes
     assert first.write("power value=1.5 1", db="types", consistency="all").status == 204
-    # Both coordinators find the shard group empty. Which type it gets is open; that replicas agree is not.
+    # Both coordinators find the shard group empty. Either type may win, but the replicas must agree.
     sent = [
         (second, f'power value=2i {HOUR_NS}\npower value="on" {2 * HOUR_NS}'),
         (third, f"power value=3.5 {HOUR_NS}"),

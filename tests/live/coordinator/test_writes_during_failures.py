@@ -1,4 +1,4 @@
-"""Points in a cluster of three nodes of which some are down, full, busy, or killed in the middle."""
+"""Writes and reads in a three-node cluster while nodes are down, full, busy, or killed under load."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ def data_id(node: Daemon) -> str:
 
 
 def owned(node: Daemon, database: str) -> dict[str, set[str]]:
-    """Shard id to the ids of its owners."""
+    """Map each shard ID to the IDs of its owners."""
     return {str(row[0]): set(row[7].split(",")) for row in node.rows("SHOW SHARDS") if row[1] == database}
 
 
@@ -45,7 +45,7 @@ def count(node: Daemon, database: str) -> int:
 
 
 def parquet_files(node: Daemon, *names: str) -> list[str]:
-    """Files below a directory that the node may be removing meanwhile (``Path.glob`` fails on that)."""
+    """List Parquet files under a directory that may be removed concurrently, which ``Path.glob`` cannot handle."""
     below = os.walk(node.root.joinpath("data", *names))
     return [name for _, _, files in below for name in files if name.endswith(".parquet")]
 
@@ -62,14 +62,14 @@ def test_levels_with_owners_down_claim_nothing_that_is_not_stored(cluster: Clust
     assert (answer.status, answer.json["code"]) == (504, "outcome_unknown")
     assert answer.json["error"].startswith("write not confirmed: 2 of 3 required owners of shard ")
     second.kill()
-    # No leader any more, yet the shard exists and this node owns it.
+    # There is no leader now, but the shard exists and this node owns it.
     assert first.write("cpu value=4 4", db="d", consistency="one").status == 204
     answer = first.write("cpu value=5 5", db="d", consistency="quorum")
     assert (answer.status, answer.json["code"]) == (504, "outcome_unknown")
     assert first.rows("SELECT value FROM cpu", db="d", epoch="ns") == [[n, n] for n in range(6)]
     second.start(wait=False)
     second.wait_ready()
-    # What was acknowledged at quorum is there at once, from its own files.
+    # Points acknowledged at quorum are immediately available from the local replica.
     stored = {row[0] for row in second.rows("SELECT value FROM cpu", db="d", epoch="ns")}
     assert {0, 2} <= stored
 
@@ -100,7 +100,7 @@ def test_shard_whose_only_owner_is_down_refuses_by_name(cluster: Cluster) -> Non
             assert answer.json["error"].startswith(f"write failed: no owner of shard {lost} stored the points: ")
     assert stored
     assert refused
-    # A batch that only partly found owners is not claimed, and not denied either.
+    # A batch that reached only some of its shards has an unknown outcome.
     answer = others[0].write("\n".join(f"cpu,host=h{n} value={n} {n}" for n in range(60, 90)), db="d")
     assert (answer.status, answer.json["code"]) == (504, "outcome_unknown")
     victim.start()
@@ -128,7 +128,7 @@ def test_next_owner_answers_when_one_is_down(cluster: Cluster) -> None:
 
 
 class Writer(threading.Thread):
-    """Writes one point a request through the nodes in turn, and remembers what was acknowledged."""
+    """Writes one point per request through the nodes in turn, and records the acknowledged points."""
 
     def __init__(self, nodes: list[Daemon], first: int, consistency: str) -> None:
         super().__init__(daemon=True)
@@ -167,8 +167,8 @@ def test_kill_under_load_loses_no_acknowledged_point(cluster: Cluster, replicati
         if replication == 3:
             before = sum(len(writer.acknowledged) for writer in writers)
             wait_until(lambda before=before: sum(len(w.acknowledged) for w in writers) > before + 50, "quorum writes")
-            # At once, without the killed node. A node that was down before may lack what was written meanwhile, so
-            # the union of the two others counts.
+            # Check immediately, without the killed node. A node that was down earlier may be missing writes, so use the
+            # union of the two remaining nodes.
             promised = {number for writer in writers for number in tuple(writer.acknowledged)}
             found: set[int] = set()
             for node in cluster.running():
@@ -247,7 +247,7 @@ def cpu_s(node: Daemon) -> float:
 
 @pytest.fixture
 def small_disk(tmp_path: Path) -> Iterator[Path]:
-    """A file system of 48 MB, for which root is needed."""
+    """Mount a 48 MB file system, which requires root."""
     place = tmp_path / "small"
     place.mkdir()
     if os.geteuid() != 0:
@@ -283,9 +283,9 @@ def test_full_disk_refuses_writes_serves_reads_and_recovers_by_itself(cluster: C
 
     wait_until(refused, "a write is refused", 30)
     assert node.rows("SELECT value FROM cpu", db="d", epoch="ns") == [[1, 1]]
-    # It looks at its disks once a second.
+    # The node checks its disks once a second.
     wait_until(lambda: "reserved for deletes" in node.get("/health").json["message"], "the disk is named")
-    # What frees space works as soon as another program leaves any, when points are still refused.
+    # Deletes work as soon as any space is free, even though writes are still rejected.
     os.truncate(ballast, ballast.stat().st_size - (4 << 20))
     assert refused()
     assert node.query("DELETE FROM big WHERE time < 10; DROP MEASUREMENT big", db="d") == {
@@ -333,7 +333,7 @@ def test_busy_loop_in_the_http_thread_of_the_leader_costs_no_election(cluster: C
     wait_until(marker.exists, "the loop is busy")
     with ThreadPoolExecutor() as threads:
         ping = threads.submit(leader.get, "/ping", timeout_s=30)
-        # The others can still change the metadata through the busy leader.
+        # Other nodes can still change the metadata through the busy leader.
         assert other.query("CREATE DATABASE meanwhile") == {"results": [{"statement_id": 0}]}
         assert not ping.done(), "the loop was not busy"
         assert ping.result().status == 204

@@ -1,4 +1,4 @@
-"""Adding and removing nodes while points are written: nothing is lost, and refusals name the shards."""
+"""Adding and removing nodes during writes loses no data, and rejected operations list the affected shards."""
 
 from __future__ import annotations
 
@@ -25,21 +25,21 @@ SETTLE_S = 60.0
 
 
 def node_command(through: Daemon, *words: str, timeout_s: float = 120.0) -> subprocess.CompletedProcess[str]:
-    """``dsdb node`` asked of one daemon."""
+    """Run ``dsdb node`` against one daemon."""
     command = [sys.executable, "-m", "dsdb_cli.main", "node", *words, "-host", through.host]
     command += ["-port", str(through.http_port)]
     return subprocess.run(command, capture_output=True, text=True, timeout=timeout_s)
 
 
 def done(through: Daemon, *words: str) -> str:
-    """Output of a command that must succeed."""
+    """Run a ``dsdb node`` command that must succeed, and return its output."""
     finished = node_command(through, *words)
     assert finished.returncode == 0, (words, finished.stdout, finished.stderr)
     return finished.stdout
 
 
 def holdings(through: Daemon) -> dict[str, dict[str, Any]]:
-    """GET /cluster/nodes by data id."""
+    """Return the nodes from GET /cluster/nodes, keyed by data node ID."""
     return {str(node["data_id"]): node for node in through.get("/cluster/nodes").json["nodes"]}
 
 
@@ -49,7 +49,7 @@ def moves(through: Daemon) -> list[dict[str, Any]]:
 
 
 class Client:
-    """A thread that asks any of some nodes, one request after another, from the begin of the block to its end."""
+    """A context manager whose thread sends requests to the given nodes, one at a time."""
 
     def __init__(self, nodes: Sequence[Daemon]) -> None:
         self.failed: list[str] = []
@@ -66,7 +66,7 @@ class Client:
         self._thread.join()
 
     def leave_out(self, node: Daemon) -> None:
-        """Do not ask this node any more."""
+        """Stop sending requests to ``node``."""
         self._nodes = [other for other in self._nodes if other is not node]
 
     def _run(self) -> None:
@@ -74,10 +74,10 @@ class Client:
 
 
 class Writer(Client):
-    """Writes points of any of ``weeks`` through any node until it is stopped; ``acknowledged`` are their values.
+    """Writes points across ``weeks`` weeks until it is stopped, and records their values in ``acknowledged``.
 
-    A request that is refused or unanswered is repeated at the next node, as clients do; ``failed`` are those that no
-    repetition helped.
+    A request that is rejected or gets no response is retried on the next node. ``failed`` lists the requests for which
+    all retries failed.
     """
 
     def __init__(self, nodes: Sequence[Daemon], *, weeks: int, consistency: str, retry_s: float = 20.0) -> None:
@@ -121,14 +121,14 @@ class Writer(Client):
 
 
 def write_everywhere(node: Daemon, lines: str) -> None:
-    """Write points with times of their own until every owner has them; on a busy machine one may seem to be away."""
+    """Retry a write with explicit timestamps until all owners confirm. On a busy host an owner may appear down."""
     wait_until(
         lambda: node.write(lines, db="d", consistency="all").status == 204, "every owner has the points", SETTLE_S
     )
 
 
 def fill(node: Daemon, *, weeks: int, per_week: int) -> set[int]:
-    """Points over the weeks, at every owner; their values."""
+    """Write points for ``weeks`` weeks to all owners, and return their values."""
     for week in range(weeks):
         lines = "\n".join(
             f"cpu,host=h{number % 40} value={week * per_week + number}i {week * WEEK_NS + number}"
@@ -139,12 +139,12 @@ def fill(node: Daemon, *, weeks: int, per_week: int) -> set[int]:
 
 
 def values(node: Daemon) -> set[int]:
-    """What the node answers, from whichever owners; none is left out silently."""
+    """Return all values, as queried through ``node``. An unavailable shard causes an error."""
     return {row[1] for row in node.rows("SELECT value FROM cpu", db="d", epoch="ns")}
 
 
 def all_is_at_its_place(nodes: Sequence[Daemon]) -> bool:
-    """Whether nothing is on the way any more and no former owner holds anything."""
+    """Return True if no transfer is pending and no previous owner still holds data."""
     held = holdings(nodes[0]).values()
     return not moves(nodes[0]) and all(node["former"] == 0 for node in held if node["state"] != "down")
 
@@ -170,7 +170,7 @@ def test_a_node_is_added_and_another_removed_while_points_are_written(cluster: C
         assert f"node {new} has its share" in output
         taken = [shard for shard, owners in owned(nodes[0], "d").items() if new in owners]
         assert len(taken) == len(plan["moves"])
-        # 2 copies of each shard still, and as much at each node, give or take a shard.
+        # Each shard still has 2 replicas, and the nodes' shard counts differ by at most one.
         counts = [node["shards"] for node in holdings(nodes[0]).values()]
         assert max(counts) - min(counts) <= 1, counts
         assert all(len(owners) == 2 for owners in owned(nodes[0], "d").values())
@@ -190,7 +190,7 @@ def test_a_node_is_added_and_another_removed_while_points_are_written(cluster: C
     for node in staying:
         assert values(node) == expected
     cluster.wait_servers(3)
-    # The copies alone, without the writers' queues: one node after another is away.
+    # Check that the replicas are complete without hints, by killing one node.
     staying[0].kill()
     for node in staying[1:]:
         wait_until(lambda node=node: values(node) == expected, "two of three nodes hold every point", SETTLE_S)
@@ -212,7 +212,7 @@ def test_a_cancelled_addition_leaves_the_shards_where_they_are(cluster: Cluster)
         stdout=subprocess.PIPE,
         stderr=subprocess.PIPE,
         text=True,
-        # A shell has what it runs in the background ignore the key, and so do all that it starts.
+        # Background jobs of a shell ignore SIGINT, and their children inherit that.
         preexec_fn=partial(signal.signal, signal.SIGINT, signal.SIG_DFL),
     ) as waiting:
         try:
@@ -250,7 +250,7 @@ def test_operations_that_would_lose_points_or_the_metadata_are_refused(cluster: 
         assert refused.returncode == 1, refused.stdout
         assert "refused:" in refused.stdout
         assert f"every owner of shards {', '.join(map(str, shards))} is down" in refused.stdout
-    # With one of three meta nodes away, another one's vote cannot be spared.
+    # With one of three meta nodes down, removing another voter would lose the quorum.
     refused = node_command(asked, "remove", data_id(nodes[1]), "-dry-run")
     assert refused.returncode == 1
     assert "the metadata could not be changed" in refused.stdout
