@@ -19,7 +19,7 @@ def test_every_breakage_replaces_a_part_of_the_daemon() -> None:
     assert done.returncode == 0, done.stderr
 
 
-def test_a_breakage_of_a_renamed_part_fails() -> None:
+def test_patching_missing_attribute_fails() -> None:
     with pytest.raises(AttributeError):
         replace_part(subprocess, "no_such_function", None)
     with pytest.raises(KeyError):

@@ -13,7 +13,7 @@ from tests.fault.machine import sandbox
 
 
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
-def test_the_first_signal_ends_the_faults_and_the_second_the_campaign(number: int, tmp_path: Path) -> None:
+def test_first_signal_stops_faults_and_second_aborts_campaign(number: int, tmp_path: Path) -> None:
     before = {one: signal.getsignal(one) for one in (signal.SIGINT, signal.SIGTERM)}
     end_file = tmp_path / sandbox.END_FILE
     end_file.touch()

@@ -7,7 +7,7 @@ import random
 from tests.fault.faults.schedule import KINDS, Fault, schedule
 
 
-def test_a_seed_gives_the_same_schedule_with_every_kind_of_fault() -> None:
+def test_schedule_is_deterministic_and_covers_all_kinds() -> None:
     def first(seed: int, count: int) -> list[Fault]:
         faults = schedule(seed)
         return [next(faults) for _ in range(count)]

@@ -49,7 +49,7 @@ def test_files_are_merged_by_version_without_deleted_rows(tmp_path: Path, negate
     assert [row["value"] for row in read_content(tmp_path, "d")[5, "m", "v"].to_pylist()] == [200, 3]
 
 
-def test_values_of_a_shared_file_count_as_rows_of_their_measurements(tmp_path: Path) -> None:
+def test_shared_file_is_split_by_measurement(tmp_path: Path) -> None:
     made = pa.table(
         {
             "measurement": ["k", "m", "m"],

@@ -30,7 +30,7 @@ def names(rates: list[dict[str, Any]]) -> set[tuple[str, str]]:
     return {(rate["database"], rate["name"]) for rate in rates if rate["points"] > 0}
 
 
-def test_measurements_and_writers_of_every_way_to_write(cluster: Cluster) -> None:
+def test_activity_covers_all_write_paths(cluster: Cluster) -> None:
     port = free_port()
     listener = [f'bind-address = "127.0.0.1:{port}"', "enabled = true", 'database = "d"', 'batch-timeout = "10ms"']
     daemon = cluster.add(settings={"udp": listener}).start()
@@ -58,7 +58,7 @@ def test_measurements_and_writers_of_every_way_to_write(cluster: Cluster) -> Non
     assert {"database": "d", "measurement": "bulk"} in [one.get("tags") for one in tables]
 
 
-def test_writers_are_users_where_there_are_some(cluster: Cluster) -> None:
+def test_writers_are_listed_by_user_if_authentication_is_enabled(cluster: Cluster) -> None:
     daemon = cluster.add(settings={"http": ["auth-enabled = true"]}).start()
     daemon.query("CREATE USER root WITH PASSWORD 'r' WITH ALL PRIVILEGES")
     root = {"u": "root", "p": "r"}
@@ -78,7 +78,7 @@ def test_writers_are_users_where_there_are_some(cluster: Cluster) -> None:
     assert daemon.get("/cluster/status", activity="1").status == 401
 
 
-def test_any_node_tells_of_all_and_of_one_that_is_down(cluster: Cluster) -> None:
+def test_any_node_reports_queries_of_peers_and_down_nodes(cluster: Cluster) -> None:
     first, second, third = cluster.grow(3)
     first.query("CREATE DATABASE d WITH DURATION INF REPLICATION 3 SHARD DURATION 300h NAME p")
     lines = "\n".join(f"m v={hour * hour % 37} {hour * 3600 * 10**9}" for hour in range(900))

@@ -21,7 +21,7 @@ def shown(daemon: Daemon) -> subprocess.CompletedProcess[str]:
     return subprocess.run(command, capture_output=True, text=True, timeout=30)
 
 
-def test_status_tells_a_whole_cluster_from_a_damaged_one(cluster: Cluster) -> None:
+def test_status_distinguishes_healthy_and_degraded_cluster(cluster: Cluster) -> None:
     first, second, third = cluster.grow(3)
     first.query("CREATE DATABASE one WITH REPLICATION 1")
     lines = "\n".join(f"m,host=h{number} v=1 1" for number in range(60))

@@ -25,7 +25,7 @@ def counts(node: Daemon, database: str) -> dict[str, int]:
     return {one["tags"]["host"]: one["values"][0][1] for one in series}
 
 
-def test_deletions_show_at_every_node_and_last(cluster: Cluster) -> None:
+def test_deletes_are_visible_on_all_nodes_and_survive_restart(cluster: Cluster) -> None:
     nodes = cluster.grow(3)
     for replication in (1, 3):
         name = f"d{replication}"
@@ -67,7 +67,7 @@ def test_deletions_show_at_every_node_and_last(cluster: Cluster) -> None:
         assert nodes[0].rows("SHOW SERIES", db=name) == [["cpu,host=h9"], ["mem,host=h0"]]
 
 
-def test_an_owner_that_was_down_deletes_when_it_is_back(cluster: Cluster) -> None:
+def test_owner_applies_missed_delete_after_restart(cluster: Cluster) -> None:
     nodes = cluster.grow(3, settings={"hinted-handoff": ['retry-interval = "100ms"', 'retry-max-interval = "500ms"']})
     create(nodes, "d", "REPLICATION 3")
     fill(nodes[0], "d")
@@ -96,7 +96,7 @@ def test_an_owner_that_was_down_deletes_when_it_is_back(cluster: Cluster) -> Non
     assert counts(victim, "d") == left, "from its own files, alone"
 
 
-def test_a_shard_whose_only_owner_is_down_makes_the_statement_fail(cluster: Cluster) -> None:
+def test_delete_fails_if_only_owner_is_down(cluster: Cluster) -> None:
     nodes = cluster.grow(3)
     create(nodes, "d", "REPLICATION 1")
     fill(nodes[0], "d")
@@ -117,7 +117,7 @@ def test_a_shard_whose_only_owner_is_down_makes_the_statement_fail(cluster: Clus
         assert node.rows("SHOW FIELD KEYS FROM cpu", db="d") == [["v", "string"]]
 
 
-def test_dropping_a_shard_takes_its_points_and_files(cluster: Cluster) -> None:
+def test_drop_shard_removes_points_and_files(cluster: Cluster) -> None:
     nodes = cluster.grow(3)
     create(nodes, "d", "REPLICATION 3 SHARD DURATION 1h")
     fill(nodes[0], "d")
@@ -133,7 +133,7 @@ def test_dropping_a_shard_takes_its_points_and_files(cluster: Cluster) -> None:
     assert gone not in {row[0] for row in nodes[2].rows("SHOW SHARDS") if row[1] == "d"}
 
 
-def test_points_are_deleted_by_their_values_in_every_replica(cluster: Cluster) -> None:
+def test_delete_by_value_reaches_every_replica(cluster: Cluster) -> None:
     settings = {"hinted-handoff": ['retry-interval = "100ms"', 'retry-max-interval = "500ms"']}
     nodes = cluster.grow(3, settings=settings)
     create(nodes, "d", "REPLICATION 3 SHARD DURATION 1h")

@@ -89,7 +89,7 @@ def test_every_type_of_a_field_is_compared(db: Database) -> None:
     assert db.rows("SHOW FIELD KEYS") == [["v", "float"], ["v", "string"]]
 
 
-def test_a_large_delete_keeps_points_of_another_type_between_the_matches(db: Database) -> None:
+def test_large_delete_keeps_interleaved_points_of_other_type(db: Database) -> None:
     db.write(*(f"m,s=a v=1 {week * WEEK_S + at}" for week in (0, 2) for at in range(6_000)), f'm,s=a v="x" {WEEK_S}')
     db.write("m,s=a other=7 -1", "m v=0 5")
     db.run("DELETE FROM m WHERE v > 0")
@@ -109,7 +109,7 @@ def test_a_deleted_field_no_longer_hides_a_tag(db: Database) -> None:
     assert db.values("SELECT v FROM m") == [3]
 
 
-def test_every_node_accepts_a_new_type_as_soon_as_the_last_value_is_deleted(db: Database) -> None:
+def test_all_nodes_accept_new_type_after_last_value_is_deleted(db: Database) -> None:
     db.write("m other=1 0")
     for value, wrong in (("1", '"a"'), ('"a"', "1"), ("true", '"a"'), ("1", "true")):
         db.write(f"m v={value} 1")
@@ -153,7 +153,7 @@ def test_restored_points_can_be_deleted(db: Database, between: str, statement: s
     assert db.values("SELECT t FROM cellar") == ([3] if "WHERE" in statement else [])
 
 
-def test_rename_rejects_a_name_that_has_points_in_another_retention_policy(db: Database) -> None:
+def test_rename_rejects_name_used_in_other_retention_policy(db: Database) -> None:
     db.run("CREATE RETENTION POLICY years ON $db DURATION INF REPLICATION 2")
     db.write("pump v=1 1")
     db.write("room v=2 1", rp="years")

@@ -70,7 +70,7 @@ def about(node: Daemon, peer: Daemon, name: str) -> float:
     return node.metric(f"dsdb_peer_{name}", peer=peer.address)
 
 
-def test_a_node_that_ended(nodes: list[Daemon]) -> None:
+def test_killed_node_is_reported(nodes: list[Daemon]) -> None:
     first, second, third = nodes
     third.kill()
     for node in (first, second):
@@ -87,7 +87,7 @@ def test_a_node_that_ended(nodes: list[Daemon]) -> None:
     third.start()
 
 
-def test_a_node_that_hangs(nodes: list[Daemon]) -> None:
+def test_hung_node_is_reported(nodes: list[Daemon]) -> None:
     first, second, third = nodes
     assert third.process is not None
     os.kill(third.process.pid, signal.SIGSTOP)
@@ -117,7 +117,7 @@ def test_a_node_that_hangs(nodes: list[Daemon]) -> None:
     )
 
 
-def test_a_node_without_the_others(nodes: list[Daemon]) -> None:
+def test_node_without_reachable_peers_is_not_ready(nodes: list[Daemon]) -> None:
     first, second, third = nodes
     second.kill()
     third.kill()
@@ -138,7 +138,7 @@ def test_a_node_without_the_others(nodes: list[Daemon]) -> None:
         node.wait_ready()
 
 
-def test_the_others_stay_ready_while_the_leader_is_restarted(nodes: list[Daemon]) -> None:
+def test_followers_remain_ready_during_leader_restart(nodes: list[Daemon]) -> None:
     """A load balancer always finds a ready node, and metadata changes do not wait for an election."""
     leader = next(node for node in nodes if node.metric("dsdb_raft_is_leader"))
     others = [node for node in nodes if node is not leader]
@@ -152,7 +152,7 @@ def test_the_others_stay_ready_while_the_leader_is_restarted(nodes: list[Daemon]
     leader.start()
 
 
-def test_a_cluster_without_a_leader_answers_queries(nodes: list[Daemon]) -> None:
+def test_queries_are_served_without_leader(nodes: list[Daemon]) -> None:
     """A node without a majority is ready for queries, but not for writes, if it has a replica of every shard."""
     first = nodes[0]
     first.query("DROP DATABASE one")
@@ -167,7 +167,7 @@ def test_a_cluster_without_a_leader_answers_queries(nodes: list[Daemon]) -> None
         node.wait_ready()
 
 
-def test_the_consequences_of_a_pause_are_notices(nodes: list[Daemon]) -> None:
+def test_effects_of_paused_node_are_notices(nodes: list[Daemon]) -> None:
     first, _, third = nodes
     first.query("DROP DATABASE one")
     number = next(row["data_id"] for row in first.status()["nodes"] if row["tcp_addr"] == third.address)
@@ -196,7 +196,7 @@ def test_the_consequences_of_a_pause_are_notices(nodes: list[Daemon]) -> None:
     third.start()
 
 
-def test_tls_on_only_some_nodes(nodes: list[Daemon], tmp_path: Path) -> None:
+def test_inconsistent_tls_settings_are_reported(nodes: list[Daemon], tmp_path: Path) -> None:
     first, second, third = nodes
     make_certificate(pem := tmp_path / "node.pem")
     plain = third.settings

@@ -29,7 +29,7 @@ def test_every_new_name_is_stored(cluster: Cluster, line: str, listing: str) -> 
     assert len(daemon.rows(listing, db="d")) == LINES
 
 
-def test_fields_of_another_type_in_many_measurements_are_refused(cluster: Cluster) -> None:
+def test_type_conflicts_in_many_measurements_are_rejected(cluster: Cluster) -> None:
     (daemon,) = cluster.grow(1)
     daemon.query("CREATE DATABASE d")
     for value, time, status in (("1", 1, 204), ('"a"', 2, 400)):

@@ -73,7 +73,7 @@ def write(node: Daemon, *lines: str) -> None:
         "SELECT * FROM (SELECT last(x) FROM (SELECT value AS x FROM {}) GROUP BY host) ORDER BY time DESC",
     ],
 )
-def test_each_measurement_has_the_result_of_querying_it_alone(nodes: list[Daemon], statement: str) -> None:
+def test_multi_measurement_result_matches_individual_queries(nodes: list[Daemon], statement: str) -> None:
     # Measurements of one type have the same points.
     alone = [result(nodes[0], statement.format(name))["series"] for name in NAMES[:4]]
     for sources, names in (("/.*/", NAMES), ("m03, m00, m01", ["m00", "m01", "m03"])):
@@ -113,13 +113,13 @@ def test_select_into_from_a_subquery_copies_every_type(nodes: list[Daemon]) -> N
     assert by_name(found) == {"m00": [[1.5]], "m01": [["on"]], "m03": [[True]]}
 
 
-def test_a_name_can_be_a_tag_in_one_measurement_and_a_field_in_another(nodes: list[Daemon]) -> None:
+def test_name_can_be_tag_in_one_measurement_and_field_in_another(nodes: list[Daemon]) -> None:
     write(nodes[0], "room_a,room=hall v=1 1", 'room_b room="attic",v=2 1')
     found = result(nodes[-1], "SELECT room, v FROM /^room_/", db="e")
     assert by_name(found) == {"room_a": [["hall", 1]], "room_b": [["attic", 2]]}
 
 
-def test_a_field_that_changed_its_type_is_counted_fully_and_omitted_values_are_reported(nodes: list[Daemon]) -> None:
+def test_field_with_changed_type_is_counted_fully_and_omissions_are_reported(nodes: list[Daemon]) -> None:
     write(nodes[0], "power value=1.5 10", f"power value=2i {2 * WEEK_S}", f'power value="off" {4 * WEEK_S}')
     for node in nodes * 4:  # repeated statements use cached plans and schemas
         for statement, rows, is_incomplete in (
@@ -163,7 +163,7 @@ def test_too_many_combinations_of_types_are_rejected(nodes: list[Daemon]) -> Non
     assert len(result(nodes[-1], "SELECT f0, f1 FROM /^many_/", db="e")["series"]) == MAX_TYPE_COMBINATIONS + 1
 
 
-def test_count_of_many_measurements_includes_shards_that_have_only_an_earlier_type(nodes: list[Daemon]) -> None:
+def test_multi_measurement_count_includes_shards_with_only_earlier_type(nodes: list[Daemon]) -> None:
     """A node that holds only the strings of a field cannot know from its own shards that the type has changed."""
     names = [f"early{number:02}" for number in range(40)]
     write(nodes[0], *(f'{name} value="off" {10 + week * WEEK_S}' for name in names for week in (0, 1)))
@@ -178,7 +178,7 @@ def test_count_of_many_measurements_includes_shards_that_have_only_an_earlier_ty
         assert [one["values"][0][1] for one in found] == [10_002] + [5_002] * 39
 
 
-def test_select_into_downsamples_the_numbers_next_to_strings(nodes: list[Daemon]) -> None:
+def test_select_into_downsamples_numbers_despite_string_fields(nodes: list[Daemon]) -> None:
     write(nodes[0], "raw_a value=1.5,n=1i 1", 'raw_b value="on",n=2i 1', "raw_c value=3i,n=3i 1")
     nodes[0].query("CREATE RETENTION POLICY hourly ON e DURATION INF REPLICATION 1")
     into = "SELECT max(value), sum(n) INTO hourly.:MEASUREMENT FROM /^raw_/"

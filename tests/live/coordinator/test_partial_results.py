@@ -36,7 +36,7 @@ def write(node: Daemon, step_ns: int, offset_ns: int) -> int:
     return len(lines)
 
 
-def test_a_node_that_owns_nothing_gets_results_and_no_points(cluster: Cluster) -> None:
+def test_coordinator_receives_partial_results_instead_of_points(cluster: Cluster) -> None:
     owner = cluster.add().start()
     asker = cluster.add(join=[owner.meta_address], settings=META_ONLY).start()
     owner.query("CREATE DATABASE d")

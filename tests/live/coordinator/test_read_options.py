@@ -43,14 +43,14 @@ def ask(node: Daemon, statement: str, headers: dict[str, str] | None = None, **p
     return request("POST", node.url("/query"), body, headers=headers)
 
 
-def test_an_answer_without_some_shards_is_an_error(nodes: list[Daemon]) -> None:
+def test_unavailable_shard_fails_query_by_default(nodes: list[Daemon]) -> None:
     for node in nodes[:2]:
         answer = ask(node, "SELECT count(v) FROM m")
         assert (answer.status, answer.json["code"]) == (503, "shard_unavailable"), answer
         assert "X-DSDB-Partial" not in answer.headers
 
 
-def test_a_partial_answer_is_marked_and_names_the_shards(nodes: list[Daemon]) -> None:
+def test_partial_result_is_marked_and_lists_missing_shards(nodes: list[Daemon]) -> None:
     for node in nodes[:2]:
         answer = ask(node, "SELECT count(v) FROM m", partial="true")
         assert (answer.status, answer.headers["X-DSDB-Partial"]) == (200, "true"), answer
@@ -66,7 +66,7 @@ def test_a_partial_answer_is_marked_and_names_the_shards(nodes: list[Daemon]) ->
         assert len(hosts.json["results"][0]["series"][0]["values"]) == count
 
 
-def test_a_statement_says_it_for_itself_in_every_form(nodes: list[Daemon]) -> None:
+def test_partial_result_is_marked_per_statement_in_every_format(nodes: list[Daemon]) -> None:
     node = nodes[0]
     both = ask(node, "SELECT count(v) FROM three..m; SELECT count(v) FROM m", partial="true")
     whole, part = both.json["results"]
@@ -83,7 +83,7 @@ def test_a_statement_says_it_for_itself_in_every_form(nodes: list[Daemon]) -> No
     assert b"partial result" in packed.body
 
 
-def test_a_whole_answer_is_not_marked(nodes: list[Daemon]) -> None:
+def test_complete_result_is_not_marked_partial(nodes: list[Daemon]) -> None:
     for statement in ("SELECT count(v) FROM three..m", "SHOW DATABASES", "SHOW MEASUREMENTS ON three"):
         answer = ask(nodes[1], statement, partial="true")
         assert answer.status == 200
@@ -91,7 +91,7 @@ def test_a_whole_answer_is_not_marked(nodes: list[Daemon]) -> None:
         assert "partial" not in answer.json["results"][0]
 
 
-def test_nothing_is_stored_of_a_part(nodes: list[Daemon]) -> None:
+def test_select_into_does_not_store_partial_result(nodes: list[Daemon]) -> None:
     answer = ask(nodes[0], "SELECT v INTO three..copy FROM one..m", partial="true")
     assert (answer.status, answer.json["code"]) == (503, "shard_unavailable"), answer
     assert nodes[0].rows("SELECT * FROM copy", db="three") == []

@@ -92,7 +92,7 @@ FORMS: list[dict[str, str]] = [{}, {"epoch": "ms", "chunked": "true", "chunk_siz
 
 
 @pytest.mark.parametrize("statement", STATEMENTS)
-def test_the_answer_is_that_of_the_owner(nodes: tuple[Daemon, Daemon], statement: str) -> None:
+def test_remote_result_equals_local_result(nodes: tuple[Daemon, Daemon], statement: str) -> None:
     owner, other = nodes
     forms = FORMS[:1] if statement.endswith("FROM many") else FORMS
     # The first query requests the schema separately.
@@ -102,7 +102,7 @@ def test_the_answer_is_that_of_the_owner(nodes: tuple[Daemon, Daemon], statement
         assert found.headers["Content-Type"] == expected.headers["Content-Type"]
 
 
-def test_bound_parameters_are_those_of_the_request(nodes: tuple[Daemon, Daemon]) -> None:
+def test_bound_parameters_apply_to_remote_reads(nodes: tuple[Daemon, Daemon]) -> None:
     bound = json.dumps({"host": "it's", "most": 2})
     for node in nodes:
         found = node.rows("SELECT used FROM mem WHERE host = $host LIMIT $most", db="d", params=bound)
@@ -110,7 +110,7 @@ def test_bound_parameters_are_those_of_the_request(nodes: tuple[Daemon, Daemon])
 
 
 @pytest.mark.parametrize("statement", [*STATEMENTS[:3], *STATEMENTS[4:9], STATEMENTS[12]])
-def test_one_request_is_enough(nodes: tuple[Daemon, Daemon], statement: str) -> None:
+def test_remote_query_needs_one_request(nodes: tuple[Daemon, Daemon], statement: str) -> None:
     owner, other = nodes
     assert requests_of(owner, other, statement) <= 2
     for _ in range(3):
@@ -152,7 +152,7 @@ def test_an_outdated_schema_does_not_change_the_result(nodes: tuple[Daemon, Daem
     assert requests.count(1) > 10 and requests.count(2) > 10
 
 
-def test_another_owner_answers_at_once_when_one_is_gone(tmp_path: Path) -> None:
+def test_read_fails_over_to_other_replica_immediately(tmp_path: Path) -> None:
     made = Cluster(tmp_path)
     try:
         nodes = made.grow(3)
@@ -174,7 +174,7 @@ def test_another_owner_answers_at_once_when_one_is_gone(tmp_path: Path) -> None:
         made.close()
 
 
-def test_changes_are_seen_at_once(nodes: tuple[Daemon, Daemon]) -> None:
+def test_schema_changes_are_visible_immediately(nodes: tuple[Daemon, Daemon]) -> None:
     owner, other = nodes
     for turn, fields in enumerate(("a=1", "b=1", "c=1i"), 1):
         assert owner.write(f"grown {fields} {turn}", db="d").status == 204

@@ -38,7 +38,7 @@ def test_a_measurement_is_renamed_in_every_replica(cluster: Cluster) -> None:
     assert nodes[0].write('old v="text" 1', db="d").status == 204
 
 
-def test_a_name_that_has_points_is_not_taken(cluster: Cluster) -> None:
+def test_rename_rejects_existing_or_invalid_name(cluster: Cluster) -> None:
     (node,) = cluster.grow(1)
     create([node], "d", "DURATION 1h")
     assert node.write("cpu,host=a v=1,host=2\nmem v=1", db="d").status == 204
@@ -52,7 +52,7 @@ def test_a_name_that_has_points_is_not_taken(cluster: Cluster) -> None:
     assert node.rows("SHOW MEASUREMENTS", db="d") == [["mem"], ["new"]]
 
 
-def test_a_field_is_removed_with_two_names(cluster: Cluster) -> None:
+def test_field_can_be_removed_by_rename_and_select_into(cluster: Cluster) -> None:
     (node,) = cluster.grow(1)
     create([node], "d", "DURATION INF")
     assert node.write("cpu,host=a v=1,w=2 5\ncpu,host=b w=3 6", db="d").status == 204

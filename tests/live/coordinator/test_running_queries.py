@@ -101,7 +101,7 @@ def lone(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Daemon]:
 
 
 @pytest.mark.parametrize("parameters", [{}, {"chunked": "true", "chunk_size": str(ROWS)}], ids=["whole", "one chunk"])
-def test_an_answer_that_its_client_does_not_read_is_listed_and_ended(lone: Daemon, parameters: dict[str, str]) -> None:
+def test_query_blocked_on_client_is_listed_and_can_be_killed(lone: Daemon, parameters: dict[str, str]) -> None:
     with Stalled(lone.host, lone.http_port, STALLED, **parameters) as client:
         ((qid, text, database, duration, status),) = running(lone)
         assert (text, database, status) == (STALLED, "d", "running")
@@ -114,7 +114,7 @@ def test_an_answer_that_its_client_does_not_read_is_listed_and_ended(lone: Daemo
         assert not whole or b'"error":"query interrupted"' in taken[-100:]
 
 
-def test_a_chunked_answer_ends_with_a_document_that_says_so(lone: Daemon) -> None:
+def test_killed_chunked_query_sends_final_error_document(lone: Daemon) -> None:
     with Stalled(lone.host, lone.http_port, STALLED, chunked="true", chunk_size="100") as client:
         ((qid, *_),) = running(lone)
         lone.query(f"KILL QUERY {qid}")
@@ -124,13 +124,13 @@ def test_a_chunked_answer_ends_with_a_document_that_says_so(lone: Daemon) -> Non
         assert json.loads(last) == {"results": [{"statement_id": 0, "error": "query interrupted"}]}
 
 
-def test_a_client_that_goes_leaves_the_list(lone: Daemon) -> None:
+def test_client_disconnect_removes_query_from_list(lone: Daemon) -> None:
     with Stalled(lone.host, lone.http_port, STALLED):
         assert len(running(lone)) == 1
     wait_until(lambda: not running(lone), "the query has ended")
 
 
-def test_queries_above_the_limit_are_refused_and_may_be_made_room_for(lone: Daemon) -> None:
+def test_concurrency_limit_rejects_queries_but_allows_kill(lone: Daemon) -> None:
     before = stats(lone)
     with Stalled(lone.host, lone.http_port, STALLED), Stalled(lone.host, lone.http_port, STALLED):
         expected = {"results": [{"statement_id": 0, "error": "max-concurrent-queries limit exceeded(2, 2)"}]}
@@ -152,7 +152,7 @@ def stats(daemon: Daemon) -> dict[str, int]:
     return dict(zip(series["columns"], series["values"][0], strict=True))
 
 
-def test_a_long_query_and_its_passwords_in_list_and_log(lone: Daemon) -> None:
+def test_query_text_is_truncated_and_passwords_are_redacted(lone: Daemon) -> None:
     answer = lone.query("CREATE USER u WITH PASSWORD 'hidden'; SHOW QUERIES", db="zz")
     ((_, text, database, *_),) = answer["results"][1]["series"][0]["values"]
     assert (text, database) == ("CREATE USER u WITH PASSWORD [REDACTED];\nSHOW QUERIES", "zz")
@@ -187,7 +187,7 @@ def split(cluster: Cluster) -> Iterator[list[Daemon]]:
     os.kill(third.process.pid, signal.SIGCONT)
 
 
-def test_a_query_is_ended_from_any_node_and_a_silent_node_is_told_of(split: list[Daemon]) -> None:
+def test_query_can_be_killed_from_any_node_and_hung_node_is_reported(split: list[Daemon]) -> None:
     first, second, third = split
     thread, answers = in_background(lambda: first.query(f"{SLOW}; SHOW DATABASES", db="d", timeout_s=100))
     wait_until(lambda: running_at(first, first, "SELECT"), "the query is listed", pause_s=0.1)
@@ -216,7 +216,7 @@ def running_at(asked: Daemon, node: Daemon, word: str) -> list[list[Any]]:
     return [row for row in found if row[1].startswith(word)]
 
 
-def test_a_query_that_takes_longer_than_it_may_is_ended(split: list[Daemon]) -> None:
+def test_query_timeout_cancels_query(split: list[Daemon]) -> None:
     second = split[1]
     answer = second.query(SLOW, db="d", timeout_s=100)
     assert answer == {"results": [{"statement_id": 0, "error": "query-timeout limit exceeded"}]}
@@ -226,7 +226,7 @@ def test_a_query_that_takes_longer_than_it_may_is_ended(split: list[Daemon]) -> 
 
 @needs_influxd
 @pytest.mark.debian
-def test_the_answers_are_those_of_influxd(lone: Daemon, tmp_path: Path) -> None:
+def test_responses_match_influxdb(lone: Daemon, tmp_path: Path) -> None:
     with influxd(tmp_path) as server:
         server.query("CREATE DATABASE d")
         fill(lambda lines: server.write("d", lines))

@@ -36,7 +36,7 @@ def lines(day_ns: int, changed: str = "") -> list[str]:
     ]
 
 
-def test_new_weeks_old_points_and_changed_types(daemon: Daemon) -> None:
+def test_batch_matches_single_lines_with_expired_points_and_type_changes(daemon: Daemon) -> None:
     today_ns = time.time_ns() // DAY_NS * DAY_NS
     bodies = [
         lines(today_ns - 9 * DAY_NS),

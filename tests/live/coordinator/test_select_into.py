@@ -57,7 +57,7 @@ def written(node: Daemon, statement: str) -> int:
         "SELECT count(v) FROM (SELECT load AS v FROM sys), (SELECT jobs AS v FROM sys)",
     ],
 )
-def test_every_node_answers_subqueries_alike(nodes: list[Daemon], statement: str) -> None:
+def test_subquery_results_are_equal_on_all_nodes(nodes: list[Daemon], statement: str) -> None:
     answers = [node.query(statement, db="d") for node in nodes]
     assert answers[0]["results"][0]["series"]
     assert same(answers[1], answers[0])
@@ -86,7 +86,7 @@ def test_aggregates_of_subqueries_are_written(nodes: list[Daemon]) -> None:
     assert same(_without_names(found), _without_names(expected))
 
 
-def test_more_points_than_are_written_at_a_time(nodes: list[Daemon]) -> None:
+def test_select_into_writes_multiple_batches(nodes: list[Daemon]) -> None:
     lines = "\n".join(f"many,host=h{row % 7} v={row}i {row * 1_000_000}" for row in range(50_000))
     # The next query reads from another owner, which must have the points.
     assert nodes[0].write(lines, db="other", consistency="all").status == 204
@@ -96,7 +96,7 @@ def test_more_points_than_are_written_at_a_time(nodes: list[Daemon]) -> None:
     ]
 
 
-def test_a_field_of_another_type_is_told_and_nothing_of_it_stored(nodes: list[Daemon]) -> None:
+def test_field_type_conflict_is_reported_and_not_stored(nodes: list[Daemon]) -> None:
     assert written(nodes[0], "SELECT load AS v INTO other..typed FROM sys") > 0
     document = nodes[1].query("SELECT state AS v INTO other..typed FROM sys", db="d")
     assert document["results"][0]["error"].startswith(
@@ -107,7 +107,7 @@ def test_a_field_of_another_type_is_told_and_nothing_of_it_stored(nodes: list[Da
     assert row == ["v", "float"]
 
 
-def test_a_get_request_is_told_that_into_belongs_into_a_post(nodes: list[Daemon]) -> None:
+def test_select_into_over_get_returns_deprecation_warning(nodes: list[Daemon]) -> None:
     answer = nodes[0].get("/query", q="SELECT last(load) INTO other.autogen.warned FROM sys", db="d").json
     assert answer["results"][0]["messages"] == [
         {
@@ -133,12 +133,12 @@ def test_a_field_that_changed_its_type_is_copied_with_each_of_its_types(nodes: l
         assert nodes[1].rows(statement, db="whole") == nodes[1].rows(statement, db="changed")
 
 
-def test_a_database_or_policy_that_is_not_there_is_named(nodes: list[Daemon]) -> None:
+def test_missing_target_database_or_retention_policy_is_reported(nodes: list[Daemon]) -> None:
     assert "database not found: nowhere" in str(nodes[0].query("SELECT load INTO nowhere..x FROM sys", db="d"))
     assert "retention policy not found: none" in str(nodes[0].query("SELECT load INTO d.none.x FROM sys", db="d"))
 
 
-def test_explain_names_the_owners_and_analyze_their_work(nodes: list[Daemon]) -> None:
+def test_explain_lists_owners_and_analyze_reports_their_work(nodes: list[Daemon]) -> None:
     select = "SELECT mean(m) FROM (SELECT mean(load) AS m FROM sys GROUP BY host)"
     (series,) = nodes[0].query(f"EXPLAIN {select}", db="d")["results"][0]["series"]
     lines = [row[0] for row in series["values"]]
@@ -158,6 +158,6 @@ def test_explain_names_the_owners_and_analyze_their_work(nodes: list[Daemon]) ->
     assert asked == {f"node {owner}" for owner in shards.values()}
 
 
-def test_explaining_into_writes_nothing(nodes: list[Daemon]) -> None:
+def test_explain_analyze_of_select_into_writes_nothing(nodes: list[Daemon]) -> None:
     assert "series" in nodes[0].query("EXPLAIN ANALYZE SELECT load INTO other..never FROM sys", db="d")["results"][0]
     assert nodes[0].query("SELECT * FROM never", db="other") == {"results": [{"statement_id": 0}]}

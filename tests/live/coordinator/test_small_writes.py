@@ -95,7 +95,7 @@ def test_concurrent_agents_in_a_cluster_with_the_previous_release(cluster: Clust
     assert BATCHES_PATH not in old.log
 
 
-def test_one_of_two_concurrent_first_writes_fixes_the_type_of_a_field(cluster: Cluster) -> None:
+def test_one_of_two_concurrent_first_writes_determines_field_type(cluster: Cluster) -> None:
     (node,) = cluster.grow(1)
     node.rows("CREATE DATABASE d")
     together = threading.Barrier(2)

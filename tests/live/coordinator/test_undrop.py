@@ -50,7 +50,7 @@ def has_files(node: Daemon, name: str) -> bool:
     return (node.root / "data" / name).exists()
 
 
-def test_a_dropped_database_comes_back_on_every_replica(cluster: Cluster) -> None:
+def test_undrop_restores_database_on_every_replica(cluster: Cluster) -> None:
     nodes = cluster.grow(3)
     first = cluster.leader()
     restarted, away = (node for node in nodes if node is not first)
@@ -103,7 +103,7 @@ def test_a_dropped_database_comes_back_on_every_replica(cluster: Cluster) -> Non
         wait_until(lambda node=node: not has_files(node, "d"), f"no files of d at {node.root}")
 
 
-def test_the_only_copy_moves_on_before_its_node_is_removed(cluster: Cluster) -> None:
+def test_dropped_data_is_transferred_before_node_removal(cluster: Cluster) -> None:
     first, leaving = cluster.grow(2)
     must(first, "CREATE DATABASE d WITH REPLICATION 1")
     points = [[1, str(number), number] for number in range(20)]
@@ -118,7 +118,7 @@ def test_the_only_copy_moves_on_before_its_node_is_removed(cluster: Cluster) -> 
     assert sorted(must(first, "SELECT t, v FROM m"), key=lambda row: int(str(row[1]))) == points
 
 
-def test_points_written_since_are_never_lost(cluster: Cluster) -> None:
+def test_undrop_preserves_points_written_after_drop(cluster: Cluster) -> None:
     node = cluster.add().start()
     must(node, "CREATE DATABASE d")
     assert node.write("m v=1 1\nsame v=1 1", db="d").status == 204
@@ -168,7 +168,7 @@ def test_dropped_objects_survive_restarts_and_are_deleted_in_time(cluster: Clust
     wait_until(lambda: not has_files(node, "d"), "no files")
 
 
-def test_the_oldest_goes_first_when_a_disk_runs_short(cluster: Cluster, tmp_path: Path) -> None:
+def test_oldest_dropped_data_is_deleted_first_on_low_disk_space(cluster: Cluster, tmp_path: Path) -> None:
     (tmp_path / "sitecustomize.py").write_text(SMALL_DISK)
     room = tmp_path / "room"
     room.write_text(str(1 << 30))

@@ -48,7 +48,7 @@ def test_every_failure_is_one_of_four_outcomes(kind: type[errors.DSDBError]) -> 
         assert isinstance(outcome, errors.OutcomeUnknown)
 
 
-def test_a_defect_leaves_the_outcome_open() -> None:
+def test_internal_error_is_reported_as_unknown_outcome() -> None:
     outcome = client_error(ZeroDivisionError("secret detail"))
     assert isinstance(outcome, errors.OutcomeUnknown)
     assert "secret" not in outcome.message
@@ -88,7 +88,7 @@ def stored(node: Daemon, database: str = "d") -> set[str]:
 
 
 @pytest.mark.slow
-def test_stored(nodes: list[Daemon]) -> None:
+def test_successful_write_is_stored(nodes: list[Daemon]) -> None:
     for level in ("any", "one", "quorum", "all", ""):
         answer = nodes[1].write(f"m,host=ok{level} v=1 1", db="d", consistency=level)
         assert answer.status == 204
@@ -109,7 +109,9 @@ def test_stored(nodes: list[Daemon]) -> None:
         ("m,host=bad v=1 1\n" * 10_000, {"db": "d"}, 413, "body_too_large"),
     ],
 )
-def test_never_retry(nodes: list[Daemon], body: str, params: dict[str, str], status: int, name: str) -> None:
+def test_permanent_errors_are_not_retryable(
+    nodes: list[Daemon], body: str, params: dict[str, str], status: int, name: str
+) -> None:
     answer = nodes[0].write(body, **params)
     assert (answer.status, code(answer)) == (status, name)
     assert "Retry-After" not in answer.headers
@@ -139,7 +141,7 @@ def test_acknowledged_points_are_seen_through_every_node(nodes: list[Daemon]) ->
 
 
 @pytest.mark.slow
-def test_acknowledged_points_are_seen_while_a_node_comes_back(nodes: list[Daemon]) -> None:
+def test_acknowledged_points_are_visible_during_node_restart(nodes: list[Daemon]) -> None:
     """Peers briefly keep writing without the restarted node, so its replicas must not be read as complete."""
     first, second, third = nodes
     first.query("CREATE DATABASE back WITH REPLICATION 2")
@@ -164,7 +166,7 @@ def test_acknowledged_points_are_seen_while_a_node_comes_back(nodes: list[Daemon
 
 
 @pytest.mark.slow
-def test_a_policy_sets_the_level_of_writes_without_one(nodes: list[Daemon]) -> None:
+def test_retention_policy_sets_default_write_consistency(nodes: list[Daemon]) -> None:
     """Two replicas on three nodes accept quorum writes with one node down. A request's level takes precedence."""
     first, second, third = nodes
     first.query("CREATE DATABASE sure WITH REPLICATION 2 CONSISTENCY quorum")
@@ -196,7 +198,7 @@ def test_good_lines_of_a_partial_write_are_stored(nodes: list[Daemon]) -> None:
 
 
 @pytest.mark.slow
-def test_nothing_stored_and_retry(nodes: list[Daemon]) -> None:
+def test_unavailable_write_stores_nothing_and_can_be_retried(nodes: list[Daemon]) -> None:
     """Without an owner, or a leader for a new field, a write gets 503. It succeeds after recovery."""
     first, second, third = nodes
     third.kill()
@@ -224,7 +226,7 @@ def test_nothing_stored_and_retry(nodes: list[Daemon]) -> None:
 
 
 @pytest.mark.slow
-def test_unknown_and_a_retry_is_harmless(nodes: list[Daemon]) -> None:
+def test_write_with_unknown_outcome_is_safe_to_retry(nodes: list[Daemon]) -> None:
     """A hung owner prevents a write at ``all`` from being confirmed. A retry does not duplicate the point."""
     first, _, third = nodes
     wait_until(lambda: first.status()["status"] == "pass", "a whole cluster", DEADLINE_S)

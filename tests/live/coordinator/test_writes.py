@@ -41,7 +41,7 @@ def owners(node: Daemon, database: str) -> list[set[str]]:
 
 
 @pytest.mark.parametrize("replication", [1, 2, 3])
-def test_points_stored_by_one_node_are_shown_by_all(nodes: list[Daemon], replication: int) -> None:
+def test_points_written_through_one_node_are_visible_on_all(nodes: list[Daemon], replication: int) -> None:
     name = f"shown{replication}"
     create(nodes, name, f"REPLICATION {replication} SHARD DURATION 1h")
     for number, node in enumerate(nodes):
@@ -120,7 +120,7 @@ def close(ours: Any, theirs: Any) -> bool:
 
 
 @pytest.mark.parametrize("replication", [1, 2])
-def test_answers_over_many_shards_are_those_of_one_node(nodes: list[Daemon], lone: Daemon, replication: int) -> None:
+def test_sharded_results_match_single_node(nodes: list[Daemon], lone: Daemon, replication: int) -> None:
     name = f"same{replication}"
     lines = sample(replication)
     lone.query(f"CREATE DATABASE {name}")
@@ -140,7 +140,7 @@ def test_answers_over_many_shards_are_those_of_one_node(nodes: list[Daemon], lon
     assert not wrong
 
 
-def test_times_given_by_the_server_are_the_same_on_all_owners(nodes: list[Daemon]) -> None:
+def test_server_assigned_timestamps_match_on_all_replicas(nodes: list[Daemon]) -> None:
     create(nodes, "stamped", "REPLICATION 3")
     for node in nodes:
         assert node.write("now value=1\nnow,host=a value=2", db="stamped", consistency="all").status == 204
@@ -161,7 +161,7 @@ def test_batch_over_many_shard_groups(nodes: list[Daemon]) -> None:
     assert len(groups) == 150
 
 
-def test_every_node_answers_the_same_of_a_field_written_with_three_types_at_once(nodes: list[Daemon]) -> None:
+def test_nodes_agree_after_concurrent_writes_of_three_field_types(nodes: list[Daemon]) -> None:
     create(nodes, "typed", "REPLICATION 3")
     for turn in range(20):
         write_three_types(nodes, f"m{turn}")
@@ -195,7 +195,7 @@ def write_three_types(nodes: list[Daemon], name: str) -> None:
     assert 204 in {answer.status for answer in answers}
 
 
-def test_consistency_levels_while_all_run(nodes: list[Daemon]) -> None:
+def test_all_consistency_levels_succeed_in_healthy_cluster(nodes: list[Daemon]) -> None:
     create(nodes, "levels", "REPLICATION 3")
     for number, level in enumerate(("any", "one", "quorum", "all")):
         assert nodes[number % 3].write(f"cpu value={number} {number}", db="levels", consistency=level).status == 204

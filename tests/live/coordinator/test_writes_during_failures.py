@@ -50,7 +50,7 @@ def parquet_files(node: Daemon, *names: str) -> list[str]:
     return [name for _, _, files in below for name in files if name.endswith(".parquet")]
 
 
-def test_levels_with_owners_down_claim_nothing_that_is_not_stored(cluster: Cluster) -> None:
+def test_consistency_levels_are_enforced_with_owners_down(cluster: Cluster) -> None:
     nodes = cluster.grow(3)
     create(nodes, "d", "REPLICATION 3")
     first, second, third = nodes
@@ -74,7 +74,7 @@ def test_levels_with_owners_down_claim_nothing_that_is_not_stored(cluster: Clust
     assert {0, 2} <= stored
 
 
-def test_shard_whose_only_owner_is_down_refuses_by_name(cluster: Cluster) -> None:
+def test_error_identifies_shard_whose_only_owner_is_down(cluster: Cluster) -> None:
     nodes = cluster.grow(3)
     create(nodes, "d", "REPLICATION 1")
     series = [f"cpu,host=h{number} value={number} {number}" for number in range(30)]
@@ -109,7 +109,7 @@ def test_shard_whose_only_owner_is_down_refuses_by_name(cluster: Cluster) -> Non
     assert times == set(range(30)) | set(stored)
 
 
-def test_next_owner_answers_when_one_is_down(cluster: Cluster) -> None:
+def test_reads_fail_over_when_owner_is_down(cluster: Cluster) -> None:
     nodes = cluster.grow(3)
     create(nodes, "d", "REPLICATION 2 SHARD DURATION 1h")
     lines = "\n".join(f"cpu,host=h{n % 5} value={n} {n * HOUR_NS // 4}" for n in range(100))
@@ -217,7 +217,7 @@ def test_drop_reaches_a_node_that_was_down(cluster: Cluster) -> None:
         assert node.rows("SELECT value FROM cpu", db="gone", epoch="ns") == [[2, 2]]
 
 
-def test_query_of_a_client_that_goes_away_is_cancelled(cluster: Cluster) -> None:
+def test_client_disconnect_cancels_query(cluster: Cluster) -> None:
     nodes = cluster.grow(2)
     create(nodes, "d", "REPLICATION 1")
     for start in range(0, 900_000, 300_000):
@@ -260,7 +260,7 @@ def small_disk(tmp_path: Path) -> Iterator[Path]:
 
 
 @pytest.mark.root
-def test_full_disk_refuses_writes_serves_reads_and_recovers_by_itself(cluster: Cluster, small_disk: Path) -> None:
+def test_full_disk_rejects_writes_serves_reads_and_recovers_automatically(cluster: Cluster, small_disk: Path) -> None:
     node = cluster.add()
     node.root.mkdir(parents=True)
     for name in ("data", "wal"):
@@ -320,7 +320,7 @@ signal.signal(signal.SIGUSR1, busy)
 """
 
 
-def test_busy_loop_in_the_http_thread_of_the_leader_costs_no_election(cluster: Cluster, tmp_path: Path) -> None:
+def test_blocked_event_loop_on_leader_causes_no_election(cluster: Cluster, tmp_path: Path) -> None:
     marker = tmp_path / "busy"
     (tmp_path / "sitecustomize.py").write_text(BUSY.format(marker=str(marker)))
     nodes = cluster.grow(3, environ={"PYTHONPATH": str(tmp_path)})
@@ -355,7 +355,7 @@ CLI = shutil.which("influx")
 
 @pytest.mark.debian
 @pytest.mark.skipif(CLI is None, reason="influx of Debian's influxdb-client is not installed")
-def test_influx_shell_of_debian_through_a_cluster(cluster: Cluster, tmp_path: Path) -> None:
+def test_debian_influx_shell_works_against_cluster(cluster: Cluster, tmp_path: Path) -> None:
     nodes = cluster.grow(3)
 
     def influx(node: Daemon, *arguments: str) -> str:

@@ -149,7 +149,7 @@ def all_is_at_its_place(nodes: Sequence[Daemon]) -> bool:
     return not moves(nodes[0]) and all(node["former"] == 0 for node in held if node["state"] != "down")
 
 
-def test_a_node_is_added_and_another_removed_while_points_are_written(cluster: Cluster) -> None:
+def test_add_and_remove_nodes_during_writes(cluster: Cluster) -> None:
     nodes = cluster.grow(3)
     create(nodes, "d", "REPLICATION 2")
     expected = fill(nodes[0], weeks=5, per_week=2_000)
@@ -197,7 +197,7 @@ def test_a_node_is_added_and_another_removed_while_points_are_written(cluster: C
     assert all("Traceback" not in node.log for node in cluster.daemons)
 
 
-def test_a_cancelled_addition_leaves_the_shards_where_they_are(cluster: Cluster) -> None:
+def test_cancelled_add_leaves_shards_in_place(cluster: Cluster) -> None:
     first = cluster.add().start()
     create([first], "d", "REPLICATION 1")
     expected = fill(first, weeks=4, per_week=5_000)
@@ -235,7 +235,7 @@ def test_a_cancelled_addition_leaves_the_shards_where_they_are(cluster: Cluster)
     assert values(second) == expected
 
 
-def test_operations_that_would_lose_points_or_the_metadata_are_refused(cluster: Cluster) -> None:
+def test_operations_that_would_lose_data_or_quorum_are_rejected(cluster: Cluster) -> None:
     nodes = cluster.grow(3)
     create(nodes, "d", "REPLICATION 1")
     fill(nodes[0], weeks=2, per_week=50)
