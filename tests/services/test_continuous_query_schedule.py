@@ -1,4 +1,4 @@
-"""When a continuous query is due and what it selects, whatever the times of the looks and whoever leads."""
+"""When a continuous query is due and which windows it selects, for any check times and leader changes."""
 
 from __future__ import annotations
 
@@ -21,12 +21,12 @@ HOUR_NS = 60 * MINUTE_NS
 
 
 def at(text: str) -> int:
-    """Nanoseconds of a time with its offset from UTC."""
+    """Convert an ISO 8601 time with a UTC offset to nanoseconds."""
     return int(datetime.fromisoformat(text).timestamp()) * SECOND_NS
 
 
 def looks(schedule: Schedule, times_ns: list[int], last_run_ns: int | None = None) -> list[tuple[int, Run]]:
-    """The runs of looks at these times, each with the time of its look."""
+    """Check the schedule at each of ``times_ns``, and return the due runs with their check times."""
     found = []
     for now_ns in times_ns:
         run = due_run(schedule, last_run_ns, now_ns)
@@ -42,7 +42,7 @@ def selected(runs: list[tuple[int, Run]]) -> list[tuple[int, int]]:
 
 @pytest.mark.parametrize("interval_ns", [10 * SECOND_NS, MINUTE_NS, HOUR_NS, 24 * HOUR_NS, 7 * 24 * HOUR_NS])
 def test_a_window_is_selected_once_when_it_is_over(interval_ns: int) -> None:
-    start_ns = at("2000-01-06T00:00:00+00:00")  # weeks begin on Thursdays
+    start_ns = at("2000-01-06T00:00:00+00:00")  # weeks start on Thursdays
     schedule = Schedule(interval_ns)
     end_ns = start_ns + interval_ns
     times = [start_ns + 1, start_ns + interval_ns // 2, end_ns - 1, end_ns, end_ns + 1]
@@ -121,7 +121,7 @@ def schedules(draw: st.DrawFn) -> Schedule:
 
 @st.composite
 def look_times(draw: st.DrawFn) -> list[int]:
-    """Times of looks, with the rhythm of a timer, with gaps as after crashes, and a few just at whole seconds."""
+    """Generate check times with timer-like steps, long gaps as after a crash, and whole-second steps."""
     time_ns = BEGIN_NS + draw(st.integers(0, HOUR_NS))
     steps = st.one_of(st.integers(1, 5 * SECOND_NS), st.integers(1, 3 * HOUR_NS), SECONDS.map(lambda n: n * SECOND_NS))
     found = []
@@ -133,11 +133,11 @@ def look_times(draw: st.DrawFn) -> list[int]:
 
 @given(schedules(), look_times())
 def test_no_window_is_left_unfinished(schedule: Schedule, times: list[int]) -> None:
-    """Every window that was open at the first look or later is selected by a look after its end."""
+    """Every window that was open at or after the first check is selected by a check after it closes."""
     runs = looks(schedule, times)
     interval_ns, offset_ns = schedule.interval_ns, schedule.offset_ns
     first_ns = (times[0] - offset_ns) // interval_ns * interval_ns + offset_ns
-    # What is over at the last run, which may have been some looks ago with a pace above the interval.
+    # Use the windows closed by the last run, which may be several checks ago if EVERY exceeds the interval.
     last_ns = runs[-1][1].last_run_ns
     finished = [(run.start_ns, min(run.end_ns, now_ns)) for now_ns, run in runs]
     covered_ns = first_ns

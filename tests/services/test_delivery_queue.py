@@ -1,4 +1,4 @@
-"""Queues of subscriptions: what fits stays in order, the oldest goes first, and every loss is counted."""
+"""Subscription queues preserve order, drop the oldest writes first, and count every dropped write."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""When what was dropped is freed: by the time, but never by the stamp of a wrong clock alone."""
+"""Dropped data is deleted when it expires, but never solely because of a timestamp from a wrong clock."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ def entry(number: int, dropped_s: float) -> DroppedObject:
 
 
 def due(ages: DroppedAges, after_s: float, *entries: DroppedObject) -> list[int]:
-    """What is due so long after the start; the monotonic clock begins at 7."""
+    """Return the entries that are due ``after_s`` after startup. The monotonic clock starts at 7."""
     return ages.due(entries, int((NOW_S + after_s) * 1e9), 7.0 + after_s)
 
 

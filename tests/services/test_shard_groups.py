@@ -1,4 +1,4 @@
-"""What expires and what is created ahead of time, decided from the metadata and the time alone."""
+"""Expiry and precreation of shard groups, as pure functions of the metadata and the time."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ def changed(state: MetaState, *commands: Command, now_ns: int = NOW_NS) -> MetaS
 
 
 def a_state(durations: list[tuple[int, int]], times_ns: list[int]) -> MetaState:
-    """One database whose policies have these durations (points, shard groups) and groups for these times."""
+    """Return a state with one retention policy per (duration, shard duration) pair, with groups for ``times_ns``."""
     state = changed(MetaState(), CreateDataNode("u", "a:1", "a:2"), CreateDatabase("d", PolicySpec("p0")))
     for number, (duration_ns, shard_ns) in enumerate(durations):
         state = changed(state, CreateRetentionPolicy("d", f"p{number + 1}", duration_ns, 1, shard_ns or HOUR_NS))

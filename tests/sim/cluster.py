@@ -94,7 +94,7 @@ class SimCluster:
             self.died(node)
 
     def died(self, node: SimNode) -> None:
-        """Handle the end of a process in the middle of an event."""
+        """Handle a process that died in the middle of an event."""
         if node.alive:
             self._crash(node.address, power_cut=self.sim.random.random() < 0.3)
 
@@ -149,7 +149,7 @@ class SimCluster:
         node.kick()
 
     def _reader(self) -> None:
-        """Check on any node that after a barrier every command is applied that was acknowledged before it began."""
+        """Check on a random node that a barrier makes all previously acknowledged commands visible."""
         if self.sim.now_s > self.end_s - 1:
             return
         self.sim.after(self.sim.random.expovariate(2), self._reader)
@@ -201,7 +201,7 @@ class SimCluster:
                     node.core.forceLogCompaction()
 
     def _end_faults(self) -> None:
-        """End all faults: the pause before the next one may be longer than the rest of the run."""
+        """Stop all faults explicitly, because the next fault event may be scheduled after the end of the run."""
         self.network.spike_s = 0.0
         for node in self.nodes.values():
             node.journal.appends_to_live = None
@@ -231,7 +231,7 @@ class SimCluster:
         if address in self.nodes or address in self.outside:
             return
         try:
-            # The voters on disk count; this list is wrong on purpose.
+            # This list is deliberately wrong, because the voters on disk must take precedence.
             SimNode(self, address, [address])
         except Exception as error:
             self.exception(error)
@@ -242,7 +242,7 @@ class SimCluster:
         return max(leaders, key=lambda node: node.core.raftCurrentTerm, default=None)
 
     def _change_members(self) -> None:
-        """Remove a voter, or let a removed one come back with an empty directory."""
+        """Remove a voter, or let a removed node rejoin with an empty directory."""
         leader = self.leader()
         if leader is None or leader.core.has_open_change():
             return

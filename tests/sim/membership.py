@@ -101,7 +101,7 @@ class MembershipCluster(SimCluster):
         self._wait(rnd.choice([0.05, 1.0]))
 
     def _strike(self, leader: SimNode) -> None:
-        """Inject faults around the change that ``leader`` is about to append."""
+        """Inject faults around the membership change that ``leader`` is about to append."""
         rnd = self.sim.random
         for address in self.addresses:
             if address != leader.address and rnd.random() < 0.25:
@@ -176,7 +176,7 @@ class MembershipCluster(SimCluster):
         leader.kick()
 
     def _look_for_leader(self) -> None:
-        """Tell members without a leader which node leads, as their peers do when the daemon asks them."""
+        """Direct members without a known leader to the current leader, as their peers would in the daemon."""
         self.sim.after(2.0, self._look_for_leader)
         leader = self.leader()
         if leader is not None:
@@ -211,6 +211,6 @@ class MembershipCluster(SimCluster):
         )
 
     def _removed_nodes_are_informed(self) -> bool:
-        """Return whether each former voter knows of its removal, or at least follows the leader."""
+        """Return whether each removed voter knows of its removal, or at least follows the leader."""
         former = [self.nodes[address].core for address in self.outside & self.members & self.nodes.keys()]
         return all(core.removed or core.has_quorum for core in former)

@@ -51,7 +51,7 @@ class SimLink:
 
 
 class Network:
-    """A local network with latency, whose links can be cut and heal; messages wait in the kernels meanwhile."""
+    """A simulated network with latency. Messages on a partitioned link are buffered until it heals."""
 
     def __init__(self, sim: Simulator, find: Callable[[str], PeerTransport | None]) -> None:
         self.sim = sim
@@ -129,7 +129,7 @@ class Network:
             link.transport.opened(link)
 
     def drop_links_of(self, address: str, *, silent: bool) -> None:
-        """End the links of a killed process; after a power cut its peers notice only that it is silent."""
+        """Close the links of a killed process. After a power cut, its peers detect this only by timeout."""
         for link in [end for end in self.links if end.transport.self_address == address]:
             link.closed = True
             self.links.pop(link, None)

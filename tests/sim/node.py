@@ -174,7 +174,7 @@ class SimNode:
                 self.cluster.network.dial(self.transport, address)
 
     def crash(self, *, power_cut: bool) -> None:
-        """End at once; after a power cut any of the pages that were not synced are lost."""
+        """Crash immediately. A power cut also loses a random part of the unsynced pages."""
         del self.cluster.nodes[self.address]
         self.cluster.network.drop_links_of(self.address, silent=power_cut)
         synced, size = self.journal.synced_bytes, self.journal.size_bytes

@@ -1,8 +1,8 @@
 """Simulation of shard placement: data nodes over weeks of joins, failures, replacements, drains and rebalances.
 
-The metadata (``apply``), the placement, the planners and the decisions of the leader's jobs are those of the daemon.
-Time, failures and the duration of a copy are simulated. ``python -m tests.sim.placement --seeds N`` runs many seeds and
-prints the figures of each; ``--nodes`` and ``--zones`` change the cluster.
+The simulation uses the daemon's real metadata state machine (``apply``), placement, planners and leader job decisions.
+Time, failures and transfer durations are simulated. ``python -m tests.sim.placement --seeds N`` runs many seeds and
+prints statistics for each; ``--nodes`` and ``--zones`` change the cluster.
 """
 
 from __future__ import annotations
@@ -38,11 +38,11 @@ MAX_REPLICATION = 3
 POLICIES = (("metrics", 3, DAY_NS, 14 * DAY_NS), ("events", 2, 2 * DAY_NS, 20 * DAY_NS))
 GIB = 1 << 30
 MAX_IMBALANCE = 0.10
-"""Greatest allowed deviation of a node from the mean load after a rebalance, as a fraction of the mean."""
+"""The maximum allowed deviation from the mean node load after a rebalance, as a fraction of the mean."""
 
 
 class InvariantError(AssertionError):
-    """An invariant is broken; the text has the seed and the time."""
+    """An invariant was violated. The message includes the seed and the simulated time."""
 
 
 @dataclass
@@ -60,9 +60,9 @@ class Figures:
     copied: int = 0
     copied_bytes: int = 0
     unbalanced: float = 0.0
-    """Greatest deviation of a node from the mean load after a rebalance, as a fraction of the mean."""
+    """The largest deviation from the mean node load after a rebalance, as a fraction of the mean."""
     restore_ns: int = 0
-    """Longest time from the loss of a node until others had copies of all its shards, including the grace time."""
+    """The longest time from losing a node until all its shards were re-replicated, including the grace period."""
     shards: int = 0
     metadata_bytes_per_shard: float = 0.0
     plan_s: float = 0.0
@@ -75,11 +75,11 @@ class SimDataNode:
     up: bool = True
     down_since_ns: int = 0
     back_ns: int | None = None
-    """Time of its return after an outage; None: never, its disk is lost."""
+    """The time at which the node recovers from an outage, or None if it is permanently lost."""
     held: set[int] = field(default_factory=set)
-    """Ids of the shards whose points are all on its disk."""
+    """The IDs of the shards that are complete on the node's disk."""
     free_ns: list[int] = field(default_factory=lambda: [0] * CONCURRENT_COPIES)
-    """Time at which each of its slots for copies becomes free."""
+    """The time at which each of the node's transfer slots becomes free."""
 
 
 class PlacementSimulation:
@@ -121,13 +121,13 @@ class PlacementSimulation:
         return result
 
     def apply_accepted(self, command: Command) -> Result:
-        """Apply a command that must not be refused."""
+        """Apply a command that must not be rejected."""
         result = self.apply(command)
         self.check(result.ok, f"{command} was refused: {result.error}")
         return result
 
     def check(self, holds: bool, what: str) -> None:
-        """Raise InvariantError with the seed and the time."""
+        """Raise InvariantError with the seed and the time, unless ``holds`` is True."""
         if not holds:
             day = (self.now_ns / 10**9 - 1_700_000_000) / 86_400
             raise InvariantError(f"seed {self.seed}, day {day:.2f}: {what}")
@@ -184,7 +184,7 @@ class PlacementSimulation:
             self.apply_accepted(prune)
 
     def _progress_copies(self) -> None:
-        """Every node works on the copies that the metadata assign to it, a bounded number at a time."""
+        """Advance the shard transfers assigned to each node, with limited concurrency."""
         incoming: dict[int, list[int]] = defaultdict(list)
         places = {}
         for place in lookups.all_shards(self.state):
@@ -196,7 +196,7 @@ class PlacementSimulation:
                 self._copy_shards(node_id, node, [places[shard_id] for shard_id in incoming[node_id]])
 
     def _copy_shards(self, node_id: int, node: SimDataNode, wanted: list[Shard]) -> None:
-        """Complete the copies that a node has finished by now, one after the other in each of its slots."""
+        """Complete the transfers that a node has finished by now. Each slot runs its transfers sequentially."""
         node.free_ns = [max(free_ns, self.now_ns - TICK_NS) for free_ns in node.free_ns]
         for shard in wanted:
             slot = node.free_ns.index(min(node.free_ns))
@@ -211,7 +211,7 @@ class PlacementSimulation:
             self.figures.copied_bytes += self.sizes[shard.id]
 
     def _run_leader_jobs(self) -> None:
-        """The periodic work of ``services.placement.replication_factor``."""
+        """Run the periodic work of ``services.placement.replication_factor``."""
         raised = replica_counts.replication_to_raise(self.state, MAX_REPLICATION)
         if raised is not None:
             self.apply_accepted(raised)
@@ -239,7 +239,7 @@ class PlacementSimulation:
     # --- events
 
     def join(self) -> int:
-        """A new node registers; it gets shards by new groups and by plans."""
+        """Register a new node. It receives shards through new shard groups and move plans."""
         name = f"n{self._names}"
         self._names += 1
         value = self.apply_accepted(c.CreateDataNode(name, f"{name}:1", f"{name}:2")).value
@@ -251,14 +251,14 @@ class PlacementSimulation:
         return value.id
 
     def add(self) -> None:
-        """``dsdb node add``."""
+        """Simulate ``dsdb node add``."""
         node_id = self.join()
         plan = self.plan(move_plans.plan_add, node_id)
         self.check({move.node_id for move in plan.moves} <= {node_id}, "adding a node moved shards between others")
         self.run_plan(plan)
 
     def fail(self, *, permanent: bool) -> None:
-        """A node fails: for some time, which may be longer than the grace time, or permanently."""
+        """Fail a node permanently, or for a random time that may exceed the grace period."""
         node_id = self.rng.choice(self.serving)
         node = self.sim_nodes[node_id]
         node.up, node.down_since_ns = False, self.now_ns
@@ -271,7 +271,7 @@ class PlacementSimulation:
             self.figures.outages += 1
 
     def replace_lost(self) -> bool:
-        """``dsdb node replace`` for a node that is lost; False when there is none."""
+        """Simulate ``dsdb node replace`` for a lost node. Return False if no node is lost."""
         lost = [node_id for node_id, node in self.sim_nodes.items() if not node.up and node.back_ns is None]
         if not lost:
             return False
@@ -283,7 +283,7 @@ class PlacementSimulation:
         return True
 
     def drain(self) -> None:
-        """``dsdb node drain``; the node is removed once it is empty."""
+        """Simulate ``dsdb node drain``. The node is removed once it is empty."""
         node_id = self.rng.choice(self.serving)
         plan = self.plan(move_plans.plan_drain, node_id)
         self.check(not plan.refusals, "; ".join(plan.refusals))
@@ -292,7 +292,7 @@ class PlacementSimulation:
         self.figures.drains += 1
 
     def rebalance(self) -> None:
-        """``dsdb node rebalance`` until it has no moves left; then the load must be even."""
+        """Simulate ``dsdb node rebalance`` until no moves remain, then check that the load is even."""
         for _ in range(5):
             plan = self.plan(move_plans.plan_rebalance)
             if not plan.moves:
@@ -315,7 +315,7 @@ class PlacementSimulation:
             )
 
     def dry_runs(self) -> None:
-        """Check that a drain is refused exactly when a shard has no live source; some nodes are assumed to be down."""
+        """Check that a drain is rejected exactly if a shard has no live source, with random nodes assumed down."""
         assumed = {
             *self.down,
             *self.rng.sample(self.serving, self.rng.randint(0, max(0, min(6, len(self.serving) - 4)))),
@@ -336,7 +336,7 @@ class PlacementSimulation:
     # --- helpers
 
     def plan(self, planner, *arguments) -> move_plans.MovePlan:
-        """Make a plan for the current cluster, and measure the time it takes."""
+        """Create a plan for the current cluster, and measure the planning time."""
         start_s = time.perf_counter()
         plan = planner(self.state, self.sizes, self.down, *arguments)
         self.figures.plan_s = max(self.figures.plan_s, time.perf_counter() - start_s)
@@ -350,11 +350,11 @@ class PlacementSimulation:
             self.apply_accepted(c.RemoveShardOwner(shard_id, owner))
 
     def moves(self) -> int:
-        """Number of running shard copies."""
+        """Return the number of running shard transfers."""
         return sum(len(place.shard.incoming) for place in lookups.all_shards(self.state))
 
     def settle(self) -> None:
-        """Simulate until no copy is under way or missing, and every failure is over or final."""
+        """Simulate until no transfer is running, no replica is missing, and all down nodes are considered dead."""
         for _ in range(2_000):
             self.tick()
             waiting = self.down - self.dead
@@ -370,7 +370,7 @@ class PlacementSimulation:
         self.check(False, "the cluster does not come to rest")
 
     def loads(self) -> tuple[dict[int, int], dict[int, int]]:
-        """Bytes and number of copies of each node that is up."""
+        """Return the bytes and the number of replicas on each live node."""
         sizes, numbers = dict.fromkeys(self.serving, 0), dict.fromkeys(self.serving, 0)
         for place in lookups.all_shards(self.state):
             for owner in place.shard.owners:
@@ -409,7 +409,7 @@ def run(seed: int, steps: int, nodes: int = NODES, zones: str = "") -> Figures:
     rng = simulation.rng
     for _ in range(steps):
         kind = rng.choice(["add", "outage", "outage", "loss", "loss", "drain", "rebalance", "dry"])
-        # Two copies tolerate one failure: the next one waits until no copy is missing because of the last.
+        # Two replicas tolerate one failure, so the next failure waits until re-replication is complete.
         if kind in ("outage", "loss") and (
             simulation.down or replica_counts.has_missing_replicas(simulation.state, simulation.down)
         ):

@@ -25,7 +25,7 @@ class Simulator:
         _syncobj.monotonicTime = self._clock
 
     def _clock(self) -> float:
-        # Time also passes inside an event, so that no loop of the library can spin for ever.
+        # Time also advances within an event, so that no loop in the library can spin indefinitely.
         self.now_s += 2e-6
         return self.now_s
 

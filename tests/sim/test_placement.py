@@ -1,4 +1,4 @@
-"""Tests of placement in a simulated cluster of fifty nodes: live replicas, even load, small metadata, refused plans."""
+"""Placement in a simulated 50-node cluster: live replicas, even load, small metadata and rejected plans."""
 
 import msgspec
 import pytest

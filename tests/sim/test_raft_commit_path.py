@@ -47,7 +47,7 @@ class Trio:
         self.cluster.run_until(condition, step_s=0.001)
 
     def commit_in_a_row(self, node: SimNode, count: int) -> None:
-        """Propose the next command when the one before is answered, as a single client does."""
+        """Propose ``count`` commands sequentially, waiting for each response as a single client would."""
         reasons: list[int] = []
 
         def done(_answer: object, reason: int) -> None:
@@ -127,7 +127,7 @@ def test_a_single_client_takes_one_append_for_each_commit_and_follower(trio):
     trio.commit_in_a_row(leader, 100)
     appends = [peer for sender, peer, message in trio.sent if message["type"] == "append_entries"]
     assert len(appends) <= 2 * 100 * 1.1
-    # No append follows the last commit that could carry its index.
+    # After the last commit, there is no later append to carry the commit index.
     start_s = trio.cluster.sim.now_s
     trio.until(lambda: all(node.core.raftLastApplied == leader.journal.last.log_index for node in trio.nodes))
     assert trio.cluster.sim.now_s - start_s < 0.01
@@ -155,7 +155,7 @@ def test_a_follower_that_misses_entries_gets_them_before_the_next_heartbeat(trio
     trio.until(lambda: leader.journal.last.command.endswith(b"way"))
     trio.cluster.network.carry = lambda link, data: link.peer == other.address or carry(link, data)
     start_s = trio.cluster.sim.now_s
-    # Without the other follower, nothing is committed before this one has both.
+    # With the other follower cut off, nothing commits until this follower has both entries.
     trio.commit_in_a_row(leader, 1)
     assert follower.journal.last == leader.journal.last
     assert trio.cluster.sim.now_s - start_s < leader.core.timings.append_period_s / 4

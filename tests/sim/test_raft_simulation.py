@@ -66,7 +66,7 @@ def test_a_lost_leader_is_replaced_within_two_seconds():
     run = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, timeout=120, check=True)
     report = json.loads(run.stdout)
     assert len(report["killed"]) == len(report["silent"]) == 40
-    # Peers see the connections of a killed process close; those of a machine without power only fall silent.
+    # Peers see the connections of a killed process close. After a power cut, they must wait for a timeout.
     assert max(report["killed"]) < 1.0
     assert sorted(report["silent"])[35] < 2.0
     assert max(report["silent"]) < 3.5

@@ -14,7 +14,7 @@ from tests.sim.node import SimNode
 
 VOTERS = [f"10.0.0.{number}:1" for number in (2, 3, 4)]
 SMALL = "10.0.0.1:1"
-"""The smallest address: between two voters the larger address dials, so this node waits for its peers."""
+"""The lowest address. The voter with the higher address dials, so this node waits for its peers."""
 
 
 def ignore(_answer: object, _reason: int) -> None:
@@ -72,7 +72,7 @@ def test_a_joiner_whose_vote_was_rolled_back_is_admitted_by_the_next_leader(clus
     change(leader, "add")
     cluster.run_until(lambda: joiner.core.is_voter)
     assert not joiner.core.vote_is_certain()
-    # The leader, the only node with the entry of the vote, is killed, and the others elect a leader without the entry.
+    # Kill the leader, the only voter with the membership entry. The remaining voters elect a leader without it.
     leader.crash(power_cut=False)
     cluster.run_until(lambda: any(cluster.nodes[address].core.is_leader for address in others))
     successor = next(cluster.nodes[address] for address in others if cluster.nodes[address].core.is_leader)
@@ -81,7 +81,7 @@ def test_a_joiner_whose_vote_was_rolled_back_is_admitted_by_the_next_leader(clus
     cluster.sim.run_until(cluster.sim.now_s + 10)
     successor = lead(cluster)
     assert set(successor.core.voters) == set(VOTERS)
-    # The joiner has dropped its vote, is a learner of the leader, and can be given the vote again.
+    # The joiner has reverted to a learner and can be promoted again.
     assert not joiner.core.is_voter
     assert joiner.journal.last == successor.journal.last
     change(successor, "add")
@@ -103,7 +103,7 @@ def test_a_learner_forgets_a_leader_that_has_stepped_down(cluster):
 
 
 def removed_while_down(cluster):
-    """A cluster of four from which SMALL was removed while it was down; its leader."""
+    """Create a four-node cluster, remove SMALL while it is down, and return the leader."""
     for address in [SMALL, *VOTERS]:
         SimNode(cluster, address, [SMALL, *VOTERS])
     leader = lead(cluster)
@@ -130,7 +130,7 @@ def test_a_new_leader_closes_the_links_of_provisional_peers(cluster):
     cluster.network.cut_for(SMALL, leader.address, 60.0)
     again = SimNode(cluster, SMALL, [SMALL])
     followers = [cluster.nodes[voter] for voter in VOTERS if voter != leader.address]
-    # It claims to be a voter, so followers accept its links; only a leader can tell it that it was removed.
+    # The node claims to be a voter, so followers accept its links. Only a leader can notify it of its removal.
     cluster.run_until(lambda: all(TCPNode(SMALL) in node.transport.links for node in followers))
     assert not again.core.removed
     leader.core.transferLeadership(None, None)
@@ -149,7 +149,7 @@ def test_a_node_removed_while_it_was_down_learns_of_it_from_a_snapshot(cluster):
     )
     change(leader, "add")
     cluster.run_until(lambda: joiner.journal.last.log_index > 2 and not leader.core.has_open_change())
-    # Killed before the commit of its vote was on its disk, it returns as a node that requests a vote.
+    # The joiner is killed before the commit of its promotion is durable, so it restarts as an unconfirmed voter.
     joiner.crash(power_cut=False)
     change(leader, "rem")
     cluster.run_until(lambda: not leader.core.has_open_change() and SMALL not in leader.core.voters)
@@ -163,7 +163,7 @@ def test_a_node_removed_while_it_was_down_learns_of_it_from_a_snapshot(cluster):
     assert not again.core.vote_is_certain()
     cluster.run_until(lambda: again.core.store.index > 0)
     assert again.core.removed
-    # A new vote ends its removal.
+    # Promoting the node again clears its removed state.
     cluster.run_until(lambda: SMALL in leader.transport.learners)
     change(leader, "add")
     cluster.run_until(again.core.vote_is_certain)

@@ -1,4 +1,4 @@
-"""Anti-entropy between real nodes without handoff: replicas get back every point they missed or lost."""
+"""Anti-entropy repair on real nodes, with hinted handoff disabled, restores all missed or lost points."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ def lines(numbers: range, value: str = "{n}i") -> str:
 
 
 def write_everywhere(node: Daemon, text: str, name: str) -> None:
-    """Until every owner has the points: for half a second after its start one may not be asked."""
+    """Retry a write until all owners confirm. An owner may be considered down for 0.5 s after it starts."""
     wait_until(lambda: node.write(text, db=name, consistency="all").status == 204, "every owner has the points")
 
 
@@ -124,7 +124,7 @@ def test_replicas_become_equal_under_writes_and_no_overwrite_is_undone(nodes: li
     failures: list[object] = []
 
     def write() -> None:
-        """Overwrites the same points again and again, and records the last acknowledged values."""
+        """Overwrite the same points repeatedly, and record the last acknowledged values."""
         turn = 0
         while not stop.is_set():
             turn += 1
@@ -148,7 +148,7 @@ def test_replicas_become_equal_under_writes_and_no_overwrite_is_undone(nodes: li
         wait_until(lambda: failures or len(newest) > 30, "writes go on", EQUAL_S)
         away.kill()
         wait_until(lambda: failures or len(newest) > 60, "writes go on", EQUAL_S)
-        # Deleting and writing anew crosses what the owner that is away will pull.
+        # The delete and the ongoing writes overlap with the data that the down owner will pull.
         assert first.get("/query", db="hot", q="DELETE FROM cpu WHERE host = 'h9'").status == 504
         away.start()
         wanted = shards(first, "hot")
@@ -168,7 +168,7 @@ def test_replicas_become_equal_under_writes_and_no_overwrite_is_undone(nodes: li
 
 
 def test_deleted_points_stay_deleted_and_later_writes_stay(nodes: list[Daemon]) -> None:
-    """Three nodes are down in turn, and each misses another deletion or overwrite of the same points."""
+    """Three nodes go down in turn, and each misses a different delete and rewrite of the same points."""
     create(nodes, "turns")
     write_everywhere(nodes[0], lines(range(60)), "turns")
     for turn, away in enumerate(nodes):

@@ -1,5 +1,7 @@
-"""A coordinator crashes after its answer to a client, and before it stored a hint for an owner that missed the write:
-no read of any owner misses the point once that owner knows that the coordinator is gone."""
+"""A coordinator crashes after acknowledging a write, but before storing a hint for an owner that missed it.
+
+Once that owner has detected the crash, its reads include the point.
+"""
 
 from __future__ import annotations
 
@@ -23,9 +25,9 @@ if TYPE_CHECKING:
 pytestmark = pytest.mark.slow
 DEADLINE_S = 60.0
 SETTINGS = {
-    # So that nothing but the end of the coordinator tells the owners to compare.
+    # Only the coordinator's crash may trigger a repair.
     "anti-entropy": ['check-interval = "1h"'],
-    # A read waits for half of it; long, for a machine that is busy with other tests.
+    # A read waits for half of this timeout, which is generous because the host may be busy.
     "cluster": ['shard-mapper-timeout = "60s"'],
 }
 
@@ -42,7 +44,7 @@ def number_of(node: Daemon) -> int:
 
 
 def write_as(coordinator: int, owners: Sequence[Daemon], database: str, value: float, time_ns: int) -> None:
-    """Write to some owners only, like a coordinator that crashes right after its answer to the client."""
+    """Write to only some owners, like a coordinator that crashes right after acknowledging the write."""
     (shard_id,) = shards(owners[0], database)
     fields = {"v": Column(FieldType.FLOAT, np.array([value], np.float64))}
     points = Points("m", [b"m"], np.zeros(1, np.int32), np.array([time_ns], np.int64), fields)
@@ -56,7 +58,7 @@ def values(node: Daemon, database: str) -> list[float]:
 
 
 def wait_known(node: Daemon, gone: Daemon, *, down: bool) -> None:
-    """Wait until the health of a node reports another one as gone, or no longer does."""
+    """Wait until /health on ``node`` reports ``gone`` as down, or stops doing so if ``down`` is False."""
     wait_until(
         lambda: (gone.address in str(node.get("/health").json)) is down,
         f"{gone.address} is {'gone' if down else 'back'} for {node.address}",

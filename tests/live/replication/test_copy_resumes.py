@@ -1,4 +1,4 @@
-"""A copy whose source goes down continues as soon as that is up again, however long the pause between attempts."""
+"""A shard transfer resumes as soon as its source recovers, regardless of the retry interval."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ def test_a_copy_continues_at_once_when_its_source_is_back(cluster: Cluster) -> N
     )
     source.kill()
     wait_until(lambda: "shard cannot be copied yet" in fresh.log, "the copy fails", SETTLE_S)
-    # Where the source had seemed to be back meanwhile, it is tried once more before that is said.
+    # If the source briefly appeared to be up, the transfer is retried before the failure is reported.
     wait_until(
         lambda: any("cannot be copied to this node yet" in one for one in said(fresh)),
         "its health reports the failure",

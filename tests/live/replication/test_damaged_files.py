@@ -1,4 +1,4 @@
-"""A query finds a damaged file: the other owner answers, and repair brings the rows back."""
+"""If a query hits a corrupt file, another replica serves the query and repair restores the rows."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ COUNT = 500
 SETTLED_S = 5.0
 SETTINGS = {
     "data": ['cache-snapshot-write-cold-duration = "1s"', "read-cache-size = 1"],
-    # So that nothing but the damage makes the nodes compare.
+    # Only the corruption may trigger a repair.
     "anti-entropy": ['check-interval = "1h"'],
 }
 
@@ -46,11 +46,11 @@ def test_a_query_that_meets_a_damaged_file_is_answered_by_the_other_owner(tmp_pa
         home = nodes[0].root / "data" / "d"
         wait_until(lambda: any(home.rglob("*.parquet")), "the points are in a file", 60, 0.1)
         wait_until(lambda: are_equal(nodes, "d"), "both have the points", 60, 0.1)
-        # Rows that were just written are not compared: some may be under way.
+        # Very recent rows are excluded from comparisons, because some may still be in flight.
         wait_until(lambda: time.monotonic() - written_s > SETTLED_S, "the points are compared", 60, 0.1)
         (path,) = home.rglob("*.parquet")
         damage(path)
-        # Over and over: neither the query that finds the damage nor one after it may be short.
+        # Both the query that detects the corruption and all later queries must return every row.
         for _ in range(20):
             values = nodes[0].rows("SELECT v FROM m", db="d")
             assert len(values) == COUNT

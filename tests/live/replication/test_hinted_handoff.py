@@ -34,7 +34,7 @@ def test_an_owner_that_was_down_gets_its_hints(cluster: Cluster) -> None:
         told = f"hints are queued for data node {owner}"
         assert any(told in check["message"] for check in health["checks"])
         wait_until(lambda node=node: stat(node, "oldestSeconds") > 0, "the hints grow older", 60)
-    # The queues are on disk: who keeps them may be killed as well.
+    # The queues are on disk, so they survive a kill of the node that holds them.
     others[0].kill()
     others[0].start(wait=False)
     others[0].wait_ready()
@@ -43,7 +43,7 @@ def test_an_owner_that_was_down_gets_its_hints(cluster: Cluster) -> None:
     for node in others:
         wait_until(lambda node=node: stat(node, "bytes") == 0, "every hint is delivered")
         assert stat(node, "oldestSeconds") == 0
-    # From its own files, alone.
+    # Kill the peers so that the node must read its local replica.
     for node in others:
         node.kill()
     assert values(away) == set(range(40))

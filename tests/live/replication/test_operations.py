@@ -1,4 +1,4 @@
-"""The HTTP routes that move shards, on one node: permissions and refusals."""
+"""Authorization and request validation of the HTTP routes for shard transfers, on a single node."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ ADMIN, PLAIN = ("root", "secret"), ("plain", "secret")
 
 @pytest.fixture(scope="module")
 def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Daemon]:
-    """One node with authentication, an administrator and a user."""
+    """Start one node with authentication, an administrator and a regular user."""
     made = Cluster(tmp_path_factory.mktemp("admin"))
     daemon = made.add(settings={"http": ["auth-enabled = true"]}).start()
     daemon.query("CREATE USER root WITH PASSWORD 'secret' WITH ALL PRIVILEGES")

@@ -1,5 +1,4 @@
-"""An owner whose process was paused knows that others may have written meanwhile: it answers from none of its replicas
-before it has compared them."""
+"""An owner whose process was paused may have missed writes, so it repairs its replicas before serving reads."""
 
 from __future__ import annotations
 
@@ -18,7 +17,7 @@ if TYPE_CHECKING:
 pytestmark = pytest.mark.slow
 DEADLINE_S = 60.0
 SETTINGS = {
-    # So that nothing but the pause tells the owner to compare.
+    # Only the pause may trigger a repair.
     "anti-entropy": ['check-interval = "1h"'],
     "hinted-handoff": ["enabled = false"],
 }
@@ -45,7 +44,7 @@ def test_no_read_from_a_paused_owner_misses_points(tmp_path: Path) -> None:
                 assert others[0].write(f"m v={turn} {turn}", db="d", consistency="quorum").status == 204
             finally:
                 os.kill(victim.process.pid, signal.SIGCONT)
-            # At once: neither the first answer nor a later one may lack the point.
+            # Query immediately: every result, including the first, must contain the point.
             for _ in range(20):
                 for node in nodes:
                     assert len(node.rows("SELECT v FROM m", db="d")) == turn + 1, (turn, node is victim)

@@ -1,4 +1,4 @@
-"""A node that lost its disk is replaced, even if its replacement is killed in the middle of copying."""
+"""A node that lost its disk can be replaced, even if the replacement is killed during a shard transfer."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ ROWS = 45_000
 
 
 def fill_big(node: Daemon) -> int:
-    """Points that do not compress, a few megabytes in each of three shards; how many."""
+    """Write a few megabytes of incompressible points to each of three shards, and return the point count."""
     chance = random.Random(7)
     for first in range(0, ROWS, ROWS // 5):
         lines = "\n".join(
@@ -99,7 +99,7 @@ def test_a_node_without_its_disk_is_replaced_despite_a_crash(cluster: Cluster) -
     for node in (*staying, fresh):
         wait_until(lambda node=node: count(node) == total, f"{total} points", SETTLE_S)
     assert all(not list(node.root.glob("data/*/*/*/transfer.tmp")) for node in cluster.running())
-    # The new copies hold everything: without any other one node, all is there.
+    # The new replicas are complete, so all points are available after one more node is killed.
     staying[1].kill()
     wait_until(lambda: count(staying[0]) == total, "two nodes hold every point", SETTLE_S)
 
@@ -124,5 +124,5 @@ def test_a_wiped_node_under_its_old_address_gets_the_missing_replicas(cluster: C
     assert all(new in owners for owners in owned(staying[0], "d").values())
     for node in staying:
         node.kill()
-    # Alone, from its own files.
+    # With its peers killed, the node must read its local replicas.
     wait_until(lambda: count(dead) == total, "the wiped node holds every point again", SETTLE_S)

@@ -1,5 +1,4 @@
-"""A cluster shrinks from five nodes to three under load: no acknowledged point is lost, and repeated requests
-succeed."""
+"""Shrinking from five nodes to three under load loses no acknowledged points, and retried requests succeed."""
 
 from __future__ import annotations
 
@@ -20,9 +19,10 @@ WEEKS = 2
 
 
 class Reader(Client):
-    """Counts what is stored, through any node, until it is stopped; ``failed`` are answers no repetition mended.
+    """Counts the points through the nodes in turn until it is stopped.
 
-    ``shrunk``: counts that were lower than one before.
+    ``failed`` lists the queries for which all retries failed. ``shrunk`` lists the counts that were lower than an
+    earlier count.
     """
 
     def __init__(self, nodes: Sequence[Daemon]) -> None:
@@ -67,7 +67,7 @@ def test_a_cluster_shrinks_from_five_nodes_to_three_under_load(cluster: Cluster)
         wait_until(lambda: len(writer.acknowledged) > 100 and reader.answers > 2, "points flow", SETTLE_S)
         for node in leaving:
             number = data_id(node)
-            # Its clients still use it while it is drained; they turn to others when it ends.
+            # Clients keep using the node while it drains, and switch to other nodes when it exits.
             assert f"node {number} no longer owns any shards" in done(staying[0], "drain", number)
             assert f"node {number} was removed" in done(staying[0], "remove", number)
             assert node.wait_exit(SETTLE_S) == 13
@@ -81,7 +81,7 @@ def test_a_cluster_shrinks_from_five_nodes_to_three_under_load(cluster: Cluster)
     assert all(owners == numbers for owners in owned(staying[0], "d").values())
     wait_until(lambda: all_is_at_its_place(staying), "former owners have removed their files", SETTLE_S)
     expected |= writer.acknowledged
-    # Each of the three holds every point: one after another answers from its own files alone.
+    # Each remaining node holds every point. Query each node, then query one node with its peers killed.
     for node in staying:
         wait_until(lambda node=node: values(node) == expected, "every point, asked of each", SETTLE_S)
     for node in staying[1:]:

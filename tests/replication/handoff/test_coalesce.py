@@ -1,4 +1,4 @@
-"""Merged hints: the result is as if each had come alone, and none is left out or merged into another shard's."""
+"""Coalesced hints have the same effect as individual hints, and no hint is dropped or sent to the wrong shard."""
 
 from __future__ import annotations
 

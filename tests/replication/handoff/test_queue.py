@@ -1,4 +1,4 @@
-"""The hint queue of one owner: in order, durable, bounded, and never losing a hint silently."""
+"""The hint queue of one owner is ordered, durable and bounded, and never loses a hint silently."""
 
 from __future__ import annotations
 
@@ -69,7 +69,7 @@ def test_every_hint_is_delivered_in_order_across_restarts(tmp_path_factory: pyte
             queue.close()
             queue = open_queue(directory)
         else:
-            # The descriptor of the killed process is closed by the kernel; the cursor is on disk since the last save.
+            # The kernel closes the descriptor of a killed process. The cursor on disk is from the last save.
             queue._log.close()
             queue = open_queue(directory)
         assert queue.empty == (queue.size_bytes == 0)
@@ -128,7 +128,7 @@ def test_the_age_of_a_queue_is_that_of_its_oldest_hint(tmp_path: Path) -> None:
     assert queue.oldest_s() == 0
     queue.append([record(0)])
     (path,) = tmp_path.glob("*.wal")
-    os.utime(path, (0, time.time() + 100))  # as if more were added
+    os.utime(path, (0, time.time() + 100))  # simulate a later append
     assert queue.oldest_s() > 0
     queue.close()
     os.utime(path, (0, time.time() - 100))
@@ -149,7 +149,7 @@ def test_an_unreadable_file_expires_with_the_others(tmp_path: Path) -> None:
         queue.append([record(number)])
     first, *rest = sorted(tmp_path.glob("*.wal"))
     first.unlink()
-    first.symlink_to("/proc/self/mem")  # its first bytes are never there: EIO
+    first.symlink_to("/proc/self/mem")  # reading at offset 0 always fails with EIO
     with pytest.raises(OSError, match="Input/output error"):
         queue.next(1)
     assert queue.expire(-1) == len(rest) + 1

@@ -1,4 +1,4 @@
-"""Hints that their owner refuses, or that cannot be read: they wait, are quarantined, or are dropped."""
+"""Hints that the owner rejects or that cannot be read are retried, quarantined or dropped."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ STATUS = {"secret_refused": 403, "node_removed": 410, "internal": 500, "invalid_
 
 
 async def with_owner(directory: Path, answers: list[str], use: Callable[[HintedHandoff], Awaitable[None]]) -> None:
-    """Store two hints for data node 2, which answers with these codes in turn, and accepts everything from then on."""
+    """Queue two hints for data node 2, which returns the error codes in ``answers`` and then accepts everything."""
 
     async def answer(request: web.Request) -> web.Response:
         await request.read()
@@ -42,7 +42,7 @@ async def with_server(
     answer: Callable[[web.Request], Awaitable[web.Response]],
     use: Callable[[HintedHandoff], Awaitable[None]],
 ) -> None:
-    """Store two hints for data node 2, which answers so."""
+    """Queue two hints for data node 2, whose requests are handled by ``answer``."""
     port = free_port()
     app = web.Application()
     app.router.add_route("*", "/{path:.*}", answer)
@@ -113,7 +113,7 @@ def test_an_unreadable_file_delays_the_files_behind_it_for_a_bounded_time(tmp_pa
         target.queue._log.close()
         await handoff.add_hint(2, KEY, b"third")
         path.unlink()
-        path.symlink_to("/proc/self/mem")  # its first bytes are never there: EIO
+        path.symlink_to("/proc/self/mem")  # reading at offset 0 always fails with EIO
         for _ in range(10):
             with pytest.raises(OSError, match="Input/output error"):
                 await handoff._deliver_batch(target)
@@ -148,7 +148,7 @@ def test_hints_are_sent_at_the_same_time_and_none_is_lost_when_one_fails(tmp_pat
         nonlocal there, most
         there, body = there + 1, await request.read()
         most = max(most, there)
-        # All that came with it are here before it is answered.
+        # Yield so that concurrent requests arrive before this request completes.
         for _ in range(20):
             await asyncio.sleep(0)
         there -= 1
@@ -183,7 +183,7 @@ def test_no_hint_is_delivered_after_the_grace_period_of_tombstones(tmp_path: Pat
     async def ask() -> None:
         other = DataNode(2, "2" * 32, "b:1", "b:2")
         ages = {"max_age_s": 7200.0, "purge_interval_s": 1800.0}
-        # The first hint of a file may be an hour older than the newest, and the file stays until the next expiry run.
+        # A file's first hint may be an hour older than its last, and the file is kept until the next expiry run.
         assert (
             services_of(lone_node(tmp_path, state_of(data_nodes=(other,)), **ages)).grace.grace_ns()
             > (7200 + 3600 + 1800) * 10**9

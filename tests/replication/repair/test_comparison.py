@@ -1,4 +1,4 @@
-"""Which cells and tombstones a replica misses, compared with another one."""
+"""Finding the cells and tombstones that a replica is missing, compared with another replica."""
 
 from __future__ import annotations
 
@@ -99,7 +99,7 @@ def test_replicas_that_exchange_missing_tombstones_have_the_same_ones(
 
 
 def test_old_tombstones_are_pulled_only_where_rows_differ() -> None:
-    """This replica may have dropped those that no late row can meet, after every owner had them."""
+    """The local replica may have purged old tombstones that all owners had and that no late write can match."""
     old, young = Tombstone("m", None, 0, 9, 10), Tombstone("m", TagEquals("host", "a"), 0, 9, 50)
     assert missing_tombstones((), (old, young), 40, rows_differ=False) == [young]
     assert missing_tombstones((), (old, young), 40, rows_differ=True) == [old, young]

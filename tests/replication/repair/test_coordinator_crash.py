@@ -27,7 +27,7 @@ META = MetaNode(9, "9" * 32, "d:1", "d:2")
 
 @dataclass
 class Process:
-    """Another node; None: nothing listens."""
+    """A fake peer process. If ``started_ns`` is None, it refuses connections."""
 
     uuid: str
     started_ns: int | None = 1
@@ -87,7 +87,7 @@ def test_a_crash_is_reported_once_whether_or_not_a_new_process_answers(tmp_path:
 
 @dataclass
 class Owners:
-    """The other owners: their recently written shards, those that do not answer, and the requests they got."""
+    """Fake owners that report recently written shards, may be unreachable, and record their requests."""
 
     recent: dict[int, list[int]]
     silent: Collection[int] = ()
@@ -122,7 +122,10 @@ def with_gone(
     act: Callable[[LocalNode, CrashedCoordinators], Awaitable[None]],
     timeout_s: float = 60.0,
 ) -> None:
-    """A node that owns shards 7 to 9 with nodes 2 and 3, and 10 alone. ``timeout_s``: twice what a read waits for."""
+    """Run ``act`` on a node that shares shards 7 to 9 with nodes 2 and 3, and is the only owner of shard 10.
+
+    A read waits for at most half of ``timeout_s``.
+    """
 
     async def all_of_it() -> None:
         state = state_of(*(Shard(number, (1, 2, 3)) for number in (7, 8, 9)), Shard(10, (1,)), data_nodes=OTHERS)

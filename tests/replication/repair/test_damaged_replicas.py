@@ -1,4 +1,4 @@
-"""A replica with damaged files or refused writes is not clean until all of it was compared."""
+"""A replica with corrupt files or rejected writes is not clean until it has been compared in full."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ OTHER = DataNode(2, "2" * 32, "127.0.0.1:1", "127.0.0.1:1")
 
 
 class Equal:
-    """The other owner: its replica equals this one's, and it records the requests."""
+    """A fake owner whose replica equals the local replica. It records the requests that it receives."""
 
     def __init__(self, services: Services) -> None:
         self.asked: list[int] = []
@@ -55,7 +55,7 @@ class Equal:
 
 
 def comparing(tmp_path: Path, act: Callable[[Services, AntiEntropy, Equal], Any]) -> None:
-    """A node whose replica of shard 7 takes writes all the time."""
+    """Run ``act`` on a node whose replica of shard 7 has recent writes."""
 
     async def all_of_it() -> None:
         node = lone_node(tmp_path, state_of(Shard(7, (1, 2)), data_nodes=(OTHER,)))
@@ -77,7 +77,7 @@ def comparing(tmp_path: Path, act: Callable[[Services, AntiEntropy, Equal], Any]
 
 
 def found_damaged(services: Services) -> None:
-    """Report damage as the storage does, on any thread."""
+    """Record corruption as the storage engine does, which may happen on any thread."""
     assert services.storage.opened is not None
     shard = services.storage.opened.shard(7)
     assert shard is not None
@@ -132,7 +132,7 @@ def test_damage_found_during_a_comparison_needs_another_one(tmp_path: Path, told
 
 @pytest.mark.parametrize("what", ["write", "later", "deletion"])
 def test_a_replica_that_refused_a_write_is_not_clean(tmp_path: Path, what: str) -> None:
-    """Only the coordinator knows otherwise, and any node may be asked to read."""
+    """Otherwise only the coordinator would know about the missed write, although any node may serve the read."""
 
     async def act(services: Services, repair: AntiEntropy, _: Equal) -> None:
         await repair._compare(2, [7])

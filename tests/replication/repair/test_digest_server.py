@@ -1,4 +1,4 @@
-"""Totals of a replica that takes writes: added up once for all comparisons up to one version."""
+"""The digest totals of an active replica are computed once for all comparisons with the same version bound."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ def test_only_changes_below_the_bound_are_added_up_again(tmp_path: Path) -> None
             put(store, 49, [("h", 3, {"f": 3.0})], KEY)
             late = await server.totals(place, 50)
             assert late.total != first.total
-            # A row of another replica has a version of its own, which may be lower than that of its batch.
+            # A row from another replica keeps its version, which may be lower than the version of its batch.
             points = make_points([("h", 4, {"f": 4.0})])
             own = replace(points, versions=np.array([20], dtype=np.int64))
             store.submit(KEY, Batch(60, (own,))).result()

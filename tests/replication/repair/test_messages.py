@@ -1,4 +1,4 @@
-"""The stream of rows between two nodes: cut anywhere, ended early, or invalid."""
+"""The row stream between two nodes: arbitrary fragmentation, truncation and invalid data."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Recent writes that a node remembers for the crash of a coordinator, and the order in which shards are repaired."""
+"""Tracking of recent writes for repair after a coordinator crash, and the order in which shards are repaired."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ def test_recently_written_shards_come_with_the_last_written_first(writes: list[t
 
 @given(st.lists(st.integers(0, 50), min_size=1, max_size=80), st.floats(0, 90))
 def test_later_versions_are_never_below_the_recorded_one(steps: list[int], ago_s: float) -> None:
-    """However far versions jump ahead of any wall clock."""
+    """This is true regardless of how far versions jump ahead of the wall clock."""
     answer_recent_writes, version = RecentWrites(), 1000
     given_at: list[tuple[float, int]] = []
     for second, step in enumerate(steps):

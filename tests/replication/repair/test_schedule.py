@@ -166,7 +166,7 @@ def test_a_replica_that_refused_writes_is_not_clean_and_compared_soon_but_not_fo
     assert 2 <= looks <= 7, "refusals that go on do not make it compare without a pause"
     plan.record_result(pair, EQUAL._replace(suspicions=plan.suspicions(pair)), 40.0)
     assert plan.is_clean(1)
-    plan.suspect_after_failed_write(9, 41.0)  # another node's
+    plan.suspect_after_failed_write(9, 41.0)  # a shard that this node does not own
 
 
 def test_tombstones_are_settled_once_every_owner_has_them() -> None:

@@ -1,4 +1,4 @@
-"""Answers to other nodes' repairs and deletions with old metadata, or with an unreadable shard."""
+"""Handling of repair and delete requests from peers if the metadata is outdated or a shard is unreadable."""
 
 from __future__ import annotations
 
@@ -33,14 +33,14 @@ def key(number: int) -> ShardKey:
 
 @pytest.fixture
 def store(tmp_path: Path) -> Iterator[Store]:
-    """Three shards with rows, the one in the middle with a deletion that cannot be read."""
+    """Open a store with three shards, of which the second has an unreadable tombstone file."""
     first = open_store(tmp_path)
     for number in SHARDS:
         put(first, 1, [("h", 1, {"f": 1.0})], key(number))
         first.delete(key(number), [Tombstone("m", None, 5, 6, 2)])
     first.flush()
     first.close()
-    shutil.rmtree(tmp_path / "wal")  # what it brings back would be read at the start
+    shutil.rmtree(tmp_path / "wal")  # WAL replay would read the tombstones at startup
     (path,) = (tmp_path / "data").glob("**/8/tombstones*")
     path.unlink()
     path.mkdir()
@@ -51,7 +51,7 @@ def store(tmp_path: Path) -> Iterator[Store]:
 
 def services_with(store: Store, directory: Path) -> Services:
     node = lone_node(directory, STATE)
-    node.metadata.stop_waiting()  # what is not known yet stays unknown
+    node.metadata.stop_waiting()  # fail instead of waiting for newer metadata
     return services_of(node, store)
 
 
@@ -117,7 +117,7 @@ def test_an_old_tombstone_is_pulled_from_a_replica_without_rows(tmp_path: Path) 
         await runner.setup()
         await web.TCPSite(runner, "127.0.0.1", port).start()
         try:
-            # Version 2 is of long ago: no row that is on its way can be older.
+            # Version 2 is so old that no in-flight row can be older.
             pulls = ShardSync(nodes[0], services[0].versions, repairs[0].puller)
             await pulls.pull(nodes[0].shards.all()[7], 2)
         finally:

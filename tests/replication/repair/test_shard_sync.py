@@ -1,4 +1,4 @@
-"""Syncing a shard that takes writes: rows that the receiver has are not sent again."""
+"""Syncing a shard during writes does not resend rows that the receiver already has."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ KEY = ShardKey("d", "p", 7)
 
 
 class Owner:
-    """Answers for a store as a node does; ``sent_bytes`` are those of the rows that were asked for."""
+    """Serves repair requests for a store as a node would. ``sent_bytes`` counts the bytes of exported rows."""
 
     def __init__(self, repair: AntiEntropy, on_digests) -> None:
         self.sent_bytes = 0
@@ -41,7 +41,7 @@ class Owner:
 
 
 async def pull(tmp_path: Path, mine: Store, theirs: Store, on_digests) -> int:
-    """Pull all of a shard; returns how many bytes of rows came."""
+    """Pull a whole shard and return the number of row bytes received."""
     port = free_port()
     state = state_of(Shard(7, (1, 2)), index=5, data_nodes=(DataNode(2, "2" * 32, "b:1", f"127.0.0.1:{port}"),))
     nodes = [lone_node(tmp_path / name, state) for name in "ab"]
@@ -68,7 +68,7 @@ def total(store: Store) -> int:
 
 
 def test_only_new_rows_are_sent_of_a_shard_that_takes_writes(tmp_path: Path) -> None:
-    """One series and one time range: all rows are of one cell, which differs in every comparison."""
+    """All rows have one series and time range, so they are in one cell, which differs in every comparison."""
     stores = [open_store(tmp_path / name) for name in "ab"]
     now_ns = SystemClock().now_ns()
     old: list[Row] = [("h", END_NS + at, {"f": at / 3}) for at in range(20_000)]
@@ -79,13 +79,13 @@ def test_only_new_rows_are_sent_of_a_shard_that_takes_writes(tmp_path: Path) -> 
     assert first > 20_000 * 8, "the missing rows are old: their cell is sent"
     assert total(stores[0]) == total(stores[1])
 
-    soon_ns = now_ns + 600 * 10**9  # however slow the machine is, they are not old when they are compared
+    soon_ns = now_ns + 600 * 10**9  # in the future, so that the rows are still recent on a slow host
     written = 0
 
     def write() -> None:
         nonlocal written
         written += 1
-        # Both are on their way: the owner has them, and one of them came here already.
+        # Simulate in-flight writes: the owner has all of them, and the receiver has every second write.
         put(stores[1], soon_ns + written, [("h", 40_000 + written, {"f": 2.0})], KEY)
         if written % 2:
             put(stores[0], soon_ns + written, [("h", 40_000 + written, {"f": 2.0})], KEY)

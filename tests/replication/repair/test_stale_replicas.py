@@ -1,4 +1,4 @@
-"""Tombstones are kept while a former owner, or a node with an unfinished copy, may hold rows that they hide."""
+"""Tombstones are kept while a previous owner or an unfinished transfer may hold rows that they delete."""
 
 from __future__ import annotations
 
@@ -24,9 +24,9 @@ OTHERS = (DataNode(2, "2" * 32, "127.0.0.1:1", "127.0.0.1:1"),)
     [
         ((), {}, True),
         ((2, 3), {2: 5, 3: 9}, True),
-        ((2, 3), {2: 5}, False),  # node 3 does not answer
-        ((2, 3), {2: 5, 3: UNKNOWN}, False),  # it holds something of others
-        ((2, 3), {2: 5, 3: 4}, False),  # it may have been an owner when it said so
+        ((2, 3), {2: 5}, False),  # node 3 is unreachable
+        ((2, 3), {2: 5, 3: UNKNOWN}, False),  # node 3 holds a shard that it does not own
+        ((2, 3), {2: 5, 3: 4}, False),  # node 3 may still have been an owner when it reported
     ],
 )
 def test_every_other_node_must_have_reported_no_stale_replica(

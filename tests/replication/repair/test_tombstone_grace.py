@@ -20,7 +20,7 @@ DAY_S, YEAR_NS = 86_400.0, 365 * 86_400 * 10**9
 
 
 class Others:
-    """The other nodes' answers to probes: the lifetime of their hints; None: no answer."""
+    """Fake peers whose probe responses report a hint lifetime. A lifetime of None makes the peer unreachable."""
 
     def __init__(self, **kept_for_s: float | None) -> None:
         self.kept_for_s = kept_for_s
@@ -36,7 +36,7 @@ class Others:
 
 
 def late_with(tmp_path: Path, others: Others, state: MetaState) -> tuple[int, int]:
-    """The grace period of a node with a short hint lifetime: after probes, and when the others are down."""
+    """Return the grace period of a node with a short hint lifetime, before and after its peers go down."""
 
     async def all_of_it() -> tuple[int, int]:
         node = lone_node(tmp_path, state, max_age_s=7_200.0)
@@ -73,7 +73,7 @@ def test_the_longest_hint_lifetime_counts_also_while_its_node_is_down(tmp_path: 
 
 
 def test_tombstones_are_kept_until_every_node_has_told_its_hint_lifetime(tmp_path: Path) -> None:
-    """Also a node without points: it coordinates writes, and stores hints."""
+    """This includes meta-only nodes, because they coordinate writes and store hints."""
     state = MetaState("c" * 32, 1, meta_nodes=(META,), data_nodes=state_of(data_nodes=(DATA,)).data_nodes)
     assert late_with(tmp_path, Others(data=DAY_S, meta=None), state) == (NEVER_NS, NEVER_NS)
     assert late_with(tmp_path, Others(data=DAY_S, meta=30 * DAY_S), state)[0] == int(30 * DAY_S * 1e9)

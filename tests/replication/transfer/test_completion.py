@@ -1,4 +1,4 @@
-"""When a copied shard counts as a replica, and the owners to copy from."""
+"""The conditions for completing a shard transfer, and the choice of its sources."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ def test_a_copy_counts_only_after_comparison_with_every_owner_that_is_up(
     counts = may_complete(shard, replaces, compared, down, owners_needed(shard))
     assert counts == (owners - down <= compared and len(compared) >= owners_needed(shard))
     if counts:
-        # What a majority acknowledged is on an owner that it was compared with.
+        # Every write acknowledged by a majority is on at least one compared owner.
         assert len(owners) - len(compared) < len(owners) // 2 + 1
 
 

@@ -1,4 +1,4 @@
-"""Copying a file from another node: whole, interrupted and continued, damaged; and the record of copied files."""
+"""File transfers between nodes: complete, resumed and corrupt transfers, and the record of copied files."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ def original(tmp_path: Path) -> Path:
 
 
 class Owner:
-    """Serves one file as an owner does; cuts the first answer off after ``breaks_after`` pieces."""
+    """Serves one file like an owner, and truncates the first response after ``breaks_after`` chunks."""
 
     def __init__(self, path: Path, breaks_after: int | None = None) -> None:
         self._path = path
@@ -88,7 +88,7 @@ async def serving(owner: Owner | Silent) -> AsyncIterator[tuple[PeerClient, str]
 
 
 async def copy(owner: Owner, target: Path) -> int:
-    """Bytes that came; raises as ``fetch`` does."""
+    """Fetch the file and return the number of bytes received. Raises the errors of ``fetch``."""
     came = 0
 
     async def pace(size_bytes: int) -> None:
@@ -136,7 +136,7 @@ def test_a_partial_file_damaged_by_a_crash_is_refused(original: Path, tmp_path: 
     target = tmp_path / "copy.part"
     target.write_bytes(left)
     with contextlib.suppress(CorruptData):
-        # A partial file that is too long starts again at once; another one fails the digest and is removed.
+        # An oversized partial file is restarted immediately. Any other corrupt file fails the checksum and is removed.
         asyncio.run(copy(Owner(original), target))
         assert len(left) > SIZE
     if len(left) <= SIZE:
@@ -228,7 +228,7 @@ def test_digests_of_the_owner_count_only_for_the_same_bytes() -> None:
 
 
 class Silent:
-    """Sends the beginning of a file, and then nothing more; ``asked`` is set by then."""
+    """Sends the start of a file, sets ``asked``, and then stalls."""
 
     def __init__(self) -> None:
         self.asked = asyncio.Event()
@@ -259,7 +259,7 @@ def test_a_cancelled_copy_leaves_no_thread_waiting_for_its_owner(tmp_path: Path)
             with pytest.raises(asyncio.CancelledError):
                 await copying
             owner.over.set()
-            # The thread would wait for half a minute.
+            # A blocked thread would wait for 30 seconds.
             async with asyncio.timeout(25):
                 await asyncio.to_thread(threads.shutdown)
 
@@ -299,7 +299,7 @@ def test_a_file_damaged_after_its_digests_were_made_is_read_and_refused(tmp_path
     source, target = open_store(tmp_path / "a"), open_store(tmp_path / "b")
     put(source, 1, [("h1", time_ns, {"f": time_ns / 3, "s": "text" * 9}) for time_ns in range(200)])
     replica, theirs = (store.make_replica(KEY, 0, 1_000) for store in (target, source))
-    # What is compared is added up when it is written.
+    # Once a shard has been compared, its digests are computed when files are written.
     theirs.digests()
     work = Workspace(replica.shard.directory)
     work.open()

@@ -1,4 +1,4 @@
-"""When a node that does not answer counts as dead."""
+"""The time after which an unreachable node is considered dead."""
 
 from __future__ import annotations
 

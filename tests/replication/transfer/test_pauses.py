@@ -1,4 +1,4 @@
-"""The length of a pause, the rest of it as people read it, and what nobody can read meanwhile."""
+"""Node pauses: duration limits, formatting of the remaining time, and warnings about unreadable shards."""
 
 from __future__ import annotations
 

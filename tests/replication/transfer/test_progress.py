@@ -1,4 +1,4 @@
-"""The progress of a copy: its row, and the time of its phases."""
+"""The progress of a shard transfer: its status row and the duration of its phases."""
 
 from __future__ import annotations
 

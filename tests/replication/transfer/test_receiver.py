@@ -1,4 +1,4 @@
-"""A failed copy is retried as soon as another node is up again, and /health shows the reason until then."""
+"""A failed shard transfer is retried as soon as a peer recovers, and /health shows the reason until then."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ DEADLINE_S = 30.0
 
 
 async def begin(tmp_path: Path) -> tuple[Store, Services]:
-    """A node that has to copy a shard and cannot: the only owner is not registered."""
+    """Create a node whose incoming shard transfer fails because the only owner is not registered."""
     node: Any = lone_node(tmp_path, state_of(Shard(7, owners=(2,), incoming=(IncomingCopy(1),))))
     pauses = replace(node.config.transfer, retry_interval_s=NEVER_S, retry_max_interval_s=NEVER_S)
     node.config = replace(node.config, transfer=pauses)

@@ -1,4 +1,4 @@
-"""A new owner answers nothing about a shard before it holds every write that the former owners confirmed."""
+"""A new owner does not serve a shard until it has every write that the previous owners acknowledged."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ SINCE = {2: 20, 3: 30}
 
 @dataclass
 class Pulls:
-    """Syncs with former owners that end when the test says so."""
+    """Fake syncs with previous owners, which complete when the test allows it."""
 
     let: asyncio.Event
     failures: int = 0
@@ -63,7 +63,7 @@ class Pulls:
 
 @dataclass
 class Moment:
-    """A node that copies shard 7 from nodes 2 and 3, and takes the place of node 2."""
+    """A node that copies shard 7 from nodes 2 and 3 in order to replace node 2."""
 
     services: Services
     pulls: Pulls
@@ -211,8 +211,7 @@ def test_a_former_owner_that_fails_for_long_is_not_waited_for(tmp_path: Path, mo
 def test_writes_that_a_majority_may_have_confirmed_are_waited_for(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Two of three owners may have confirmed a write at quorum: after a sync with one of the three it may be
-    missing."""
+    """A quorum write may be on only two of three owners, so a sync with one owner may miss it."""
     monkeypatch.setattr(takeover, "_PREVIOUS_OWNER_TIMEOUT_S", 0.05)
     taking = Shard(7, (2, 3, 4), (IncomingCopy(1, 2),))
     nodes = (*OTHERS, DataNode(4, "4" * 32, "127.0.0.1:1", "127.0.0.4:1"))

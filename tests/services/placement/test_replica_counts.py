@@ -1,4 +1,4 @@
-"""Which numbers of copies are behind, which shards lack copies, and how much may be under way."""
+"""Raising replication factors, detecting missing replicas, and limiting concurrent shard transfers."""
 
 from __future__ import annotations
 
@@ -67,7 +67,7 @@ def test_copies_are_missing_after_a_raise_until_they_are_ordered():
     assert machine.put_back(c.BeginMoves(moves[:-1])).ok
     assert replica_counts.has_missing_replicas(machine.state, ())
     assert machine.put_back(c.BeginMoves(moves[-1:])).ok
-    # Three copies are asked for, two nodes are there.
+    # The replication factor is 3, but there are only two nodes.
     assert not replica_counts.has_missing_replicas(machine.state, ())
 
 
@@ -87,7 +87,7 @@ def test_copies_are_missing_while_a_lost_or_draining_node_is_an_owner():
 
 
 def test_no_copy_is_missing_where_no_node_could_take_it():
-    """A node of three is gone for good: there is nobody to ask until another one joins."""
+    """If one of three nodes is permanently lost, there is no transfer target until another node joins."""
     machine = cluster(3, 3)
     assert not replica_counts.has_missing_replicas(machine.state, (2,))
     machine.put_back(c.SetDraining(2, draining=True))
