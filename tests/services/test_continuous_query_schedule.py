@@ -41,7 +41,7 @@ def selected(runs: list[tuple[int, Run]]) -> list[tuple[int, int]]:
 
 
 @pytest.mark.parametrize("interval_ns", [10 * SECOND_NS, MINUTE_NS, HOUR_NS, 24 * HOUR_NS, 7 * 24 * HOUR_NS])
-def test_a_window_is_selected_once_when_it_is_over(interval_ns: int) -> None:
+def test_window_is_selected_once_after_it_closes(interval_ns: int) -> None:
     start_ns = at("2000-01-06T00:00:00+00:00")  # weeks start on Thursdays
     schedule = Schedule(interval_ns)
     end_ns = start_ns + interval_ns
@@ -62,7 +62,7 @@ def test_every_and_for_select_open_and_old_windows() -> None:
     ]
 
 
-def test_every_above_the_interval_reaches_back_as_far() -> None:
+def test_every_longer_than_interval_extends_lookback() -> None:
     schedule = Schedule(30 * SECOND_NS, every_ns=MINUTE_NS)
     now_ns = at("2000-01-01T10:10:00+00:00")
     times = [now_ns, now_ns + 30 * SECOND_NS, now_ns + MINUTE_NS]
@@ -76,7 +76,7 @@ def test_the_offset_moves_windows() -> None:
     assert selected(runs)[-1] == (now_ns - 30 * SECOND_NS, now_ns + 30 * SECOND_NS)
 
 
-def test_days_from_noon_begin_at_noon_where_a_clock_changes() -> None:
+def test_daily_windows_with_noon_offset_follow_dst_change() -> None:
     # New York sets its clock forward on 12 March 2017.
     schedule = Schedule(24 * HOUR_NS, offset_ns=12 * HOUR_NS, zone="America/New_York")
     times = [at("2017-03-11T12:00:00-05:00"), at("2017-03-12T12:00:00-04:00"), at("2017-03-13T12:00:00-04:00")]
@@ -99,7 +99,7 @@ def test_windows_follow_the_local_clock(hours: int, first: str, ends: list[str])
     assert selected(runs) == list(pairwise(bounds))
 
 
-def test_a_last_run_of_a_wrong_clock_counts_as_none() -> None:
+def test_last_run_from_wrong_clock_is_ignored() -> None:
     now_ns = at("2000-01-01T10:10:30+00:00")
     schedule = Schedule(MINUTE_NS, for_ns=3 * MINUTE_NS)
     for days in (365, -400):
@@ -148,7 +148,7 @@ def test_no_window_is_left_unfinished(schedule: Schedule, times: list[int]) -> N
 
 
 @given(schedules(), look_times())
-def test_runs_follow_the_pace_and_begin_and_end_with_windows(schedule: Schedule, times: list[int]) -> None:
+def test_runs_respect_interval_and_align_with_windows(schedule: Schedule, times: list[int]) -> None:
     runs = looks(schedule, times)
     for now_ns, run in runs:
         for bound_ns in (run.start_ns, run.end_ns):
@@ -162,14 +162,14 @@ def test_runs_follow_the_pace_and_begin_and_end_with_windows(schedule: Schedule,
 
 
 @given(schedules(), look_times(), st.integers(0, 10))
-def test_a_new_leader_goes_on_where_the_last_one_was(schedule: Schedule, times: list[int], change: int) -> None:
+def test_new_leader_continues_schedule(schedule: Schedule, times: list[int], change: int) -> None:
     before = looks(schedule, times[:change])
     last_run_ns = before[-1][1].last_run_ns if before else None
     assert before + looks(schedule, times[change:], last_run_ns) == looks(schedule, times)
 
 
 @given(st.integers(1, 100 * MAX_CONTINUOUS_QUERY_WINDOWS), st.integers(0, MINUTE_NS - 1))
-def test_a_long_time_without_runs_is_made_up_for_in_steps(windows: int, into_ns: int) -> None:
+def test_long_gap_is_backfilled_in_steps(windows: int, into_ns: int) -> None:
     schedule = Schedule(MINUTE_NS)
     last_ns = BEGIN_NS // MINUTE_NS * MINUTE_NS
     now_ns = last_ns + windows * MINUTE_NS + into_ns
@@ -203,7 +203,7 @@ def test_a_query_without_group_by_time_has_no_schedule() -> None:
     assert schedule_of(parse_query("CREATE CONTINUOUS QUERY q ON d BEGIN SELECT v INTO m2 FROM m END"), 0) is None
 
 
-def test_a_text_that_is_no_continuous_query_is_refused() -> None:
+def test_non_continuous_query_is_rejected() -> None:
     with pytest.raises(RequestError, match="not a continuous query"):
         parse_query("SELECT v FROM m")
 
@@ -217,7 +217,7 @@ def test_a_text_that_is_no_continuous_query_is_refused() -> None:
         ("WHERE (host = 'a' OR host = 'b') AND time > 0 ", "host = 'a' OR host = 'b'"),
     ],
 )
-def test_the_times_of_a_run_replace_those_of_where(where: str, left: str | None) -> None:
+def test_run_time_range_replaces_where_time_range(where: str, left: str | None) -> None:
     (select,) = parse(f"SELECT mean(v) INTO m2 FROM m {where} GROUP BY time(1m)")
     limited = select_for_run(select, Run(BEGIN_NS, BEGIN_NS + MINUTE_NS, 0), 0)
     condition, times = split_condition(limited.condition, 0)

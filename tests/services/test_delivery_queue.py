@@ -22,7 +22,7 @@ WRITES = st.lists(st.integers(1, 50).map(a_write), max_size=30)
 
 
 @given(WRITES, st.integers(1, 8), st.integers(0, 5000))
-def test_a_queue_keeps_the_newest_within_its_bounds(writes: list[AcceptedWrite], most: int, most_bytes: int) -> None:
+def test_queue_keeps_newest_writes_within_limits(writes: list[AcceptedWrite], most: int, most_bytes: int) -> None:
     queue = DeliveryQueue(most, most_bytes)
     dropped_writes = dropped_points = 0
     for write in writes:
@@ -40,7 +40,7 @@ def test_a_queue_keeps_the_newest_within_its_bounds(writes: list[AcceptedWrite],
 
 
 @given(WRITES, st.integers(1, 5000))
-def test_writes_are_taken_in_order_and_within_the_size(writes: list[AcceptedWrite], most_bytes: int) -> None:
+def test_writes_are_dequeued_in_order_within_size_limit(writes: list[AcceptedWrite], most_bytes: int) -> None:
     queue = DeliveryQueue(1000, 10**9)
     for write in writes:
         queue.push(write)
@@ -52,7 +52,7 @@ def test_writes_are_taken_in_order_and_within_the_size(writes: list[AcceptedWrit
     assert queue.held_bytes == sum(write.size_bytes for write in writes), "they are on their way"
 
 
-def test_writes_being_sent_count_for_the_bytes() -> None:
+def test_in_flight_writes_count_toward_byte_limit() -> None:
     write = a_write(10)
     queue = DeliveryQueue(10, write.size_bytes)
     queue.push(write)
@@ -63,7 +63,7 @@ def test_writes_being_sent_count_for_the_bytes() -> None:
 
 
 @given(st.lists(st.integers(1, 40), min_size=1, max_size=8), st.integers(1, 200))
-def test_datagrams_hold_whole_lines_and_no_more_than_they_may(rows: list[int], most_bytes: int) -> None:
+def test_datagrams_contain_whole_lines_within_size_limit(rows: list[int], most_bytes: int) -> None:
     writes = [a_write(count, 1000 * number) for number, count in enumerate(rows)]
     found = datagrams(writes, most_bytes)
     assert b"".join(found) == request_bodies(writes)
@@ -72,11 +72,11 @@ def test_datagrams_hold_whole_lines_and_no_more_than_they_may(rows: list[int], m
         assert len(datagram) <= most_bytes or datagram.count(b"\n") == 1
 
 
-def test_a_big_write_becomes_lines_piece_by_piece() -> None:
+def test_large_write_is_formatted_in_chunks() -> None:
     pieces = a_write(12_000).lines()
     assert [len(piece) for piece in pieces] == [5000, 5000, 2000]
 
 
-def test_a_body_does_not_begin_like_json() -> None:
+def test_body_is_never_mistaken_for_json() -> None:
     parsed = parse_lines(b"{m v=1 5", precision="ns", default_time_ns=0)
     assert request_bodies([AcceptedWrite(parsed.points)]) == b"#\n{m v=1 5\n"

@@ -21,21 +21,21 @@ def due(ages: DroppedAges, after_s: float, *entries: DroppedObject) -> list[int]
     return ages.due(entries, int((NOW_S + after_s) * 1e9), 7.0 + after_s)
 
 
-def test_it_goes_when_its_time_is_over() -> None:
+def test_entry_is_due_when_it_expires() -> None:
     ages, one = DroppedAges(), entry(1, NOW_S - DAY_S / 2)
     assert due(ages, 0, one) == []
     assert due(ages, DAY_S / 2 - 1, one) == []
     assert due(ages, DAY_S / 2 + 1, one) == [1]
 
 
-def test_entries_expired_at_the_start_stay_an_hour_longer() -> None:
+def test_entries_expired_at_startup_are_kept_another_hour() -> None:
     ages, one, long_ago = DroppedAges(), entry(1, NOW_S - 1.5 * DAY_S), entry(2, NOW_S - YEAR_S)
     assert due(ages, 0, one, long_ago) == []
     assert due(ages, 3601, one, long_ago) == [1], "the other one may bear the stamp of a wrong clock, or this one be it"
     assert due(ages, DAY_S, long_ago) == [2]
 
 
-def test_the_stamp_of_a_wrong_clock_neither_frees_at_once_nor_keeps_for_years() -> None:
+def test_wrong_timestamp_causes_neither_early_deletion_nor_long_retention() -> None:
     ages = DroppedAges()
     assert due(ages, 0) == []
     behind, ahead = entry(1, NOW_S - YEAR_S), entry(2, NOW_S + YEAR_S)
@@ -44,7 +44,7 @@ def test_the_stamp_of_a_wrong_clock_neither_frees_at_once_nor_keeps_for_years() 
     assert due(ages, DAY_S + 11, behind, ahead) == [1, 2]
 
 
-def test_only_recently_expired_groups_of_a_short_retention_policy_are_short_lived() -> None:
+def test_only_recently_expired_groups_with_short_retention_are_short_lived() -> None:
     hour_ns, now_ns = 3600 * 10**9, int(NOW_S * 1e9)
 
     def expired(duration_h: int, overdue_h: int, shortened: ShortenedDuration | None = None) -> DroppedObject:

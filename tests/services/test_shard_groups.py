@@ -58,7 +58,7 @@ STATES = st.builds(a_state, POLICIES, st.lists(HOURS, max_size=12))
 
 
 @given(STATES, HOURS | MINUTES)
-def test_a_group_expires_exactly_when_no_point_in_it_may_be_kept(state: MetaState, now_ns: int) -> None:
+def test_group_expires_when_all_its_points_are_past_retention(state: MetaState, now_ns: int) -> None:
     due = {(command.policy, command.id): group for group, command in shard_groups.expired_groups(state, now_ns)}
     for policy in state.databases["d"].policies.values():
         for group in policy.shard_groups:
@@ -106,7 +106,7 @@ def test_groups_deleted_late_can_be_restored() -> None:
 
 
 @given(STATES, HOURS | MINUTES, st.sampled_from([1, HOUR_NS // 2, HOUR_NS, DAY_NS]))
-def test_the_successor_of_a_policy_in_use_is_created_in_time(state: MetaState, now_ns: int, advance_ns: int) -> None:
+def test_next_group_of_active_policy_is_precreated(state: MetaState, now_ns: int, advance_ns: int) -> None:
     wanted = {command.policy: command for command in shard_groups.next_groups(state, now_ns, advance_ns)}
     for policy in state.databases["d"].policies.values():
         in_use = any(group.start_ns <= now_ns < group.end_ns for group in policy.shard_groups)
@@ -129,7 +129,7 @@ def test_a_successor_is_created_once() -> None:
     assert not list(shard_groups.next_groups(state, almost_ns, HOUR_NS // 2))
 
 
-def test_the_end_of_time_has_no_successor() -> None:
+def test_no_group_is_created_after_maximum_timestamp() -> None:
     last_ns = 2**63 - 2
     state = a_state([(0, HOUR_NS)], [last_ns])
     assert not list(shard_groups.next_groups(state, last_ns, HOUR_NS))

@@ -73,7 +73,7 @@ def test_the_simulation_detects_an_owner_without_points(monkeypatch):
         simulation.tick()
 
 
-def test_the_same_seed_gives_the_same_run(monkeypatch):
+def test_simulation_is_deterministic(monkeypatch):
     monkeypatch.setattr(placement, "QUIET_DAYS", 1)
     first, second = (placement.run(9, 6, nodes=9) for _ in range(2))
     without_time = ({**vars(figures), "plan_s": 0} for figures in (first, second))

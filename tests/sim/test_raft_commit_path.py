@@ -72,11 +72,11 @@ def trio(tmp_path: Path, restored_clock_and_seed: None) -> Iterator[Trio]:
         node.crash(power_cut=False)
 
 
-def test_nodes_that_start_together_elect_a_leader_before_their_first_timeout(trio):
+def test_simultaneous_startup_elects_leader_before_first_timeout(trio):
     assert trio.cluster.sim.now_s - trio.started_s < trio.leader.core.timings.election_timeout_s
 
 
-def test_a_leader_sends_appends_before_its_own_sync_and_counts_itself_after_it(trio):
+def test_leader_sends_appends_before_sync_and_commits_after_it(trio):
     leader = trio.leader
     seen: list[tuple[bool, bool]] = []
 
@@ -90,7 +90,7 @@ def test_a_leader_sends_appends_before_its_own_sync_and_counts_itself_after_it(t
     assert seen == [(True, True)] * 10
 
 
-def test_a_leader_killed_before_its_own_sync_has_not_committed_the_entry(trio):
+def test_leader_killed_before_sync_has_not_committed_entry(trio):
     leader = trio.leader
     leader.journal.appends_to_live = 1  # killed after the entry is written, when it would be synced
     index = leader.journal.last.log_index + 1
@@ -121,7 +121,7 @@ def test_no_follower_acknowledges_an_entry_before_its_sync(trio):
     assert not any(checked)
 
 
-def test_a_single_client_takes_one_append_for_each_commit_and_follower(trio):
+def test_single_client_needs_one_append_per_commit_and_follower(trio):
     leader = trio.leader
     trio.sent.clear()
     trio.commit_in_a_row(leader, 100)
@@ -133,7 +133,7 @@ def test_a_single_client_takes_one_append_for_each_commit_and_follower(trio):
     assert trio.cluster.sim.now_s - start_s < 0.01
 
 
-def test_a_follower_answers_its_client_right_after_the_commit(trio):
+def test_follower_responds_to_client_immediately_after_commit(trio):
     follower = next(node for node in trio.nodes if node is not trio.leader)
     start_s = trio.cluster.sim.now_s
     trio.commit_in_a_row(follower, 50)
@@ -141,7 +141,7 @@ def test_a_follower_answers_its_client_right_after_the_commit(trio):
     assert (trio.cluster.sim.now_s - start_s) / 50 < 4 * 0.0025 + 0.0008
 
 
-def test_a_follower_that_misses_entries_gets_them_before_the_next_heartbeat(trio):
+def test_follower_receives_missed_entries_before_next_heartbeat(trio):
     leader, carry = trio.leader, trio.cluster.network.carry
     follower, other = (node for node in trio.nodes if node is not leader)
 
@@ -161,7 +161,7 @@ def test_a_follower_that_misses_entries_gets_them_before_the_next_heartbeat(trio
     assert trio.cluster.sim.now_s - start_s < leader.core.timings.append_period_s / 4
 
 
-def test_a_full_disk_does_not_end_the_leadership(trio):
+def test_leader_keeps_leadership_on_full_disk(trio):
     leader = trio.leader
     append = leader.journal._append
 

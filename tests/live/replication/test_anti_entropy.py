@@ -64,7 +64,7 @@ def away_and_others(nodes: list[Daemon]) -> tuple[Daemon, Daemon, Daemon]:
     return away, first, second
 
 
-def test_writes_and_deletions_without_hints_reach_an_owner_that_was_down(nodes: list[Daemon]) -> None:
+def test_repair_delivers_missed_writes_and_deletes_without_hints(nodes: list[Daemon]) -> None:
     create(nodes, "d")
     write_everywhere(nodes[0], lines(range(100)), "d")
     away, first, second = away_and_others(nodes)
@@ -95,7 +95,7 @@ def test_writes_and_deletions_without_hints_reach_an_owner_that_was_down(nodes: 
         node.wait_ready()
 
 
-def test_a_lost_or_damaged_replica_is_repaired(nodes: list[Daemon]) -> None:
+def test_lost_or_corrupt_replica_is_repaired(nodes: list[Daemon]) -> None:
     create(nodes, "lost")
     write_everywhere(nodes[0], lines(range(120)), "lost")
     expected = rows(nodes[0], "lost")
@@ -115,7 +115,7 @@ def test_a_lost_or_damaged_replica_is_repaired(nodes: list[Daemon]) -> None:
     assert rows(victim, "lost") == expected
 
 
-def test_replicas_become_equal_under_writes_and_no_overwrite_is_undone(nodes: list[Daemon]) -> None:
+def test_replicas_converge_under_writes_without_reverting_overwrites(nodes: list[Daemon]) -> None:
     create(nodes, "hot")
     write_everywhere(nodes[0], lines(range(80)), "hot")
     away, first, second = away_and_others(nodes)
@@ -167,7 +167,7 @@ def test_replicas_become_equal_under_writes_and_no_overwrite_is_undone(nodes: li
         assert {number: held[number * HOUR_NS // 40] for number in newest} == newest
 
 
-def test_deleted_points_stay_deleted_and_later_writes_stay(nodes: list[Daemon]) -> None:
+def test_repair_preserves_deletes_and_later_writes(nodes: list[Daemon]) -> None:
     """Three nodes go down in turn, and each misses a different delete and rewrite of the same points."""
     create(nodes, "turns")
     write_everywhere(nodes[0], lines(range(60)), "turns")
@@ -183,7 +183,7 @@ def test_deleted_points_stay_deleted_and_later_writes_stay(nodes: list[Daemon]) 
         assert {(row[0], row[3], row[1]) for row in rows(node, "turns")} == expected
 
 
-def test_a_node_refuses_requests_for_a_shard_that_it_does_not_own(nodes: list[Daemon]) -> None:
+def test_node_rejects_requests_for_shard_it_does_not_own(nodes: list[Daemon]) -> None:
     """The sender has old metadata, and must look up the owners again."""
     nodes[0].query("CREATE DATABASE alone WITH REPLICATION 1 SHARD DURATION 1h")
     lines_of_all = "\n".join(f"cpu,host=h{number} v=1 1" for number in range(20))

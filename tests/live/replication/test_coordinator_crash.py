@@ -66,7 +66,7 @@ def wait_known(node: Daemon, gone: Daemon, *, down: bool) -> None:
     )
 
 
-def test_no_read_misses_writes_that_a_crashed_coordinator_confirmed(nodes: list[Daemon]) -> None:
+def test_reads_include_writes_acknowledged_by_crashed_coordinator(nodes: list[Daemon]) -> None:
     gone = next(node for node in nodes if not node.is_leader())
     here, there = (node for node in nodes if node is not gone)
     gone_number = number_of(gone)

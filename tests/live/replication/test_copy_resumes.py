@@ -20,7 +20,7 @@ def said(node: Daemon) -> list[str]:
     return [one["message"] for one in node.get("/health").json["checks"] if one["name"] == "moves"]
 
 
-def test_a_copy_continues_at_once_when_its_source_is_back(cluster: Cluster) -> None:
+def test_transfer_resumes_immediately_when_source_recovers(cluster: Cluster) -> None:
     (source,) = cluster.grow(1)
     create([source], "d", "DURATION INF")
     chance = random.Random(7)

@@ -35,7 +35,7 @@ def damage(path: Path) -> None:
         file.write(bytes([byte ^ 0xFF]))
 
 
-def test_a_query_that_meets_a_damaged_file_is_answered_by_the_other_owner(tmp_path: Path) -> None:
+def test_query_fails_over_from_corrupt_replica(tmp_path: Path) -> None:
     made = Cluster(tmp_path)
     try:
         nodes = made.grow(2, settings=SETTINGS)

@@ -17,7 +17,7 @@ def stat(node: Daemon, name: str) -> int:
     return dict(zip(series["columns"], series["values"][0], strict=True))[name]
 
 
-def test_an_owner_that_was_down_gets_its_hints(cluster: Cluster) -> None:
+def test_hints_are_delivered_after_owner_recovers(cluster: Cluster) -> None:
     nodes = cluster.grow(3, settings=QUICK)
     create(nodes, "d", "REPLICATION 3")
     assert nodes[0].write("cpu value=0 0", db="d", consistency="all").status == 204
@@ -49,7 +49,7 @@ def test_an_owner_that_was_down_gets_its_hints(cluster: Cluster) -> None:
     assert values(away) == set(range(40))
 
 
-def test_a_write_at_level_any_needs_no_owner_and_its_hint_survives_a_crash(cluster: Cluster) -> None:
+def test_consistency_any_needs_no_owner_and_hint_survives_crash(cluster: Cluster) -> None:
     nodes = cluster.grow(3, settings=QUICK)
     create(nodes, "d", "REPLICATION 1")
     lines = "\n".join(f"cpu,host=h{number} value={number} {number}" for number in range(30))
@@ -75,7 +75,7 @@ def test_a_write_at_level_any_needs_no_owner_and_its_hint_survives_a_crash(clust
     assert values(first) == set(range(200, 230)), "what was refused at one was not stored"
 
 
-def test_lost_hints_are_repaired_and_their_warning_ends(cluster: Cluster) -> None:
+def test_lost_hints_are_repaired_and_warning_clears(cluster: Cluster) -> None:
     small = {"hinted-handoff": [*QUICK["hinted-handoff"], "max-size = 4096"]}
     nodes = cluster.grow(3, settings=small)
     create(nodes, "d", "REPLICATION 3")

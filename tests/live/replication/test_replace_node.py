@@ -52,7 +52,7 @@ def parts(node: Daemon) -> list[Path]:
     return list(node.root.glob("data/*/*/*/transfer.tmp/*.part"))
 
 
-def test_a_node_without_its_disk_is_replaced_despite_a_crash(cluster: Cluster) -> None:
+def test_node_replacement_survives_crash_during_transfer(cluster: Cluster) -> None:
     nodes = cluster.grow(3)
     create(nodes, "d", "REPLICATION 2")
     total = fill_big(nodes[0])
@@ -104,7 +104,7 @@ def test_a_node_without_its_disk_is_replaced_despite_a_crash(cluster: Cluster) -
     wait_until(lambda: count(staying[0]) == total, "two nodes hold every point", SETTLE_S)
 
 
-def test_a_wiped_node_under_its_old_address_gets_the_missing_replicas(cluster: Cluster) -> None:
+def test_wiped_node_rejoins_at_old_address_and_receives_replicas(cluster: Cluster) -> None:
     nodes = cluster.grow(3)
     create(nodes, "d", "REPLICATION 3")
     total = fill_big(nodes[0])

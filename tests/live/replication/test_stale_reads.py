@@ -92,7 +92,7 @@ def test_stale_replica_is_repaired_first_or_reported(cluster: Cluster) -> None:
     wait_until(lambda: ["z"] in stale.rows("SHOW MEASUREMENTS", db="d"), "the new measurement is listed", 60)
 
 
-def test_stale_replica_repairs_itself_for_a_coordinator_of_an_earlier_version(cluster: Cluster) -> None:
+def test_stale_replica_repairs_itself_for_older_coordinator(cluster: Cluster) -> None:
     stale, current, _ = start_stale_replica(cluster)
     current.start()
     shards = [row[0] for row in stale.rows("SHOW SHARDS") if row[1] == "d"]

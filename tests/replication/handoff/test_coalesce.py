@@ -47,7 +47,7 @@ def stores(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Store, St
 
 @settings(max_examples=examples(25), deadline=None)
 @given(writes=WRITES, order=st.randoms(use_true_random=False))
-def test_merged_hints_make_the_same_replica(
+def test_merged_hints_produce_identical_replica(
     stores: tuple[Store, Store], writes: list[tuple[str, list]], order: Random
 ) -> None:
     alone, together = stores
@@ -92,7 +92,7 @@ def test_every_hint_is_in_one_request_for_its_shard(those: list[tuple[int, str]]
             assert count_rows(decode_batch(request.record.payload).points) == len(request.places)
 
 
-def test_rows_of_the_same_version_keep_their_order() -> None:
+def test_rows_with_equal_versions_keep_their_order() -> None:
     first = make_points([("h1", 1, {"i": 1, "f": 1.0})])
     later = make_points([("h1", 1, {"i": 2})])
     twice = encode_batch(Batch(5, (first, later)))

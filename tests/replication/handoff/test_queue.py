@@ -78,7 +78,7 @@ def test_every_hint_is_delivered_in_order_across_restarts(tmp_path_factory: pyte
     queue.close()
 
 
-def test_a_full_queue_refuses_hints_notes_their_shards_and_accepts_more_once_it_has_room(tmp_path: Path) -> None:
+def test_full_queue_rejects_hints_records_shards_and_recovers(tmp_path: Path) -> None:
     queue = open_queue(tmp_path, 2_000)
     for number in range(8):
         queue.append([record(number)])
@@ -91,7 +91,7 @@ def test_a_full_queue_refuses_hints_notes_their_shards_and_accepts_more_once_it_
     queue.close()
 
 
-def test_a_torn_record_is_left_out_and_a_damaged_one_skipped(tmp_path: Path) -> None:
+def test_torn_and_corrupt_records_are_skipped(tmp_path: Path) -> None:
     queue = open_queue(tmp_path)
     for number in range(10):
         queue.append([record(number)])
@@ -109,7 +109,7 @@ def test_a_torn_record_is_left_out_and_a_damaged_one_skipped(tmp_path: Path) -> 
     queue.close()
 
 
-def test_expired_hints_are_dropped_and_their_shards_noted(tmp_path: Path) -> None:
+def test_expired_hints_are_dropped_and_their_shards_recorded(tmp_path: Path) -> None:
     queue = open_queue(tmp_path)
     queue.append([record(0), record(1)])
     queue.close()
@@ -123,7 +123,7 @@ def test_expired_hints_are_dropped_and_their_shards_noted(tmp_path: Path) -> Non
     queue.close()
 
 
-def test_the_age_of_a_queue_is_that_of_its_oldest_hint(tmp_path: Path) -> None:
+def test_queue_age_is_age_of_oldest_hint(tmp_path: Path) -> None:
     queue = open_queue(tmp_path)
     assert queue.oldest_s() == 0
     queue.append([record(0)])
@@ -143,7 +143,7 @@ def test_the_age_of_a_queue_is_that_of_its_oldest_hint(tmp_path: Path) -> None:
     queue.close()
 
 
-def test_an_unreadable_file_expires_with_the_others(tmp_path: Path) -> None:
+def test_unreadable_file_expires(tmp_path: Path) -> None:
     queue = open_queue(tmp_path)
     for number in range(10):
         queue.append([record(number)])
@@ -160,9 +160,7 @@ def test_an_unreadable_file_expires_with_the_others(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(("age_s", "files"), [(3_600.0, 1), (0.0, 3)])
-def test_a_file_takes_hints_for_a_limited_time(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, age_s: float, files: int
-) -> None:
+def test_hint_file_is_rotated_by_age(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, age_s: float, files: int) -> None:
     monkeypatch.setattr("dsdbd.replication.handoff.queue.FILE_AGE_S", age_s)
     queue = HandoffQueue(tmp_path, max_size_bytes=1 << 20)
     for number in range(3):
@@ -172,7 +170,7 @@ def test_a_file_takes_hints_for_a_limited_time(
     queue.close()
 
 
-def test_refused_hints_are_quarantined_up_to_a_limit(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_rejected_hints_are_quarantined_up_to_limit(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("dsdbd.replication.handoff.queue.MAX_QUARANTINE_BYTES", 250)
     queue = open_queue(tmp_path)
     for number in range(5):
@@ -183,7 +181,7 @@ def test_refused_hints_are_quarantined_up_to_a_limit(tmp_path: Path, monkeypatch
     queue.close()
 
 
-def test_damaged_files_are_quarantined_within_limits_of_size_and_age(
+def test_corrupt_files_are_quarantined_within_size_and_age_limits(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("dsdbd.replication.handoff.queue.MAX_HANDOFF_CORRUPT_BYTES", 1_000)
@@ -216,7 +214,7 @@ def test_damaged_files_are_quarantined_within_limits_of_size_and_age(
     again.close()
 
 
-def test_a_file_with_a_damaged_record_leaves_one_within_the_bound(
+def test_files_with_corrupt_records_count_toward_quarantine_limit(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("dsdbd.replication.handoff.queue.MAX_HANDOFF_CORRUPT_BYTES", 1_000)

@@ -76,7 +76,7 @@ def test_a_node_excluded_from_the_cluster_keeps_its_hints(tmp_path: Path) -> Non
 
 
 @pytest.mark.parametrize("code", ["invalid_request", "corrupt_data"])
-def test_a_hint_refused_for_its_content_is_quarantined_at_once(tmp_path: Path, code: str) -> None:
+def test_invalid_hint_is_quarantined_immediately(tmp_path: Path, code: str) -> None:
     async def use(handoff: HintedHandoff) -> None:
         target = handoff._targets[2]
         await handoff._deliver_batch(target)
@@ -90,7 +90,7 @@ def test_a_hint_refused_for_its_content_is_quarantined_at_once(tmp_path: Path, c
     asyncio.run(with_owner(tmp_path, [code], use))
 
 
-def test_hints_are_retried_a_bounded_number_of_times_after_internal_errors(tmp_path: Path) -> None:
+def test_retries_after_internal_errors_are_bounded(tmp_path: Path) -> None:
     async def use(handoff: HintedHandoff) -> None:
         target = handoff._targets[2]
         turns = 0
@@ -106,7 +106,7 @@ def test_hints_are_retried_a_bounded_number_of_times_after_internal_errors(tmp_p
     asyncio.run(with_owner(tmp_path, ["internal"] * 10, use))
 
 
-def test_an_unreadable_file_delays_the_files_behind_it_for_a_bounded_time(tmp_path: Path) -> None:
+def test_unreadable_file_blocks_later_files_for_limited_retries(tmp_path: Path) -> None:
     async def use(handoff: HintedHandoff) -> None:
         target = handoff._targets[2]
         (path,) = target.queue.directory.glob("*.wal")
@@ -123,7 +123,7 @@ def test_an_unreadable_file_delays_the_files_behind_it_for_a_bounded_time(tmp_pa
     asyncio.run(with_owner(tmp_path, [], use))
 
 
-def test_an_unreadable_queue_delays_no_other_queue(tmp_path: Path) -> None:
+def test_unreadable_queue_does_not_block_other_queues(tmp_path: Path) -> None:
     async def use(handoff: HintedHandoff) -> None:
         await handoff.add_hint(3, KEY, b"third")
         (first,) = handoff._targets[2].queue.directory.glob("*.wal")
@@ -138,7 +138,7 @@ def test_an_unreadable_queue_delays_no_other_queue(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("bad", [0, 5, 17, 39])
-def test_hints_are_sent_at_the_same_time_and_none_is_lost_when_one_fails(tmp_path: Path, bad: int) -> None:
+def test_concurrent_delivery_loses_no_hints_on_failure(tmp_path: Path, bad: int) -> None:
     names = [f"record {number}".encode() for number in range(40)]
     taken: list[bytes] = []
     there = most = 0
@@ -179,7 +179,7 @@ def test_hints_are_sent_at_the_same_time_and_none_is_lost_when_one_fails(tmp_pat
     assert len(taken) <= 42 + 2 * 15, "no more is sent twice than was on its way with the one that failed"
 
 
-def test_no_hint_is_delivered_after_the_grace_period_of_tombstones(tmp_path: Path) -> None:
+def test_tombstone_grace_period_exceeds_hint_lifetime(tmp_path: Path) -> None:
     async def ask() -> None:
         other = DataNode(2, "2" * 32, "b:1", "b:2")
         ages = {"max_age_s": 7200.0, "purge_interval_s": 1800.0}

@@ -39,9 +39,7 @@ def grid(name: str, values: dict[int, int]) -> Grid:
 
 
 @given(cells, cells)
-def test_the_differing_cells_are_all_that_only_the_other_replica_has(
-    own: dict[int, int], theirs: dict[int, int]
-) -> None:
+def test_differing_cells_cover_all_data_missing_locally(own: dict[int, int], theirs: dict[int, int]) -> None:
     found = set(differing_cells(grid("m", own), grid("m", theirs)).tolist())
     assert found == {place for place, value in theirs.items() if value and own.get(place, 0) != value}
     assert set(differing_cells(None, grid("m", theirs)).tolist()) == {place for place, value in theirs.items() if value}
@@ -69,7 +67,7 @@ def test_pulled_cells_are_pulled_again_only_after_a_change(
 
 
 @given(st.dictionaries(names, cells), st.dictionaries(names, cells))
-def test_summaries_are_equal_exactly_where_the_totals_are(
+def test_summaries_are_equal_if_and_only_if_totals_are_equal(
     one: dict[str, dict[int, int]], two: dict[str, dict[int, int]]
 ) -> None:
     first = {name: grid(name, values) for name, values in one.items()}
@@ -79,9 +77,7 @@ def test_summaries_are_equal_exactly_where_the_totals_are(
 
 
 @given(st.lists(tombstones, max_size=8), st.lists(tombstones, max_size=8))
-def test_replicas_that_exchange_missing_tombstones_have_the_same_ones(
-    mine: list[Tombstone], theirs: list[Tombstone]
-) -> None:
+def test_exchanging_missing_tombstones_converges(mine: list[Tombstone], theirs: list[Tombstone]) -> None:
     def all_of(those: list[Tombstone]) -> tuple[Tombstone, ...]:
         known: tuple[Tombstone, ...] = ()
         for one in those:
@@ -98,7 +94,7 @@ def test_replicas_that_exchange_missing_tombstones_have_the_same_ones(
     assert len({tombstone_id(one) for one in united}) == len(united)
 
 
-def test_old_tombstones_are_pulled_only_where_rows_differ() -> None:
+def test_old_tombstones_are_pulled_only_if_rows_differ() -> None:
     """The local replica may have purged old tombstones that all owners had and that no late write can match."""
     old, young = Tombstone("m", None, 0, 9, 10), Tombstone("m", TagEquals("host", "a"), 0, 9, 50)
     assert missing_tombstones((), (old, young), 40, rows_differ=False) == [young]

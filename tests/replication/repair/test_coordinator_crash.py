@@ -45,7 +45,7 @@ class Process:
             await asyncio.sleep(0.01)
 
 
-def test_a_crash_is_reported_once_whether_or_not_a_new_process_answers(tmp_path: Path) -> None:
+def test_crash_is_reported_once_with_or_without_restart(tmp_path: Path) -> None:
     async def check(state: MetaState, other: Process, number: int) -> None:
         node = lone_node(tmp_path / str(number), state)
         node.peers.call = other.call  # type: ignore[method-assign]
@@ -178,7 +178,7 @@ def test_reads_wait_for_recently_written_shards_only(tmp_path: Path) -> None:
     assert all(part.coordinator == 4 and part.since > 0 for *_, part in owners.pulled)
 
 
-def test_an_owner_that_does_not_answer_is_compared_as_a_whole(tmp_path: Path) -> None:
+def test_unreachable_owner_triggers_full_comparison(tmp_path: Path) -> None:
     owners = Owners({2: [7]}, silent={3}, fails={2})
     owners.go.set()
 
@@ -191,7 +191,7 @@ def test_an_owner_that_does_not_answer_is_compared_as_a_whole(tmp_path: Path) ->
     assert (2, {7}) in owners.doubted
 
 
-def test_a_read_waits_for_a_bounded_time_and_a_crash_is_checked_once(tmp_path: Path) -> None:
+def test_read_wait_is_bounded_and_crash_is_checked_once(tmp_path: Path) -> None:
     owners = Owners({2: [7], 3: [7]})
 
     async def act(node: LocalNode, gone: CrashedCoordinators) -> None:

@@ -90,7 +90,7 @@ async def change(services: Services) -> None:
     await asyncio.wrap_future(store.submit(KEY, make_batch(services.node.clock.now_ns(), [("h", 2, {"f": 2.0})])))
 
 
-def test_only_a_full_comparison_makes_a_damaged_replica_clean(tmp_path: Path) -> None:
+def test_only_full_comparison_makes_corrupt_replica_clean(tmp_path: Path) -> None:
     async def act(services: Services, repair: AntiEntropy, other: Equal) -> None:
         await repair._compare(2, [7])
         assert other.asked == [0], "the first comparison after a start is a full one"
@@ -112,7 +112,7 @@ def test_only_a_full_comparison_makes_a_damaged_replica_clean(tmp_path: Path) ->
 
 
 @pytest.mark.parametrize("told", [True, False])
-def test_damage_found_during_a_comparison_needs_another_one(tmp_path: Path, told: bool) -> None:
+def test_corruption_during_comparison_requires_new_comparison(tmp_path: Path, told: bool) -> None:
     async def act(services: Services, repair: AntiEntropy, other: Equal) -> None:
         def damage() -> None:
             found_damaged(services)
@@ -131,7 +131,7 @@ def test_damage_found_during_a_comparison_needs_another_one(tmp_path: Path, told
 
 
 @pytest.mark.parametrize("what", ["write", "later", "deletion"])
-def test_a_replica_that_refused_a_write_is_not_clean(tmp_path: Path, what: str) -> None:
+def test_replica_that_rejected_write_is_not_clean(tmp_path: Path, what: str) -> None:
     """Otherwise only the coordinator would know about the missed write, although any node may serve the read."""
 
     async def act(services: Services, repair: AntiEntropy, _: Equal) -> None:

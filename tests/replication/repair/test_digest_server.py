@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 KEY = ShardKey("d", "p", 7)
 
 
-def test_only_changes_below_the_bound_are_added_up_again(tmp_path: Path) -> None:
+def test_totals_are_recomputed_only_after_changes_below_bound(tmp_path: Path) -> None:
     store = open_store(tmp_path)
     put(store, 10, [("h", 1, {"f": 1.0})], KEY)
 

@@ -12,7 +12,7 @@ PAST = st.lists(st.tuples(st.sampled_from([2, 4]), st.floats(0.0, 5.0), st.boole
 
 
 @given(past=PAST, is_back=st.booleans(), look_s=st.floats(0.1, 1.0))
-def test_an_owner_is_retried_soon_after_its_recovery_however_often_it_failed(
+def test_owner_is_retried_soon_after_recovery(
     past: list[tuple[int, float, bool]], is_back: bool, look_s: float
 ) -> None:
     attempts, now_s = RetryTimes(LONGEST_S), 0.0
@@ -29,7 +29,7 @@ def test_an_owner_is_retried_soon_after_its_recovery_however_often_it_failed(
     assert now_s - mended_s <= LONGEST_S + look_s
 
 
-def test_each_failure_doubles_the_pause_up_to_the_bound_and_success_forgets_them() -> None:
+def test_backoff_doubles_up_to_maximum_and_resets_on_success() -> None:
     attempts, pauses_s, now_s = RetryTimes(LONGEST_S), [], 100.0
     for _ in range(4):
         attempts.failed(7, now_s)

@@ -40,20 +40,20 @@ def read(data: bytes, sizes: list[int]) -> list[bytes]:
 
 
 @given(st.lists(st.binary(max_size=40), max_size=6), st.lists(st.integers(0, 30), max_size=12), st.integers(0, 3))
-def test_frames_are_read_whole_however_the_stream_is_cut(bodies: list[bytes], sizes: list[int], signs: int) -> None:
+def test_frames_are_reassembled_from_any_fragmentation(bodies: list[bytes], sizes: list[int], signs: int) -> None:
     data = b"".join(bytes(signs) + framed(1, body) for body in bodies) + bytes(signs) + b"\x02"
     assert read(data, sizes) == bodies
 
 
 @given(st.lists(st.binary(max_size=40), min_size=1, max_size=4), st.data())
-def test_a_stream_that_ends_early_is_an_error(bodies: list[bytes], data: st.DataObject) -> None:
+def test_truncated_stream_is_an_error(bodies: list[bytes], data: st.DataObject) -> None:
     whole = b"".join(framed(1, body) for body in bodies)
     cut = data.draw(st.integers(0, len(whole)))
     with pytest.raises(ShardUnavailable, match=r"^the stream of rows from peer:1 ended unexpectedly$"):
         read(whole[:cut], [])
 
 
-def test_an_error_frame_raises_the_error_of_the_other_node() -> None:
+def test_error_frame_raises_peer_error() -> None:
     data = framed(1, b"rows") + framed(3, msgspec.json.encode(ErrorBody("full", "disk_full")))
     with pytest.raises(DiskFull, match=r"^full$"):
         read(data, [3, 4])
@@ -63,7 +63,7 @@ def test_an_error_frame_raises_the_error_of_the_other_node() -> None:
         read(b"\x01\xff\xff\xff\xff", [])
 
 
-def test_invalid_requests_and_answers_are_refused() -> None:
+def test_invalid_requests_and_responses_are_rejected() -> None:
     asked = CompleteRequest(5, [1, 2], ["cpu"], 0, 9)
     assert decode_request(encode(asked), CompleteRequest) == asked
     with pytest.raises(RequestError, match="run the same version on all nodes"):

@@ -11,7 +11,7 @@ seconds = st.floats(0, 100)
 
 
 @given(st.lists(st.tuples(st.integers(1, 9), seconds), max_size=30), seconds)
-def test_recently_written_shards_come_with_the_last_written_first(writes: list[tuple[int, float]], at_s: float) -> None:
+def test_recently_written_shards_are_listed_newest_first(writes: list[tuple[int, float]], at_s: float) -> None:
     answer_recent_writes = RecentWrites()
     last: dict[int, float] = {}
     for shard_id, now_s in sorted(writes, key=lambda one: one[1]):
@@ -49,7 +49,7 @@ def test_old_writes_are_forgotten() -> None:
 
 
 @given(st.dictionaries(st.integers(1, 5), st.lists(st.integers(1, 40), unique=True), max_size=5))
-def test_every_shard_is_pulled_from_the_nodes_that_wrote_to_it_the_last_written_first(
+def test_shards_are_pulled_from_their_writers_newest_first(
     found: dict[int, list[int]],
 ) -> None:
     turns = nodes_by_shard(found)

@@ -29,7 +29,7 @@ def schedule(others: dict[int, list[int]], now_s: float = 0.0) -> RepairSchedule
     return made
 
 
-def test_every_pair_is_compared_at_once_then_at_intervals_and_sooner_where_it_was_not_equal() -> None:
+def test_pairs_are_compared_initially_periodically_and_sooner_if_unequal() -> None:
     plan = schedule({1: [3, 4], 2: [4]})
     assert plan.due(0.0) == {3: [1], 4: [1, 2]}
     plan.record_result((1, 3), EQUAL, 1.0)
@@ -44,7 +44,7 @@ def test_every_pair_is_compared_at_once_then_at_intervals_and_sooner_where_it_wa
     assert plan.due(910.0) == {3: [1], 4: [1, 2]}
 
 
-def test_expensive_comparisons_are_less_frequent_but_run_at_once_when_a_node_is_back() -> None:
+def test_expensive_comparisons_are_rarer_but_run_when_node_recovers() -> None:
     plan = schedule({1: [3]})
     plan.record_result((1, 3), EQUAL._replace(took_s=4.0), 0.0)
     assert plan.due(COST_SHARE * 4.0 - 0.1) == {}
@@ -55,7 +55,7 @@ def test_expensive_comparisons_are_less_frequent_but_run_at_once_when_a_node_is_
     assert plan.due(20.0) == {3: [1]}
 
 
-def test_shards_with_figures_of_nodes_are_compared_seldom_but_at_once_after_a_suspicion() -> None:
+def test_internal_metrics_shards_are_compared_rarely_unless_suspect() -> None:
     plan = schedule({1: [3], 2: [3]})
     plan.set_pairs({1: [3], 2: [3]}, 0.0, seldom={2})
     plan.record_result((1, 3), EQUAL, 0.0)
@@ -68,7 +68,7 @@ def test_shards_with_figures_of_nodes_are_compared_seldom_but_at_once_after_a_su
     assert plan.due(30.0) == {3: [1, 2]}, "replicas that differ are compared as soon as any"
 
 
-def test_pairs_that_are_equal_are_compared_together_and_less_often_when_there_are_many() -> None:
+def test_equal_pairs_are_batched_and_interval_grows_with_their_number() -> None:
     plan = schedule({shard: [3, 4] for shard in range(100)})
     for shard in range(100):
         plan.record_result((shard, 3), EQUAL, shard / 100)
@@ -81,7 +81,7 @@ def test_pairs_that_are_equal_are_compared_together_and_less_often_when_there_ar
     assert 7 in many.due(150.0)[3]
 
 
-def test_a_difference_is_left_to_hints_under_way_for_a_limited_time() -> None:
+def test_repair_defers_to_pending_hints_for_limited_time() -> None:
     plan = schedule({1: [3]})
     assert not plan.leave_to_handoff((1, 3), 0, 0.0)
     turns, queued_bytes = 0, 100
@@ -96,7 +96,7 @@ def test_a_difference_is_left_to_hints_under_way_for_a_limited_time() -> None:
 
 
 @pytest.mark.parametrize(("others", "needed"), [([], 0), ([3], 1), ([3, 4], 1), ([3, 4, 5], 2), ([3, 4, 5, 6], 2)])
-def test_a_replica_is_clean_when_it_holds_all_that_a_majority_does(others: list[int], needed: int) -> None:
+def test_replica_is_clean_after_comparison_with_majority(others: list[int], needed: int) -> None:
     plan = schedule({1: others})
     for done, node in enumerate(others):
         assert plan.is_clean(1) == (done >= needed)
@@ -120,7 +120,7 @@ def test_replicas_created_while_the_node_runs_are_clean() -> None:
     assert plan.due(2.0) == {5: [2]}, "a removed shard is not compared any more"
 
 
-def test_a_replica_that_may_have_lost_its_newest_writes_is_clean_only_after_a_full_comparison() -> None:
+def test_suspect_replica_is_clean_only_after_full_comparison() -> None:
     plan, pair = schedule({1: [3]}), (1, 3)
     assert plan.needs_full_comparison(pair), "after a start every replica is suspect"
     plan.record_result(pair, EQUAL._replace(bounded=True), 1.0)
@@ -135,7 +135,7 @@ def test_a_replica_that_may_have_lost_its_newest_writes_is_clean_only_after_a_fu
     assert not plan.needs_full_comparison((2, 3)), "a new replica has lost nothing"
 
 
-def test_a_suspicion_during_a_comparison_remains_after_it() -> None:
+def test_suspicion_raised_during_comparison_persists() -> None:
     plan, pair = schedule({1: [3]}), (1, 3)
     before = plan.suspicions(pair)
     plan.suspect(1.0, shards={1})
@@ -146,7 +146,7 @@ def test_a_suspicion_during_a_comparison_remains_after_it() -> None:
     assert plan.is_clean(1)
 
 
-def test_a_replica_that_refused_writes_is_not_clean_and_compared_soon_but_not_for_each_refusal() -> None:
+def test_rejected_writes_mark_replica_dirty_with_rate_limited_comparisons() -> None:
     plan, pair = schedule({1: [3], 2: [3]}), (1, 3)
     for shard in (1, 2):
         plan.record_result((shard, 3), EQUAL, 0.0)
@@ -188,7 +188,7 @@ def test_tombstones_are_settled_once_every_owner_has_them() -> None:
     assert plan.settled_tombstone_version(1, [first]) == 9, "a new owner is not known to have it"
 
 
-def test_other_threads_may_ask_what_is_clean_while_owners_change() -> None:
+def test_is_clean_is_thread_safe_while_owners_change() -> None:
     schedule, stop = RepairSchedule(1.0), threading.Event()
     failures: list[BaseException] = []
 

@@ -55,7 +55,7 @@ def services_with(store: Store, directory: Path) -> Services:
     return services_of(node, store)
 
 
-def test_an_unreadable_shard_delays_no_other(store: Store, tmp_path: Path) -> None:
+def test_unreadable_shard_does_not_block_other_shards(store: Store, tmp_path: Path) -> None:
     async def ask() -> SummariesResponse:
         services = services_with(store, tmp_path)
         repair = services.repair
@@ -71,7 +71,7 @@ def test_an_unreadable_shard_delays_no_other(store: Store, tmp_path: Path) -> No
     assert [one.shard_id for one in answer.summaries] == [7, 9]
 
 
-def test_a_node_with_old_metadata_confirms_no_deletion(store: Store, tmp_path: Path) -> None:
+def test_node_with_outdated_metadata_does_not_confirm_delete(store: Store, tmp_path: Path) -> None:
     encoded = encode_tombstones([Tombstone("m", None, MIN_NS, MAX_NS, 9)])
 
     async def ask() -> None:

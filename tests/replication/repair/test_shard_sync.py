@@ -67,7 +67,7 @@ def total(store: Store) -> int:
     return store.make_replica(KEY, 0, END_NS).digests()["m"].total
 
 
-def test_only_new_rows_are_sent_of_a_shard_that_takes_writes(tmp_path: Path) -> None:
+def test_only_new_rows_of_active_shard_are_sent(tmp_path: Path) -> None:
     """All rows have one series and time range, so they are in one cell, which differs in every comparison."""
     stores = [open_store(tmp_path / name) for name in "ab"]
     now_ns = SystemClock().now_ns()

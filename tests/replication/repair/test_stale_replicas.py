@@ -57,7 +57,7 @@ def test_a_node_reports_whether_it_holds_stale_replicas(tmp_path: Path) -> None:
     asyncio.run(ask())
 
 
-def test_tombstones_are_kept_while_a_former_owner_may_come_back(tmp_path: Path) -> None:
+def test_tombstones_are_kept_while_previous_owner_may_return(tmp_path: Path) -> None:
     async def look() -> None:
         node = lone_node(tmp_path, state_of(Shard(7, (1,)), data_nodes=OTHERS))
         store = open_store(tmp_path)

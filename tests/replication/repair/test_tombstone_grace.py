@@ -64,7 +64,7 @@ def late_with(tmp_path: Path, others: Others, state: MetaState) -> tuple[int, in
     return asyncio.run(all_of_it())
 
 
-def test_the_longest_hint_lifetime_counts_also_while_its_node_is_down(tmp_path: Path) -> None:
+def test_longest_hint_lifetime_applies_even_while_its_node_is_down(tmp_path: Path) -> None:
     state = state_of(data_nodes=(DATA,))
     found = late_with(tmp_path, Others(data=30 * DAY_S), state)
     assert found == (int(30 * DAY_S * 1e9),) * 2
@@ -72,7 +72,7 @@ def test_the_longest_hint_lifetime_counts_also_while_its_node_is_down(tmp_path: 
     assert own_ns > (7_200 + 3_600) * 10**9
 
 
-def test_tombstones_are_kept_until_every_node_has_told_its_hint_lifetime(tmp_path: Path) -> None:
+def test_tombstones_are_kept_until_all_nodes_report_hint_lifetime(tmp_path: Path) -> None:
     """This includes meta-only nodes, because they coordinate writes and store hints."""
     state = MetaState("c" * 32, 1, meta_nodes=(META,), data_nodes=state_of(data_nodes=(DATA,)).data_nodes)
     assert late_with(tmp_path, Others(data=DAY_S, meta=None), state) == (NEVER_NS, NEVER_NS)
@@ -81,7 +81,7 @@ def test_tombstones_are_kept_until_every_node_has_told_its_hint_lifetime(tmp_pat
     assert ArrivalHorizon().update([], now_ns, NEVER_NS) < 0, "no deletion has such a version"
 
 
-def test_a_single_node_needs_no_answer_of_others(tmp_path: Path) -> None:
+def test_single_node_uses_minimum_grace_period(tmp_path: Path) -> None:
     async def ask() -> None:
         node = lone_node(tmp_path, state_of())
         assert services_of(node).grace.grace_ns() == LATE_BATCH_NS

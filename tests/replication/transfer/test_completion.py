@@ -22,22 +22,20 @@ NODES = st.sets(st.integers(1, 9))
 
 
 @given(st.integers(1, 100), st.sets(st.integers(1, 9), min_size=1), NODES)
-def test_every_owner_may_be_a_source_and_those_that_are_up_come_first(
-    shard_id: int, owners: set[int], down: set[int]
-) -> None:
+def test_sources_include_all_owners_with_live_owners_first(shard_id: int, owners: set[int], down: set[int]) -> None:
     sources = copy_sources(Shard(shard_id, tuple(owners)), down)
     assert set(sources) == owners
     up = [owner not in down for owner in sources]
     assert up == sorted(up, reverse=True)
 
 
-def test_copies_of_different_shards_come_from_different_owners() -> None:
+def test_transfers_are_spread_across_sources() -> None:
     firsts = {copy_sources(Shard(shard_id, (2, 4, 6)), ())[0] for shard_id in range(3)}
     assert firsts == {2, 4, 6}
 
 
 @given(st.sets(st.integers(1, 5), min_size=1), NODES, NODES, st.integers(0, 9))
-def test_a_copy_counts_only_after_comparison_with_every_owner_that_is_up(
+def test_completion_requires_comparison_with_every_live_owner(
     owners: set[int], compared: set[int], down: set[int], replaces: int
 ) -> None:
     shard = Shard(1, tuple(owners), (IncomingCopy(99, replaces),))
@@ -49,7 +47,7 @@ def test_a_copy_counts_only_after_comparison_with_every_owner_that_is_up(
         assert len(owners) - len(compared) < len(owners) // 2 + 1
 
 
-def test_comparison_with_a_minority_is_never_enough_and_missing_owners_are_named() -> None:
+def test_too_few_comparisons_block_completion_and_list_missing_owners() -> None:
     assert [owners_needed(Shard(1, tuple(range(n)))) for n in range(1, 6)] == [1, 1, 2, 2, 3]
     shard = Shard(7, (2, 4, 6), (IncomingCopy(8, 2),))
     assert not may_complete(shard, 2, {4}, {2, 6}, 2)
@@ -59,7 +57,7 @@ def test_comparison_with_a_minority_is_never_enough_and_missing_owners_are_named
     assert "2, 6" in told
 
 
-def test_no_comparison_is_never_enough() -> None:
+def test_completion_requires_at_least_one_comparison() -> None:
     assert not may_complete(Shard(1, (2, 4)), 2, (), {2, 4}, 1)
 
 

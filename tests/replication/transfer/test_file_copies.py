@@ -106,7 +106,7 @@ def test_a_copy_equals_the_owners_file(original: Path, tmp_path: Path) -> None:
     assert target.read_bytes() == original.read_bytes()
 
 
-def test_an_interrupted_copy_continues_where_it_was(original: Path, tmp_path: Path) -> None:
+def test_interrupted_copy_resumes_at_offset(original: Path, tmp_path: Path) -> None:
     target, owner = tmp_path / "copy.part", Owner(original, breaks_after=2)
     with pytest.raises(PeerUnreachable):
         asyncio.run(copy(owner, target))
@@ -117,7 +117,7 @@ def test_an_interrupted_copy_continues_where_it_was(original: Path, tmp_path: Pa
     assert target.read_bytes() == original.read_bytes()
 
 
-def test_a_copy_is_cancelled_when_its_owner_is_found_down_even_while_it_waits(original: Path, tmp_path: Path) -> None:
+def test_throttled_copy_is_cancelled_when_owner_goes_down(original: Path, tmp_path: Path) -> None:
     async def act() -> None:
         async with serving(Owner(original)) as (peers, address):
 
@@ -132,7 +132,7 @@ def test_a_copy_is_cancelled_when_its_owner_is_found_down_even_while_it_waits(or
 
 
 @pytest.mark.parametrize("left", [b"not what was there", b"\0" * SIZE, b"longer than the file" * SIZE])
-def test_a_partial_file_damaged_by_a_crash_is_refused(original: Path, tmp_path: Path, left: bytes) -> None:
+def test_corrupt_partial_file_is_discarded(original: Path, tmp_path: Path, left: bytes) -> None:
     target = tmp_path / "copy.part"
     target.write_bytes(left)
     with contextlib.suppress(CorruptData):
@@ -172,7 +172,7 @@ def test_the_list_of_copied_files_survives_a_crash(tmp_path: Path) -> None:
     assert not damaged.is_adopted(2, ENTRY), "it is copied once more"
 
 
-def test_the_digest_of_a_file_is_of_its_bytes_and_not_of_how_they_are_cut(original: Path) -> None:
+def test_file_digest_depends_on_content_not_chunking(original: Path) -> None:
     whole, choose = original.read_bytes(), random.Random(4)
 
     def digest_of(data: bytes, most: int) -> bytes:
@@ -206,7 +206,7 @@ def test_only_partial_files_of_unwanted_copies_are_removed(tmp_path: Path) -> No
     assert not (tmp_path / "d" / "rp" / "8").exists(), "a shard that was never made"
 
 
-def test_digests_of_the_owner_count_only_for_the_same_bytes() -> None:
+def test_owner_digests_are_reused_only_for_identical_file() -> None:
     cells = np.zeros(CELLS, dtype=np.uint64)
     cells[[3, 700]] = (1 << 63) + 5, 7
     digest = random.Random(5).randbytes(DIGEST_BYTES)
@@ -269,7 +269,7 @@ def test_a_cancelled_copy_leaves_no_thread_waiting_for_its_owner(tmp_path: Path)
     asyncio.run(act())
 
 
-def test_an_owner_that_stops_sending_counts_as_unreachable(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_stalled_owner_is_treated_as_unreachable(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(file_client, "_IDLE_TIMEOUT_S", 0.2)
 
     async def act() -> None:
@@ -295,7 +295,7 @@ def test_threads_for_copies_have_low_priority() -> None:
 
 
 @pytest.mark.parametrize("damaged", [False, True])
-def test_a_file_damaged_after_its_digests_were_made_is_read_and_refused(tmp_path: Path, damaged: bool) -> None:
+def test_file_corrupted_after_digest_computation_is_rejected(tmp_path: Path, damaged: bool) -> None:
     source, target = open_store(tmp_path / "a"), open_store(tmp_path / "b")
     put(source, 1, [("h1", time_ns, {"f": time_ns / 3, "s": "text" * 9}) for time_ns in range(200)])
     replica, theirs = (store.make_replica(KEY, 0, 1_000) for store in (target, source))

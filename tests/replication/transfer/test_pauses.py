@@ -10,7 +10,7 @@ from dsdbd.replication.transfer.pauses import pause_s, time_left, unreadable_sha
 from tests.helpers.lone_node import state_of
 
 
-def test_a_pause_lasts_a_week_at_most() -> None:
+def test_pause_is_limited_to_one_week() -> None:
     assert (pause_s("4h"), pause_s("7d")) == (14_400, 7 * 86_400)
     for text in ("8d", "0s", "four", ""):
         with pytest.raises(RequestError, match=f'invalid pause duration "{text}": '):
@@ -20,11 +20,11 @@ def test_a_pause_lasts_a_week_at_most() -> None:
 @pytest.mark.parametrize(
     ("seconds", "text"), [(0.2, "1s"), (59, "59s"), (60, "1m"), (61, "2m"), (14_399, "4h"), (12_001, "3h21m")]
 )
-def test_the_rest_of_a_pause_is_short_to_read(seconds: float, text: str) -> None:
+def test_remaining_pause_is_formatted_compactly(seconds: float, text: str) -> None:
     assert time_left(seconds) == text
 
 
-def test_shards_are_named_that_nobody_else_can_serve() -> None:
+def test_warning_lists_shards_without_other_available_replica() -> None:
     state = state_of(Shard(1, (1,)), Shard(2, (1, 2)), Shard(3, (1, 2, 3)), Shard(4, (2, 3)))
     assert "shards 1:" in unreadable_shards_warning(state, 1, ())
     assert "shards 1, 2:" in unreadable_shards_warning(state, 1, (2,))

@@ -38,7 +38,7 @@ async def until(reached: Callable[[], bool]) -> None:
             await asyncio.sleep(0.001)
 
 
-def test_a_returning_node_ends_the_pause_and_the_warning(tmp_path: Path) -> None:
+def test_peer_recovery_triggers_immediate_retry(tmp_path: Path) -> None:
     async def act() -> None:
         store, services = await begin(tmp_path)
         transfer = services.transfer
@@ -58,7 +58,7 @@ def test_a_returning_node_ends_the_pause_and_the_warning(tmp_path: Path) -> None
     asyncio.run(act())
 
 
-def test_a_returning_node_ends_the_warning_of_a_copy_that_compares(tmp_path: Path) -> None:
+def test_peer_recovery_clears_warning_of_transfer_in_comparison_phase(tmp_path: Path) -> None:
     async def act() -> None:
         store, services = await begin(tmp_path)
         transfer = services.transfer
@@ -72,7 +72,7 @@ def test_a_returning_node_ends_the_warning_of_a_copy_that_compares(tmp_path: Pat
     asyncio.run(act())
 
 
-def test_free_space_ends_the_pause_after_a_full_disk(tmp_path: Path) -> None:
+def test_freed_disk_space_triggers_retry(tmp_path: Path) -> None:
     async def act() -> None:
         store, services = await begin(tmp_path)
         transfer = services.transfer

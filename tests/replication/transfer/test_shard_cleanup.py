@@ -15,7 +15,7 @@ from tests.storage.storage_model import open_store, put
 KEY, OTHER = ShardKey("d", "p", 7), ShardKey("d", "p", 8)
 
 
-def test_rows_written_after_the_confirmation_stay(tmp_path: Path) -> None:
+def test_rows_written_after_confirmation_are_kept(tmp_path: Path) -> None:
     async def reap() -> None:
         node = lone_node(tmp_path, state_of(Shard(7, (2,)), Shard(8, (2,))))
         store = open_store(tmp_path)
@@ -42,12 +42,12 @@ def test_rows_written_after_the_confirmation_stay(tmp_path: Path) -> None:
     asyncio.run(reap())
 
 
-def test_a_changed_content_needs_a_new_confirmation() -> None:
+def test_changed_content_requires_new_confirmation() -> None:
     asked = FinalSyncRequest(7, 1, 5, 3, 100)
     assert asked not in {FinalSyncRequest(7, 1, 5, 4, 100), FinalSyncRequest(7, 1, 5, 3, 101)}
 
 
-def test_moved_shard_with_corrupt_files_is_set_aside(tmp_path: Path) -> None:
+def test_moved_shard_with_corrupt_files_is_quarantined(tmp_path: Path) -> None:
     async def remove() -> None:
         node = lone_node(tmp_path, state_of(Shard(7, (2,))))
         store = open_store(tmp_path)

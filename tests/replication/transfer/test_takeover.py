@@ -116,7 +116,7 @@ async def digests(services: Services) -> None:
 
 
 @pytest.mark.parametrize("ask", [read, digests])
-def test_requests_to_a_new_owner_wait_for_the_sync_with_the_former_ones(
+def test_requests_to_new_owner_wait_for_sync_with_previous_owners(
     tmp_path: Path, ask: Callable[[Services], Awaitable[None]]
 ) -> None:
     async def act(moment: Moment) -> None:
@@ -134,7 +134,7 @@ def test_requests_to_a_new_owner_wait_for_the_sync_with_the_former_ones(
     during(tmp_path, act)
 
 
-def test_a_shard_is_not_read_here_during_its_takeover(tmp_path: Path) -> None:
+def test_shard_is_not_read_locally_during_takeover(tmp_path: Path) -> None:
     async def act(moment: Moment) -> None:
         reads = moment.services.reader
         moment.takeover.prepare(TAKING, 2, SINCE)
@@ -161,7 +161,7 @@ def test_a_failed_sync_is_retried(tmp_path: Path) -> None:
     during(tmp_path, act)
 
 
-def test_an_owner_that_was_down_before_is_compared_as_a_whole(tmp_path: Path) -> None:
+def test_previously_down_owner_is_compared_in_full(tmp_path: Path) -> None:
     async def act(moment: Moment) -> None:
         moment.pulls.let.set()
         moment.takeover.prepare(TAKING, 2, {2: 20})
@@ -172,7 +172,7 @@ def test_an_owner_that_was_down_before_is_compared_as_a_whole(tmp_path: Path) ->
     during(tmp_path, act)
 
 
-def test_the_owners_of_the_last_attempt_count(tmp_path: Path) -> None:
+def test_takeover_uses_owners_of_latest_attempt(tmp_path: Path) -> None:
     async def act(moment: Moment) -> None:
         moment.pulls.let.set()
         moment.takeover.prepare(Shard(7, (2,), (IncomingCopy(1, 2),)), 2, {2: 10})
@@ -184,7 +184,7 @@ def test_the_owners_of_the_last_attempt_count(tmp_path: Path) -> None:
     during(tmp_path, act)
 
 
-def test_a_removed_former_owner_is_not_waited_for(tmp_path: Path) -> None:
+def test_removed_previous_owner_is_not_awaited(tmp_path: Path) -> None:
     async def act(moment: Moment) -> None:
         moment.pulls.let.set()
         moment.takeover.prepare(TAKING, 2, SINCE)
@@ -195,7 +195,7 @@ def test_a_removed_former_owner_is_not_waited_for(tmp_path: Path) -> None:
     during(tmp_path, act)
 
 
-def test_a_former_owner_that_fails_for_long_is_not_waited_for(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_unresponsive_previous_owner_is_skipped_after_timeout(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(takeover, "_PREVIOUS_OWNER_TIMEOUT_S", 0.05)
 
     async def act(moment: Moment) -> None:
@@ -208,9 +208,7 @@ def test_a_former_owner_that_fails_for_long_is_not_waited_for(tmp_path: Path, mo
     during(tmp_path, act)
 
 
-def test_writes_that_a_majority_may_have_confirmed_are_waited_for(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_takeover_waits_for_possible_quorum_writes(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """A quorum write may be on only two of three owners, so a sync with one owner may miss it."""
     monkeypatch.setattr(takeover, "_PREVIOUS_OWNER_TIMEOUT_S", 0.05)
     taking = Shard(7, (2, 3, 4), (IncomingCopy(1, 2),))
@@ -248,7 +246,7 @@ def test_rows_of_removed_nodes_are_not_waited_for(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("after", [(), (Shard(7, (2, 3)),)], ids=["dropped", "called off"])
-def test_a_takeover_ends_where_the_node_does_not_become_an_owner(tmp_path: Path, after: tuple[Shard, ...]) -> None:
+def test_takeover_stops_if_node_does_not_become_owner(tmp_path: Path, after: tuple[Shard, ...]) -> None:
     async def act(moment: Moment) -> None:
         moment.takeover.prepare(TAKING, 2, SINCE)
         await moment.now_by(*after)
@@ -258,7 +256,7 @@ def test_a_takeover_ends_where_the_node_does_not_become_an_owner(tmp_path: Path,
     during(tmp_path, act)
 
 
-def test_a_request_that_waits_too_long_is_refused_with_the_advice_to_retry(tmp_path: Path) -> None:
+def test_request_times_out_with_retry_advice(tmp_path: Path) -> None:
     async def act(moment: Moment) -> None:
         short = replace(moment.node.config.cluster, shard_mapper_timeout_s=0.02)
         moment.node.config = replace(moment.node.config, cluster=short)
@@ -270,7 +268,7 @@ def test_a_request_that_waits_too_long_is_refused_with_the_advice_to_retry(tmp_p
     during(tmp_path, act)
 
 
-def test_unrelated_metadata_start_no_takeover(tmp_path: Path) -> None:
+def test_unrelated_metadata_change_does_not_start_takeover(tmp_path: Path) -> None:
     async def act(moment: Moment) -> None:
         moment.takeover.prepare(TAKING, 2, SINCE)
         later: MetaState = state_of(TAKING, Shard(8, (2,)), index=2, data_nodes=OTHERS)

@@ -28,7 +28,7 @@ def join(machine: Machine, number: int) -> None:
     assert machine.put_back(c.CreateDataNode(f"n{number}", f"n{number}:1", f"n{number}:2")).ok
 
 
-def test_automatic_numbers_are_behind_when_a_node_joins_until_the_cap():
+def test_automatic_replication_factor_grows_with_nodes_up_to_limit():
     machine = cluster(1, None)
     machine.put_back(c.CreateDatabase("_internal"))
     due = []
@@ -41,7 +41,7 @@ def test_automatic_numbers_are_behind_when_a_node_joins_until_the_cap():
     assert replica_counts.replication_to_raise(machine.state, 1) is None
 
 
-def test_the_nodes_own_figures_get_copies_once_all_nodes_know_that():
+def test_internal_database_is_replicated_after_feature_level_is_raised():
     machine = cluster(1, 1)
     machine.put_back(c.CreateDatabase("_internal"))
     join(machine, 1)
@@ -52,13 +52,13 @@ def test_the_nodes_own_figures_get_copies_once_all_nodes_know_that():
     assert replica_counts.replication_to_raise(machine.state, 3) is None
 
 
-def test_stated_numbers_are_never_behind():
+def test_explicit_replication_factor_is_never_raised():
     machine = cluster(1, 1)
     join(machine, 1)
     assert replica_counts.replication_to_raise(machine.state, 3) is None
 
 
-def test_copies_are_missing_after_a_raise_until_they_are_ordered():
+def test_replicas_are_missing_after_increase_until_transfers_are_assigned():
     machine = cluster(2, 1)
     assert not replica_counts.has_missing_replicas(machine.state, ())
     machine.put_back(c.UpdateRetentionPolicy("d", "autogen", replica_n=3))
@@ -71,7 +71,7 @@ def test_copies_are_missing_after_a_raise_until_they_are_ordered():
     assert not replica_counts.has_missing_replicas(machine.state, ())
 
 
-def test_copies_are_missing_while_a_lost_or_draining_node_is_an_owner():
+def test_replicas_on_lost_or_draining_node_count_as_missing():
     machine = cluster(3, 2)
     assert not replica_counts.has_missing_replicas(machine.state, ())
     assert replica_counts.has_missing_replicas(machine.state, (2,))
@@ -86,7 +86,7 @@ def test_copies_are_missing_while_a_lost_or_draining_node_is_an_owner():
     assert replica_counts.dead_receivers(machine.state, (1, 2)) == [1]
 
 
-def test_no_copy_is_missing_where_no_node_could_take_it():
+def test_replica_is_not_missing_if_no_node_can_host_it():
     """If one of three nodes is permanently lost, there is no transfer target until another node joins."""
     machine = cluster(3, 3)
     assert not replica_counts.has_missing_replicas(machine.state, (2,))
@@ -106,7 +106,7 @@ def test_a_draining_owner_drops_a_surplus_replica():
 
 
 @given(st.integers(1, 5), st.integers(1, 4), st.sets(st.integers(1, 6)), st.sets(st.integers(1, 6)), st.booleans())
-def test_a_plan_is_made_only_where_it_finds_work(nodes, replica_n, gone, draining, joins):
+def test_missing_replica_check_detects_all_plannable_work(nodes, replica_n, gone, draining, joins):
     machine = cluster(nodes, replica_n)
     if joins:
         join(machine, nodes)
@@ -118,7 +118,7 @@ def test_a_plan_is_made_only_where_it_finds_work(nodes, replica_n, gone, drainin
         assert replica_counts.has_missing_replicas(machine.state, gone)
 
 
-def test_replicas_under_way_are_bounded():
+def test_concurrent_transfers_are_limited():
     machine = cluster(2, 1, groups=40)
     assert replica_counts.free_transfer_slots(machine.state, ()) == 2 * RESTORES_PER_NODE
     assert replica_counts.free_transfer_slots(machine.state, (2,)) == RESTORES_PER_NODE
@@ -137,7 +137,7 @@ def test_a_lowered_replication_factor_leaves_surplus_replicas():
     assert not replica_counts.has_surplus_replicas(machine.state, (1, 3))
 
 
-def test_many_small_copies_are_assigned_at_once():
+def test_small_transfers_are_assigned_in_larger_batches():
     assert replica_counts.transfers_to_assign([1 << 30] * 50, 4) == 4
     assert replica_counts.transfers_to_assign([1 << 20] * 50, 4) == 40
     assert replica_counts.transfers_to_assign([1 << 20] * 9, 4) == 9
