@@ -64,7 +64,7 @@ def _check_directory(name: str, directory: Path, account: Account, found: list[F
     try:
         found.append(_sync_time(name, existing_parent(directory)))
     except OSError as error:
-        found.append(Finding(Urgency.PASS, f"fsync in {name}", f"not measured: {error.strerror}", _SYNC_NEEDED))
+        found.append(Finding(Urgency.PASS, f"sync in {name}", f"not measured: {error.strerror}", _SYNC_NEEDED))
 
 
 def _usable(name: str, directory: Path, account: Account) -> Finding:
@@ -139,7 +139,7 @@ def _sync_time(name: str, directory: Path) -> Finding:
     usual_s = statistics.median(took_s)
     is_waited_for = name not in _IN_BACKGROUND
     return judged(
-        f"fsync in {name}",
+        f"sync in {name}",
         f"{usual_s * 1000:.1f} ms, maximum {max(took_s) * 1000:.1f} ms",
         _SYNC_NEEDED if is_waited_for else "any (writes do not wait for it)",
         "writes wait for each fsync: use a faster disk for this directory, and send larger batches",
@@ -171,7 +171,7 @@ def _disks(directories: Mapping[str, Path], reserve_bytes: int) -> Iterator[Find
             urgency = Urgency.FAIL if space.free < reserve else Urgency.WARN
             advice = f"free up space or enlarge the disk: writes are rejected below {size_text(reserve)}"
         yield judged(
-            f"disk for {', '.join(names)}",
+            f"disk of {', '.join(names)}",
             f"{size_text(space.free)} of {size_text(space.total)} free, {system.kind} on {system.source}",
             f"{size_text(warn_below(space.total, reserve))} free on a local disk",
             advice,

@@ -26,8 +26,8 @@ def test_directory_is_measured_and_left_unchanged(tmp_path: Path) -> None:
     (tmp_path / "file").touch()
     mine = account_of(os.geteuid())
     assert found(tmp_path, mine, "directory data").urgency is Urgency.PASS
-    assert found(tmp_path, mine, "fsync in data").measured.count(" ms") == 2
-    assert "free" in found(tmp_path, mine, "disk for data").measured
+    assert found(tmp_path, mine, "sync in data").measured.count(" ms") == 2
+    assert "free" in found(tmp_path, mine, "disk of data").measured
     assert [path.name for path in tmp_path.iterdir()] == ["file"]
 
 
