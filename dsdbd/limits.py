@@ -112,8 +112,8 @@ MAX_INTERNAL_BYTES_HELD = 512 << 20
 MAX_UNSIGNED_BODY_BYTES = 1 << 20
 """Maximum size of a node-to-node body that is read before its sender is authenticated.
 
-Only nodes of the first release need this, because their signature covers the body. Their larger bodies are accepted
-from addresses that have already authenticated.
+Only nodes of version 0.1.0 need this, because their signature covers the body. Their larger bodies are accepted from
+addresses that have already authenticated.
 """
 MAX_UNSIGNED_BYTES_HELD = 16 << 20
 """Total size of the bodies from unauthenticated senders that one node holds in memory."""

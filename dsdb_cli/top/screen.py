@@ -1,4 +1,4 @@
-"""Lays out the `dsdb top` screen for a terminal of any size. Pure."""
+"""Lays out the `dsdb top` screen for a terminal of any size. This module performs no I/O."""
 
 from __future__ import annotations
 

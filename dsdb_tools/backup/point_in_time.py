@@ -1,4 +1,6 @@
-"""Point-in-time restore (`dsdb restore -at`) from the backups before and after the target time. Pure.
+"""Point-in-time restore (`dsdb restore -at`) from the backups before and after the target time.
+
+This module performs no I/O.
 
 The versions of rows and tombstones are timestamps. Rows written after the target time are omitted from the later
 backup, and that backup's tombstones from before the target time are applied to the earlier backup. A value that was

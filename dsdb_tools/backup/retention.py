@@ -1,4 +1,7 @@
-"""Decides which old backups `-keep` removes, and which files the remaining backups still reference. Pure."""
+"""Decides which old backups `-keep` removes, and which files the remaining backups still reference.
+
+This module performs no I/O.
+"""
 
 from __future__ import annotations
 

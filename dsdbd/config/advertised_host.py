@@ -1,4 +1,4 @@
-"""Chooses the host name that this node advertises to its peers. Pure.
+"""Chooses the host name that this node advertises to its peers. This module performs no I/O.
 
 A peer that is given "localhost" as this node's name would connect to itself, so that fallback always causes a warning.
 """

@@ -1,4 +1,6 @@
-"""Distinguishes the lines that `dsdbd config` or the package generated from those that an operator wrote. Pure.
+"""Distinguishes the lines that `dsdbd config` or the package generated from those that an operator wrote.
+
+This module performs no I/O.
 
 A generated file lists every default. Such lines must neither override the cluster file nor cause warnings.
 """

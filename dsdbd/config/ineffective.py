@@ -1,4 +1,4 @@
-"""Finds the settings that have no effect because of another setting. Pure.
+"""Finds the settings that have no effect because of another setting. This module performs no I/O.
 
 Only a value that differs from the default is reported, because a generated file lists every default. Settings that
 never have an effect are listed in ``schema/removed.py``.

@@ -1,4 +1,7 @@
-"""Finds the line number of each TOML key for error messages, because the TOML parser discards them. Pure."""
+"""Finds the line number of each TOML key for error messages, because the TOML parser discards them.
+
+This module performs no I/O.
+"""
 
 from __future__ import annotations
 

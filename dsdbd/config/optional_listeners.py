@@ -1,4 +1,7 @@
-"""The optional listener addresses: the API alias, the ``[admin]`` address and the PostgreSQL address. Pure."""
+"""The optional listener addresses: the API alias, the ``[admin]`` address and the PostgreSQL address.
+
+This module performs no I/O.
+"""
 
 from __future__ import annotations
 

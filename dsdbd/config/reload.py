@@ -1,4 +1,4 @@
-"""Determines which changes in a reloaded configuration a running daemon can apply. Pure.
+"""Determines which changes in a reloaded configuration a running daemon can apply. This module performs no I/O.
 
 ``LocalNode.config`` holds the effective settings. Settings marked ``RELOADED`` are read from it on every use, so
 replacing the object applies them. All other settings keep their startup values.

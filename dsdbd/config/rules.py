@@ -1,4 +1,7 @@
-"""Rules that involve several settings, such as one timeout that must not exceed another timeout. Pure."""
+"""Rules that involve several settings, such as one timeout that must not exceed another timeout.
+
+This module performs no I/O.
+"""
 
 from __future__ import annotations
 

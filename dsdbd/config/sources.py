@@ -1,4 +1,6 @@
-"""A flat representation of the settings from one source, and readers for environment variables and flags. Pure.
+"""A flat representation of the settings from one source, and readers for environment variables and flags.
+
+This module performs no I/O.
 
 Each source validates its own values, so an error in the file is reported even if a variable overrides that setting.
 """

@@ -1,4 +1,7 @@
-"""Reads the settings in a configuration file, and explains unknown keys and TOML syntax errors. Pure."""
+"""Reads the settings in a configuration file, and explains unknown keys and TOML syntax errors.
+
+This module performs no I/O.
+"""
 
 from __future__ import annotations
 

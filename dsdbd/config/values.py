@@ -1,4 +1,4 @@
-"""Parses and formats the durations, sizes and addresses used in the configuration. Pure.
+"""Parses and formats the durations, sizes and addresses used in the configuration. This module performs no I/O.
 
 Every ValueError message has the form "reason; suggested fix", so that the caller can prefix the file, section and key.
 """

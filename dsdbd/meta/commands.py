@@ -71,8 +71,8 @@ class InitCluster(_Command, frozen=True):
 class RaiseFeatureLevel(_Command, frozen=True):
     """Apply later commands by the rules of this feature level (``state.FEATURE_LEVEL``).
 
-    The command is proposed only once every node supports the level, because the first release cannot decode it. The
-    level is never lowered.
+    The command is proposed only once every node supports the level, because version 0.1.0 cannot decode it. The level
+    is never lowered.
     """
 
     level: Int64

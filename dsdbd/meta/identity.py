@@ -24,7 +24,7 @@ FILE_NAME = "node.json"
 FORMAT = 2
 """The identity format of a node that may have segments in format 3; format 1 is otherwise identical.
 
-The first release would quarantine such segments as corrupt, so this value prevents it from starting.
+Version 0.1.0 would quarantine such segments as corrupt, so this value prevents it from starting.
 """
 MOVE_ASIDE = (
     "move its meta, data, wal and hh directories elsewhere (do not delete them: they may hold the only copy of "

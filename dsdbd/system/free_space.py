@@ -36,14 +36,14 @@ class Space(NamedTuple):
 
 
 def reserve_of(total_bytes: int, wanted_bytes: int) -> int:
-    """Return the reserve in bytes: the configured size, reduced on a small disk. Pure."""
+    """Return the reserve in bytes: the configured size, reduced on a small disk. This code performs no I/O."""
     if not wanted_bytes:
         return 0
     return max(MIN_RESERVE_BYTES, min(wanted_bytes, total_bytes // _RESERVE_DIVISOR))
 
 
 def warn_below(total_bytes: int, reserve_bytes: int) -> int:
-    """Return the number of free bytes below which the node warns. Pure."""
+    """Return the number of free bytes below which the node warns. This code performs no I/O."""
     return max(2 * reserve_bytes, total_bytes // _WARNING_DIVISOR) if reserve_bytes else 0
 
 

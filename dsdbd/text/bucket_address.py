@@ -1,4 +1,4 @@
-"""Parses an S3 address: ``s3://bucket/path?region=…&endpoint_override=…&scheme=http``. Pure."""
+"""Parses an S3 address: ``s3://bucket/path?region=…&endpoint_override=…&scheme=http``. This module performs no I/O."""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Builds the import command that error messages suggest for a directory that the daemon cannot use. Pure."""
+"""Builds the import command that error messages suggest for a directory that the daemon cannot use.
+
+This module performs no I/O.
+"""
 
 from __future__ import annotations
 

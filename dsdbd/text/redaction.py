@@ -1,4 +1,6 @@
-"""Removes passwords from log lines, and from statements and errors that are shown to other users. Pure.
+"""Removes passwords from log lines, and from statements and errors that are shown to other users.
+
+This module performs no I/O.
 
 A string is searched as it is, and again after each round of percent-decoding. Each search returns ranges, which are
 mapped back to the original string and removed together. The patterns therefore need not know any encoding, and one

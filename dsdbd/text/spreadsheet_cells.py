@@ -1,4 +1,4 @@
-"""Reversible escaping of strings that a spreadsheet would evaluate as formulas. Pure.
+"""Reversible escaping of strings that a spreadsheet would evaluate as formulas. This module performs no I/O.
 
 A string is a formula if it starts with a tab or a carriage return, or if its first character after any whitespace is
 ``=``, ``+``, ``-`` or ``@`` or the full-width form of one of them. Escaping prepends an apostrophe. A formula that

@@ -1,4 +1,6 @@
-"""Normalizes text that users save, type or paste: encodings, byte-order marks and invisible characters. Pure.
+"""Normalizes text that users save, type or paste: encodings, byte-order marks and invisible characters.
+
+This module performs no I/O.
 
 Use ``to_utf8`` and ``utf8_chunks`` for text that is then parsed as bytes, such as line protocol, and ``decode_text``
 otherwise. ``plain_text`` converts typographic characters to ASCII, ``unquoted`` strips surrounding quotes, and

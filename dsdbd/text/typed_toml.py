@@ -1,4 +1,7 @@
-"""Repairs common errors in hand-written TOML: missing quotes, typographic quotes and invisible characters. Pure."""
+"""Repairs common errors in hand-written TOML: missing quotes, typographic quotes and invisible characters.
+
+This module performs no I/O.
+"""
 
 from __future__ import annotations
 

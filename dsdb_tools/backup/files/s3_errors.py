@@ -1,4 +1,7 @@
-"""Turns an error message of the S3 library into the service's own reason, followed by advice. Pure."""
+"""Turns an error message of the S3 library into the service's own reason, followed by advice.
+
+This module performs no I/O.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""The findings of `dsdb doctor`, each with a measured value, the requirement and advice. Pure."""
+"""The findings of `dsdb doctor`, each with a measured value, the requirement and advice.
+
+This module performs no I/O.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Removes private data from a report: secrets, point values and, on request, names. Pure.
+"""Removes private data from a report: secrets, point values and, on request, names. This module performs no I/O.
 
 ``dsdbd.text.redaction`` detects passwords. Each string of a document is passed to it separately, because it redacts the
 rest of any string that it cannot parse.

@@ -1,4 +1,7 @@
-"""Computes the time from a majority of node clocks, so that irreversible actions never trust one host. Pure."""
+"""Computes the time from a majority of node clocks, so that irreversible actions never trust one host.
+
+This module performs no I/O.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""A hybrid logical clock (Kulkarni et al., 2014) that issues row versions as single nanosecond values. Pure."""
+"""A hybrid logical clock (Kulkarni et al., 2014) that issues row versions as single nanosecond values.
+
+This module performs no I/O.
+"""
 
 from __future__ import annotations
 

@@ -18,9 +18,9 @@ _CHECK_EVERY_S = 1.0
 
 
 async def use_new_formats(node: LocalNode) -> None:
-    """Enable the new file formats once no node runs the first release.
+    """Enable the new file formats once no node runs version 0.1.0.
 
-    Afterwards, the first release refuses to start with this node's directories.
+    Afterwards, version 0.1.0 refuses to start with this node's directories.
     """
     assert node.identity is not None
     while node.identity.format < FORMAT:

@@ -1,4 +1,6 @@
-"""Decides from marker files and generation numbers whether a storage directory belongs to this node. Pure.
+"""Decides from marker files and generation numbers whether a storage directory belongs to this node.
+
+This module performs no I/O.
 
 ``data``, ``wal`` and ``hh`` each hold a marker with the cluster, the node, the directory kind and a generation number.
 The number increases at every startup, every clean shutdown and every minute in which data was stored. The metadata
@@ -23,7 +25,7 @@ from dsdbd.text.import_command import import_command
 MARK_FILE = "node-disk.json"
 """The marker file in each of the data, WAL and hint directories."""
 RECORD_FILE = "disks.json"
-"""The file in the metadata directory that records the markers. The first release ignores both files."""
+"""The file in the metadata directory that records the markers. Version 0.1.0 ignores both files."""
 FLAG = "-accept-lost-data"
 
 
@@ -119,7 +121,7 @@ def classify_directory(
     """Classify a directory for the node ``uuid``, which recorded the generation ``number`` for it.
 
     ``number`` is None if none was ever recorded, and 0 if the directory was missing before it was first marked.
-    ``had_points`` means that the first release, which wrote no markers, must have left data in the directory.
+    ``had_points`` means that version 0.1.0, which wrote no markers, must have left data in the directory.
     """
     mark = seen.mark
     if mark is not None and (mark.cluster_id, mark.uuid, mark.directory) != (cluster_id, uuid, kind.value):

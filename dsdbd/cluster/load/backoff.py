@@ -1,4 +1,4 @@
-"""Exponential backoff between retries after consecutive failures. Pure."""
+"""Exponential backoff between retries after consecutive failures. This module performs no I/O."""
 
 from __future__ import annotations
 

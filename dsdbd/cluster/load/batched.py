@@ -1,4 +1,4 @@
-"""Splits sequences into batches, like ``itertools.batched`` in Python 3.12. Pure."""
+"""Splits sequences into batches, like ``itertools.batched`` in Python 3.12. This module performs no I/O."""
 
 from __future__ import annotations
 

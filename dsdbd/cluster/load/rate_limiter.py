@@ -1,4 +1,4 @@
-"""Rate limiting in bytes per second. Pure."""
+"""Rate limiting in bytes per second. This module performs no I/O."""
 
 from __future__ import annotations
 

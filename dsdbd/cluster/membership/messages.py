@@ -36,7 +36,7 @@ class HelloResponse(msgspec.Struct, frozen=True):
     meta_nodes: tuple[Member, ...]
     removed: str = ""
     feature_level: int = 0
-    """The ``FEATURE_LEVEL`` that the node supports. The first release does not send it."""
+    """The ``FEATURE_LEVEL`` that the node supports. Version 0.1.0 does not send it."""
     recovered_ns: int = 0
     """The time of the last metadata recovery known to the node (``MetaState.recovered_ns``)."""
     voters: tuple[str, ...] = ()
@@ -204,11 +204,11 @@ class StatusResponse(msgspec.Struct, frozen=True):
     notices: tuple[str, ...] = ()
     """Informational messages for administrators that do not fail any health check."""
     activity: NodeActivity | None = None
-    """The node's activity, if requested with ``?activity=1``. The first release does not send it."""
+    """The node's activity, if requested with ``?activity=1``. Version 0.1.0 does not send it."""
     kept_for: dict[int, int] = {}
     """The size of the queued hints, keyed by target data node ID."""
     encrypts: bool | None = None
-    """Whether the node encrypts connections to other nodes; None from the first release, which cannot."""
+    """Whether the node encrypts connections to other nodes; None from version 0.1.0, which cannot."""
     voters: tuple[str, ...] = ()
     """The Raft addresses of the voters; empty if the responding node is not a voter."""
 

@@ -1,4 +1,4 @@
-"""Derives a peer's liveness and clock skew from its responses to probes. Pure.
+"""Derives a peer's liveness and clock skew from its responses to probes. This module performs no I/O.
 
 A peer is down if it has not responded for a while or refuses connections, and up as soon as it responds. A peer that
 still sends its own requests is treated as busy and gets a longer timeout. Time during which the local process was

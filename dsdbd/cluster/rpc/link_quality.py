@@ -1,4 +1,4 @@
-"""Tracks packet loss and round-trip time on the link to one peer. Pure.
+"""Tracks packet loss and round-trip time on the link to one peer. This module performs no I/O.
 
 The statistics come from the kernel (``tcp_info``), so that a busy process is not mistaken for a bad network.
 """

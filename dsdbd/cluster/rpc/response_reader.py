@@ -1,4 +1,4 @@
-"""An incremental parser for HTTP responses from other nodes. Pure."""
+"""An incremental parser for HTTP responses from other nodes. This module performs no I/O."""
 
 from __future__ import annotations
 

@@ -21,7 +21,7 @@ CLUSTER_HEADER = "X-DSDB-Cluster"
 SENDER_HEADER = "X-DSDB-Node"
 SIGNATURE_HEADER = "X-DSDB-Signature"
 DIGEST_HEADER = "X-DSDB-Body-Digest"
-"""The header with the SHA-256 digest of the body. The first release does not send it."""
+"""The header with the SHA-256 digest of the body. Version 0.1.0 does not send it."""
 HEADERS = (CLUSTER_HEADER, SENDER_HEADER, SIGNATURE_HEADER, DIGEST_HEADER)
 _NAMES = {name.lower(): name for name in HEADERS}
 _MAX_LENGTH_DIGITS = 12
@@ -49,7 +49,10 @@ class SignedHead(NamedTuple):
 
 
 def read_head(data: bytes) -> SignedHead | None:
-    """Parse the request headers at the start of ``data``; return None if incomplete or unsupported. Pure."""
+    """Parse the request headers at the start of ``data``; return None if incomplete or unsupported.
+
+    This code performs no I/O.
+    """
     if (usual := _USUAL_HEAD.match(data)) is not None:
         method, path_qs, *values, length = b"\n".join(usual.groups()).decode().split("\n")
         return SignedHead(method, path_qs, dict(zip(HEADERS, values, strict=True)), int(length), usual.end())

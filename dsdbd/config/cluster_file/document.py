@@ -1,4 +1,7 @@
-"""Leniently parses a cluster file as TOML or JSON, and records the line number of each key. Pure."""
+"""Leniently parses a cluster file as TOML or JSON, and records the line number of each key.
+
+This module performs no I/O.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A host entry in a cluster file, and the settings that are derived from it. Pure."""
+"""A host entry in a cluster file, and the settings that are derived from it. This module performs no I/O."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Reads a cluster file: its hosts, its secret, and the settings for all hosts. Pure."""
+"""Reads a cluster file: its hosts, its secret, and the settings for all hosts. This module performs no I/O."""
 
 from __future__ import annotations
 

@@ -56,7 +56,7 @@ class Policy(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_defau
     fields: dict[str, dict[str, FieldType]] = {}
     subscriptions: list[Subscription] = []
     consistency: str | None = None
-    """Omitted from the JSON if unset, because the first release rejects unknown fields."""
+    """Omitted from the JSON if unset, because version 0.1.0 rejects unknown fields."""
 
 
 class ContinuousQuery(msgspec.Struct, frozen=True, forbid_unknown_fields=True):

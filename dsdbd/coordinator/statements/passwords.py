@@ -10,7 +10,7 @@ import secrets
 _N, _R, _P = 1 << 14, 8, 1
 _SALT_BYTES = 18
 _LEGACY_SALT_BYTES = 16
-"""The salt length used by the first release, which accepted empty passwords."""
+"""The salt length used by version 0.1.0, which accepted empty passwords."""
 
 
 def hash_password(password: str) -> str:
@@ -36,7 +36,7 @@ def verify_password(password: str, stored: str) -> bool:
 
 
 def may_be_empty(stored: str) -> bool:
-    """Return True if a hash was created by the first release, which accepted empty passwords."""
+    """Return True if a hash was created by version 0.1.0, which accepted empty passwords."""
     parts = stored.split("$")
     return len(parts) == 6 and len(parts[4]) == len(_base64(bytes(_LEGACY_SALT_BYTES)))
 

@@ -304,7 +304,7 @@ class PointsWriter:
 
     @property
     def _is_upgraded(self) -> bool:
-        """True if every node can decode samples and compressed batches, which the first release cannot."""
+        """True if every node can decode samples and compressed batches, which version 0.1.0 cannot."""
         return self._node.metadata.state.feature_level >= 1
 
     def _sendable(self, points: Sequence[Points]) -> Sequence[Points]:

@@ -1,4 +1,7 @@
-"""Verifies bearer tokens: JSON Web Tokens signed with ``[http] shared-secret``, as in InfluxDB 1.x. Pure."""
+"""Verifies bearer tokens: JSON Web Tokens signed with ``[http] shared-secret``, as in InfluxDB 1.x.
+
+This module performs no I/O.
+"""
 
 from __future__ import annotations
 

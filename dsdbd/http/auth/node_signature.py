@@ -39,7 +39,7 @@ class NodeSignatures:
         self._unsigned = ByteBudget(limits.MAX_UNSIGNED_BYTES_HELD, "node-to-node requests that are not verified yet")
         self._secret_file = own_secret_file(node.config)
         self._older: set[str] = set()
-        """The addresses from which nodes running the first release have sent signed requests."""
+        """The addresses from which nodes running version 0.1.0 have sent signed requests."""
 
     def check_head(self, request: web.Request) -> None:
         """Set ``FROM_NODE`` on a request if its signed headers prove that it comes from a node."""
@@ -104,7 +104,7 @@ class NodeSignatures:
     async def _body_of_older_node(self, request: web.Request) -> AsyncIterator[bytes]:
         """Yield the body of a request from a first-release node, verifying the signature after reading the body.
 
-        The first release does not send a digest header, so the signature cannot be verified earlier.
+        Version 0.1.0 does not send a digest header, so the signature cannot be verified earlier.
         """
         headers = request.headers
         if signing.DIGEST_HEADER in headers or signing.SIGNATURE_HEADER not in headers or not request.body_exists:

@@ -151,4 +151,4 @@ _STATEMENTS: Final[_KeywordTable] = {
     "UNDROP": ddl.parse_undrop,
 }
 _NOT_LISTED: Final = frozenset({"DROPPED", "UNDROP"})
-"""Keywords added after the first release. Syntax errors omit them, because clients compare error messages."""
+"""Keywords added after version 0.1.0. Syntax errors omit them, because clients compare error messages."""

@@ -1,4 +1,7 @@
-"""Computes the bytes and replicas on each data node once all pending shard transfers complete. Pure."""
+"""Computes the bytes and replicas on each data node once all pending shard transfers complete.
+
+This module performs no I/O.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,6 @@
-"""Plans the shard transfers needed to add, drain or replace a node, or to rebalance the cluster. Pure.
+"""Plans the shard transfers needed to add, drain or replace a node, or to rebalance the cluster.
+
+This module performs no I/O.
 
 A plan starts from the load that nodes will have once all pending transfers complete. It never puts two replicas of a
 shard on one node, and never moves a replica to a node that is down or draining.

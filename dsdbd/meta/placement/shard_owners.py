@@ -1,4 +1,4 @@
-"""Chooses the number of shards in a new shard group and the data nodes that own them. Pure."""
+"""Chooses the number of shards in a new shard group and the data nodes that own them. This module performs no I/O."""
 
 from __future__ import annotations
 

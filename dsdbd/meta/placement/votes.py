@@ -1,4 +1,4 @@
-"""Chooses which meta nodes are Raft voters. Pure.
+"""Chooses which meta nodes are Raft voters. This module performs no I/O.
 
 With one or two meta nodes all vote, with three or four there are three voters, and with more there are five. Three
 voters tolerate one failure and five tolerate two; more would only slow down changes. Voters are spread across zones,

@@ -1,4 +1,6 @@
-"""Distributes shard replicas across zones, such as racks or data centres, that can fail as a unit. Pure.
+"""Distributes shard replicas across zones, such as racks or data centres, that can fail as a unit.
+
+This module performs no I/O.
 
 If zone sizes allow, the numbers of a shard's replicas in any two zones differ by at most one. Subject to that, every
 node gets an equal share.

@@ -1,4 +1,6 @@
-"""The pre-vote phase of an election (Ongaro's thesis, section 9.6) as a small state machine. Pure.
+"""The pre-vote phase of an election (Ongaro's thesis, section 9.6) as a small state machine.
+
+This module performs no I/O.
 
 When its election timer fires, a node first checks whether a majority would vote for it, without incrementing the term.
 A partitioned node therefore rejoins with its old term and does not depose the leader.

@@ -1,4 +1,4 @@
-"""The replicated metadata as one immutable value, with functions to query and update it. Pure.
+"""The replicated metadata as one immutable value, with functions to query and update it. This package performs no I/O.
 
 ``meta_state`` defines the structs, ``lookups`` finds objects in them, ``changes`` builds updated copies, and
 ``encoding`` serializes the state for snapshots. A command copies the path from the root to the changed object and

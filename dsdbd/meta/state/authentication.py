@@ -1,4 +1,7 @@
-"""Derives the cluster-wide authentication requirement from the configuration of every node. Pure."""
+"""Derives the cluster-wide authentication requirement from the configuration of every node.
+
+This module performs no I/O.
+"""
 
 from __future__ import annotations
 

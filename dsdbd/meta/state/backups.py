@@ -1,4 +1,7 @@
-"""Decides when and on which node the next scheduled backup runs, and reports backup problems. Pure."""
+"""Decides when and on which node the next scheduled backup runs, and reports backup problems.
+
+This module performs no I/O.
+"""
 
 from __future__ import annotations
 

@@ -19,7 +19,7 @@ from dsdbd.model.field_type import FieldType
 FEATURE_LEVEL = 2
 """The highest version of the state machine's rules that this release supports.
 
-A cluster adopts a level once all of its nodes support it. Level 0 is the first release. Level 2 adds zones, pauses and
+A cluster adopts a level once all of its nodes support it. Level 0 is version 0.1.0. Level 2 adds zones, pauses and
 non-voting meta nodes, and guarantees support for encryption, scheduled backups, secret renewal and address changes.
 
 Every node applies the log independently, so any new command, and any change to a command's effect, must be gated on

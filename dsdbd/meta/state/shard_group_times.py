@@ -1,4 +1,4 @@
-"""Computes the durations and boundaries of shard groups, as InfluxDB 1.x does. Pure."""
+"""Computes the durations and boundaries of shard groups, as InfluxDB 1.x does. This module performs no I/O."""
 
 from __future__ import annotations
 

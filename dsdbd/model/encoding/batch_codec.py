@@ -166,8 +166,8 @@ def _cache_header(layout: _Layout, names: list[bytes], encoded: bytes, values: b
 def encode_batch(batch: Batch, *, may_pack: bool = False) -> bytes:
     """Encode a batch as a MessagePack envelope around per-measurement Arrow IPC streams or sample columns.
 
-    ``may_pack`` allows compression. Set it only if every reader supports compressed batches, which the first release
-    does not.
+    ``may_pack`` allows compression. Set it only if every reader supports compressed batches, which version 0.1.0 does
+    not.
     """
     if type(batch.points) is Samples:
         item = _WirePoints("", list(batch.points.keys), encode_samples(batch.points))

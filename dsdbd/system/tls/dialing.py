@@ -1,7 +1,7 @@
 """Opens connections to other nodes, with encryption if ``LinkSecurity`` requires it.
 
 A connection starts with a preamble that identifies its purpose. Without it, a listener could not tell whether a TLS
-handshake comes from a node or a client, which need different certificates. A node of the first release closes the
+handshake comes from a node or a client, which need different certificates. A node of version 0.1.0 closes the
 connection on the TLS preamble, and is then redialed without encryption unless all nodes are known to support it.
 """
 
@@ -74,7 +74,7 @@ async def dial(
 
 
 class NotEncrypted(ConnectionError):
-    """A peer aborted the TLS handshake, because it runs the first release or is shutting down."""
+    """A peer aborted the TLS handshake, because it runs version 0.1.0 or is shutting down."""
 
 
 async def _start_connection(

@@ -1,4 +1,4 @@
-"""Derives the set of voters from the membership entries in the Raft log. Pure."""
+"""Derives the set of voters from the membership entries in the Raft log. This module performs no I/O."""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Validates the structure of Raft messages from authenticated peers before the library sees them. Pure."""
+"""Validates the structure of Raft messages from authenticated peers before the library sees them.
+
+This module performs no I/O.
+"""
 
 from __future__ import annotations
 
