@@ -30,7 +30,7 @@ class Rejecting(BaseHTTPRequestHandler):
         self.end_headers()
         self.wfile.write(b"" if self.command == "HEAD" else body.encode())
 
-    do_GET = do_HEAD = do_PUT = do_POST = do_DELETE = _reject  # noqa: N815 - the names are those of the library
+    do_GET = do_HEAD = do_PUT = do_POST = do_DELETE = _reject  # noqa: N815 - the library defines these names
 
     def log_message(self, *arguments: object) -> None:
         pass

@@ -60,5 +60,8 @@ def test_failed_and_overdue_backups_are_reported() -> None:
         "the last backup, by db1:8088, failed: no space. It will be retried automatically"
     ]
     assert problems(state_with(GOOD), 4 * DAY_NS) == [
-        "the last successful backup to /backup is 72 hours old: start db1:8088 or another node with [backup] destination"
+        (
+            "the last successful backup to /backup is 72 hours old: "
+            "start db1:8088 or another node with [backup] destination"
+        )
     ]
