@@ -5,7 +5,7 @@ from __future__ import annotations
 import msgspec
 import pytest
 
-import dsdb_cli.errors  # noqa: F401 - the shell has errors of its own, one under a code of the daemon
+import dsdb_cli.errors  # noqa: F401 - the CLI defines error classes, one of which reuses a daemon error code
 from dsdbd import errors
 from dsdbd.cluster.rpc.channel import PeerUnreachable
 from dsdbd.cluster.rpc.client import error_from_body

@@ -30,8 +30,8 @@ def test_whitespace_around_secret_is_ignored(tmp_path: Path, end: str) -> None:
         (codecs.BOM_UTF8 + LETTERS.encode(), "has a byte-order mark or is UTF-16"),
         (LETTERS.encode("utf-16"), "has a byte-order mark or is UTF-16"),
         (LETTERS.encode("utf-16-le"), "has a byte-order mark or is UTF-16"),
-        (f"{LETTERS}\u00a0\n".encode(), "nobody sees, U+00A0 NO-BREAK SPACE,"),
-        (f"{LETTERS[:9]}\u200b{LETTERS}".encode(), "nobody sees, U+200B ZERO WIDTH SPACE,"),
+        (f"{LETTERS}\u00a0\n".encode(), "an invisible character, U+00A0 NO-BREAK SPACE,"),
+        (f"{LETTERS[:9]}\u200b{LETTERS}".encode(), "an invisible character, U+200B ZERO WIDTH SPACE,"),
     ],
 )
 def test_warns_about_encoding_and_invisible_characters(tmp_path: Path, content: bytes, words: str) -> None:

@@ -38,12 +38,16 @@ def test_delete_requires_majority_if_owners_are_up() -> None:
     many.failures = {2: RequestError("no"), 3: NotOwner("moved")}
     assert many.below_majority(()) == {}, "told again they would say the same"
     assert DeletionRound({}, owners={10: (1, 2)}, failures={2: AWAY}).below_majority(()) == {2: [10]}
-    with pytest.raises(OutcomeUnknown, match=r"^deleted, but fewer than a majority of the owners of shard 10 have "):
+    with pytest.raises(
+        OutcomeUnknown, match=r"^the points were deleted, but fewer than a majority of the owners of shard 10 confirmed"
+    ):
         raise_failures({10: (1, 2, 3)}, {2: AWAY, 3: AWAY}, (), below_majority={2: [10], 3: [10]})
 
 
 def test_delete_fails_if_no_owner_of_shard_confirms() -> None:
-    with pytest.raises(OutcomeUnknown, match=r"^deleted in 1 of 2 shards, .*: data node 2: cannot reach b; data node"):
+    with pytest.raises(
+        OutcomeUnknown, match=r"^the points were deleted in 1 of 2 shards, .*: data node 2: cannot reach b; data node"
+    ):
         raise_failures(SHARDS, {2: AWAY, 3: AWAY}, ())
 
 

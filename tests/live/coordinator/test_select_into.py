@@ -154,7 +154,7 @@ def test_explain_lists_owners_and_analyze_reports_their_work(nodes: list[Daemon]
     lines = [row[0] for row in series["values"]]
     assert series["columns"] == ["EXPLAIN ANALYZE"]
     assert any("result: 1 rows of 1 series" in line for line in lines)
-    asked = {line.split(":")[0].removesuffix(" (local)").strip() for line in lines if "select asked" in line}
+    asked = {line.split(":")[0].removesuffix(" (local)").strip() for line in lines if " select requests for " in line}
     assert asked == {f"node {owner}" for owner in shards.values()}
 
 

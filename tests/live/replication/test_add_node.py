@@ -217,7 +217,7 @@ def test_cancelled_add_leaves_shards_in_place(cluster: Cluster) -> None:
     ) as waiting:
         try:
             assert waiting.stdout is not None
-            while "copies made" not in waiting.stdout.readline():
+            while " complete, " not in waiting.stdout.readline():
                 assert waiting.poll() is None
             waiting.send_signal(signal.SIGINT)
             _, told = waiting.communicate(timeout=SETTLE_S)
@@ -248,7 +248,7 @@ def test_operations_that_would_lose_data_or_quorum_are_rejected(cluster: Cluster
     for words in (("drain", number), ("remove", number), ("replace", number, data_id(nodes[1]))):
         refused = node_command(asked, *words)
         assert refused.returncode == 1, refused.stdout
-        assert "refused:" in refused.stdout
+        assert "rejected:" in refused.stdout
         assert f"every owner of shards {', '.join(map(str, shards))} is down" in refused.stdout
     # With one of three meta nodes down, removing another voter would lose the quorum.
     refused = node_command(asked, "remove", data_id(nodes[1]), "-dry-run")

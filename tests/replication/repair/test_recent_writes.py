@@ -12,12 +12,12 @@ seconds = st.floats(0, 100)
 
 @given(st.lists(st.tuples(st.integers(1, 9), seconds), max_size=30), seconds)
 def test_recently_written_shards_are_listed_newest_first(writes: list[tuple[int, float]], at_s: float) -> None:
-    answer_recent_writes = RecentWrites()
+    recent = RecentWrites()
     last: dict[int, float] = {}
     for shard_id, now_s in sorted(writes, key=lambda one: one[1]):
-        answer_recent_writes.note_write(shard_id, now_s)
+        recent.note_write(shard_id, now_s)
         last[shard_id] = now_s
-    found = answer_recent_writes.shards(at_s)
+    found = recent.shards(at_s)
     assert sorted(found) == sorted(shard for shard, took_s in last.items() if took_s >= at_s)
     assert [last[shard] for shard in found] == sorted((last[shard] for shard in found), reverse=True)
 
@@ -25,27 +25,27 @@ def test_recently_written_shards_are_listed_newest_first(writes: list[tuple[int,
 @given(st.lists(st.integers(0, 50), min_size=1, max_size=80), st.floats(0, 90))
 def test_later_versions_are_never_below_the_recorded_one(steps: list[int], ago_s: float) -> None:
     """This is true regardless of how far versions jump ahead of the wall clock."""
-    answer_recent_writes, version = RecentWrites(), 1000
+    recent, version = RecentWrites(), 1000
     given_at: list[tuple[float, int]] = []
     for second, step in enumerate(steps):
-        answer_recent_writes.record_version(version, float(second))
+        recent.record_version(version, float(second))
         version += step + 1
         given_at.append((float(second), version))
     since_s = len(steps) - ago_s
-    bound = answer_recent_writes.version(since_s)
+    bound = recent.version(since_s)
     assert all(one > bound for given_s, one in given_at if given_s >= since_s)
     if since_s < 0:
         assert bound <= 1000 + since_s * 1e9 + 1
 
 
 def test_old_writes_are_forgotten() -> None:
-    answer_recent_writes = RecentWrites()
+    recent = RecentWrites()
     for second in range(2000):
-        answer_recent_writes.note_write(second, float(second))
-        answer_recent_writes.record_version(second, float(second))
-    assert len(answer_recent_writes.shards(0.0)) <= 121
-    assert answer_recent_writes.version(1999.0 - 120.0) == 1999 - 120
-    assert len(answer_recent_writes._versions) <= 242
+        recent.note_write(second, float(second))
+        recent.record_version(second, float(second))
+    assert len(recent.shards(0.0)) <= 121
+    assert recent.version(1999.0 - 120.0) == 1999 - 120
+    assert len(recent._versions) <= 242
 
 
 @given(st.dictionaries(st.integers(1, 5), st.lists(st.integers(1, 40), unique=True), max_size=5))
