@@ -158,7 +158,7 @@ def test_only_the_current_state_quarantines_a_file(store: Store) -> None:
     reader = whole(store.shard(1))
     store.index.move_to_new_catalog(store.shards())
     path.write_bytes(b"corrupt")
-    with pytest.raises(ShardUnavailable, match="retry the query"):
+    with pytest.raises(ShardUnavailable, match="retry the request"):
         scan(reader)
     assert scan(store.shard(1)) == []
     assert store.shard(1).damages == 1

@@ -167,7 +167,7 @@ def test_corrupt_segment_is_detected_and_skipped(stores: tuple[Store, Store]) ->
         if turn == 0:
             assert total(again) not in (0, whole)
         elif turn == 1:
-            with pytest.raises(ShardUnavailable, match="retry the query"):
+            with pytest.raises(ShardUnavailable, match="retry the request"):
                 list(again.export("m"))
             assert sum(map(len, again.export("m"))) == 200
         else:

@@ -46,7 +46,7 @@ class Crashing:
     def skipped(self) -> int:
         """The number of WAL records that the last startup skipped."""
         said = next(text for text in reversed(self.said) if text.startswith("WAL replayed"))
-        return int(said.rpartition("; ")[2].split()[0]) if ";" in said else 0
+        return int(said.partition("; skipped ")[2].split()[0]) if ";" in said else 0
 
     def crash(self) -> None:
         """Reopen the store without flushing."""
