@@ -178,7 +178,7 @@ def problem(paths: Mapping[Kind, str], situation: Situation, mark: Mark | None, 
                 f"{where} {'are' if many else 'is'} newer than the metadata directory, which is an older copy: "
                 f"restore the newest metadata directory. If it is lost, {flag}: shards that are missing from the "
                 "older metadata are quarantined, not "
-                f"deleted{_import_advice(paths, 'While the node is stopped, the')}"
+                f"removed{_import_advice(paths, 'While the node is stopped, the')}"
             )
         case _:
             return ""

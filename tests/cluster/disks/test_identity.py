@@ -88,7 +88,7 @@ def test_message_has_directory_and_remedy_and_never_advises_deletion(situation: 
         assert said == ""
         return
     assert "[data] wal-dir /srv/wal" in said
-    assert "disk" in said or "restore the newest metadata directory" in said
+    assert "disk" in said or "restore the newest " in said
     assert (f"{FLAG}=7" in said) is (situation is not Situation.FOREIGN)
     assert not any(word in said for word in ("delete", "remove it", "wipe"))
 

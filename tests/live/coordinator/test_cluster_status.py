@@ -34,7 +34,7 @@ def test_status_distinguishes_healthy_and_degraded_cluster(cluster: Cluster) -> 
     assert [(node["waiting_bytes"], node["clock_ahead_s"]) for node in document["nodes"]] == [(0, 0.0)] * 3
     assert document["shards"] == {"groups": 1, "total": 3, "unavailable": 0, "under_replicated": 0}
     whole = shown(first)
-    assert (whole.returncode, "status   pass" in whole.stdout) == (0, True), whole
+    assert (whole.returncode, "status     pass" in whole.stdout) == (0, True), whole
 
     number_of_third = next(row["data_id"] for row in document["nodes"] if row["tcp_addr"] == third.address)
     third.kill()
@@ -46,7 +46,7 @@ def test_status_distinguishes_healthy_and_degraded_cluster(cluster: Cluster) -> 
     named = next(one for one in document["problems"] if "no reachable owner" in one)
     assert {int(named.rpartition(": ")[2])} == lost
     damaged = shown(first)
-    assert (damaged.returncode, "status   fail" in damaged.stdout) == (1, True), damaged
+    assert (damaged.returncode, "status     fail" in damaged.stdout) == (1, True), damaged
 
     second.kill()
     wait_until(lambda: first.status()["leader"] is None, "no leader")
