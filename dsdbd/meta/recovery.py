@@ -1,4 +1,4 @@
-"""Recovery from a permanently lost Raft quorum: its preconditions, consequences and resulting metadata. Pure.
+"""Recovery from a permanently lost Raft quorum: its preconditions, consequences and resulting metadata.
 
 Without a quorum, the metadata cannot change. ``dsdbd recover`` makes one surviving node the sole voter, using the
 newest metadata that it has. The lost nodes could return and, forming a majority by their own logs, elect a separate

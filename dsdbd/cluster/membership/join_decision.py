@@ -1,4 +1,4 @@
-"""Decides which cluster a new node belongs to, based on responses from the nodes in its join list. Pure.
+"""Decides which cluster a new node belongs to, based on responses from the nodes in its join list.
 
 Every node evaluates these rules independently and repeatedly until it is a member:
 

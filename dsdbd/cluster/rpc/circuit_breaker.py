@@ -1,4 +1,4 @@
-"""A circuit breaker that stops sending requests to a failing peer. Pure; the caller supplies the time.
+"""A circuit breaker that stops sending requests to a failing peer. The caller supplies the time.
 
 After several consecutive failures the circuit opens for a period that grows with each further failure, so the peer gets
 no load and clients do not wait for it. One trial request is then let through.

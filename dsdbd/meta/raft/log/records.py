@@ -1,4 +1,4 @@
-"""The format of the Raft journal: records with checksums, and how to read them after a crash. Pure.
+"""The format of the Raft journal: records with checksums, and how to read them after a crash.
 
 ::
 

@@ -1,4 +1,4 @@
-"""Frames of a Raft connection: length-prefixed, and authenticated after the handshake. Pure.
+"""Frames of a Raft connection: length-prefixed, and authenticated after the handshake.
 
 ::
 

@@ -1,4 +1,4 @@
-"""The handshake of a Raft connection: both sides prove that they have the cluster secret. Pure.
+"""The handshake of a Raft connection: both sides prove that they have the cluster secret.
 
 ::
 
