@@ -10,7 +10,7 @@ import pytest
 from msgspec import structs
 
 import dsdbd.storage
-from tests.model_based.thresholds import LOWERED, NOT_LOWERED, SETTINGS, choose_thresholds
+from tests.model_based.thresholds import LOWERED, NOT_LOWERED, PINNED, SETTINGS, choose_thresholds
 
 
 def size_constants() -> dict[str, float]:
@@ -43,3 +43,9 @@ def test_lowered_values_are_below_the_real_ones(mode: str) -> None:
     chosen = choose_thresholds(mode, 0)
     lowered = {f"{module}.{name}": value for module, values in chosen.items() for name, value in values.items()}
     assert [name for name, value in lowered.items() if value >= real[name]] == []
+
+
+@pytest.mark.parametrize("seed", PINNED)
+def test_pinned_seed_lowers_exactly_its_thresholds(seed: str) -> None:
+    chosen = choose_thresholds("mixed", int(seed))
+    assert {f"{module}.{name}" for module, values in chosen.items() for name in values} == set(PINNED[seed])

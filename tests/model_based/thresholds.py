@@ -6,7 +6,9 @@ the lower values, the writes of a few to a few hundred points that the model gen
 
 from __future__ import annotations
 
+import json
 import random
+from pathlib import Path
 
 MODES = ("real", "low", "mixed", "extreme")
 """No threshold is lowered; all are; the seed selects about half of them; all are, and ``EXTREME`` takes precedence."""
@@ -269,15 +271,21 @@ NOT_LOWERED: dict[str, tuple[str, ...]] = {
 }
 """The remaining numeric constants, except durations, by the reason for leaving them unchanged."""
 
+PINNED: dict[str, list[str]] = json.loads(Path(__file__).with_name("pinned_thresholds.json").read_text())
+"""The thresholds that ``mixed`` lowers for the seeds of ``test_model.py``, which must survive renaming a constant."""
+
 
 def choose_thresholds(mode: str, seed: int) -> dict[str, dict[str, int]]:
     """Return the part of ``LOWERED`` that a run uses. Adding a threshold does not change the choice of the others."""
     if mode == "extreme":
         return {module: values | EXTREME.get(module, {}) for module, values in LOWERED.items()}
     share = {"real": 0.0, "low": 1.0, "mixed": 0.5}[mode]
+    pinned = PINNED.get(str(seed)) if mode == "mixed" else None
+
+    def is_lowered(module: str, name: str) -> bool:
+        return f"{module}.{name}" in pinned if pinned else random.Random(f"{seed} {module} {name}").random() < share
+
     return {
-        module: {
-            name: value for name, value in values.items() if random.Random(f"{seed} {module} {name}").random() < share
-        }
+        module: {name: value for name, value in values.items() if is_lowered(module, name)}
         for module, values in LOWERED.items()
     }
