@@ -1,4 +1,4 @@
 """`dsdb report` and `dsdb doctor`: read-only diagnostics for a node and its host, run by the daemon executable.
 
-``machine_config`` finds the configuration that the local node uses or would use.
+``local_config`` finds the configuration that the local node uses or would use.
 """

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from dsdbd.cluster.health import HealthRegistry
-from dsdbd.cluster.rpc.refused_peers import RefusedPeers
+from dsdbd.cluster.rpc.rejected_peers import RefusedPeers
 from dsdbd.cluster.shard_map import ShardMap
 from dsdbd.cluster.statistics import Statistics
 from dsdbd.meta.identity import Phase, save_identity

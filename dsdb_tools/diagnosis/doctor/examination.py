@@ -16,7 +16,7 @@ from dsdb_tools.diagnosis.doctor.directory_checks import directory_findings
 from dsdb_tools.diagnosis.doctor.findings import Finding, Urgency, judged
 from dsdb_tools.diagnosis.doctor.host_checks import host_findings
 from dsdb_tools.diagnosis.doctor.peer_checks import known_peers, peer_findings
-from dsdb_tools.diagnosis.machine_config import is_of_service, machine_config
+from dsdb_tools.diagnosis.local_config import is_of_service, machine_config
 from dsdb_tools.diagnosis.processes import account_of, listening_sockets, node_process, visible_processes
 from dsdbd.cluster.disks.marks import DiskMarks
 from dsdbd.cluster.rpc.secret import FILE_NAME, is_on_loopback, read_secret

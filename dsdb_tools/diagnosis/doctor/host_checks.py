@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 from dsdb_cli.output.table import size_text
 from dsdb_tools.diagnosis.doctor.findings import Finding, Urgency, judged
-from dsdb_tools.diagnosis.machine_config import is_of_service
+from dsdb_tools.diagnosis.local_config import is_of_service
 from dsdbd.diagnostics.host import compiled_modules, is_clock_synchronized
 from dsdbd.limits import MIN_MEMORY_BYTES
 from dsdbd.system.control_group import usable_cpus

@@ -19,7 +19,7 @@ from dsdb_cli.errors import BadResponse, ConnectionFailed, NeedsTls, ShellError
 from dsdb_cli.output.table import size_text, table_lines
 from dsdb_cli.server.connect import open_client
 from dsdb_cli.server.endpoint import DEFAULT_PORT
-from dsdb_tools.diagnosis.machine_config import machine_config
+from dsdb_tools.diagnosis.local_config import machine_config
 from dsdb_tools.diagnosis.report.log_file import last_lines
 from dsdb_tools.diagnosis.report.log_privacy import anonymize_audit
 from dsdb_tools.diagnosis.report.privacy import Pseudonyms, clean_file, without_secrets

@@ -19,7 +19,7 @@ from dsdbd import errors, limits
 from dsdbd.cluster.rpc import signing, tcp_info
 from dsdbd.cluster.rpc.channel import Channel, Lane, PeerUnreachable, lane_of
 from dsdbd.cluster.rpc.connection import NoConnection, connect
-from dsdbd.cluster.rpc.refused_peers import SecretVerdicts
+from dsdbd.cluster.rpc.rejected_peers import SecretVerdicts
 from dsdbd.cluster.rpc.response_reader import MalformedResponse, ResponseTooLarge
 from dsdbd.decoding import decode_json
 from dsdbd.errors import DSDBError, Unavailable

@@ -1,4 +1,4 @@
-"""Serializes SQL results: ``documents`` implements the formats, and ``batch_texts`` formats rows.
+"""Serializes SQL results: ``documents`` implements the formats, and ``batch_strings`` formats rows.
 
 This package performs no I/O.
 """

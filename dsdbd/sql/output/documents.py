@@ -12,7 +12,7 @@ import pyarrow as pa
 from dsdbd.errors import RequestError
 from dsdbd.query.output.cells import CSV, JSON, SPREADSHEET_CSV, CellStyle, json_string
 from dsdbd.sql.catalog.types import postgres_type
-from dsdbd.sql.output.batch_texts import RowLayout, batch_texts, json_arrays
+from dsdbd.sql.output.batch_strings import RowLayout, batch_texts, json_arrays
 
 _ROW_GROUP_BYTES = 32 << 20
 """The amount of data to buffer per Parquet row group. Readers work best with tens of thousands of rows per group."""

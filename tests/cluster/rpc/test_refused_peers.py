@@ -1,6 +1,6 @@
 from __future__ import annotations
 
-from dsdbd.cluster.rpc.refused_peers import RefusedPeers, SecretVerdicts
+from dsdbd.cluster.rpc.rejected_peers import RefusedPeers, SecretVerdicts
 
 
 def test_rejection_clears_on_connection_or_expiry() -> None:

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from dsdb_tools.diagnosis import program
-from dsdb_tools.diagnosis.machine_config import machine_config
+from dsdb_tools.diagnosis.local_config import machine_config
 from dsdbd.config import Flags
 from tests.live.daemons import Cluster, Daemon, free_port
 from tests.live.preloaded import DSDBD

@@ -14,7 +14,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from dsdbd.errors import RequestError
-from dsdbd.sql.output import DOCUMENTS, batch_texts
+from dsdbd.sql.output import DOCUMENTS, batch_strings
 
 SECOND_US = 10**6
 VALUES: dict[str, tuple[Any, str, str]] = {
@@ -83,7 +83,7 @@ def test_compiled_encoder_matches_python(rows: list[tuple[Any, ...]], unit_ns: i
     table = pa.table([pa.array(column, kind) for column, kind in zip(columns, kinds, strict=True)], list("abcdef"))
     text = written("json", table, unit_ns)
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(batch_texts, "compiled_writer", None)
+        patch.setattr(batch_strings, "compiled_writer", None)
         assert text == written("json", table, unit_ns)
 
 

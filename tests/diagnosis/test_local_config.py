@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from dsdb_tools.diagnosis.machine_config import machine_config
+from dsdb_tools.diagnosis.local_config import machine_config
 from dsdbd.config import Flags
 
 
