@@ -34,13 +34,13 @@ def test_unassigned_replica_counts_exclude_running_transfers() -> None:
     machine = cluster(3, 4, 2)
     shards = len(owners(machine.state))
     assert unassigned_replicas(machine.state) == (0, 0)
-    machine.put_back(c.UpdateRetentionPolicy("d", "autogen", replica_n=1))
+    machine.submit(c.UpdateRetentionPolicy("d", "autogen", replica_n=1))
     assert unassigned_replicas(machine.state) == (0, shards)
-    machine.put_back(c.UpdateRetentionPolicy("d", "autogen", replica_n=5))
+    machine.submit(c.UpdateRetentionPolicy("d", "autogen", replica_n=5))
     assert unassigned_replicas(machine.state) == (shards, 0)
     shard, held = next(iter(owners(machine.state).items()))
     (other,) = {1, 2, 3} - {*held}
-    assert machine.put_back(c.BeginMoves((c.ShardMove(shard, other),))).ok
+    assert machine.submit(c.BeginMoves((c.ShardMove(shard, other),))).ok
     assert unassigned_replicas(machine.state) == (shards - 1, 0)
 
 

@@ -33,7 +33,7 @@ class Machine:
     def __init__(self) -> None:
         self.state = MetaState()
 
-    def put_back(self, command: Command, request_id: str = "") -> Result:
+    def submit(self, command: Command, request_id: str = "") -> Result:
         index = self.state.index + 1
         envelope = Envelope(request_id or f"r{index}", index * SECOND_NS, command)
         self.state, answer = apply(self.state, index, encode_envelope(envelope))
@@ -48,7 +48,7 @@ def run(script: str) -> str:
         if line.startswith("#") or not line.strip():
             out.append(line)
         elif line.startswith("> "):
-            out += [line, *_answer(machine.put_back(_literal(ast.parse(line[2:], mode="eval").body)))]
+            out += [line, *_answer(machine.submit(_literal(ast.parse(line[2:], mode="eval").body)))]
         elif line.startswith("? "):
             out += [line, *_question(machine.state, line[2:].split())]
     return "\n".join(out) + "\n"

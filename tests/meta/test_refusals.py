@@ -209,7 +209,7 @@ STEPS = [
 
 def run_steps(machine):
     return [
-        (statement, result.error.message if (result := machine.put_back(command)).error else None)
+        (statement, result.error.message if (result := machine.submit(command)).error else None)
         for statement, command, _ in STEPS
     ]
 
@@ -220,21 +220,21 @@ def test_every_step_returns_expected_error():
 
 def test_replication_must_be_positive():
     machine = Machine()
-    machine.put_back(c.CreateDatabase("db"))
+    machine.submit(c.CreateDatabase("db"))
     for command in (
         c.CreateRetentionPolicy("db", "r", 0, 0),
         c.UpdateRetentionPolicy("db", "autogen", replica_n=0),
         c.CreateDatabase("d", c.PolicySpec(replica_n=0)),
     ):
-        assert machine.put_back(command).error == results.Failure(
+        assert machine.submit(command).error == results.Failure(
             "replication_too_low", "replication factor must be greater than 0"
         )
 
 
 def test_out_of_range_port_is_rejected_unlike_influxdb():
     machine = Machine()
-    machine.put_back(c.CreateDatabase("db"))
-    refused = machine.put_back(c.CreateSubscription("db", "autogen", "s", ANY, ("http://h:70000",)))
+    machine.submit(c.CreateDatabase("db"))
+    refused = machine.submit(c.CreateSubscription("db", "autogen", "s", ANY, ("http://h:70000",)))
     assert refused.error == results.Failure("subscription_url_invalid", "invalid subscription URL: http://h:70000")
 
 
@@ -248,7 +248,7 @@ def server(tmp_path):
 @pytest.mark.debian
 def test_error_messages_match_influxdb(server):
     machine = Machine()
-    machine.put_back(c.CreateDataNode("n", "h:1", "h:2"))
+    machine.submit(c.CreateDataNode("n", "h:1", "h:2"))
     said = [(statement, server.result(statement).get("error")) for statement, _, _ in STEPS]
     assert run_steps(machine) == said
 
@@ -257,7 +257,7 @@ def test_error_messages_match_influxdb(server):
 @pytest.mark.debian
 def test_influxdb_shows_the_same_policies_users_and_grants(server):
     machine = Machine()
-    machine.put_back(c.CreateDataNode("n", "h:1", "h:2"))
+    machine.submit(c.CreateDataNode("n", "h:1", "h:2"))
     run_steps(machine)
     for statement, _, _ in STEPS:
         server.result(statement)

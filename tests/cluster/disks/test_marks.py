@@ -35,7 +35,7 @@ def started(config: Config, remembered: int = 0, accepted: int = -1) -> DiskMark
     return marks
 
 
-def put_back(root: Path, names: frozenset[str]) -> None:
+def submit(root: Path, names: frozenset[str]) -> None:
     for name in names:
         shutil.rmtree(root / name)
         shutil.copytree(root / "copy" / name, root / name)
@@ -47,7 +47,7 @@ def test_copy_of_running_node_is_detected_as_outdated(config: Config, tmp_path: 
     shutil.copytree(tmp_path / name, tmp_path / "copy" / name)
     running.renew()
     # The node crashes and loses its disk.
-    put_back(tmp_path, frozenset((name,)))
+    submit(tmp_path, frozenset((name,)))
     marks = started(config)
     assert list(marks.problems) == [name] and "older copy" in marks.problems[name]
     assert marks.has_storage is (name == "hh")
@@ -61,7 +61,7 @@ def test_rollback_of_all_directories_is_detected_through_peers(config: Config, t
     for name in POINTS | {"meta"}:
         shutil.copytree(tmp_path / name, tmp_path / "copy" / name)
     running.renew()
-    put_back(tmp_path, POINTS | {"meta"})
+    submit(tmp_path, POINTS | {"meta"})
     marks = started(config, running.number)
     assert marks.addresses == ("b:8088",)
     assert set(marks.problems) == POINTS and not marks.has_storage and marks.has_old_metadata
@@ -76,7 +76,7 @@ def test_restarts_without_peers_do_not_hide_rollback(config: Config, tmp_path: P
     for name in POINTS | {"meta"}:
         shutil.copytree(tmp_path / name, tmp_path / "copy" / name)
     remembered = started(config, before).number
-    put_back(tmp_path, POINTS | {"meta"})
+    submit(tmp_path, POINTS | {"meta"})
     for _ in range(3):
         alone = started(config)
         alone.renew()
@@ -95,7 +95,7 @@ def test_rollback_of_metadata_only_keeps_storage(config: Config, tmp_path: Path)
     shutil.copytree(tmp_path / "meta", tmp_path / "copy" / "meta")
     for _ in range(3):
         running.renew()
-    put_back(tmp_path, frozenset(("meta",)))
+    submit(tmp_path, frozenset(("meta",)))
     assert "newer than the metadata directory" in started(config).problems[Kind.DATA]
     marks = started(config, running.number)
     assert marks.has_storage and not marks.problems and not marks.refill

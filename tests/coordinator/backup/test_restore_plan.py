@@ -29,18 +29,18 @@ QUERY = "CREATE CONTINUOUS QUERY q ON d BEGIN SELECT mean(v) INTO d.short.m FROM
 def source() -> Machine:
     machine = Machine()
     for node in "ab":
-        machine.put_back(c.CreateDataNode(node, node, node))
-    machine.put_back(c.CreateDatabase("d"))
-    machine.put_back(c.CreateRetentionPolicy("d", "short", 48 * HOUR, 2, HOUR, default=True))
-    machine.put_back(c.CreateShardGroups("d", "autogen", (0,)))
-    machine.put_back(c.CreateShardGroups("d", "short", (0, HOUR)))
-    machine.put_back(c.CreateFields("d", "autogen", {"cpu": {"idle": FLOAT, "count": INTEGER}}))
-    machine.put_back(c.CreateContinuousQuery("d", "q", QUERY))
-    machine.put_back(c.CreateSubscription("d", "short", "s", SubscriptionMode.ALL, ("udp://h:1",)))
-    machine.put_back(c.CreateDatabase("other", c.PolicySpec("only", 0, 1, HOUR)))
-    machine.put_back(c.CreateUser("root", "hash-r", admin=True))
-    machine.put_back(c.CreateUser("reader", "hash-u"))
-    machine.put_back(c.SetPrivilege("reader", "d", Privilege.READ))
+        machine.submit(c.CreateDataNode(node, node, node))
+    machine.submit(c.CreateDatabase("d"))
+    machine.submit(c.CreateRetentionPolicy("d", "short", 48 * HOUR, 2, HOUR, default=True))
+    machine.submit(c.CreateShardGroups("d", "autogen", (0,)))
+    machine.submit(c.CreateShardGroups("d", "short", (0, HOUR)))
+    machine.submit(c.CreateFields("d", "autogen", {"cpu": {"idle": FLOAT, "count": INTEGER}}))
+    machine.submit(c.CreateContinuousQuery("d", "q", QUERY))
+    machine.submit(c.CreateSubscription("d", "short", "s", SubscriptionMode.ALL, ("udp://h:1",)))
+    machine.submit(c.CreateDatabase("other", c.PolicySpec("only", 0, 1, HOUR)))
+    machine.submit(c.CreateUser("root", "hash-r", admin=True))
+    machine.submit(c.CreateUser("reader", "hash-u"))
+    machine.submit(c.SetPrivilege("reader", "d", Privilege.READ))
     return machine
 
 
@@ -59,22 +59,22 @@ def bring(machine: Machine, wanted: Preparation) -> int:
         made = needed_database(machine.state, name, database, 3)
         given = [made] if made is not None else []
         for command in given:
-            machine.put_back(command)
+            machine.submit(command)
         for policy in database.policies:
             needed = needed_policy(machine.state, name, policy, fresh=made is not None)
             if needed is not None:
-                machine.put_back(needed)
+                machine.submit(needed)
                 count += 1
             missing = lookups.unknown_fields(lookups.policy(machine.state, name, policy.name), policy.fields)
             if missing:
-                machine.put_back(c.CreateFields(name, policy.name, missing))
+                machine.submit(c.CreateFields(name, policy.name, missing))
         count += len(given)
         for command, _ in missing_queries_and_subscriptions(machine.state, database) if not wanted.new_database else ():
-            machine.put_back(command)
+            machine.submit(command)
             count += 1
     for user in wanted.users:
         for command in user_commands(machine.state, user):
-            machine.put_back(command)
+            machine.submit(command)
             count += 1
     return count
 
@@ -82,7 +82,7 @@ def bring(machine: Machine, wanted: Preparation) -> int:
 def test_restore_is_complete_and_idempotent() -> None:
     described = contents(source())
     target = Machine()
-    target.put_back(c.CreateDataNode("z", "z", "z"))
+    target.submit(c.CreateDataNode("z", "z", "z"))
     wanted = Preparation(described.databases, described.users)
     assert bring(target, wanted) > 5
     again = contents(target)
@@ -114,9 +114,9 @@ def test_restore_under_new_name_skips_continuous_queries_and_subscriptions() -> 
 def test_existing_objects_are_unchanged() -> None:
     described = contents(source())
     target = Machine()
-    target.put_back(c.CreateDataNode("z", "z", "z"))
-    target.put_back(c.CreateDatabase("d", c.PolicySpec("short", 96 * HOUR, 1, 2 * HOUR)))
-    target.put_back(c.CreateUser("reader", "another"))
+    target.submit(c.CreateDataNode("z", "z", "z"))
+    target.submit(c.CreateDatabase("d", c.PolicySpec("short", 96 * HOUR, 1, 2 * HOUR)))
+    target.submit(c.CreateUser("reader", "another"))
     bring(target, Preparation(described.databases, described.users))
     database = lookups.database(target.state, "d")
     assert database.default_rp == "short"

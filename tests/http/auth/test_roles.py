@@ -45,11 +45,11 @@ TABLE = {
 def machine() -> Machine:
     made = Machine()
     for name in ("d", "other"):
-        made.put_back(c.CreateDatabase(name))
+        made.submit(c.CreateDatabase(name))
     for role in ROLES:
-        made.put_back(c.CreateUser(role, "h", role == "admin"))
+        made.submit(c.CreateUser(role, "h", role == "admin"))
     for role, privilege in (("reader", Privilege.READ), ("writer", Privilege.WRITE), ("owner", Privilege.ALL)):
-        made.put_back(c.SetPrivilege(role, "d", privilege))
+        made.submit(c.SetPrivilege(role, "d", privilege))
     return made
 
 

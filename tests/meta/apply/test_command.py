@@ -166,7 +166,7 @@ def test_invariants_hold_after_every_command(history):
     given_ids: dict[int, tuple] = {}
     for command in history:
         before = machine.state
-        result = machine.put_back(command)
+        result = machine.submit(command)
         check(machine.state)
         assert machine.state.index == before.index + 1
         assert result.error is None or result.error.code not in ("internal", "bad_command"), result
@@ -184,7 +184,7 @@ def test_restart_from_snapshot_yields_same_state(history, cut):
     for step, command in enumerate(history):
         if step == cut:
             restarted.state = decode_state(encode_state(restarted.state))
-        assert straight.put_back(command) == restarted.put_back(command)
+        assert straight.submit(command) == restarted.put_back(command)
     assert straight.state == restarted.state
     assert encode_state(straight.state) == encode_state(restarted.state)
     assert decode_state(encode_state(straight.state)) == straight.state
@@ -194,10 +194,10 @@ def test_restart_from_snapshot_yields_same_state(history, cut):
 @given(histories, st.data())
 def test_duplicate_request_returns_first_result_without_effect(history, data):
     machine = Machine()
-    answers = [machine.put_back(command, f"id{step}") for step, command in enumerate(history)]
+    answers = [machine.submit(command, f"id{step}") for step, command in enumerate(history)]
     again = data.draw(st.integers(0, len(history) - 1))
     before = machine.state
-    assert machine.put_back(history[again], f"id{again}") == answers[again]
+    assert machine.submit(history[again], f"id{again}") == answers[again]
     assert machine.state == msgspec.structs.replace(before, index=before.index + 1)
 
 
@@ -238,7 +238,7 @@ def test_handler_bug_returns_error_result(monkeypatch):
     monkeypatch.setitem(HANDLERS, c.DropUser, broken)
     machine = Machine()
     before = machine.state
-    result = machine.put_back(c.DropUser("u"))
+    result = machine.submit(c.DropUser("u"))
     assert result.error == results.Failure("internal", "DropUser failed inside dsdbd: KeyError")
     assert without_marks(machine.state) == without_marks(before)
 
@@ -257,10 +257,10 @@ def test_the_table_of_recent_results_is_bounded_and_drops_the_oldest():
 
 def test_removed_node_list_is_bounded():
     machine = Machine()
-    machine.put_back(c.CreateMetaNode("stay", "stay", "stay"))
+    machine.submit(c.CreateMetaNode("stay", "stay", "stay"))
     for number in range(MAX_REMOVED_NODES + 5):
-        node = machine.put_back(c.CreateMetaNode(f"u{number}", "h", "h")).value
-        assert machine.put_back(c.DropMetaNode(node.id)).ok
+        node = machine.submit(c.CreateMetaNode(f"u{number}", "h", "h")).value
+        assert machine.submit(c.DropMetaNode(node.id)).ok
     assert len(machine.state.tombstones) == MAX_REMOVED_NODES
     assert machine.state.tombstones[-1].uuid == f"u{MAX_REMOVED_NODES + 4}"
 
@@ -279,8 +279,8 @@ def test_unsupported_snapshot_format_reports_both_versions():
 def test_raised_feature_level_uses_newer_snapshot_format():
     machine = Machine()
     assert msgspec.msgpack.decode(encode_state(machine.state))[0] == 1
-    assert machine.put_back(c.RaiseFeatureLevel(1)).ok
-    assert machine.put_back(c.RaiseFeatureLevel(0)).ok, "never lowered, and no error"
+    assert machine.submit(c.RaiseFeatureLevel(1)).ok
+    assert machine.submit(c.RaiseFeatureLevel(0)).ok, "never lowered, and no error"
     assert machine.state.feature_level == 1
     encoded = encode_state(machine.state)
     assert msgspec.msgpack.decode(encoded)[0] == 2
@@ -289,9 +289,9 @@ def test_raised_feature_level_uses_newer_snapshot_format():
 
 def test_command_with_too_many_groups_is_rejected_atomically():
     machine = Machine()
-    machine.put_back(c.CreateDataNode("n", "n", "n"))
-    machine.put_back(c.CreateDatabase("d", c.PolicySpec(shard_group_duration_ns=HOUR)))
+    machine.submit(c.CreateDataNode("n", "n", "n"))
+    machine.submit(c.CreateDatabase("d", c.PolicySpec(shard_group_duration_ns=HOUR)))
     many = tuple(hour * HOUR for hour in range(1001))
-    assert machine.put_back(c.CreateShardGroups("d", "autogen", many)).error.code == "too_many_shard_groups"
+    assert machine.submit(c.CreateShardGroups("d", "autogen", many)).error.code == "too_many_shard_groups"
     assert not live_groups(machine.state)
-    assert len(machine.put_back(c.CreateShardGroups("d", "autogen", many[:1000])).value.groups) == 1000
+    assert len(machine.submit(c.CreateShardGroups("d", "autogen", many[:1000])).value.groups) == 1000

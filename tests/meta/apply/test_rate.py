@@ -35,16 +35,16 @@ def filled(policies):
     """
     machine = Machine()
     for number in range(5):
-        machine.put_back(c.CreateDataNode(f"u{number}", f"h{number}:1", f"h{number}:2"))
-    machine.put_back(c.CreateDatabase("d", autocreate=False))
+        machine.submit(c.CreateDataNode(f"u{number}", f"h{number}:1", f"h{number}:2"))
+    machine.submit(c.CreateDatabase("d", autocreate=False))
     fields = {f"m{n}": {f"f{f}": FieldType.FLOAT for f in range(10)} for n in range(1000)}
     each = GROUPS // policies
     for policy in range(policies):
-        assert machine.put_back(c.CreateRetentionPolicy("d", f"p{policy}", 0, 3, HOUR)).ok
-        assert machine.put_back(c.CreateFields("d", f"p{policy}", fields)).ok
+        assert machine.submit(c.CreateRetentionPolicy("d", f"p{policy}", 0, 3, HOUR)).ok
+        assert machine.submit(c.CreateFields("d", f"p{policy}", fields)).ok
         for start in range(0, each, 500):
             times = tuple((start + hour) * HOUR for hour in range(500))
-            assert machine.put_back(c.CreateShardGroups("d", f"p{policy}", times)).ok
+            assert machine.submit(c.CreateShardGroups("d", f"p{policy}", times)).ok
     assert len(show_tables.show_shard_groups(machine.state).rows) == GROUPS
     return machine.state, each
 

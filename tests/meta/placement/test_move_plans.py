@@ -29,29 +29,29 @@ def cluster(nodes: int, groups: int, copies: int) -> Machine:
     machine = Machine()
     for number in range(nodes):
         join(machine, f"n{number}")
-    machine.put_back(c.CreateDatabase("d", c.PolicySpec(replica_n=copies, shard_group_duration_ns=HOUR_NS)))
-    assert machine.put_back(c.CreateShardGroups("d", "autogen", tuple(hour * HOUR_NS for hour in range(groups)))).ok
+    machine.submit(c.CreateDatabase("d", c.PolicySpec(replica_n=copies, shard_group_duration_ns=HOUR_NS)))
+    assert machine.submit(c.CreateShardGroups("d", "autogen", tuple(hour * HOUR_NS for hour in range(groups)))).ok
     return machine
 
 
 def join(machine: Machine, name: str) -> int:
-    answer = machine.put_back(c.CreateDataNode(name, f"{name}:1", f"{name}:2"))
+    answer = machine.submit(c.CreateDataNode(name, f"{name}:1", f"{name}:2"))
     assert isinstance(answer.value, results.NodeRegistered)
     return answer.value.id
 
 
 def begin(machine: Machine, plan: move_plans.MovePlan) -> None:
     for command in plan.commands():
-        answer = machine.put_back(command)
+        answer = machine.submit(command)
         assert answer.ok, answer
     for shard_id, node_id in plan.removals:
-        assert machine.put_back(c.RemoveShardOwner(shard_id, node_id)).ok
+        assert machine.submit(c.RemoveShardOwner(shard_id, node_id)).ok
 
 
 def complete(machine: Machine) -> None:
     for place in list(lookups.all_shards(machine.state)):
         for arrival in place.shard.incoming:
-            assert machine.put_back(c.CompleteMove(place.shard.id, arrival.node)).ok
+            assert machine.submit(c.CompleteMove(place.shard.id, arrival.node)).ok
 
 
 def carry_out(machine: Machine, plan: move_plans.MovePlan) -> None:
@@ -120,14 +120,14 @@ def test_drain_spreads_all_replicas_over_remaining_nodes(shape, seed):
         assert plan.moves == ()
         assert "retention policy d.autogen would lose replicas" in plan.refusals[0]
         return
-    assert machine.put_back(c.SetDraining(leaving, draining=True)).ok
+    assert machine.submit(c.SetDraining(leaving, draining=True)).ok
     assert move_plans.plan_drain(machine.state, sizes, (), leaving) == plan
     carry_out(machine, plan)
     check_copies(before, owners(machine.state))
     assert lookups.shards_owned(machine.state, leaving) == ()
     assert len(plan.moves) == sum(leaving in nodes for nodes in before.values())
     check_even(machine.state, sizes, {node.id for node in machine.state.data_nodes} - {leaving})
-    assert machine.put_back(c.DropDataNode(leaving)).ok
+    assert machine.submit(c.DropDataNode(leaving)).ok
 
 
 @settings(max_examples=examples(40), deadline=None)
@@ -179,9 +179,9 @@ def test_restore_replaces_down_owners_if_nodes_are_available(nodes, groups, copi
 def test_replicas_are_moved_off_draining_node(nodes, groups, copies, lowered):
     machine = cluster(nodes, groups, copies)
     if lowered:
-        machine.put_back(c.UpdateRetentionPolicy("d", "autogen", replica_n=1))
+        machine.submit(c.UpdateRetentionPolicy("d", "autogen", replica_n=1))
     wanted = min(1 if lowered else copies, nodes)
-    machine.put_back(c.SetDraining(1, draining=True))
+    machine.submit(c.SetDraining(1, draining=True))
     carry_out(machine, move_plans.plan_restore(machine.state, {}, ()))
     for now in owners(machine.state).values():
         if nodes - 1 >= wanted:
@@ -201,7 +201,7 @@ def test_empty_node_does_not_receive_all_replicas_of_lost_node():
 
 def test_raising_replication_factor_adds_replicas_to_existing_groups():
     machine = cluster(3, 4, 1)
-    machine.put_back(c.UpdateRetentionPolicy("d", "autogen", replica_n=2))
+    machine.submit(c.UpdateRetentionPolicy("d", "autogen", replica_n=2))
     plan = move_plans.plan_restore(machine.state, {}, ())
     assert all(move.replaces == 0 for move in plan.moves)
     carry_out(machine, plan)
@@ -241,7 +241,7 @@ def test_no_plan_uses_nodes_that_are_down_or_draining_as_receivers(nodes, groups
     machine = cluster(nodes, groups, 2)
     ids = [*range(1, nodes + 1), join(machine, "new")]
     down, draining = rng.sample(ids, 1), rng.choice(ids)
-    machine.put_back(c.SetDraining(draining, draining=True))
+    machine.submit(c.SetDraining(draining, draining=True))
     sizes = {shard: rng.randint(0, 100) for shard in owners(machine.state)}
     a, b = rng.sample(ids, 2)
     for plan in (
@@ -261,7 +261,7 @@ def test_no_plan_uses_nodes_that_are_down_or_draining_as_receivers(nodes, groups
 
 def test_concurrent_plans_do_not_remove_too_many_replicas():
     machine = cluster(3, 4, 3)
-    machine.put_back(c.UpdateRetentionPolicy("d", "autogen", replica_n=2))
+    machine.submit(c.UpdateRetentionPolicy("d", "autogen", replica_n=2))
     planned = machine.state
     first, second = (move_plans.plan_drain(planned, {}, (), node_id).removals for node_id in (1, 2))
 
@@ -270,7 +270,7 @@ def test_concurrent_plans_do_not_remove_too_many_replicas():
 
     for removals in (first[:2], second, first[2:]):
         for shard_id, owner in move_plans.safe_removals(removals, planned, find):
-            assert machine.put_back(c.RemoveShardOwner(shard_id, owner)).ok
+            assert machine.submit(c.RemoveShardOwner(shard_id, owner)).ok
     assert sorted(sorted(nodes) for nodes in owners(machine.state).values()) == [[1, 3], [1, 3], [2, 3], [2, 3]]
 
 
@@ -280,14 +280,14 @@ def test_drain_removes_surplus_replicas_without_replacement():
         "3 replicas of shards 1, 2, 3, 4; first add a node, or lower"
         in move_plans.plan_drain(machine.state, {}, (), 2).refusals[0]
     )
-    machine.put_back(c.UpdateRetentionPolicy("d", "autogen", replica_n=2))
+    machine.submit(c.UpdateRetentionPolicy("d", "autogen", replica_n=2))
     plan = move_plans.plan_drain(machine.state, {}, (), 2)
     assert (plan.moves, plan.refusals) == ((), ())
     assert [shard_id for shard_id, _ in plan.removals] == [1, 2, 3, 4]
     carry_out(machine, plan)
-    assert machine.put_back(c.DropDataNode(2)).ok
+    assert machine.submit(c.DropDataNode(2)).ok
     # The remaining replica must be on a node that is up.
-    machine.put_back(c.UpdateRetentionPolicy("d", "autogen", replica_n=1))
+    machine.submit(c.UpdateRetentionPolicy("d", "autogen", replica_n=1))
     assert move_plans.plan_drain(machine.state, {}, (1,), 3).removals == ()
 
 
@@ -302,7 +302,7 @@ def test_drain_removes_surplus_replicas_without_replacement():
 def test_surplus_replicas_are_removed_down_to_replication_factor(nodes, groups, copies, lowered, data):
     machine = cluster(nodes, groups, min(copies, nodes))
     before = owners(machine.state)
-    machine.put_back(c.UpdateRetentionPolicy("d", "autogen", replica_n=lowered))
+    machine.submit(c.UpdateRetentionPolicy("d", "autogen", replica_n=lowered))
     whole = data.draw(st.sets(st.integers(1, nodes)))
     begin(machine, move_plans.plan_surplus(machine.state, dict.fromkeys(before, MIB), whole))
     for shard_id, left in owners(machine.state).items():
@@ -314,14 +314,14 @@ def test_surplus_replicas_are_removed_down_to_replication_factor(nodes, groups, 
 
 def test_surplus_replicas_are_removed_from_most_loaded_nodes():
     machine = cluster(3, 6, 3)
-    machine.put_back(c.UpdateRetentionPolicy("d", "autogen", replica_n=1))
+    machine.submit(c.UpdateRetentionPolicy("d", "autogen", replica_n=1))
     begin(machine, move_plans.plan_surplus(machine.state, {}, {1, 2, 3}))
     assert Counter(owners(machine.state).values()) == {(1,): 2, (2,): 2, (3,): 2}
 
 
 def test_rejection_lists_ineligible_nodes_and_remedies():
     machine = cluster(4, 2, 3)
-    machine.put_back(c.SetDraining(4, draining=True))
+    machine.submit(c.SetDraining(4, draining=True))
     shards = ", ".join(str(shard) for shard, nodes in owners(machine.state).items() if {2, 3} <= {*nodes})
     (refusal,) = move_plans.plan_drain(machine.state, {}, (1,), 2).refusals
     assert refusal == (
@@ -336,7 +336,7 @@ def test_a_drain_waits_for_shards_that_are_moving():
     before = owners(machine.state)
     shard, (first, second, _) = next(iter(before.items()))
     (free,) = {1, 2, 3, 4} - {*before[shard]}
-    assert machine.put_back(c.BeginMoves((c.ShardMove(shard, free, first),))).ok
+    assert machine.submit(c.BeginMoves((c.ShardMove(shard, free, first),))).ok
     (refusal,) = move_plans.plan_drain(machine.state, {}, (), second).refusals
     assert refusal == (
         f"shards {shard} of d.autogen are being transferred between other nodes, so no node can receive a replica "
@@ -383,7 +383,7 @@ def test_plan_reports_transfer_size():
 )
 def test_invalid_nodes_are_rejected(arguments, sentence):
     machine = cluster(3, 2, 2)
-    machine.put_back(c.SetDraining(3, draining=True))
+    machine.submit(c.SetDraining(3, draining=True))
     plan = arguments[0](machine.state, {}, (2,), *arguments[1:])
     assert plan == move_plans.MovePlan(refusals=(sentence,))
 

@@ -28,17 +28,17 @@ if TYPE_CHECKING:
 def cluster(zones: Sequence[str], groups: int, copies: int) -> Machine:
     """Build a cluster with one data node per entry of ``zones`` and one retention policy with ``groups`` groups."""
     machine = Machine()
-    machine.put_back(c.RaiseFeatureLevel(2))
+    machine.submit(c.RaiseFeatureLevel(2))
     for number, zone in enumerate(zones):
         join_zone(machine, f"n{number}", zone)
-    machine.put_back(c.CreateDatabase("d", c.PolicySpec(replica_n=copies, shard_group_duration_ns=HOUR_NS)))
-    assert machine.put_back(c.CreateShardGroups("d", "autogen", tuple(hour * HOUR_NS for hour in range(groups)))).ok
+    machine.submit(c.CreateDatabase("d", c.PolicySpec(replica_n=copies, shard_group_duration_ns=HOUR_NS)))
+    assert machine.submit(c.CreateShardGroups("d", "autogen", tuple(hour * HOUR_NS for hour in range(groups)))).ok
     return machine
 
 
 def join_zone(machine: Machine, name: str, zone: str) -> int:
     number = join(machine, name)
-    assert machine.put_back(c.SetZone(name, zone)).ok
+    assert machine.submit(c.SetZone(name, zone)).ok
     return number
 
 
@@ -91,11 +91,11 @@ def test_zones_are_ignored_below_required_feature_level():
     """Older versions do not support zones, so placement uses zones only after all nodes support them."""
     old, new = Machine(), Machine()
     for machine, level in ((old, 1), (new, 2)):
-        machine.put_back(c.RaiseFeatureLevel(level))
+        machine.submit(c.RaiseFeatureLevel(level))
         for number in range(6):
             join_zone(machine, f"n{number}", "ab"[number // 3])
-        machine.put_back(c.CreateDatabase("d", c.PolicySpec(replica_n=2, shard_group_duration_ns=HOUR_NS)))
-        machine.put_back(c.CreateShardGroups("d", "autogen", tuple(hour * HOUR_NS for hour in range(9))))
+        machine.submit(c.CreateDatabase("d", c.PolicySpec(replica_n=2, shard_group_duration_ns=HOUR_NS)))
+        machine.submit(c.CreateShardGroups("d", "autogen", tuple(hour * HOUR_NS for hour in range(9))))
     assert crowded(old.state)
     assert not crowded(new.state)
 
@@ -139,7 +139,7 @@ def test_assigning_zones_spreads_existing_replicas(nodes, copies):
     machine = cluster([""] * len(zones), 6, copies)
     sizes = dict.fromkeys(owners(machine.state), MIB)
     for number, zone in enumerate(zones):
-        machine.put_back(c.SetZone(f"n{number}", zone))
+        machine.submit(c.SetZone(f"n{number}", zone))
     before = owners(machine.state)
     plan = move_plans.plan_spread(machine.state, sizes, ())
     assert {move.shard_id for move in plan.moves} == {*crowded(machine.state)}
@@ -164,7 +164,7 @@ def test_unequal_zones_are_as_even_as_they_can_be():
 
 def test_surplus_replicas_in_same_zone_are_removed_first():
     machine = cluster("aab", 6, 3)
-    machine.put_back(c.UpdateRetentionPolicy("d", "autogen", replica_n=2))
+    machine.submit(c.UpdateRetentionPolicy("d", "autogen", replica_n=2))
     carry_out(machine, move_plans.plan_surplus(machine.state, {}, {1, 2, 3}))
     assert all(3 in nodes for nodes in owners(machine.state).values())
 

@@ -12,13 +12,13 @@ LAST = "last_administrator"
 def cluster(*nodes: str, level: int = 1) -> Machine:
     machine = Machine()
     for name in nodes:
-        machine.put_back(c.CreateDataNode(name, f"{name}:8086", f"{name}:8088"))
-    machine.put_back(c.RaiseFeatureLevel(level))
+        machine.submit(c.CreateDataNode(name, f"{name}:8086", f"{name}:8088"))
+    machine.submit(c.RaiseFeatureLevel(level))
     return machine
 
 
 def code(machine: Machine, command: c.Command) -> str:
-    error = machine.put_back(command).error
+    error = machine.submit(command).error
     return "" if error is None else error.code
 
 
@@ -34,17 +34,17 @@ def test_only_one_request_creates_first_administrator() -> None:
 @pytest.mark.parametrize("remove", [c.DropUser("ann"), c.SetAdminPrivilege("ann", False)])
 def test_last_administrator_cannot_be_removed(remove: c.Command) -> None:
     machine = cluster("a")
-    machine.put_back(c.DeclareAuthentication("a", True))
-    machine.put_back(c.CreateUser("ann", "h", True))
-    machine.put_back(c.CreateUser("ben", "h"))
+    machine.submit(c.DeclareAuthentication("a", True))
+    machine.submit(c.CreateUser("ann", "h", True))
+    machine.submit(c.CreateUser("ben", "h"))
     assert code(machine, remove) == LAST
     assert code(machine, c.DropUser("ben")) == ""
-    machine.put_back(c.CreateUser("eve", "h"))
-    machine.put_back(c.SetAdminPrivilege("eve", True))
+    machine.submit(c.CreateUser("eve", "h"))
+    machine.submit(c.SetAdminPrivilege("eve", True))
     assert code(machine, remove) == ""
     assert code(machine, c.DropUser("eve")) == LAST
     # If authentication is disabled, no administrator is required.
-    machine.put_back(c.DeclareAuthentication("a", False))
+    machine.submit(c.DeclareAuthentication("a", False))
     assert code(machine, c.DropUser("eve")) == ""
 
 
@@ -57,20 +57,20 @@ def test_feature_level_0_behaves_like_first_release() -> None:
 
 def test_adding_or_removing_a_node_does_not_disable_authentication() -> None:
     machine = cluster("a")
-    machine.put_back(c.DeclareAuthentication("a", True))
+    machine.submit(c.DeclareAuthentication("a", True))
     assert machine.state.authentication.required
-    machine.put_back(c.CreateDataNode("b", "b:8086", "b:8088"))
-    machine.put_back(c.DeclareAuthentication("b", False))
+    machine.submit(c.CreateDataNode("b", "b:8086", "b:8088"))
+    machine.submit(c.DeclareAuthentication("b", False))
     assert machine.state.authentication.required
     assert "b:8088" in authentication.problems(machine.state)[0]
     # Removing the only node that has authentication enabled does not disable it either.
-    machine.put_back(c.DropDataNode(1, force=True))
-    machine.put_back(c.DeclareAuthentication("b", False))
+    machine.submit(c.DropDataNode(1, force=True))
+    machine.submit(c.DeclareAuthentication("b", False))
     assert machine.state.authentication.required
     assert "again after a restart with true" in authentication.problems(machine.state)[0]
-    machine.put_back(c.DeclareAuthentication("b", True))
+    machine.submit(c.DeclareAuthentication("b", True))
     assert authentication.problems(machine.state) == []
-    machine.put_back(c.DeclareAuthentication("b", False))
+    machine.submit(c.DeclareAuthentication("b", False))
     assert not machine.state.authentication.required
     assert decode_state(encode_state(machine.state)) == machine.state
 
@@ -78,16 +78,16 @@ def test_adding_or_removing_a_node_does_not_disable_authentication() -> None:
 def test_mismatched_nodes_are_reported_without_locking_out_clients() -> None:
     machine = cluster("a", "b", "c")
     for name, enabled in (("a", True), ("b", False), ("c", True)):
-        machine.put_back(c.DeclareAuthentication(name, enabled))
+        machine.submit(c.DeclareAuthentication(name, enabled))
     assert not machine.state.authentication.required
     (problem,) = authentication.problems(machine.state)
     assert "b:8088" in problem
     assert "auth-enabled = true" in problem
     # After the mismatched node is removed, the remaining nodes declare again that authentication is enabled.
     assert authentication.is_declared(machine.state, "a", enabled=True)
-    machine.put_back(c.DropDataNode(2, force=True))
+    machine.submit(c.DropDataNode(2, force=True))
     assert not authentication.is_declared(machine.state, "a", enabled=True)
-    machine.put_back(c.DeclareAuthentication("a", True))
+    machine.submit(c.DeclareAuthentication("a", True))
     assert machine.state.authentication.required
     assert authentication.is_declared(machine.state, "a", enabled=True)
 
@@ -95,8 +95,8 @@ def test_mismatched_nodes_are_reported_without_locking_out_clients() -> None:
 def test_authentication_is_disabled_at_every_node_or_not_at_all() -> None:
     machine = cluster("a", "b")
     for name in "ab":
-        machine.put_back(c.DeclareAuthentication(name, True))
-    machine.put_back(c.DeclareAuthentication("a", False))
+        machine.submit(c.DeclareAuthentication(name, True))
+    machine.submit(c.DeclareAuthentication("a", False))
     assert machine.state.authentication.required
-    machine.put_back(c.DeclareAuthentication("b", False))
+    machine.submit(c.DeclareAuthentication("b", False))
     assert not machine.state.authentication.required

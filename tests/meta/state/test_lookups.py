@@ -18,14 +18,14 @@ FLOAT, INTEGER = FieldType.FLOAT, FieldType.INTEGER
 def state():
     machine = Machine()
     for node in "ab":
-        machine.put_back(c.CreateDataNode(node, node, node))
+        machine.submit(c.CreateDataNode(node, node, node))
     spec = c.PolicySpec(duration_ns=2 * HOUR, replica_n=2, shard_group_duration_ns=HOUR)
-    machine.put_back(c.CreateDatabase("d", spec))
-    machine.put_back(c.CreateDatabase("bare", autocreate=False))
-    machine.put_back(c.CreateShardGroups("d", "autogen", (0, HOUR, 3 * HOUR)))
-    machine.put_back(c.CreateFields("d", "autogen", {"cpu": {"idle": FLOAT}}))
-    machine.put_back(c.CreateUser("u", "h"))
-    machine.put_back(c.SetPrivilege("u", "d", Privilege.READ))
+    machine.submit(c.CreateDatabase("d", spec))
+    machine.submit(c.CreateDatabase("bare", autocreate=False))
+    machine.submit(c.CreateShardGroups("d", "autogen", (0, HOUR, 3 * HOUR)))
+    machine.submit(c.CreateFields("d", "autogen", {"cpu": {"idle": FLOAT}}))
+    machine.submit(c.CreateUser("u", "h"))
+    machine.submit(c.SetPrivilege("u", "d", Privilege.READ))
     return machine.state
 
 
@@ -46,20 +46,20 @@ def test_policies_are_found_by_name_alias_and_default(state):
 
 def test_error_includes_name_of_dropped_default_policy():
     machine = Machine()
-    machine.put_back(c.CreateDatabase("d"))
-    machine.put_back(c.CreateRetentionPolicy("d", "other", 0, 1))
-    machine.put_back(c.DropRetentionPolicy("d", "autogen"))
+    machine.submit(c.CreateDatabase("d"))
+    machine.submit(c.CreateRetentionPolicy("d", "other", 0, 1))
+    machine.submit(c.DropRetentionPolicy("d", "autogen"))
     with pytest.raises(NotFound) as caught:
         lookups.policy(machine.state, "d")
     assert caught.value.message == "retention policy not found: autogen"
-    machine.put_back(c.CreateRetentionPolicy("d", "autogen", 0, 1))
+    machine.submit(c.CreateRetentionPolicy("d", "autogen", 0, 1))
     assert lookups.policy(machine.state, "d").name == "autogen"
 
 
 def test_a_real_policy_called_default_wins_over_the_alias():
     machine = Machine()
-    machine.put_back(c.CreateDatabase("d"))
-    machine.put_back(c.CreateRetentionPolicy("d", "default", 0, 1))
+    machine.submit(c.CreateDatabase("d"))
+    machine.submit(c.CreateRetentionPolicy("d", "default", 0, 1))
     assert lookups.policy(machine.state, "d", "default").name == "default"
     assert lookups.policy(machine.state, "d").name == "autogen"
 
@@ -81,9 +81,9 @@ def test_groups_by_time(state):
 @given(st.integers(-HOUR, 5 * HOUR), st.integers(-HOUR, 5 * HOUR))
 def test_overlapping_groups_match_linear_search(low, high):
     machine = Machine()
-    machine.put_back(c.CreateDataNode("a", "a", "a"))
-    machine.put_back(c.CreateDatabase("d", c.PolicySpec(shard_group_duration_ns=HOUR)))
-    machine.put_back(c.CreateShardGroups("d", "autogen", (0, HOUR, 3 * HOUR)))
+    machine.submit(c.CreateDataNode("a", "a", "a"))
+    machine.submit(c.CreateDatabase("d", c.PolicySpec(shard_group_duration_ns=HOUR)))
+    machine.submit(c.CreateShardGroups("d", "autogen", (0, HOUR, 3 * HOUR)))
     policy = lookups.policy(machine.state, "d")
     found = lookups.groups_overlapping(policy, low, high)
     assert list(found) == [g for g in policy.shard_groups if low <= high and g.start_ns <= high and low < g.end_ns]
@@ -112,7 +112,7 @@ def test_privileges(state):
     assert not lookups.has_admin(state)
     machine = Machine()
     machine.state = state
-    machine.put_back(c.SetAdminPrivilege("u", True))
+    machine.submit(c.SetAdminPrivilege("u", True))
     assert lookups.has_privilege(machine.state, "u", "bare", Privilege.ALL)
     assert lookups.has_admin(machine.state)
 
@@ -124,14 +124,14 @@ def test_current_locations_follow_moves_and_drops(state):
     machine.state = state
     moved, dropped, kept = places
     away, stays = moved.shard.owners
-    machine.put_back(c.CreateDataNode("z", "z", "z"))
+    machine.submit(c.CreateDataNode("z", "z", "z"))
     newcomer = max(node.id for node in machine.state.data_nodes)
-    machine.put_back(c.BeginMoves((c.ShardMove(moved.shard.id, newcomer, away),)))
-    machine.put_back(c.CompleteMove(moved.shard.id, newcomer))
-    machine.put_back(c.DropShard(dropped.shard.id))
+    machine.submit(c.BeginMoves((c.ShardMove(moved.shard.id, newcomer, away),)))
+    machine.submit(c.CompleteMove(moved.shard.id, newcomer))
+    machine.submit(c.DropShard(dropped.shard.id))
     found = list(lookups.current_places(machine.state, places))
     assert [place.shard.id for place in found] == [moved.shard.id, kept.shard.id]
     assert set(found[0].shard.owners) == {stays, newcomer}
     assert found[1].shard == kept.shard
-    machine.put_back(c.DropDatabase("d"))
+    machine.submit(c.DropDatabase("d"))
     assert list(lookups.current_places(machine.state, places)) == []
