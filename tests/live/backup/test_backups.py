@@ -387,7 +387,7 @@ def test_only_administrators_back_up_and_restore(source: Source, tmp_path: Path)
         must_query(node, "CREATE USER plain WITH PASSWORD 'secret'", u="root", p="secret")
         host = ("-host", node.address)
         for user, message in (
-            ((), "pass an administrator's -username and -password"),
+            ((), "requires an administrator: pass -username and -password"),
             (("-username", "root", "-password", "wrong"), "authorization failed"),
             (("-username", "plain", "-password", "secret"), "requires admin privilege"),
         ):

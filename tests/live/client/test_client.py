@@ -90,7 +90,7 @@ def test_data_frame_round_trip(node: Daemon, db: dsdb.Client) -> None:
     assert (db.databases(), db.tables()) == (["weather"], ["air"])
     with (
         dsdb.connect(node.address, database="wether", user="ann", password=PASSWORD) as other,
-        pytest.raises(dsdb.Error, match=r'no database "wether".* one of these: weather'),
+        pytest.raises(dsdb.Error, match=r'database "wether" does not exist; pass one of these .*: weather'),
     ):
         other.tables()
 

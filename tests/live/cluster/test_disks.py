@@ -263,7 +263,7 @@ def test_points_of_another_node_are_neither_adopted_nor_removed(cluster: Cluster
     other.start(wait=False)
     assert other.wait_exit() == 12, other.log
     said = other.log.strip().splitlines()[-1]
-    assert str(other.root / name) in said and "move the files elsewhere" in said
+    assert str(other.root / name) in said and "move the data, wal and hh directories elsewhere" in said
     assert before == {path: path.read_bytes() for path in (other.root / name).rglob("*") if path.is_file()}
     assert len(first.servers()["data_nodes"]) == 1
 
