@@ -48,16 +48,21 @@ layers: setup
 PACKAGE ?= $(ROOM)
 TESTS = $(if $(PACKAGE),$(or $(wildcard tests/$(PACKAGE) tests/live/$(PACKAGE)),$(error no tests found for $(PACKAGE))))
 
-# A fifth of the examples of property tests. The tests' compiled form is kept, whatever the environment says.
-fast: setup
-	PYTHONDONTWRITEBYTECODE= $(BIN)/pytest -q -n 2 -m 'not slow' --hypothesis-profile=quick $(TESTS)
+# Bytecode caching is enabled regardless of the environment, because it shortens test collection.
+FAST_TESTS = PYTHONDONTWRITEBYTECODE= $(BIN)/pytest -q -n 2 -m 'not slow' --hypothesis-profile=quick
 
-check: lint types layers fast  ## lint, types, floors and fast tests: under a minute
+fast: setup      ## run all tests that start no processes
+	$(FAST_TESTS) $(TESTS)
 
-# mypy runs alongside the tests, many of which only wait. Only tests marked `flaky` are rerun after a failure.
-test: lint layers        ## everything that has to pass, about half an hour on two cores; of one part: make test ROOM=storage/index
+# pytest exits with 5 if all of the selected tests are slow.
+check: lint types layers  ## run the static checks, and the fast tests of the packages with uncommitted changes
+	@tests=$$($(BIN)/python -m tests.changed) || exit; \
+	[ -z "$$tests" ] || $(FAST_TESTS) $$tests || [ $$? = 5 ]
+
+# Many tests wait for daemons, so there are more workers than cores, and mypy runs at the same time.
+test: lint layers $(if $(PACKAGE),,docs)  ## run everything that CI runs; for one package: make test PACKAGE=storage/index
 	$(BIN)/mypy & types=$$!; \
-	$(BIN)/pytest -n 2 --hypothesis-profile=quick $(TESTS); tests=$$?; \
+	$(BIN)/pytest -n 3 --hypothesis-profile=quick --durations=30 $(TESTS); tests=$$?; \
 	wait $$types && exit $$tests
 
 # SEED and N select the random statements.
@@ -65,8 +70,9 @@ reference: setup ## compare InfluxQL results with a real InfluxDB: make referenc
 	$(BIN)/python -m tests.reference --seed $(or $(SEED),1) --count $(or $(N),2000)
 
 # Without SEED, every run uses new seeds.
-soak: setup      ## test the manual on the package, then search for bugs with random tests: make soak MINUTES=30
-	$(BIN)/pytest -x tests/packaging/manual/full.py tests/packaging/manual/nodes_per_host.py; manual=$$?; \
+soak: setup      ## test the manual and the fault checkers, then search for bugs with random tests: make soak MINUTES=30
+	$(BIN)/pytest -x tests/packaging/manual/full.py tests/packaging/manual/nodes_per_host.py \
+		tests/fault/checker_campaigns.py; manual=$$?; \
 	$(BIN)/python -m tests.soak --minutes $(or $(MINUTES),30) $(if $(SEED),--seed $(SEED)) && exit $$manual
 
 # SEED selects the faults. Requires root, iproute2 and iptables. See docs/development/fault-campaign.md.
