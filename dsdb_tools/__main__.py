@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import sys
 
+from dsdb_cli.errors import EXIT_INTERRUPTED
 from dsdbd.system.config_discovery import bucket_variables
 from dsdbd.system.signals import ignore_meaningless_signals
 
@@ -31,4 +32,7 @@ def main(arguments: list[str]) -> int:
 
 
 if __name__ == "__main__":
-    sys.exit(main(sys.argv[1:]))
+    try:
+        sys.exit(main(sys.argv[1:]))
+    except KeyboardInterrupt:  # while the tool's modules were loading
+        sys.exit(EXIT_INTERRUPTED)
