@@ -2,7 +2,7 @@
 
 export function readAddress(hash = location.hash) {
   const [view, query = ""] = split(hash.replace(/^#/, ""));
-  return {view: decodeURIComponent(view), params: Object.fromEntries(new URLSearchParams(query))};
+  return {view: view === "start" ? "" : decodeURIComponent(view), params: Object.fromEntries(new URLSearchParams(query))};
 }
 
 function split(text) {

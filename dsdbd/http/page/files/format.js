@@ -1,6 +1,6 @@
 /** Formats numbers, sizes, durations and timestamps for display. */
 
-const BINARY = ["B", "KB", "MB", "GB", "TB", "PB"];
+const BINARY = ["B", "KiB", "MiB", "GiB", "TiB", "PiB"];
 const SHORT = [[1e12, "T"], [1e9, "G"], [1e6, "M"], [1e3, "k"]];
 const SPANS = [[31_536_000, "y"], [86_400, "d"], [3600, "h"], [60, "min"], [1, "s"]];
 

@@ -43,8 +43,8 @@ def test_numbers_sizes_and_durations_are_human_readable(modules: Page) -> None:
     assert [text("bytes", one) for one in (0, 1023, 1536, 5 * 2**30, None)] == [
         "0 B",
         "1023 B",
-        "1.5 KB",
-        "5.0 GB",
+        "1.5 KiB",
+        "5.0 GiB",
         "–",
     ]
     assert [text("duration", one) for one in (0.25, 3, 61, 3600, 90_000, 90_061)] == [

@@ -25,7 +25,7 @@ def test_slow_query_can_be_viewed_copied_and_killed(cluster: Cluster, page: Page
     lines = "\n".join(f"m v={hour * hour % 37} {hour * 3600 * 10**9}" for hour in range(900))
     assert node.write(lines, db=NAME).status == 204
     page.open(node.url("/#now"))
-    page.wait_text("No query is running.")
+    page.wait_text("No queries are running.")
     page.wait_text(f"{NAME} · m")  # a measurement that was written just now
     assert node.get("/query", q=SLOW, db=NAME, **{"async": "true"}).status == 204
     page.until(f"{QUERY}.innerText.startsWith('SELECT holt_winters(')", "the query is seen")
@@ -48,6 +48,6 @@ def test_statistics_appear_after_restart_enables_monitoring(cluster: Cluster, pa
     node.monitored = True
     node.start()
     page.until("!document.body.innerText.includes('This node is unreachable.')", "the page goes on")
-    page.until(f"/{node.address}\\s*\\d+ MB/.test(document.body.innerText)", "the curve of the node's memory is there")
+    page.until(f"/{node.address}\\s*\\d+ MiB/.test(document.body.innerText)", "the curve of the node's memory is there")
     page.click_text("15 min")
     page.until("location.hash === '#now?last=15m'", "the address has the range")

@@ -1,7 +1,7 @@
 /** The node table: each node's roles, health and load. */
 
 import {bar, h} from "../dom.js";
-import {bytes, duration, shortNumber, wholeNumber} from "../format.js";
+import {bytes, counted, duration, shortNumber, wholeNumber} from "../format.js";
 import {nodeLink} from "./names.js";
 
 const FULL = 0.9;
@@ -42,7 +42,7 @@ function name(node, owned) {
     node.zone && `zone ${node.zone}`,
     node.query_id !== null && `query ${node.query_id}`,
   ].filter(Boolean).join(" · ");
-  const shards = node.data_id === null ? "" : ` · ${wholeNumber(owned.get(node.data_id) ?? 0)} shards`;
+  const shards = node.data_id === null ? "" : ` · ${counted(owned.get(node.data_id) ?? 0, "shard")}`;
   return [nodeLink(node), h("small", {}, roles + shards)];
 }
 

@@ -98,18 +98,18 @@ function mark(kind, text, words) {
 
 function verdict(one) {
   const share = `${one.least} of ${one.copies}`;
-  if (one.state === LOST) return h("strong", {class: "fail state"}, `${share} for ${counted(one.lost, "shard")}`);
+  if (one.state === LOST) return h("strong", {class: "fail state"}, `${share} (${counted(one.lost, "shard")})`);
   if (one.state === FEWER) {
     const missing = one.missing ? `, ${counted(one.missing, "replica")} missing` : "";
-    return h("strong", {class: "warn state"}, `${share} for ${counted(one.short, "shard")}${missing}`);
+    return h("strong", {class: "warn state"}, `${share} (${counted(one.short, "shard")}${missing})`);
   }
   return `${one.copies} of ${one.copies}`;
 }
 
 function legend() {
   return h("p", {class: "hint signs", "data-key": "signs"},
-    h("span", {class: "copy whole"}, "n"), " complete ",
-    h("span", {class: "copy moving"}, "n: 40 %"), " being copied ",
-    h("span", {class: "copy down"}, "n"), " node is down ",
+    h("span", {class: "copy whole"}, "n"), " complete · ",
+    h("span", {class: "copy moving"}, "n: 40 %"), " being copied · ",
+    h("span", {class: "copy down"}, "n"), " on a node that is down ",
     "· n: number of shards. Times are in UTC.");
 }

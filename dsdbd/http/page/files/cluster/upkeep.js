@@ -67,7 +67,8 @@ function backup({backup: known, status}) {
       `The last backup completed ${duration(age)} ago, ${timeText(at)}.`)
       : h("p", {}, "No backup was recorded in the last seven days."),
     own && h("p", {}, `Scheduled backups are written to ${own.destination}.`, own.is_running && " A backup is running."),
-    !own && h("p", {}, "Run this nightly on a host with enough space; restore with ", h("code", {}, "dsdb restore"), ":"),
+    !own && h("p", {}, "To schedule backups, set ", h("code", {}, "[backup] destination"),
+      ". Alternatively, run this command nightly on a host with enough disk space:"),
     !own && h("div", {"data-key": "command"},
       snippet(`dsdb backup -host ${host} -port ${port} -keep 7 /backup`, "backup command")),
   ];

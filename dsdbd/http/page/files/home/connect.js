@@ -31,7 +31,7 @@ export function connections() {
       way("Grafana", ["Add an ", h("b", {}, "InfluxDB"), " data source with the query language ", h("b", {}, "InfluxQL"),
         `, a database${user ? ", user and password" : ""}, and this URL:`], address),
       way("CLI", "Run queries, and check the cluster's status and activity.", `dsdb${host}${login}`),
-      way("Import from InfluxDB 1.x", "Copies all data while the old server keeps running. Put its address last.",
+      way("Import from InfluxDB 1.x", "Copies all data from a running server. The last argument is its URL.",
         `dsdb import${host}${login} http://influxdb:8086`),
       way("Your application", ["InfluxDB 1.x client libraries work unchanged. You can also send line protocol:"],
         firstPoint("mydb", false))));

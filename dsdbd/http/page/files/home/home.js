@@ -94,7 +94,7 @@ function nodeSentences({health, status, uptime_s: uptime}) {
   const problems = [...status?.problems ?? []].sort((one, other) => isDown(other) - isDown(one));
   const parts = [
     isWell && health.message, `DSDB ${health.dsdb_version}`, uptime !== null && `started ${duration(uptime)} ago`,
-    nodes.length > 1 && `one of ${nodes.length} nodes, ${up === nodes.length ? "all of them" : up} up`,
+    nodes.length > 1 && `${up} of ${nodes.length} nodes up`,
   ];
   return [
     h("p", {}, parts.filter(Boolean).join(" · ")),

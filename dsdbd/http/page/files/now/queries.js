@@ -53,7 +53,7 @@ export function makeRunningQueries(onEnd) {
         "aria-label": `Kill query ${one.qid}`,
       }, one.killed && !one.gone ? "Killing" : "Kill"), "action"),
     ])
-    : h("p", {class: "hint"}, "No query is running."));
+    : h("p", {class: "hint"}, "No queries are running."));
   return {element: h("div", {}, answer, list.element), update: list.update};
 }
 
