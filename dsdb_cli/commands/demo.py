@@ -39,6 +39,10 @@ Usage of dsdb demo:
 
 Starts a cluster of dsdbd processes on 127.0.0.1 with data in a temporary directory. Ctrl-C stops the cluster and
 removes the data, unless you pass -keep. The nodes use ports 8088 and 8091, 8188 and 8191 … if they are free.
+
+  -nodes N       number of nodes to start (default 3)
+  -base-port P   HTTP port of the first node; each further node uses a port that is 100 higher
+  -keep          keep the data directory on exit
 """
 FLAGS: Mapping[str, Kind] = {
     "nodes": Kind.INTEGER,

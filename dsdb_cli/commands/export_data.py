@@ -57,7 +57,7 @@ Exports all or some of the cluster's points to TARGET. The output is renamed to 
   -no-escape                  in CSV, do not put an apostrophe before strings that a spreadsheet would evaluate
   -allow-stale                also export replicas that may have missed writes, if their other owners are unreachable
   -host, -port, -username, -password, -ssl, -unsafeSsl
-                              connection flags, as for the shell; any node of the cluster will do
+                              connection flags, as for the shell; connect to any node
 
 Exit status: 0 success, 1 failure or an incomplete export, 2 invalid command line.
 """

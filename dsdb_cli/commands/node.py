@@ -21,7 +21,7 @@ Post = Callable[[str], Any]
 USAGE = """\
 Usage of dsdb node:
   dsdb node list                    list the nodes with their shard counts, sizes and pending transfers
-  dsdb node add <id>                move a share of the shards to a node that has joined
+  dsdb node add <id>                rebalance shards onto a node that has joined
   dsdb node drain <id>              move all shards off a node; the node remains a member
   dsdb node cancel <id>             cancel a drain or an add; the node keeps its current shards
   dsdb node remove <id>             drain a node and remove it from the cluster

@@ -10,7 +10,7 @@ from typing import Any
 from dsdb_cli.errors import BadResponse, ConnectionFailed
 from dsdb_cli.flags import parse_flags
 from dsdb_cli.output import exact_json
-from dsdb_cli.output.table import duration_text, join_cells, padded_rows, size_text, value_text
+from dsdb_cli.output.table import counted, duration_text, join_cells, padded_rows, size_text, value_text
 from dsdb_cli.server.cluster_status import STATUS_PATH, status_error_message
 from dsdb_cli.server.connect import open_client
 from dsdb_cli.server.options import SERVER_FLAGS, ServerOptions, reject_arguments, server_options, text_or_json
@@ -139,10 +139,11 @@ def _fault_tolerance_lines(tolerance: Mapping[str, Any]) -> list[str]:
 
 def _tolerance_text(spare: int, end: str) -> str:
     if spare < 0:
-        return f"{end} are unavailable because too many nodes are down"
+        scope = "" if end == "metadata changes" else " for some shards"
+        return f"{end} are unavailable{scope} because too many nodes are down"
     if not spare:
-        return f"{end} cannot tolerate another node failure"
-    return f"{end} can tolerate {spare} more node {'failure' if spare == 1 else 'failures'}"
+        return f"{end} cannot tolerate a node failure"
+    return f"{end} can tolerate {spare} node {'failure' if spare == 1 else 'failures'}"
 
 
 def _activity(document: Mapping[str, Any]) -> list[str]:
@@ -151,11 +152,11 @@ def _activity(document: Mapping[str, Any]) -> list[str]:
     lines = []
     parts = []
     if copies := int(moves.get("copies") or 0):
-        parts.append(f"{copies} shard transfers pending, {size_text(int(moves['copied_bytes']))} copied")
+        parts.append(f"{counted(copies, 'shard transfer')} pending, {size_text(int(moves['copied_bytes']))} copied")
     if missing := int(moves.get("missing") or 0):
-        parts.append(f"{missing} replicas to create")
+        parts.append(f"{counted(missing, 'replica')} to create")
     if surplus := int(moves.get("surplus") or 0):
-        parts.append(f"{surplus} replicas to remove")
+        parts.append(f"{counted(surplus, 'replica')} to remove")
     if draining := moves.get("draining"):
         parts.append(f"draining: data node {', '.join(map(str, draining))}")
     if parts:

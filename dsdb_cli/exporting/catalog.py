@@ -178,7 +178,7 @@ def _query(client: Client, statement: str) -> Response:
     response = retry(lambda: client.query(statement))
     error = response.first_error()
     if error is not None:
-        raise ShellError(f"{statement}: {error}" + (f" {response.hint}" if response.hint else ""))
+        raise ShellError(f"{statement}: {error}" + (f"\n{response.hint}" if response.hint else ""))
     return response
 
 

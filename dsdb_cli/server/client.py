@@ -111,8 +111,8 @@ class Client:
         response = self._documents(http_response)
         if http_response.status == 401:
             response.hint = (
-                'Provide a user name and password with "auth", with -username and -password, or in '
-                "DSDB_USERNAME and DSDB_PASSWORD."
+                "Provide a user name and password with -username and -password, or in DSDB_USERNAME and "
+                'DSDB_PASSWORD. In the interactive shell, you can also use "auth".'
             )
         elif http_response.status == 503:
             wait_s = http_response.headers.get("Retry-After")

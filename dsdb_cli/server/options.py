@@ -42,7 +42,7 @@ class ServerOptions:
 def reject_arguments(parsed: Parsed) -> None:
     """Raise UsageError if any arguments follow the flags."""
     if parsed.rest:
-        raise UsageError(f"unknown arguments: {' '.join(parsed.rest)}. Statements go after -execute.")
+        raise UsageError(f"unknown arguments: {' '.join(parsed.rest)}. To run a statement, use -execute.")
 
 
 def text_or_json(parsed: Parsed, command: str) -> str:

@@ -30,6 +30,7 @@ from dsdbd.coordinator.backup.manifest import (
 )
 from dsdbd.errors import CorruptData, NoLeader, NotFound
 from dsdbd.storage.path_names import escape_name
+from dsdbd.text.counts import quantity
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -163,8 +164,9 @@ class Backup:
         if not numbers or self._directory.read(numbers[-1]).taken_ns < after_ns:
             place, moment = self._directory.files.place, datetime.fromtimestamp(after_ns // 10**9, UTC)
             raise ShellError(
-                f"{place} does not contain the backup of {moment:%Y-%m-%dT%H:%M:%SZ}: mount the same backup disk "
-                f"on every node; on a new disk, take the first backup manually with dsdb backup {place}"
+                f"{place} does not contain a backup from {moment:%Y-%m-%dT%H:%M:%SZ} or later: mount the same backup "
+                "disk on every host that takes backups; on a new disk, take the first backup manually with "
+                f"dsdb backup {place}"
             )
 
     def _discard(self) -> None:
@@ -407,14 +409,16 @@ class Backup:
         files = [file for shard in shards for file in shard.files if file.path]
         rows, size_bytes = sum(file.rows for file in files), sum(file.size_bytes for file in files)
         self._report(
-            f"verified {len(shards)} shards: {len(files)} files, {rows} rows, {size_bytes} bytes; newly copied: "
-            f"{self._copied_files} files, {self._copied_bytes} bytes"
+            f"verified {quantity(len(shards), 'shard')}: {quantity(len(files), 'file')}, {quantity(rows, 'row')}, "
+            f"{size_bytes} bytes; newly copied: {quantity(self._copied_files, 'file')}, {self._copied_bytes} bytes"
         )
         missing = [file for shard in shards for file in shard.files if not file.path]
         if missing:
             self._report(
-                f"{len(missing)} files with {sum(file.rows for file in missing)} rows were written before the "
-                f"-since time and are not in {self._directory.files.place}: restore an earlier backup first"
+                f"{quantity(len(missing), 'file')} with {quantity(sum(file.rows for file in missing), 'row')} "
+                f"{'was' if len(missing) == 1 else 'were'} written before the -since time and "
+                f"{'is' if len(missing) == 1 else 'are'} not in {self._directory.files.place}: "
+                "restore an earlier backup first"
             )
         self._report("backup complete")
 

@@ -64,7 +64,7 @@ contains backups, the new backup is incremental and shares their unchanged files
   -shard ID          back up only this shard
   -since TIME        skip files written before TIME (RFC 3339) that are not already in PATH
   -full              copy every file, even if PATH already has it
-  -rate SIZE         maximum bytes per second, such as 100m (default 20m); 0: no limit
+  -rate SIZE         maximum bytes per second, such as 100m (default 20m, minimum 64k); 0: no limit
   -keep N            afterwards, keep only the newest N backups of the same scope, and the files that they use
   -every DURATION    with -keep, count one backup per DURATION, such as 24h; others are kept for twice DURATION
   -quick             verify only the newly copied files, not the files shared with earlier backups
@@ -274,7 +274,9 @@ def _destination(parsed: Parsed, missing: str) -> str:
         raise ShellError(missing)
     if len(parsed.rest) > 1:
         after = next((word for word in parsed.rest[1:] if word.startswith("-")), "")
-        raise ShellError("only one backup path allowed" + (f"; put {after} before it" if after else ""))
+        raise ShellError(
+            f"flags must precede the backup path: move {after}" if after else "only one backup path allowed"
+        )
     text = parsed.rest[0]
     if is_bucket(text):
         try:

@@ -17,6 +17,7 @@ from dsdbd.coordinator.backup.restore_plan import Compared, Preparation, Prepare
 from dsdbd.errors import CorruptData
 from dsdbd.model.columns import Batch
 from dsdbd.model.encoding.batch_codec import encode_batch
+from dsdbd.text.counts import quantity
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -91,10 +92,12 @@ class Restore:
             self._report(f"{self._rows} rows were restored so far and are kept; rerun the same restore to add the rest")
             raise
         for reason, count in self._dropped.items():
-            self._report(f"{count} rows were not stored: {reason}")
+            self._report(f"{quantity(count, 'row')} {'was' if count == 1 else 'were'} not stored: {reason}")
         compared = [self._verify(target, add_digests(digests), parts) for target, digests in sent.items()]
         files = sum(1 for shard in shards for file in shard.files if file.path)
-        self._report(f"restored {len(shards)} shards: {files} files, {self._rows} rows")
+        self._report(
+            f"restored {quantity(len(shards), 'shard')}: {quantity(files, 'file')}, {quantity(self._rows, 'row')}"
+        )
         dropped = sum(self._dropped.values())
         if dropped == self._rows:
             raise ShellError("no rows were stored")

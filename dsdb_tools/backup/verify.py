@@ -17,6 +17,7 @@ from dsdb_tools.backup.shard import open_shard, paths_of
 from dsdbd.coordinator.backup.manifest import Scope, differing, grid_digests
 from dsdbd.errors import CorruptData, NotFound
 from dsdbd.text.bucket_address import is_bucket
+from dsdbd.text.counts import quantity
 from dsdbd.text.import_command import import_command
 
 if TYPE_CHECKING:
@@ -83,7 +84,7 @@ def _choose_moment(directory: BackupDirectory, scope: Scope, at_ns: int, report:
     found = find_restore_point(directory.numbers(), directory.read, scope, at_ns)
     if found is None:
         raise NotFound(
-            f"{directory.files.place} holds no complete backup of {scope_text(scope)} from before "
+            f"{directory.files.place} contains no complete backup of {scope_text(scope)} from before "
             f"{_time_text(at_ns)}; -list shows when each backup was taken"
         )
     report(f"Using metastore snapshot: {directory.shown(found.number)}")
@@ -141,9 +142,11 @@ def _verify_shards(directory: BackupDirectory, shards: list[ShardRecord], report
         raise CorruptData("\n".join(problems))
     files = [file for shard in shards for file in shard.files if file.path]
     left_out = sum(1 for shard in shards for file in shard.files if not file.path)
+    rows = sum(file.rows for file in files)
     report(
-        f"verified {len(shards)} shards: {len(files)} files, {sum(file.rows for file in files)} rows are intact"
-        + (f"; {left_out} files are not in this backup, because of -since" if left_out else "")
+        f"verified {quantity(len(shards), 'shard')}: {quantity(len(files), 'file')}, "
+        f"{quantity(rows, 'row')}, all intact"
+        + (f"; this backup omits {quantity(left_out, 'file')} because of -since" if left_out else "")
     )
 
 
@@ -163,9 +166,10 @@ def summary(manifest: Manifest) -> str:
     files = [file for shard in manifest.shards for file in shard.files]
     left_out = sum(1 for file in files if not file.path)
     return (
-        f"{_time_text(manifest.taken_ns)}  {scope_text(manifest.scope)}: {len(manifest.shards)} shards, "
-        f"{len(files)} files, {sum(file.rows for file in files)} rows, {sum(file.size_bytes for file in files)} bytes"
-        + (f"; {left_out} files skipped by -since" if left_out else "")
+        f"{_time_text(manifest.taken_ns)}  {scope_text(manifest.scope)}: {quantity(len(manifest.shards), 'shard')}, "
+        f"{quantity(len(files), 'file')}, {quantity(sum(file.rows for file in files), 'row')}, "
+        f"{sum(file.size_bytes for file in files)} bytes"
+        + (f"; {quantity(left_out, 'file')} skipped by -since" if left_out else "")
         + ("; metadata may be stale" if manifest.stale else "")
     )
 

@@ -92,7 +92,7 @@ def parse_report(args: Sequence[str], environ: Mapping[str, str]) -> ReportOptio
     if parsed.switch("h") or parsed.switch("help"):
         return None
     if len(files) != 1 or not files[0]:
-        raise UsageError("dsdb report needs the name of one new file, such as report.zip")
+        raise UsageError("specify the name of one new file, such as report.zip")
     return ReportOptions(
         server_options(parsed, environ),
         Path(files[0]),

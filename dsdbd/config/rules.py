@@ -85,7 +85,8 @@ def _sizes(config: Config) -> Iterator[BrokenRule]:
     if 0 < data.max_memory_bytes < MIN_MEMORY_BYTES:
         yield BrokenRule(
             (_key("data", "max-memory"),),
-            f'a node needs at least "{MIN_MEMORY_BYTES >> 20}m"; a number without a unit means bytes',
+            f'a node needs at least "{MIN_MEMORY_BYTES >> 20}m"'
+            + ("; a number without a unit means bytes" if data.max_memory_bytes % (1 << 20) else ""),
         )
     if data.cache_snapshot_memory_size_bytes > data.cache_max_memory_size_bytes:
         yield BrokenRule(

@@ -269,6 +269,7 @@ def _unreachable_message(row: Mapping[str, Any], reason: str) -> str:
     """Return the problem message for an unreachable node."""
     number = row["data_id"] or row["meta_id"]
     end = f"dsdb node replace {number} NEW" if number else f"dsdb node remove {row['query_id']}"
+    reason = reason.removeprefix(f"cannot reach {row['tcp_addr']}: ")
     return f"{row['tcp_addr']} is unreachable: {reason}; start it, or if it is permanently lost, run: {end}"
 
 

@@ -19,7 +19,7 @@ from dsdbd.query import QueryCancelled
 from dsdbd.sql.interface import SqlError
 
 READ_ONLY_HINT = (
-    "SQL is read-only. Write points with POST /write in line protocol, and manage databases, retention policies "
+    "Write points with POST /write in line protocol, and manage databases, retention policies "
     "and users with InfluxQL at /query."
 )
 

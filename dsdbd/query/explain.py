@@ -12,6 +12,7 @@ from dsdbd.query.paging.steps import Fetch, RowEstimate
 from dsdbd.query.plan.subqueries import NestedPlan
 from dsdbd.query.plan.subquery_scope import is_subquery, read_range
 from dsdbd.query.schema import Schemas
+from dsdbd.text.counts import quantity
 
 _INDENT = "  "
 _MAX_LISTED_RANGES = 5
@@ -30,17 +31,17 @@ def explain_plan(
     plan = nested.plan
     yield f"columns: {', '.join(column.name for column in plan.columns)}"
     if plan.calls:
-        yield f"computes: {', '.join(map(_call_text, plan.calls))}"
+        yield f"functions: {', '.join(map(_call_text, plan.calls))}"
     carried = [f"{ref.name}::{ref.type}" for ref in plan.refs if ref.type != "unknown"]
     if carried:
-        yield f"{'carries along' if plan.calls else 'reads'}: {', '.join(carried)}"
+        yield f"{'auxiliary fields' if plan.calls else 'reads'}: {', '.join(carried)}"
     ranges = [_range_text(*read_range(part)) for part in plan.by_time()]
     yield f"time: {', '.join(ranges[:_MAX_LISTED_RANGES])}{', …' if len(ranges) > _MAX_LISTED_RANGES else ''}"
     yield from _group_lines(plan)
     if not plan.sources:
         yield "nothing is read: the SELECT clause contains no fields"
     elif not nested.inner:
-        yield f"fetched: {_paging_text(plan, schemas)}"
+        yield f"fetch: {_paging_text(plan, schemas)}"
     for source in plan.sources:
         if not is_subquery(source.database):
             yield from _source_lines(plan, source, schemas, shards.get((source.database, source.policy), ()))
@@ -95,11 +96,12 @@ def _source_lines(
     schemas: Schemas,
     shards: Sequence[str],
 ) -> Iterator[str]:
-    yield f"source {source.database}.{source.policy}: {len(source.measurements)} measurements, {len(shards)} shards"
+    counts = f"{quantity(len(source.measurements), 'measurement')}, {quantity(len(shards), 'shard')}"
+    yield f"source {source.database}.{source.policy}: {counts}"
     for measurement in source.measurements:
         extents = schemas[source.database, source.policy][measurement.name].extents
         rows = round(RowEstimate(extents, *read_range(plan)).rows)
-        yield f"{_INDENT}{measurement.name}: about {rows} rows{_condition_text(measurement)}"
+        yield f"{_INDENT}{measurement.name}: about {quantity(rows, 'row')}{_condition_text(measurement)}"
     for line in shards:
         yield _INDENT + line
 
@@ -114,6 +116,6 @@ def _condition_text(measurement: MeasurementPlan) -> str:
 
 
 def _range_text(low_ns: int, high_ns: int) -> str:
-    low = "the first" if low_ns <= MIN_TIME_NS else format_rfc3339nano(low_ns)
-    high = "the last" if high_ns >= MAX_TIME_NS else format_rfc3339nano(high_ns)
+    low = "earliest" if low_ns <= MIN_TIME_NS else format_rfc3339nano(low_ns)
+    high = "latest" if high_ns >= MAX_TIME_NS else format_rfc3339nano(high_ns)
     return f"{low} to {high}"

@@ -37,7 +37,8 @@ commands:
 flags for run, config and recover:
   -config FILE     read the settings from FILE; for root, the default is the service's /etc/dsdb/dsdb.conf
   -join ADDRESSES  join the cluster through these members: a comma-separated list of host:8091
-  -invitation TEXT the token from dsdb node invite, with which a new node obtains the cluster secret
+  -invitation TOKEN
+                   the token from dsdb node invite, with which a new node obtains the cluster secret
   -hostname NAME   host name that other nodes use to reach this node
   -cluster FILE    form or join the cluster that FILE describes; -hostname selects this host's entry
 
@@ -47,10 +48,10 @@ flags for run:
                    start without the points that were on a lost disk; the startup error shows the NUMBER
 
 flags for recover:
-  -yes             recover without confirmation; otherwise the plan is printed and a terminal prompts to confirm
+  -yes             recover without confirmation; by default, print the plan and prompt if run in a terminal
 
 flags for config:
-  -packaged        print the packages' configuration, with directories under /var/lib/dsdb
+  -packaged        print the configuration that the packages install, with directories under /var/lib/dsdb
 
 A flag may start with one or two hyphens. Its value is the next argument, or follows "=".
 Environment variables such as DSDB_META_DIR override the file, and flags override both.

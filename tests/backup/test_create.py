@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 def test_shard_dropped_during_backup_is_skipped(address: str, tmp_path: Path) -> None:
     said = back_up(address, tmp_path / "kept")
     assert "shard 7 was dropped during the backup; skipped" in said
-    assert any(line.startswith("verified 1 shards: 1 files, 2 rows") for line in said)
+    assert any(line.startswith("verified 1 shard: 1 file, 2 rows") for line in said)
     with pytest.raises(RequestRejected, match="shard not found: 7"):
         back_up(address, "-shard", "7", tmp_path / "other")
 
@@ -38,7 +38,7 @@ def test_an_unchanged_file_is_reused_and_checked_after_the_lease(address: str, n
     assert node.requests.count(file) == 1
     # Another file with the same name, size and rows, written later.
     node.modified_ns += 1
-    assert any("newly copied: 1 files" in line for line in back_up(address, kept))
+    assert any("newly copied: 1 file," in line for line in back_up(address, kept))
     assert node.requests.count(file) == 2
     # A corrupt copy is detected and copied again.
     (copy,) = kept.glob("*.02/m/*.parquet")
@@ -134,7 +134,7 @@ def test_destination_without_previous_backup_is_rejected(address: str, tmp_path:
     # The fake node reports its time as 5 ns after the epoch.
     for _ in range(2):
         with pytest.raises(
-            ShellError, match="does not contain the backup of 1970-01-01T00:00:00Z: mount the same backup disk"
+            ShellError, match="does not contain a backup from 1970-01-01T00:00:00Z or later: mount the same backup disk"
         ):
             back_up(address, "-after", "1970-01-01T00:00:00.000000005Z", place)
         assert not place.exists()

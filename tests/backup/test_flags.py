@@ -85,7 +85,7 @@ def test_invalid_timestamps_are_rejected(text: str) -> None:
         ("", "backup destination path required"),
         ("-database db", "backup destination path required"),
         ("/a /b", "only one backup path allowed"),
-        ("/a -database db", "only one backup path allowed; put -database before it"),
+        ("/a -database db", "flags must precede the backup path: move -database"),
         ("-shard 0 /a", "shard IDs start at 1"),
         ("-shard x /a", "whole number"),
         ("-newdb x /a", "flag provided but not defined: -newdb"),

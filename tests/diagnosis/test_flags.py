@@ -21,8 +21,8 @@ def test_flags_may_precede_or_follow_file_name() -> None:
 @pytest.mark.parametrize(
     ("line", "reason"),
     [
-        ("", "needs the name of one new file"),
-        ("a.zip b.zip", "needs the name of one new file"),
+        ("", "specify the name of one new file"),
+        ("a.zip b.zip", "specify the name of one new file"),
         ("-format json a.zip", "not defined: -format"),
     ],
 )

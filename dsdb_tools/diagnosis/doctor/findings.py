@@ -11,6 +11,19 @@ from typing import NamedTuple
 
 from dsdb_cli.output.table import join_cells, padded_rows
 
+_SUBJECT_LABELS = {
+    "processors": "CPUs",
+    "name of this node": "host name",
+    "compiled line protocol": "compiled line protocol parser",
+    "compiled splitting of writes by shard": "compiled write partitioner",
+    "compiled digests of replicas": "compiled replica digests",
+    "compiled remote write": "compiled remote write parser",
+    "compiled JSON answers": "compiled JSON encoder",
+    "compiled small scans": "compiled segment scanner",
+}
+"""The table labels of checks whose names in the JSON output are fixed for compatibility."""
+_VALUE_LABELS = {"there": "installed"}
+
 
 class Urgency(enum.IntEnum):
     """The severity of a finding. The names match the states in `dsdb status`."""
@@ -47,8 +60,10 @@ def ordered(findings: Iterable[Finding]) -> list[Finding]:
 
 def finding_lines(findings: Sequence[Finding]) -> list[str]:
     """Format the findings as a table, with any advice on the line below its finding."""
-    rows = [("STATE", "WHAT", "MEASURED", "NEEDED")]
-    rows += [(one.urgency.name.lower(), one.subject, one.measured, one.needed) for one in findings]
+    rows = [("STATE", "CHECK", "MEASURED", "NEEDED")]
+    for one in findings:
+        measured, needed = (_VALUE_LABELS.get(value, value) for value in (one.measured, one.needed))
+        rows.append((one.urgency.name.lower(), _SUBJECT_LABELS.get(one.subject, one.subject), measured, needed))
     lines = []
     for cells, advice in zip(padded_rows(rows), ("", *(one.advice for one in findings)), strict=True):
         lines.append(join_cells(cells))

@@ -7,7 +7,6 @@ import math
 import resource
 from typing import TYPE_CHECKING
 
-from dsdb_cli.output.table import size_text
 from dsdb_tools.diagnosis.doctor.findings import Finding, Urgency, judged
 from dsdb_tools.diagnosis.local_config import is_of_service
 from dsdbd.diagnostics.host import compiled_modules, is_clock_synchronized
@@ -67,8 +66,8 @@ def _memory(config: Config) -> Finding:
     budget = MemoryBudget(config.data.max_memory_bytes)
     return judged(
         "memory",
-        f"{size_text(budget.total_bytes)} ({budget.source})",
-        f"at least {size_text(MIN_MEMORY_BYTES)}",
+        f"{budget.total_bytes >> 20} MiB ({budget.source})",
+        f"at least {MIN_MEMORY_BYTES >> 20} MiB",
         "give the node more memory; with less, it rejects many requests and the kernel may kill it",
         urgency=Urgency.WARN if budget.total_bytes < MIN_MEMORY_BYTES else None,
     )

@@ -18,6 +18,7 @@ from dsdbd.model.field_type import FieldType
 from dsdbd.model.timestamps import format_rfc3339nano
 from dsdbd.query import NestedPlan, OwnerResponse, PartialResult, SeriesBlock, SeriesRows
 from dsdbd.query.plan.subquery_scope import is_subquery
+from dsdbd.text.counts import quantity
 
 if TYPE_CHECKING:
     from dsdbd.cluster.local_node import LocalNode
@@ -99,7 +100,7 @@ async def explain(
         f"  schema lookup: {_milliseconds(schemas_s - started_s)}",
         f"  planning: {_milliseconds(planned_s - schemas_s)}",
         f"  execution: {_milliseconds(ended_s - planned_s)}",
-        f"  result: {rows} rows of {series} series in {parts} parts",
+        f"  result: {quantity(rows, 'row')} of {series} series in {quantity(parts, 'part')}",
     ]
     lines += [
         f"  {_request_text(node, owner, kind, requests)}" for (owner, kind), requests in sorted(timer.requests.items())
@@ -146,10 +147,10 @@ def _node_text(node: LocalNode, owner: int) -> str:
 
 
 def _request_text(node: LocalNode, owner: int, kind: str, requests: _RequestStats) -> str:
-    came = f"{requests.size_bytes} bytes received" if requests.size_bytes else f"{requests.rows} partial rows"
+    came = f"{requests.size_bytes} bytes received" if requests.size_bytes else quantity(requests.rows, "partial row")
     return (
-        f"{_node_text(node, owner)}: {requests.times} {kind} requests for {len(requests.shards)} shards, "
-        f"{_milliseconds(requests.waited_s)} in total, {came}"
+        f"{_node_text(node, owner)}: {quantity(requests.times, f'{kind} request')} "
+        f"for {quantity(len(requests.shards), 'shard')}, {_milliseconds(requests.waited_s)} in total, {came}"
     )
 
 

@@ -9,6 +9,7 @@ import msgspec
 
 from dsdbd.errors import STALE_RESULT, RequestError
 from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
+from dsdbd.text.counts import quantity
 
 if TYPE_CHECKING:
     from collections.abc import Collection
@@ -135,7 +136,7 @@ class ReadOptions(msgspec.Struct):
         more = len(self.missing) - _MAX_LISTED_SHARDS
         reason = next(iter(self.missing.values()))
         return (
-            f"partial result: {len(self.missing)} shards could not be read: {named}"
+            f"partial result: {quantity(len(self.missing), 'shard')} could not be read: {named}"
             + (f" and {more} more" if more > 0 else "")
             + f" ({reason})"
         )

@@ -138,7 +138,7 @@ class AckCount(msgspec.Struct):
         if self.verdict() is not Verdict.REFUSED:
             return OutcomeUnknown(
                 f"write not confirmed: {self.confirmed} of {self.required} required owners of shard {shard_id} "
-                f"have the points; it is safe to retry: {why}"
+                f"have the points ({why}); it is safe to retry"
             )
         first = type(self.reasons[0])
         same = all(type(reason) is first for reason in self.reasons)
@@ -202,5 +202,7 @@ def combined_error(failures: Sequence[DSDBError], shards: int) -> DSDBError:
     if shards == 1 or stored_nothing:
         return first
     return OutcomeUnknown(
-        f"write not confirmed: {len(failures)} of {shards} shards failed; it is safe to retry: {first.message}"
+        f"write not confirmed: {len(failures)} of {shards} shards failed "
+        f"({first.message.removesuffix('; it is safe to retry')}); "
+        "it is safe to retry"
     )

@@ -290,7 +290,7 @@ class SeriesAdmission:
             return SeriesVerdict(known.tobytes())
         reason = (
             f'database "{database}" has reached the limit of {limit} series on data node {self._node.data_id}; '
-            "raise [data] series-limit, or remove series that you no longer need with DROP SERIES"
+            "raise [data] series-limit, or use DROP SERIES to remove unneeded series"
         )
         return SeriesVerdict(known.tobytes(), rejected.tobytes(), LIMIT, reason)
 
@@ -298,7 +298,7 @@ class SeriesAdmission:
         return (
             f"the series index of data node {self._node.data_id} has used its {store.index.memory.limit_bytes >> 20} "
             "MiB share of the memory budget; give the node more memory ([data] max-memory), shorten the SHARD DURATION "
-            "of the retention policy, or remove series that you no longer need with DROP SERIES"
+            "of the retention policy, or use DROP SERIES to remove unneeded series"
         )
 
     def _shards_of(self, database: str, store: Store) -> frozenset[int]:

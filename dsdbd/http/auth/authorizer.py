@@ -139,7 +139,7 @@ class Authorizer:
             return
         user = await self.user_of(request, {})
         if self.enabled and not is_administrator(self._node.metadata.state, user or ""):
-            raise Forbidden("this page requires admin privilege")
+            raise Forbidden("this request requires admin privilege")
 
     async def is_admin(self, request: web.Request) -> bool:
         """Return True if the request is from an administrator or authentication is disabled."""

@@ -271,7 +271,8 @@ def _no_receiver(cluster: ClusterLoad, policy: str, shard_ids: list[int], receiv
     left = f"{len(receivers)} data node{'' if len(receivers) == 1 else 's'}"
     return (
         f"retention policy {policy} would lose replicas: {left} would remain{aside} for {copies} replicas of "
-        f"shards {listed}; first {', '.join([*remedies, 'add a node'])}, or lower its REPLICATION"
+        f"{'shard' if len(shard_ids) == 1 else 'shards'} {listed}; "
+        f"first {', '.join([*remedies, 'add a node'])}, or lower its REPLICATION"
     )
 
 

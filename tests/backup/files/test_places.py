@@ -124,7 +124,7 @@ def test_bucket_backups_are_created_listed_verified_and_removed(
     assert "removed older backups, keeping the newest 1: meta.00" in again
     assert program.run(["restore", "-list", place], {}) == program.run(["restore", "-verify", place], {}) == 0
     shown = capsys.readouterr()
-    assert shown.out.startswith("meta.01 ") and "1 files, 2 rows are intact" in shown.err
+    assert shown.out.startswith("meta.01 ") and "1 file, 2 rows, all intact" in shown.err
     assert "endpoint_override" not in "".join([*again, *shown])
 
 

@@ -92,13 +92,13 @@ def test_fault_tolerance_is_shown() -> None:
         return lines[4 : lines.index("")]
 
     assert losses(metadata=2, reads=1, writes=0) == [
-        "tolerance  metadata changes can tolerate 2 more node failures",
-        "           reads can tolerate 1 more node failure",
-        "           writes cannot tolerate another node failure",
+        "tolerance  metadata changes can tolerate 2 node failures",
+        "           reads can tolerate 1 node failure",
+        "           writes cannot tolerate a node failure",
     ]
     assert losses(metadata=-1, reads=1, writes=1) == [
         "tolerance  metadata changes are unavailable because too many nodes are down",
-        "           reads and writes can tolerate 1 more node failure",
+        "           reads and writes can tolerate 1 node failure",
     ]
     assert losses(metadata=None, reads=None, writes=None) == []
 

@@ -28,7 +28,7 @@ def test_shards_can_be_omitted_only_before_response_starts() -> None:
     assert options.message() == ""
     assert options.may_omit(7)
     options.missing[7] = "node 2 is down"
-    assert options.message() == "partial result: 1 shards could not be read: 7 (node 2 is down)"
+    assert options.message() == "partial result: 1 shard could not be read: 7 (node 2 is down)"
     options.answer_begun = True
     assert options.may_omit(7)
     assert not options.may_omit(8), "the answer has begun without naming it"

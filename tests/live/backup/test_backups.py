@@ -220,9 +220,9 @@ def test_list_and_verify_need_no_cluster(source: Source) -> None:
         rf"meta\.00  20\S+Z  everything: \d+ shards, {len(files)} files, {rows} rows, {size_bytes} bytes", listed[0]
     )
     report = must_run("restore", "-verify", "-host", "127.0.0.1:1", "-number", "0", source.path)
-    assert f"{len(files)} files, {rows} rows are intact" in report
+    assert f"{len(files)} files, {rows} rows, all intact" in report
     part = must_run("restore", "-verify", "-database", "telegraf", "-retention", "long", source.path)
-    assert "2 rows are intact" in part
+    assert "2 rows, all intact" in part
     assert "does not contain database" in run("restore", "-verify", "-database", "nosuch", source.path).output
 
 

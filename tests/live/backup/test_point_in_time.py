@@ -53,5 +53,5 @@ def test_point_in_time_restore(cluster: Cluster, tmp_path: Path) -> None:
     assert held("then") == there == {"same": 1, "before": 2, "after": 1, "going": 1, "late": 2, "new": 2}
     must_run(*place, now(), "-database", "d", "-newdb", "last", path)
     assert held("last") == held("d")
-    assert "holds no complete backup of d from before" in run(*place, too_early, "-database", "d", path).output
+    assert "contains no complete backup of d from before" in run(*place, too_early, "-database", "d", path).output
     assert "files" in must_run("restore", "-verify", "-at", moment, path)

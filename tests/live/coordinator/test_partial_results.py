@@ -20,7 +20,7 @@ DOUBLE_GROUPBY = f"SELECT mean(v) FROM m WHERE time >= 0 AND time < {HOURS}h GRO
 
 def bytes_that_came(node: Daemon) -> int:
     lines = [row[0] for row in node.rows(f"EXPLAIN ANALYZE {DOUBLE_GROUPBY}", db="d")]
-    (line,) = [line for line in lines if re.search(r": \d+ select requests for ", line)]
+    (line,) = [line for line in lines if re.search(r": \d+ select requests? for ", line)]
     found = re.search(r", (\d+) bytes received", line)
     assert found is not None, line
     return int(found[1])

@@ -60,7 +60,7 @@ def test_partial_result_is_marked_and_lists_missing_shards(nodes: list[Daemon]) 
         assert 0 < count < SERIES
         (message,) = result["messages"]
         assert message["level"] == "warning"
-        assert message["text"].startswith("partial result: 1 shards could not be read: ")
+        assert message["text"].startswith("partial result: 1 shard could not be read: ")
         hosts = ask(node, "SHOW TAG VALUES FROM m WITH KEY = host", partial="true")
         assert hosts.json["results"][0]["partial"] is True
         assert len(hosts.json["results"][0]["series"][0]["values"]) == count

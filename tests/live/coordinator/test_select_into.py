@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
@@ -148,13 +149,17 @@ def test_explain_lists_owners_and_analyze_reports_their_work(nodes: list[Daemon]
     told = [line.split() for line in lines if line.strip().startswith("shard ")]
     assert {int(words[1].rstrip(",")): words[-1] for words in told} == shards
     assert any("about" in line and "rows" in line for line in lines)
-    assert any(line.strip() == "computes: mean(load)" for line in lines)
+    assert any(line.strip() == "functions: mean(load)" for line in lines)
 
     (series,) = nodes[0].query(f"EXPLAIN ANALYZE {select}", db="d")["results"][0]["series"]
     lines = [row[0] for row in series["values"]]
     assert series["columns"] == ["EXPLAIN ANALYZE"]
-    assert any("result: 1 rows of 1 series" in line for line in lines)
-    asked = {line.split(":")[0].removesuffix(" (local)").strip() for line in lines if " select requests for " in line}
+    assert any("result: 1 row of 1 series" in line for line in lines)
+    asked = {
+        line.split(":")[0].removesuffix(" (local)").strip()
+        for line in lines
+        if re.search(r" select requests? for ", line)
+    }
     assert asked == {f"node {owner}" for owner in shards.values()}
 
 

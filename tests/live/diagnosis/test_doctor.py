@@ -107,7 +107,7 @@ def test_doctor_prints_table_with_advice(tmp_path: Path) -> None:
         [DSDBD.with_name("dsdb"), "doctor", "-config", config], capture_output=True, text=True, check=False
     )
     assert done.returncode == 2
-    assert done.stdout.splitlines()[0].split() == ["STATE", "WHAT", "MEASURED", "NEEDED"]
+    assert done.stdout.splitlines()[0].split() == ["STATE", "CHECK", "MEASURED", "NEEDED"]
     assert f"→ {config}:1: " in done.stdout
 
 

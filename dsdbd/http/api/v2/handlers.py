@@ -178,8 +178,9 @@ class V2Routes:
 async def reject_unsupported(request: web.Request) -> web.StreamResponse:
     """Reject requests for unsupported InfluxDB 2.x and 3 endpoints, such as sessions, tasks and SQL."""
     raise NotFound(
-        f"{request.method} {request.path} is not supported: {LOGIN_HINT}, write to /api/v2/write or "
-        "/api/v3/write_lp, manage /api/v2/buckets, and query with InfluxQL at /query"
+        f"{request.method} {request.path} is not supported. Query with InfluxQL at /query or with SQL at /sql, "
+        "write to /api/v2/write or /api/v3/write_lp, and manage buckets at /api/v2/buckets. "
+        f"If authentication is enabled, {LOGIN_HINT}"
     )
 
 
