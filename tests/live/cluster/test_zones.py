@@ -56,7 +56,7 @@ def test_replicas_span_zones_through_pause_and_zone_loss(cluster: Cluster) -> No
     # Each zone has a replica of every shard, so no query has to read from another zone.
     def asked(node: Daemon) -> set[str]:
         lines = node.rows("EXPLAIN ANALYZE SELECT count(v) FROM m", db="d")
-        told = [str(line[0]).split(":")[0].split() for line in lines if "select requests" in str(line[0])]
+        told = [str(line[0]).split(":")[0].split() for line in lines if "select request" in str(line[0])]
         return {words[1] for words in told}
 
     for node in nodes:
