@@ -109,7 +109,7 @@ def test_report_contains_no_secrets_or_points(cluster: Cluster, tmp_path: Path) 
     node.query("SHOW DATABASES")
     assert run(tmp_path / "stranger.zip", *flags, environ={"HOME": str(tmp_path)}) == 0
     found = files_of(tmp_path / "stranger.zip")
-    assert "status.json" not in found and "with 401; pass an administrator's -username" in found["contents.txt"]
+    assert "status.json" not in found and "with status 401; pass an administrator's -username" in found["contents.txt"]
     assert [(name, form) for name, text in found.items() for form in forms if form in text] == []
 
 
