@@ -39,7 +39,7 @@ def read_address(text: str) -> Address:
     if not is_node or parts.query or parts.fragment:
         raise ValueError(
             f"invalid node address: {_without_password(text)}. Use host, host:port or "
-            "https://user:password@host:port/database; write / ? # @ : in a name or password as %2F %3F %23 %40 "
+            "https://user:password@host:port/database; encode / ? # @ : in a name or password as %2F %3F %23 %40 "
             "%3A."
         )
     return Address(

@@ -39,14 +39,17 @@ class Layout(NamedTuple):
         for name in (self.measurement, *(name for name in schema.names if name != self.time)):
             if not _NAME.fullmatch(name):
                 raise ValueError(
-                    f"{name!r} is not a valid name in line protocol: it is empty, or has a control character, or "
-                    "a backslash at its end or before a space, a comma, a quote or an equals sign"
+                    f"{name!r} is not a valid name in line protocol: a name cannot be empty, contain a control "
+                    "character, end with a backslash, or have a backslash before a space, a comma, a quote or an "
+                    "equals sign"
                 )
         if self.measurement.startswith("#"):
             raise ValueError(f"{self.measurement!r} cannot be a measurement in line protocol: # starts a comment")
         for name in (*self.tags, *([] if self.time is None else [self.time])):
             if name not in schema.names:
-                raise ValueError(f"there is no column {name!r}; the columns are {', '.join(map(repr, schema.names))}")
+                raise ValueError(
+                    f"column {name!r} does not exist; the columns are {', '.join(map(repr, schema.names))}"
+                )
         if self.time is not None and not is_time(schema.field(self.time).type):
             raise TypeError(
                 f"column {self.time!r} must contain timestamps, but has type {schema.field(self.time).type}"

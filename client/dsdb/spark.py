@@ -71,7 +71,7 @@ class DataSource(api.DataSource):  # type: ignore[misc]
         for name in (place.time, *place.tags):
             if name not in names:
                 raise ValueError(
-                    f"there is no column {name!r}; the columns are {', '.join(map(repr, names))}. Select the "
+                    f"column {name!r} does not exist; the columns are {', '.join(map(repr, names))}. Select the "
                     "columns with the options time (default 'time') and tags (such as 'host,region')."
                 )
         return _Writer(place)
@@ -122,7 +122,8 @@ class _Reader(api.DataSourceReader):  # type: ignore[misc]
         self._where = options.get("where", "").strip()
         if _SUBQUERY.search(_QUOTED.sub("", self._where)):
             raise ValueError(
-                "the option where cannot contain a subquery, because each shard is read separately; use a join in Spark"
+                "the 'where' option cannot contain a subquery, because each shard is read separately; use a join "
+                "in Spark"
             )
 
     def partitions(self) -> list[Any]:
@@ -132,7 +133,7 @@ class _Reader(api.DataSourceReader):  # type: ignore[misc]
             policy = self._place.policy or next((name for name, is_default in policies.items() if is_default), "")
             if policy not in policies:
                 raise ValueError(
-                    f"there is no retention policy {policy!r}; the retention policies are {', '.join(policies)}"
+                    f"retention policy {policy!r} does not exist; the retention policies are {', '.join(policies)}"
                 )
             shards = client.sql(_SHARDS, policy, self._since or _EARLIEST, self._until or _LATEST).rows()
         return [api.InputPartition((shard["shard_id"], shard["http_addrs"])) for shard in shards]
@@ -193,9 +194,9 @@ def _check_unique(timestamps: Sequence[Any]) -> None:
     values = pa.chunked_array(timestamps)
     if duplicates := len(values) - pc.count_distinct(values).as_py():
         raise ValueError(
-            f"the option tags is not set, so rows with the same timestamp overwrite each other ({duplicates} or more "
-            'rows). List the columns that identify a series, as in option("tags", "host,region"). Rows that were '
-            "already written remain in the measurement; delete them before you run the job again."
+            f"the 'tags' option is not set, so rows with the same timestamp overwrite each other ({duplicates} or "
+            'more rows). List the columns that identify a series, as in option("tags", "host,region"). Rows '
+            "that were already written remain in the measurement; delete them before you run the job again."
         )
 
 
@@ -207,7 +208,7 @@ def _timestamp(options: Mapping[str, str], name: str) -> datetime | None:
         value = datetime.fromisoformat(options[name].strip())
     except ValueError:
         raise ValueError(
-            f"the option {name} is not a timestamp: {options[name]!r}; use ISO 8601, such as 2026-01-01T00:00:00Z"
+            f"the '{name}' option is not a timestamp: {options[name]!r}; use ISO 8601, such as 2026-01-01T00:00:00Z"
         ) from None
     return value.astimezone(UTC) if value.tzinfo else value.replace(tzinfo=UTC)
 

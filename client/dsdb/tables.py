@@ -100,7 +100,7 @@ def read_table(data: Any) -> Any:
     """Convert a data frame, a dictionary or a list of dictionaries to an Arrow table. Raises TypeError."""
     if _is_pandas(data, "Series"):
         if data.name is None:
-            raise TypeError('a Series needs a name, which becomes the field key: write series.rename("value")')
+            raise TypeError('a Series needs a name, which becomes the field key: use series.rename("value")')
         data = data.to_frame()
     if _is_pandas(data, "DataFrame"):
         return _from_pandas(data)

@@ -68,7 +68,7 @@ def run_demo(args: Sequence[str]) -> int:
         return 0
     count = parsed.integer("nodes", 3)
     if not 1 <= count <= MAX_NODES:
-        raise UsageError(f"-nodes {count}: a demo has 1 to {MAX_NODES} nodes")
+        raise UsageError(f"-nodes {count}: the number of nodes must be between 1 and {MAX_NODES}")
     base_port = parsed.integer("base-port") if "base-port" in parsed.values else None
     daemon = find_daemon()
     ports = plan_ports(count, base_port, _is_free, _free_port)

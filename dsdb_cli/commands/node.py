@@ -213,13 +213,14 @@ class PlacementChange:
             return 0
         applied = self._retry(lambda: self._post("/cluster/apply"))
         if self._options.detach and applied["done"] is not True:
-            print("started: run dsdb node list to see the progress")
+            print("started: run 'dsdb node list' to see the progress")
             return 0
         try:
             self._wait(applied)
         except KeyboardInterrupt:
             print(
-                "\nstopped waiting: the operation continues in the background; run dsdb node list to see the progress",
+                "\nstopped waiting: the operation continues in the background; run 'dsdb node list' to see the "
+                "progress",
                 file=sys.stderr,
             )
             raise

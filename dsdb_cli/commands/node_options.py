@@ -86,5 +86,5 @@ def parse_node(args: Sequence[str], environ: Mapping[str, str]) -> NodeOptions:
 
 def _node_id(text: str) -> int:
     if not text.isdecimal() or not 0 < int(text) < 1 << 63:
-        raise UsageError(f'"{text}" is not a valid node ID: dsdb node list shows the IDs')
+        raise UsageError(f"\"{text}\" is not a valid node ID: run 'dsdb node list' to see the IDs")
     return int(text)

@@ -138,8 +138,8 @@ def _with_contents(
     changed = next((one.name for one in measurements if one.types_differ and groups is None), "")
     if changed:
         raise ShellError(
-            f"{changed} has fields whose type has changed: only an administrator can export them, because that "
-            "requires the list of shard groups."
+            f"{changed} has fields whose type has changed: exporting them requires admin privileges, because the "
+            "shard groups must be listed."
         )
     return replace(policy, groups=own, measurements=measurements)
 

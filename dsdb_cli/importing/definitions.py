@@ -47,7 +47,7 @@ def define(client: Client, statement: str) -> Note | InputProblem | None:
         return Note(f"{error} and was left unchanged: {shown}")
     if _NOT_AN_ADMINISTRATOR in error and (_WITH_POLICY.fullmatch(statement) or _ANY_POLICY.match(statement)):
         # A user who may only write can import into existing retention policies. If one is missing, the write fails.
-        return Note(f"Skipped because only an administrator can run it: {shown}")
+        return Note(f"Skipped because it requires admin privileges: {shown}")
     return InputProblem(shown, error)
 
 

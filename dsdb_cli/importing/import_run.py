@@ -130,8 +130,8 @@ class _Run:
         if outcome.missing:
             self._print(
                 f"the cluster accepted {counted(outcome.missing, 'point')} that queries do not return. They were "
-                "deleted or expired during the import, or their nodes are down. Check dsdb status and repeat the "
-                "import."
+                "deleted or expired during the import, or their nodes are down. Check 'dsdb status' and repeat "
+                "the import."
             )
         return not outcome.missing
 

@@ -69,7 +69,7 @@ def open_source(location: str, options: SourceOptions) -> Source:
         cause = "it is empty, or is a binary file other than Parquet"
     else:
         cause = "it is neither line protocol nor a table with a time column; for a table, use -delimiter or -header"
-    raise SourceError(f"{location} cannot be imported: {cause}. dsdb import -help lists the supported sources.")
+    raise SourceError(f"{location} cannot be imported: {cause}. Run 'dsdb import -help' to list the supported sources.")
 
 
 def _examine(location: str) -> Input:

@@ -188,8 +188,8 @@ class LineFile:
             start = next(line.start for line in each_line(body) if line.text and not line.text.startswith(b"#"))
             number = first_line + body[:start].count(b"\n")
             raise SourceError(
-                f"{self._path}:{number} is a point, but no target database is specified: use -database, or add a "
-                'line "# CONTEXT-DATABASE: <name>" before it.'
+                f"{self._path}:{number} contains a point, but no target database is specified: use -database, or "
+                'add a line "# CONTEXT-DATABASE: <name>" before it.'
             )
         if options.selects and (
             (options.database and database != options.database)

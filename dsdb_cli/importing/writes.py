@@ -122,13 +122,13 @@ def with_remedy(rejection: RequestRejected, points: Points) -> RequestRejected:
     if rejection.status == 401:
         remedy = "Log in with -username and -password."
     elif rejection.status == 403:
-        remedy = "Use a user who has the WRITE privilege on this database."
+        remedy = "Log in as a user with the WRITE privilege on this database."
     elif text.startswith("database not found"):
         remedy = "Only an administrator can create it, with CREATE DATABASE."
     elif text.startswith("retention policy not found"):
         remedy = "Create it with CREATE RETENTION POLICY, or correct -policy."
     else:
-        remedy = "Check the cluster with dsdb status."
+        remedy = "Check the cluster with 'dsdb status'."
     return RequestRejected(rejection.status, f"Cannot write to the database {points.database}: {text}. {remedy}")
 
 

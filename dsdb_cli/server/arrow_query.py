@@ -34,7 +34,10 @@ def query_batches(client: Client, statements: str) -> tuple[str, Iterator[Any]]:
     if response.headers.get_content_type() != ARROW:
         text = b"".join(pieces)
         if response.status == 200:
-            raise BadResponse(f"{client.endpoint.url} does not support Arrow responses: use a node of this version.")
+            raise BadResponse(
+                f"{client.endpoint.url} does not support Arrow responses: connect to a node that runs the same "
+                "version as this CLI."
+            )
         raise RequestRejected(response.status, _reason(text))
     warning = response.headers.get("X-DSDB-Warning", "")
     return warning, _batches(client, io.BufferedReader(ChunkFile(pieces), 1 << 20))

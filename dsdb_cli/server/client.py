@@ -328,7 +328,10 @@ def _remedy(error: Exception) -> str:
     elif error.verify_code in _WRONG_TIME:
         remedy = "Check this host's clock. If it is correct, renew the certificate and run: sudo service dsdb reload"
     else:
-        remedy = "Set SSL_CERT_FILE to the PEM file of the authority that signed it, or of a self-signed certificate."
+        remedy = (
+            "Set SSL_CERT_FILE to the PEM file of the authority that signed the certificate, or to the "
+            "certificate itself if it is self-signed."
+        )
     return f"{remedy}\nFor tests only, -unsafeSsl skips verification; an impostor could then read your password."
 
 
@@ -337,7 +340,7 @@ def _reason(error: Exception) -> str:
         return f"the server's certificate is not trusted ({error.verify_message})"
     if isinstance(error, ssl.SSLError):
         advice = "; enable [http] https-enabled on the server, or omit -ssl to connect unencrypted"
-        return f"no TLS connection ({error.reason or error}){advice if error.reason in _NOT_TLS else ''}"
+        return f"TLS connection failed ({error.reason or error}){(advice if error.reason in _NOT_TLS else '')}"
     if isinstance(error, TimeoutError):
         return "timed out"
     if isinstance(error, socket.gaierror | UnicodeError | http.client.InvalidURL):

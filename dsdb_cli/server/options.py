@@ -49,7 +49,7 @@ def text_or_json(parsed: Parsed, command: str) -> str:
     """Return the value of ``-format``. Raises UsageError unless the value is text or json."""
     output_format = parsed.text("format", "text")
     if output_format not in ("text", "json"):
-        raise UsageError(f'invalid value "{output_format}" for flag -format: {command} prints text or json')
+        raise UsageError(f'invalid value "{output_format}" for flag -format: {command} supports only text or json')
     return output_format
 
 

@@ -151,7 +151,7 @@ def _problems(cluster: Cluster, most: int | None) -> list[Line]:
     more = 0 if most is None else len(problems) - most
     lines: list[Line] = [[(YELLOW, shown(problem))] for problem in problems[:most]]
     if more > 0:
-        lines[-1:] = [[(YELLOW, f"and {more + 1} more; run dsdb status to see them all")]]
+        lines[-1:] = [[(YELLOW, f"and {more + 1} more; run 'dsdb status' to see them all")]]
     return lines
 
 

@@ -105,7 +105,9 @@ def _response_error(response: HTTPResponse, raw: bytes) -> RequestRejected:
     except (msgspec.MsgspecError, KeyError, TypeError, AttributeError):
         message, code = f"the node returned {response.status} {response.reason}", ""
     if response.status == 404 and not code:
-        message = "the server has no backup API: is it a DSDB node of this version?"
+        message = (
+            "the server has no backup API: check that it is a DSDB node that runs the same version as this command"
+        )
     if response.status in (401, 403):
         message += "; this command requires an administrator: pass -username and -password"
     return RequestRejected(response.status, message, error_code=code)

@@ -174,7 +174,7 @@ class BackupDirectory:
         if (size_bytes, sha256) == (file.size_bytes, file.sha256):
             return ""
         return (
-            f"{shown} is corrupt: it has {size_bytes} bytes and SHA-256 {sha256}, but the manifest lists "
+            f"{shown} is corrupt: it is {size_bytes} bytes with SHA-256 {sha256}, but the manifest lists "
             f"{file.size_bytes} bytes and {file.sha256}"
         )
 

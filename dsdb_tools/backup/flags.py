@@ -240,7 +240,8 @@ def _rate(parsed: Parsed) -> int:
         raise UsageError(f'invalid value "{text}" for flag -rate: {error}') from error
     if 0 < rate_bytes < _MIN_RATE_BYTES:
         raise UsageError(
-            f'invalid value "{text}" for flag -rate: the minimum is 64k, or the lease on the files could expire'
+            f'invalid value "{text}" for flag -rate: the minimum is 64k, because the lease on the files could '
+            "expire during a slower backup"
         )
     return rate_bytes
 

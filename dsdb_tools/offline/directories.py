@@ -179,7 +179,7 @@ def _metadata(data: Path, mark: Mark | None, flag: str, findings: Findings) -> M
     except (DSDBError, OSError) as error:
         if flag:
             raise ShellError(f"-meta-dir: {directory} cannot be read: {error}") from error
-        findings.problem(f"the metadata in {directory} was not read: {error}. Pass -meta-dir none to ignore it")
+        findings.problem(f"cannot read the metadata in {directory}: {error}. Pass -meta-dir none to ignore it")
         return None
     if state.cluster_id and (mark is None or mark.cluster_id == state.cluster_id):
         return state

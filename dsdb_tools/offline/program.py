@@ -66,7 +66,9 @@ def _run(options: ImportOptions) -> int:
             _import(importer, shards)
             outcome = describe_counts(importer.counts)
         if _file_sizes(nodes) != files:
-            findings.problem("the files changed during the import; stop the daemon that uses them and run it again")
+            findings.problem(
+                "the files changed during the import; stop the daemon that uses them and run the import again"
+            )
     problems = f" The import is incomplete; number of errors: {findings.problems}." if findings.problems else ""
     _show(f"Total: {outcome}.{problems}")
     return 1 if findings.problems else 0
@@ -80,8 +82,8 @@ def _select(nodes: Sequence[NodeFiles], options: ImportOptions, findings: Findin
         raise ShellError(f"found no points to import; retention policies in the directory: {policies}")
     if any(shard.node.metadata is None for shard in shards):
         findings.note(
-            "Without the metadata, databases, retention policies and shards that were dropped shortly before the node "
-            "stopped cannot be recognized."
+            "Without the metadata, the import cannot detect databases, retention policies and shards that were "
+            "dropped shortly before the node stopped."
         )
     return shards
 

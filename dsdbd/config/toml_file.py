@@ -89,7 +89,7 @@ def _syntax(error: tomli.TOMLDecodeError) -> str:
         return f"the quote is not closed {where}; close it on the same line"
     if message.startswith(("invalid value", "expected newline")):
         return f'{message} {where}; strings, paths, addresses and durations must be quoted: key = "value"'
-    return f"{message} {where}; a line is [section], key = value or # comment"
+    return f"{message} {where}; each line must be [section], key = value or # comment"
 
 
 class _FileReader:
@@ -128,9 +128,9 @@ class _FileReader:
         """Read the tables of a section, accepting single or double brackets in its header."""
         key_path: KeyPath = (section.name, 0 if section.is_array else None, "")
         if section.is_array and None in entries:
-            self._problem(key_path, f"{section.name}: not a list of tables; write {section.title} above its keys")
+            self._problem(key_path, f"{section.name}: not a list of tables; put {section.title} above its keys")
         elif not section.is_array and (None in entries or len(entries) != 1):
-            self._problem(key_path, f"{section.name}: not a table; write {section.title} once, above its keys")
+            self._problem(key_path, f"{section.name}: not a table; put {section.title} once, above its keys")
         elif len(entries) > MAX_ARRAY_ENTRIES:
             self._problem(key_path, f"{section.title}: more than {MAX_ARRAY_ENTRIES} entries; remove some")
         else:

@@ -49,8 +49,8 @@ _HOST = re.compile(
 )
 _SCHEME = re.compile(r"^http://([^/@]*)/?$", re.IGNORECASE)
 _IPV6_IN_BRACKETS = re.compile(r"\[[^\[\]:]*+:[^\[\]:]*+:[^\[\]]*+\]")
-_BAD_DURATION = 'not a duration; write a number with a unit, for example "500ms", "10s", "1m30s", "168h" or "7d"'
-_BAD_SIZE = 'not a size; write bytes as a whole number, or a string with k, m or g, for example "25m"'
+_BAD_DURATION = 'not a duration; use a number with a unit, for example "500ms", "10s", "1m30s", "168h" or "7d"'
+_BAD_SIZE = 'not a size; use a whole number of bytes, or a string with k, m or g, for example "25m"'
 
 
 def parse_duration(text: str) -> float:
@@ -60,7 +60,7 @@ def parse_duration(text: str) -> float:
     if text in ("0", "+0", "-0"):
         return 0.0
     if text.startswith("-"):
-        raise ValueError('a duration cannot be negative; write "0s" or more')
+        raise ValueError('a duration cannot be negative; use "0s" or more')
     body = text.removeprefix("+")
     while position < len(body):
         part = _DURATION_PART.match(body, position)
@@ -113,7 +113,7 @@ def parse_size(value: int | str) -> int:
             raise ValueError(_BAD_SIZE)
         value = int(number)
     if value < 0:
-        raise ValueError("a size cannot be negative; write 0 or more bytes")
+        raise ValueError("a size cannot be negative; use 0 or more bytes")
     if value > MAX_SIZE_BYTES:
         raise ValueError(f"size too large; the maximum is {MAX_SIZE_BYTES} bytes")
     return value
@@ -151,14 +151,14 @@ def check_host(host: str) -> str:
 def split_address(address: str) -> tuple[str, int]:
     """Split ``host:port``. The host is empty for all interfaces, and has no IPv6 brackets. Raises ValueError."""
     if "://" in address:
-        raise ValueError('an address must not have a scheme; write "host:port"')
+        raise ValueError('an address must not have a scheme; use "host:port"')
     host, colon, port_text = address.rpartition(":")
     if not colon or address.endswith("]"):
-        raise ValueError('no port; write "host:port" or ":port"')
+        raise ValueError('no port; use "host:port" or ":port"')
     if ":" in host and not (host.startswith("[") and host.endswith("]")):
         if re.search(r"[^0-9a-fA-F:.%]", host):
-            raise ValueError('more than one port; write "host:port"')
-        raise ValueError('an IPv6 address needs square brackets; write "[::1]:8088"')
+            raise ValueError('more than one port; use "host:port"')
+        raise ValueError('an IPv6 address needs square brackets; use "[::1]:8088"')
     if not (port_text.isascii() and port_text.isdigit()) or not 1 <= int(port_text[:6]) <= 65535:
         raise ValueError("not a port; use a number from 1 to 65535")
     return (check_host(host) if host else ""), int(port_text)
@@ -188,7 +188,7 @@ def parse_join(text: str) -> tuple[str, ...]:
     """
     if any(_IPV6_IN_BRACKETS.fullmatch(part) is None for part in re.findall(r"\[[^]]*\]?|\]", text)):
         raise ValueError(
-            "square brackets only mark optional parts in the documentation; remove them and write dsdb1:8091,dsdb2:8091"
+            "square brackets only mark optional parts in the documentation; remove them, as in dsdb1:8091,dsdb2:8091"
         )
     text = _without_spaces_around_colons(re.sub(r"^--?join[\s=]+", "", text))
     entries = [entry for entry in re.split(r"[,;\s]+", text) if entry]
@@ -210,5 +210,5 @@ def _parse_join_entry(entry: str) -> str:
     has_port = ":" in entry.rpartition("]")[2]
     host, port = split_address(entry if has_port else f"{entry}:{DEFAULT_JOIN_PORT}")
     if not host:
-        raise ValueError("no host; write the name of a member, for example dsdb1:8091")
+        raise ValueError("no host; specify the host name of a member, for example dsdb1:8091")
     return join_address(host, port)

@@ -45,7 +45,7 @@ def open_parquet(path: Path) -> ExportedFile:
         raise NotAsExported("it was not written by dsdb export")
     database, policy, measurement, definition = (metadata[key] for key in _ORIGIN_KEYS)
     if list(zip(schema.names, schema.types, strict=True))[:2] != _TIME_COLUMNS:
-        raise NotAsExported("its columns time and _ns were changed after the export")
+        raise NotAsExported('its "time" and "_ns" columns were changed after the export')
     columns = [_column(field) for field in list(schema)[2:]]
     found = _policy(database, policy, definition)
     return ExportedFile(path, database, found, measurement, columns, points, lambda: _batches(path, columns))

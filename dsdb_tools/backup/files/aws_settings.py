@@ -45,8 +45,9 @@ def resolve_settings(address: BucketAddress, environ: Mapping[str, str]) -> AwsS
         if found is None:
             # The value is not shown, because it may contain credentials.
             raise ShellError(
-                f"{address}: the S3 endpoint is invalid; write it like https://minio.lan:9000, without credentials, in "
-                "endpoint_override, AWS_ENDPOINT_URL_S3, AWS_ENDPOINT_URL or the profile's endpoint_url"
+                f"{address}: the S3 endpoint is invalid; specify a URL such as https://minio.lan:9000, without "
+                "credentials, in endpoint_override, AWS_ENDPOINT_URL_S3, AWS_ENDPOINT_URL or the profile's "
+                "endpoint_url"
             )
         scheme, endpoint = scheme or (found[1] or "").lower(), found[2]
     region = (
@@ -117,7 +118,9 @@ def _read_sections(variable: str, name: str, environ: Mapping[str, str]) -> _Sec
         # A service often has no home directory, or one that it cannot enter.
         if isinstance(error, FileNotFoundError) or not (environ.get(variable) or os.path.exists(path)):  # noqa: PTH110
             return {}
-        raise ShellError(f"cannot read {path}: {error.strerror}; let this user read it, or set {variable}") from error
+        raise ShellError(
+            f"cannot read {path}: {error.strerror}; grant this user read access, or set {variable}"
+        ) from error
     sections: _Sections = {}
     section: dict[str, str] = {}
     parent, parent_indent = "", 0

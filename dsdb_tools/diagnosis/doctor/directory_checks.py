@@ -98,7 +98,7 @@ def _usable(name: str, directory: Path, account: Account) -> Finding:
         return Finding(Urgency.FAIL, subject, "not usable", needed, error.message)
     except PermissionError as error:
         who = " or as ".join(dict.fromkeys(("root", account.name)))
-        advice = f"run dsdb doctor as {who} to see more"
+        advice = f"run 'dsdb doctor' as {who} to see more"
         return Finding(Urgency.WARN, subject, f"no permission to read {error.filename}", needed, advice)
     return Finding(Urgency.PASS, subject, str(directory), needed)
 
@@ -169,7 +169,10 @@ def _disks(directories: Mapping[str, Path], reserve_bytes: int) -> Iterator[Find
             )
         if space.free < warn_below(space.total, reserve):
             urgency = Urgency.FAIL if space.free < reserve else Urgency.WARN
-            advice = f"free up space or enlarge the disk: writes are rejected below {size_text(reserve)}"
+            advice = (
+                "free up space or enlarge the disk: writes are rejected when free space falls below "
+                f"{size_text(reserve)}"
+            )
         yield judged(
             f"disk of {', '.join(names)}",
             f"{size_text(space.free)} of {size_text(space.total)} free, {system.kind} on {system.source}",

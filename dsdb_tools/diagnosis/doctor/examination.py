@@ -83,7 +83,7 @@ def _findings(config: Config) -> Iterator[Finding]:
             yield from findings
         except OSError as error:
             measured = f"check incomplete: {error.filename or ''} {error.strerror}"
-            yield Finding(Urgency.WARN, subject, measured, "all", "run dsdb doctor as root to see more")
+            yield Finding(Urgency.WARN, subject, measured, "all", "run 'dsdb doctor' as root to see more")
 
 
 def _stored_points(config: Config) -> Iterator[Finding]:

@@ -68,7 +68,7 @@ def _memory(config: Config) -> Finding:
         "memory",
         f"{budget.total_bytes >> 20} MiB ({budget.source})",
         f"at least {MIN_MEMORY_BYTES >> 20} MiB",
-        "give the node more memory; with less, it rejects many requests and the kernel may kill it",
+        "give the node more memory; otherwise it rejects many requests and the kernel may kill it",
         urgency=Urgency.WARN if budget.total_bytes < MIN_MEMORY_BYTES else None,
     )
 

@@ -77,7 +77,7 @@ def _check_peer(peer: str) -> Iterator[Finding]:
         f"clock of {peer}",
         f"at least {apart_s:.0f} s apart" if apart_s > _MAX_CLOCK_SKEW_S else "within 1 s of this host",
         f"at most {_MAX_CLOCK_SKEW_S:g} s apart",
-        "correct the wrong clock, and run a time service on both hosts",
+        "correct the inaccurate clock, and run a time service on both hosts",
         urgency=Urgency.WARN if apart_s > _MAX_CLOCK_SKEW_S else None,
     )
 

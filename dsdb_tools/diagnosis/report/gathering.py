@@ -84,7 +84,7 @@ def names_of_node(client: Client) -> dict[str, set[str]]:
     def listed(statement: str, database: str = "") -> set[str]:
         response = client.query(statement, database=database, timeout_s=_TIMEOUT_S)
         if error := response.first_error():
-            raise ShellError(f"-anonymous: cannot list the names to replace: {error}")
+            raise ShellError(f"-anonymous: cannot list the names to anonymize: {error}")
         return set(response.first_column())
 
     # This statement and the following requests require administrator privileges.
@@ -107,7 +107,9 @@ def stored_names(meta_dir: Path) -> dict[str, set[str]]:
     except OSError as error:
         raise ShellError(f"-anonymous: cannot read {error.filename}: {error.strerror}") from error
     except CorruptData as error:
-        raise ShellError(f"-anonymous: the names to replace cannot be read: {error.message}") from error
+        raise ShellError(
+            f"-anonymous: cannot read the stored metadata to find the names to anonymize: {error.message}"
+        ) from error
     databases = [database for name, database in state.databases.items() if name != INTERNAL_DATABASE]
     policies = [policy for database in databases for policy in database.policies.values()]
     return {
@@ -205,7 +207,9 @@ def _gather(options: ReportOptions, environ: Mapping[str, str]) -> tuple[Report,
         config = _add_local_files(report, options, environ)
         if options.anonymous and not names:
             if config is None:
-                raise ShellError("-anonymous needs the node's configuration to find the names to replace: add -config")
+                raise ShellError(
+                    "-anonymous needs the node's configuration to find the names to anonymize: add -config"
+                )
             names = stored_names(config.meta.dir)
     elif on_this_machine:
         report.add("log-file.jsonl", lambda: "\n".join(last_lines(options.log)))

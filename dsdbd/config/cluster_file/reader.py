@@ -78,12 +78,12 @@ class _Reader:
                 self._read_machines(word, table)
             else:
                 self._problem(
-                    (TOP, None, word), f"{word}: not a table; write [machines.NAME] above the keys of each host"
+                    (TOP, None, word), f"{word}: not a table; put [machines.NAME] above the keys of each host"
                 )
         self._read_secret()
         further = content.pop(_SETTINGS, {})
         if not isinstance(further, dict):
-            self._problem((TOP, None, _SETTINGS), "settings: not a table; write [settings.SECTION] above its keys")
+            self._problem((TOP, None, _SETTINGS), "settings: not a table; put [settings.SECTION] above its keys")
             further = {}
         lines = {
             (section.removeprefix(f"{_SETTINGS}."), index, key): line
@@ -143,7 +143,8 @@ class _Reader:
                 if taken.setdefault(address, machine.name) != machine.name:
                     self._problem(
                         self._key_of(machine.name, "address"),
-                        f"{taken[address]} and {machine.name} have the same address {address}; correct one",
+                        f"{taken[address]} and {machine.name} have the same address {address}; give each host its "
+                        "own address",
                     )
                     break
 

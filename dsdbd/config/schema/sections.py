@@ -93,7 +93,9 @@ class ClusterConfig(msgspec.Struct, frozen=True, kw_only=True):
     ]
     shard_mapper_timeout_s: Annotated[
         float,
-        duration("shard-mapper-timeout", "5s", "How long a query waits without receiving data from a remote shard."),
+        duration(
+            "shard-mapper-timeout", "5s", "How long a query waits for data from a remote shard before it times out."
+        ),
     ]
     max_remote_write_connections: Annotated[
         int,
@@ -360,8 +362,9 @@ class MetaConfig(msgspec.Struct, frozen=True, kw_only=True):
         integer(
             "retention-autocreate-max-replicas",
             3,
-            "Maximum replication factor of a retention policy created without REPLICATION. Up to this limit, it "
-            "has a replica on every data node, including nodes that join later. 0: no limit.",
+            "Maximum replication factor of a retention policy created without REPLICATION. Such a policy gets a "
+            "replica on every data node, including nodes that join later, until it reaches this limit. 0: no "
+            "limit.",
             least=0,
             most=1000,
             unit="copies",
@@ -450,11 +453,18 @@ class DataConfig(msgspec.Struct, frozen=True, kw_only=True):
         ),
     ]
     cache_snapshot_write_cold_duration_s: Annotated[
-        float, duration("cache-snapshot-write-cold-duration", "1h", "A shard without writes for this long is flushed.")
+        float,
+        duration(
+            "cache-snapshot-write-cold-duration", "1h", "Flush a shard after it has received no writes for this long."
+        ),
     ]
     compact_full_write_cold_duration_s: Annotated[
         float,
-        duration("compact-full-write-cold-duration", "24h", "A shard without writes for this long is fully compacted."),
+        duration(
+            "compact-full-write-cold-duration",
+            "24h",
+            "Fully compact a shard after it has received no writes for this long.",
+        ),
     ]
     compact_min_file_count: Annotated[
         int,

@@ -172,17 +172,17 @@ def parse_value(setting: Setting, raw: object) -> Value:
 
 
 _NEEDED = {
-    Kind.BOOLEAN: "a boolean; write true or false without quotes",
-    Kind.INTEGER: "an integer; write it without quotes",
-    Kind.STRING: 'a string; write it in quotes, like "text"',
-    Kind.CHOICE: 'a string; write it in quotes, like "text"',
-    Kind.PATH: 'a path; write it in quotes, like "/var/lib/dsdb"',
-    Kind.ADDRESS: 'an address; write it in quotes, like ":8088"',
-    Kind.HOST: 'a host name; write it in quotes, like "dsdb1"',
-    Kind.DURATION: 'a duration; write it with its unit, like "10s"',
-    Kind.SIZE: 'a size; write bytes, or a string such as "25m"',
-    Kind.LIST: 'a list of strings; write ["one", "two"]',
-    Kind.JOIN: 'a list of addresses; write it in quotes, like "dsdb1:8091"',
+    Kind.BOOLEAN: "a boolean; use true or false without quotes",
+    Kind.INTEGER: "an integer; specify it without quotes",
+    Kind.STRING: 'a string; put it in quotes, like "text"',
+    Kind.CHOICE: 'a string; put it in quotes, like "text"',
+    Kind.PATH: 'a path; put it in quotes, like "/var/lib/dsdb"',
+    Kind.ADDRESS: 'an address; put it in quotes, like ":8088"',
+    Kind.HOST: 'a host name; put it in quotes, like "dsdb1"',
+    Kind.DURATION: 'a duration; include the unit, like "10s"',
+    Kind.SIZE: 'a size; use a number of bytes, or a string such as "25m"',
+    Kind.LIST: 'a list of strings; use ["one", "two"]',
+    Kind.JOIN: 'a list of addresses; put it in quotes, like "dsdb1:8091"',
 }
 _BOOLEANS = dict.fromkeys(("1", "t", "true", "y", "yes", "on"), True) | dict.fromkeys(
     ("0", "f", "false", "n", "no", "off"), False
@@ -219,11 +219,11 @@ def _parse_word(setting: Setting, word: str) -> Value:
             return values.parse_address(word)
         case Kind.BOOLEAN:
             if word.lower() not in _BOOLEANS:
-                raise ValueError("not a boolean; write true or false")
+                raise ValueError("not a boolean; use true or false")
             return _BOOLEANS[word.lower()]
         case Kind.INTEGER:
             if not re.fullmatch(r"[+-]?[0-9][0-9_]*(?:\.0+)?", word):
-                raise ValueError("not an integer; write digits only")
+                raise ValueError("not an integer; use digits only")
             return _bounded(setting, int(word.partition(".")[0]))
         case Kind.SIZE:
             return _size(setting, word)
@@ -247,7 +247,7 @@ def _list_in(text: str) -> list[object]:
     try:
         found: list[object] = tomli.loads(f"list = {text}")["list"]
     except tomli.TOMLDecodeError:
-        raise ValueError('not a list; write ["one", "two"]') from None
+        raise ValueError('not a list; use ["one", "two"]') from None
     return found
 
 
@@ -260,7 +260,7 @@ def _printable(text: str) -> str:
 def _string_list(raw: list[object] | tuple[object, ...]) -> tuple[str, ...]:
     for item in raw:
         if not isinstance(item, str):
-            raise BadValue(f'{_type_name(item)} in a list of strings; write ["one", "two"]')
+            raise BadValue(f'{_type_name(item)} in a list of strings; use ["one", "two"]')
     return tuple(_printable(str(item)) for item in raw)
 
 
