@@ -31,7 +31,7 @@ from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS, format_rfc3339nano,
 _MIRRORED: Final = {"<": ">", "<=": ">=", ">": "<", ">=": "<=", "=": "=", "!=": "!="}
 _CONSTANTS: Final = frozenset({StringLiteral, NumberLiteral, IntegerLiteral, RegexLiteral})
 _DURATION: Final = re.compile(r"([0-9]+(ns|u|µ|ms|s|m|h|d|w))+")
-_TIME_FORMS: Final = "write a time as '2020-01-31', '2020-01-31 12:00:00', '2020-01-31T12:00:00Z' or 1580472000s"
+_TIME_FORMS: Final = "specify a time as '2020-01-31', '2020-01-31 12:00:00', '2020-01-31T12:00:00Z' or 1580472000s"
 _MIN_INT64: Final = -(2**63)
 _MAX_INT64: Final = 2**63 - 1
 
@@ -203,7 +203,7 @@ def _ranges_of(condition: Expr, now_ns: int | None, zone: tzinfo | None) -> tupl
         parts.append(TimePart(*_strip_parentheses((remaining, times))))
     if len(parts) > MAX_TIME_RANGES:
         raise RequestError(
-            f"WHERE joins {len(parts)} time ranges with OR, the limit is {MAX_TIME_RANGES}; send several statements"
+            f"WHERE joins {len(parts)} time ranges with OR, but the limit is {MAX_TIME_RANGES}; send several statements"
         )
     return tuple(parts) or (TimePart(_FALSE, ALL_TIMES),)
 
@@ -347,15 +347,15 @@ def _advice(value: Expr) -> str:
         case BinaryExpr(_, lhs, rhs):
             return _advice(rhs if isinstance(lhs, Call | DurationLiteral | TimeLiteral) else lhs)
         case VarRef(name) if looks_like_time(name):
-            return f"double quotes enclose a name, so write '{name}'"
+            return f"double quotes denote an identifier; use single quotes: '{name}'"
         case VarRef(name):
             return "it is a column name, not a timestamp"
         case StringLiteral(text) if text.isdecimal():
-            return f"write a number without quotes, and with its unit: {text}{_unit_of(text)}"
+            return f"use an unquoted number with a unit: {text}{_unit_of(text)}"
         case StringLiteral(text) if _DURATION.fullmatch(text):
-            return f"write {text} without quotes"
+            return f"use {text} without quotes"
         case Call():
-            return "write now() or today(); today() - 1d is yesterday"
+            return "use now() or today(); today() - 1d is yesterday"
     return _TIME_FORMS
 
 

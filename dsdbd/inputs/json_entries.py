@@ -10,4 +10,4 @@ _FREE_ENTRIES = 1_000
 def check_entries(entries: int, min_bytes: int, body: bytes) -> None:
     """Raise RequestError if a body has many entries that average fewer than ``min_bytes`` bytes each."""
     if entries > _FREE_ENTRIES + len(body) // min_bytes:
-        raise RequestError("the body has too many JSON entries for its size to contain valid data points")
+        raise RequestError("the body has too many JSON entries for its size, so they cannot all be valid data points")

@@ -50,11 +50,14 @@ async def log_in(
     login = Login(auth, state, user, database if database in databases else "", link.address)
     if database in databases:
         if not login.may_read(database):
-            raise PgsqlError(SqlState.FORBIDDEN, f'user "{login.user}" may not read the database "{database}"')
+            raise PgsqlError(
+                SqlState.FORBIDDEN,
+                f'permission denied for database "{database}": user "{login.user}" does not have the READ privilege',
+            )
     elif database != _MAINTENANCE_DATABASE:
         readable = sorted(filter(login.may_read, databases))
         named = ", ".join(readable[:_MAX_DATABASES_IN_HINT]) + (", …" if len(readable) > _MAX_DATABASES_IN_HINT else "")
-        hint = f"Available databases: {named}." if named else "There is no database that you are allowed to read."
+        hint = f"Available databases: {named}." if named else "You do not have permission to read any database."
         raise PgsqlError(SqlState.UNKNOWN_DATABASE, f'database "{database}" does not exist', hint)
     return login
 

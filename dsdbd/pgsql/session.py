@@ -360,7 +360,7 @@ async def _parsed(text: str) -> list[Command]:
     if len(text) > MAX_QUERY_CHARS:
         raise PgsqlError(
             SqlState.TOO_LARGE,
-            f"the statement has {len(text)} characters, which exceeds the limit of {MAX_QUERY_CHARS}",
+            f"the statement is {len(text)} characters long, which exceeds the limit of {MAX_QUERY_CHARS}",
         )
     return await _without_blocking(lambda: parse(text), len(text))
 

@@ -133,7 +133,7 @@ _CHECKS: dict[str, tuple[Callable[[str], str | None], str]] = {
     "array_nulls": _one_of("on"),
     "bytea_output": _one_of("hex"),
     "client_encoding": (lambda value: "UTF8" if is_utf8(value) else None, "DSDB supports only UTF8."),
-    "datestyle": (_date_style, "DSDB writes dates only in ISO 8601 format."),
+    "datestyle": (_date_style, "DSDB outputs dates only in ISO 8601 format."),
     "dsdb.dialect": _one_of("duckdb", "postgresql"),
     "intervalstyle": _one_of("postgres"),
     "lc_monetary": _C_LOCALES,

@@ -380,7 +380,7 @@ class StatementRunner:
     def _set(self, name: str, value: str | None, is_local: bool) -> str:
         """Change a setting, and return its new value."""
         if not self.settings.set(name, value, is_local=is_local):
-            self._warn(SqlState.UNKNOWN_SETTING, f'"{name}" has no effect here')
+            self._warn(SqlState.UNKNOWN_SETTING, f'"{name}" has no effect in DSDB')
         return self.settings.get(name) or ""
 
     def _warn(self, state: SqlState, message: str) -> None:

@@ -115,7 +115,9 @@ def utf8_chunks(chunks: Iterable[bytes]) -> Iterator[bytes]:
         decoder.decode(b"", final=True)
     except UnicodeDecodeError as error:
         line += bytes(error.object[: error.start]).decode(codec, "replace").count("\n")
-        raise TextError(line, "the text starts as UTF-16 but is invalid or truncated here; save it as UTF-8") from None
+        raise TextError(
+            line, "the text starts as UTF-16 but is invalid or truncated on this line; save it as UTF-8"
+        ) from None
 
 
 def decode_text(content: bytes, *, comments: re.Pattern[bytes] | None = None) -> str:

@@ -78,8 +78,8 @@ class ClusterAdmin:
         await self._auth.require_admin(request)
         if not self._auth.enabled and not is_from_this_host(request):
             raise Forbidden(
-                "authentication is disabled, so only clients on the node's own host may do this: run the command "
-                "on that host, or enable authentication"
+                "authentication is disabled, so this operation is allowed only from the node's own host: run the "
+                "command on that host, or enable authentication"
             )
 
     async def _read_operation(self, request: web.Request) -> OperationRequest:

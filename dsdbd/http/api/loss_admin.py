@@ -53,9 +53,11 @@ class LossAdmin:
         uuids = {one.uuid for one in state.nodes if one.id == node_id}
         peer = next((one for one in state.data_nodes if one.uuid in uuids), None)
         if peer is None:
-            raise NotFound(f"data node {node_id} not found; dsdb node list shows the node IDs")
+            raise NotFound(f'data node {node_id} not found; run "dsdb node list" to see the node IDs')
         try:
             body = await self._node.peers.call(peer.tcp_addr, "POST", f"/internal/{command}", b"", timeout_s=_TIMEOUT_S)
         except UnknownRoute as error:
-            raise RequestError(f"node {node_id} runs an earlier release without this command; upgrade it") from error
+            raise RequestError(
+                f"node {node_id} runs an earlier release that does not support this command; upgrade it"
+            ) from error
         return web.Response(body=body, content_type="application/json")

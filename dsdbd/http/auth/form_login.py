@@ -63,7 +63,7 @@ class FormLogin:
     def _require_memory(self, request: web.Request) -> None:
         size_bytes = request.content_length or 0
         if size_bytes > _SMALL_FORM_BYTES and not self._memory.has_room(_BODY_COPIES * size_bytes):
-            raise self._memory.rejection(f"the request body of {size_bytes} bytes was not read")
+            raise self._memory.rejection(f"cannot accept a request body of {size_bytes} bytes")
 
     async def _from_form(self, request: web.Request, body: web.Request) -> tuple[str | None, dict[str, str]]:
         form = await parameters_of(body)

@@ -33,7 +33,7 @@ class LossHandlers:
         try:
             await asyncio.to_thread(losses.acknowledge)
         except OSError as error:
-            raise ShardUnavailable(f"the acknowledgement cannot be stored: {error}") from error
+            raise ShardUnavailable(f"cannot store the acknowledgement: {error}") from error
         return json_response({"cleared": cleared})
 
     async def set_aside(self, _request: web.Request, _: bytes) -> web.StreamResponse:
@@ -45,7 +45,7 @@ class LossHandlers:
         try:
             directory = str(await asyncio.to_thread(store.set_aside, shards))
         except OSError as error:
-            raise ShardUnavailable(f"the shards cannot be quarantined: {error}") from error
+            raise ShardUnavailable(f"cannot quarantine the shards: {error}") from error
         shard_ids = sorted(shard.shard_id for shard in shards)
         log.warning("unknown shards set aside", shards=shard_ids, directory=directory)
         return json_response({"shards": shard_ids, "directory": directory})

@@ -29,7 +29,7 @@ class MetadataHandlers:
         """Propose an encoded command to the Raft group."""
         self._require_vote()
         if len(body) > MAX_COMMAND_BYTES:
-            raise RequestError(f"the command has {len(body)} bytes, which exceeds the limit of {MAX_COMMAND_BYTES}")
+            raise RequestError(f"the command is {len(body)} bytes, which exceeds the limit of {MAX_COMMAND_BYTES}")
         reply = await self._node.metadata.propose_encoded(body, timeout_s=_COMMIT_TIMEOUT_S)
         return web.Response(body=reply)
 

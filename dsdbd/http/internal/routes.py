@@ -191,8 +191,8 @@ class NodeApi:
         sender = headers.get(signing.SENDER_HEADER, "")
         if cluster_id != node.cluster_id:
             raise ForeignCluster(
-                f"{node.addresses.tcp} belongs to cluster {node.cluster_id or '(none yet)'}, the calling node to "
-                f"{cluster_id or '(none yet)'}; nodes of different clusters cannot communicate"
+                f"{node.addresses.tcp} belongs to cluster {node.cluster_id or '(none yet)'}, but the calling node "
+                f"belongs to {cluster_id or '(none yet)'}; nodes of different clusters cannot communicate"
             )
         reason = removed_reason(node.metadata.state, sender)
         if reason:

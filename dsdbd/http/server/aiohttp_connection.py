@@ -25,7 +25,8 @@ def reason_of(message: str) -> str:
     if _HTTP_2 in message:
         return (
             "HTTP/2 and gRPC, which InfluxDB 3 query clients and OpenTelemetry exporters use, are not supported; "
-            "use HTTP/1.1: InfluxQL at /query, and for OpenTelemetry http/protobuf to /v1/metrics"
+            "use HTTP/1.1. Send InfluxQL queries to /query, and send OpenTelemetry metrics to /v1/metrics with "
+            "the http/protobuf protocol"
         )
     return " ".join(_QUOTED.sub(lambda quoted: quoted[1] or "", message, count=1).split())
 

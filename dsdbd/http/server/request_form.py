@@ -31,7 +31,7 @@ async def _posted(request: web.Request) -> dict[str, str]:
     try:
         posted = await request.post()
     except ValueError as error:
-        raise RequestError(f"the form cannot be read: {error}") from error
+        raise RequestError(f"cannot parse the form data: {error}") from error
     params = {}
     for key, value in posted.items():
         if isinstance(value, str):
@@ -46,4 +46,4 @@ def text_of(content: bytes) -> str:
     try:
         return decode_text(content)
     except TextError as error:
-        raise RequestError(f"the form cannot be read: {error}") from error
+        raise RequestError(f"cannot parse the form data: {error}") from error

@@ -41,7 +41,7 @@ def check_regex(pattern: str) -> None:
     """
     if len(pattern) > MAX_REGEX_CHARS:
         raise ValueError(
-            f"error parsing regexp: the pattern has {len(pattern)} characters, the limit is {MAX_REGEX_CHARS}"
+            f"error parsing regexp: the pattern is {len(pattern)} characters long, but the limit is {MAX_REGEX_CHARS}"
         )
     if len(pattern) > _MAX_CACHED_CHARS:
         _check(pattern)
@@ -51,7 +51,10 @@ def check_regex(pattern: str) -> None:
 
 def _check(pattern: str) -> None:
     if _repetitions(pattern) > MAX_REGEX_REPETITIONS:
-        raise ValueError(f"error parsing regexp: more than {MAX_REGEX_REPETITIONS} optional repetitions")
+        raise ValueError(
+            f"error parsing regexp: more than {MAX_REGEX_REPETITIONS} optional repetitions; use fewer quantifiers "
+            "or smaller repeat counts"
+        )
     try:
         re2.compile(pattern, _OPTIONS)
     except re2.error as error:

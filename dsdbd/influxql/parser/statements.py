@@ -37,11 +37,14 @@ def parse(text: str, params: Mapping[str, object] | None = None) -> tuple[Statem
         QueryParseError: The query is invalid. As in InfluxDB 1.x, the message is ``error parsing query: …``.
     """
     if len(text) > MAX_QUERY_CHARS:
-        raise QueryParseError(f"{PREFIX}the query has {len(text)} characters, the limit is {MAX_QUERY_CHARS}; split it")
+        raise QueryParseError(
+            f"{PREFIX}the query is {len(text)} characters long, but the limit is {MAX_QUERY_CHARS}; split it into "
+            "several queries"
+        )
     try:
         text.encode()
     except UnicodeEncodeError as error:
-        raise QueryParseError(f"{PREFIX}the query is not valid text at character {error.start + 1}") from None
+        raise QueryParseError(f"{PREFIX}the query contains invalid Unicode at character {error.start + 1}") from None
     cursor = Cursor(text, params if params is not None else MappingProxyType({}))
     statements: list[Statement] = []
     while True:

@@ -56,7 +56,7 @@ class CollectdDecoder:
     def _names(self, found: ValueList) -> tuple[str, ...]:
         names = self._types.get(found.type)
         if names is None:
-            raise BadSample(f'typesdb has no type "{found.type}"')
+            raise BadSample(f'type "{found.type}" is not defined in typesdb')
         if len(names) != len(found.values):
             raise BadSample(
                 f'type "{found.type}" has {len(names)} values in typesdb, but {len(found.values)} were received'

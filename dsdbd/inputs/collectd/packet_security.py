@@ -87,7 +87,7 @@ def open_packet(packet: bytes, auth: AuthFile, min_level: SecurityLevel) -> byte
 def _password(user: bytes, passwords: Mapping[bytes, bytes]) -> bytes:
     password = passwords.get(user)
     if password is None:
-        raise BadPacket(f"auth-file has no user {user[:40].decode(errors='replace')!r}")
+        raise BadPacket(f"user {user[:40].decode(errors='replace')!r} not found in auth-file")
     return password
 
 

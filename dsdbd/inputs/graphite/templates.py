@@ -120,7 +120,7 @@ def _read(text: str) -> tuple[str, _Template]:
         raise _bad(text, "is not of the form [filter] template [tag=value,…]")
     filter_ = words[0] if len(words) == 2 else ""
     if any(part != "*" and (not part or "*" in part) for part in filter_.split(".") if filter_):
-        raise _bad(text, f'has the filter "{filter_}", whose parts must be a word or *')
+        raise _bad(text, f'has an invalid filter "{filter_}": each part must be a word or *')
     parts = tuple(words[-1].split("."))
     if not {"measurement", "measurement*"} & set(parts):
         raise _bad(text, "has no measurement or measurement* part")
@@ -136,7 +136,7 @@ def _tags(pairs: Sequence[str], where: str) -> tuple[tuple[str, str], ...]:
     for pair in pairs:
         key, equals, value = pair.partition("=")
         if not (key and equals and value) or "=" in value:
-            raise ConfigError(f'[[graphite]] {where}: "{pair}" is not a tag; write key=value')
+            raise ConfigError(f'[[graphite]] {where}: "{pair}" is not a tag; use key=value')
         tags.append((key, value))
     return tuple(tags)
 

@@ -60,6 +60,6 @@ def _constant(reader: TokenReader) -> str | None:
     is_constant = reader.next.kind is Kind.NUMBER or (is_other and not sign)
     value = sign + reader.take().value
     if not is_constant or not reader.sees(",", ")"):
-        hint = "Write numbers, strings, booleans or NULL without casts; they are converted to the parameter types."
+        hint = "Use numbers, strings, booleans or NULL without casts; they are converted to the parameter types."
         raise PgsqlError(SqlState.NOT_SUPPORTED, "the arguments of EXECUTE must be constants", hint)
     return None if is_null else value

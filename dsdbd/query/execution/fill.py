@@ -72,7 +72,7 @@ def check_filled_rows(plan: SelectPlan, rows: int) -> None:
     """Reserve memory for the rows after filling. Raises RequestError if there are too many, or Overloaded."""
     if rows > MAX_QUERY_BUCKETS:
         raise RequestError(
-            f"the query produces {rows} rows of groups and buckets, the limit is {MAX_QUERY_BUCKETS}; use a "
+            f"the query produces {rows} rows (groups times buckets), but the limit is {MAX_QUERY_BUCKETS}; use a "
             "longer interval, a shorter range, fewer groups or fill(none)"
         )
     query_memory.reserve(rows * 8 * (2 + len(plan.calls)))

@@ -87,7 +87,7 @@ class PartialCollector(msgspec.Struct):
                 self.table_bytes += table.size_bytes()
         rows, size_bytes = self.rows + self.state_rows, self.table_bytes + self.state_bytes
         if self.most_rows and (rows > self.most_rows or size_bytes > query_memory.slice_bytes()):
-            raise TooManyRows(f"a slice of the result has {rows} rows and {size_bytes} bytes")
+            raise TooManyRows(f"a slice of the result is too large: {rows} rows, {size_bytes} bytes")
         _check_rows(rows)
         query_memory.reserve(size_bytes)
 
@@ -140,6 +140,6 @@ def decode_partial(plan: SelectPlan, data: bytes) -> PartialResult:
 def _check_rows(rows: int) -> None:
     if rows > MAX_QUERY_ROWS:
         raise RequestError(
-            f"the query needs {rows} rows in memory, the limit is {MAX_QUERY_ROWS}; "
-            "use a shorter time range, fewer series, LIMIT, or an aggregate with GROUP BY time"
+            f"the query needs {rows} rows in memory, but the limit is {MAX_QUERY_ROWS}; use a shorter time range, "
+            "fewer series, LIMIT, or an aggregate with GROUP BY time"
         )

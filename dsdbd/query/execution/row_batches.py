@@ -79,7 +79,7 @@ def read_batches(
         rows += batch.num_rows
         size_bytes += sum((one.indices if pa.types.is_dictionary(one.type) else one).nbytes for one in batch.columns)
         if most_rows and (rows > most_rows or size_bytes > query_memory.slice_bytes()):
-            raise TooManyRows(f"a slice of the result has {rows} rows and {size_bytes} bytes")
+            raise TooManyRows(f"a slice of the result is too large: {rows} rows, {size_bytes} bytes")
         query_memory.reserve(size_bytes)
     return RowBatches(batches)
 

@@ -59,7 +59,7 @@ def forecasts(
     size = int(np.maximum(spans, 0).sum()) + ahead * len(starts)
     if size > MAX_FORECAST_VALUES:
         raise RequestError(
-            f"{transform.name}() would have to fit {size} values, the limit is {MAX_FORECAST_VALUES}; use a "
+            f"{transform.name}() would have to fit {size} values, but the limit is {MAX_FORECAST_VALUES}; use a "
             "longer interval, a shorter range, or fewer groups"
         )
     sources: list[int] = []

@@ -188,7 +188,7 @@ def _row_expr(expr: ast.Expr, schema: MeasurementSchema) -> Expr:
     literal = constant(expr)
     if literal is not None:
         return literal
-    raise RequestError(f"WHERE cannot use this expression: {to_text(expr)}")
+    raise RequestError(f"this expression is not supported in WHERE: {to_text(expr)}")
 
 
 def _operand(expr: ast.Expr, other: ast.Expr, schema: MeasurementSchema) -> Expr:

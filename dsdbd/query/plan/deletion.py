@@ -175,8 +175,8 @@ def _tag_comparison(comparison: ast.BinaryExpr, scope: _Scope) -> ast.Expr:
 def _ambiguous(name: str, measurement: str) -> RequestError:
     tag, field = (to_text(ast.VarRef(name, kind)) for kind in ("tag", "field"))
     return RequestError(
-        f'nothing was deleted: "{name}" is both a tag and a field of measurement "{measurement}"; '
-        f"write {tag} or {field} to choose one"
+        f'nothing was deleted: "{name}" is both a tag and a field of measurement "{measurement}"; use {tag} '
+        f"or {field} to choose one"
     )
 
 

@@ -422,7 +422,7 @@ class Planner:
         literal = constant(expr)
         if literal is not None:
             return literal
-        raise RequestError(f"the select list cannot use this expression: {to_text(expr)}")
+        raise RequestError(f"this expression is not supported in the select list: {to_text(expr)}")
 
     def _ref_slot(self, ref: Ref) -> Slot:
         place = self._ref_indices.setdefault(ref, len(self._refs))
@@ -599,7 +599,7 @@ def _check_bucket_limit(plan: SelectPlan) -> SelectPlan:
         buckets = min(buckets, plan.limit + plan.offset)
     if buckets > MAX_QUERY_BUCKETS:
         raise RequestError(
-            f"GROUP BY time produces {buckets} buckets in the time range of the query, the limit is "
+            f"GROUP BY time produces {buckets} buckets in the time range of the query, but the limit is "
             f"{MAX_QUERY_BUCKETS}; use a longer interval or a shorter range"
         )
     return plan

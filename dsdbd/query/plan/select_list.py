@@ -167,8 +167,8 @@ def _accepted(tags: Set[str], accepts: Callable[[str], bool]) -> set[str]:
     found = {name for name in tags if accepts(name)}
     if len(found) > MAX_WILDCARD_TAGS:
         raise RequestError(
-            f"a wildcard or pattern matches {len(found)} tags, the limit is {MAX_WILDCARD_TAGS}; list the tags "
-            "that you need, or use *::field to select only fields"
+            f"a wildcard or pattern matches {len(found)} tags, but the limit is {MAX_WILDCARD_TAGS}; list the "
+            "tags that you need, or use *::field to select only fields"
         )
     return found
 

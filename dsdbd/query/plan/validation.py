@@ -254,8 +254,7 @@ def _check_moving_average_window(expr: ast.Expr) -> None:
 def _check_unit(name: str, expr: ast.Expr) -> None:
     if not isinstance(expr, ast.DurationLiteral):
         raise RequestError(
-            f"second argument to {name} must be a duration, got {to_text(expr)}; "
-            "write a number with a unit, such as 60s"
+            f"second argument to {name} must be a duration, got {to_text(expr)}; use a number with a unit, such as 60s"
         )
     if expr.value_ns <= 0:
         raise RequestError(f"duration argument must be positive, got {format_duration(expr.value_ns)}")

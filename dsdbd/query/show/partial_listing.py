@@ -123,7 +123,7 @@ class SeriesListing:
         used = [key for key in series.tags if len(series.present(key).codes)]
         if len(used) > MAX_WILDCARD_TAGS:
             raise RequestError(
-                f'the series of "{name}" have {len(used)} tag keys, the limit for comparing series is '
+                f'the series of "{name}" have {len(used)} tag keys, but the limit for comparing series is '
                 f"{MAX_WILDCARD_TAGS}; select fewer series with WHERE"
             )
         tags = {key: series.tags[key] for key in used}

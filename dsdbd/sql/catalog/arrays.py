@@ -134,4 +134,4 @@ def _constructor(element: str | Array | None) -> str:
 
 
 def _malformed(text: str) -> SqlError:
-    return SqlError(f'malformed array literal: "{text[:100]}"\nWrite it like \'{{a,"b c",NULL}}\'.', "Conversion")
+    return SqlError(f'malformed array literal: "{text[:100]}"\nUse the form \'{{a,"b c",NULL}}\'.', "Conversion")

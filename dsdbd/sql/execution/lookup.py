@@ -52,7 +52,10 @@ class TableLookup:
     def _measurement(self, location: TableLocation, written: str) -> FoundTable | None:
         database, policy = location.database, location.policy
         if not self._session.may_read(database):
-            raise Forbidden(f'user "{self._session.user}" may not read the database "{database}"')
+            raise Forbidden(
+                f'permission denied for database "{database}": user "{self._session.user}" does not have the '
+                "READ privilege"
+            )
         schemas = self._reads.schemas(database, policy, [written]) or self._reads.schemas(
             database, policy, (), [f"(?i)^{re2.escape(written)}$"]
         )

@@ -76,7 +76,7 @@ def stored_name(written: str, names: Collection[str]) -> str | None:
     similar = sorted(name for name in names if name.lower() == written.lower())
     if len(similar) > 1:
         choices = " or ".join(f'"{name}"' for name in similar)
-        raise SqlError(f'the name "{written}" is ambiguous: write {choices}', "Binder")
+        raise SqlError(f'the name "{written}" is ambiguous: use {choices}', "Binder")
     return similar[0] if similar else None
 
 

@@ -126,15 +126,15 @@ class WorkerProcess:
             advice = "If DSDB has been upgraded, restart the node"
             cause = f"no response in {_STARTUP_TIMEOUT_S:.0f} s" if isinstance(error, TimeoutError) else cause
             if self.setup.functions and (isinstance(error, TimeoutError) or status != -signal.SIGKILL):
-                self._on_start(protocol.Ready(f"the worker failed while it loaded the file ({cause})", ""))
+                self._on_start(protocol.Ready(f"the worker failed while loading the file ({cause})", ""))
                 advice = "Check [sql] functions-file"
             return SqlError(
                 f"the SQL worker process failed to start ({cause}); see the daemon log for details. {advice}",
                 "Crash",
             )
         return SqlError(
-            f"the SQL worker process terminated while it ran this statement ({cause}); other statements and the stored "
-            "data are not affected. If this happens again, simplify the statement",
+            f"the SQL worker process terminated while running this statement ({cause}); other statements and the "
+            "stored data are not affected. If this happens again, simplify the statement",
             "Crash",
         )
 

@@ -99,7 +99,7 @@ def aggregate(name: str, arguments: Sequence[Expr], call: Call) -> Expr:
         case _, [value, time] if name in _BY_TIME:
             return Expr(call.of(_BY_TIME[name], value, casts.sort_key(time)), value.type)
         case (("first" | "last"), [_]):
-            raise unsupported(f"{name}() with one argument here", f"Write {name}(value, time).")
+            raise unsupported(f"{name}() with one argument in this context", f"Use {name}(value, time).")
     raise _no_overload(name, arguments)
 
 

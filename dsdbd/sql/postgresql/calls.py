@@ -198,7 +198,7 @@ def _aggregate(expressions: ExpressionTranslator, name: str, fields: Node) -> Ex
             terms = [sort_term(repeatable(one)) for one in arguments[:1] if one.literal is None]
         elif expressions.environment.has_sorted_query:
             # With several threads, DuckDB does not aggregate the rows in the order of the subquery.
-            raise unsupported(f"{name}() that relies on a sorted subquery", f"Write ORDER BY inside {name}().")
+            raise unsupported(f"{name}() that relies on a sorted subquery", f"Put ORDER BY inside {name}().")
     return aggregates.aggregate(name, arguments, aggregates.Call(call.is_distinct, order_by(terms), call.suffix))
 
 

@@ -161,7 +161,9 @@ def exportable(expr: Expr) -> Expr:
     """
     if expr.type.name != "interval":
         return resolved(expr)
-    failure = fail(out_of_range("the hours of an interval exceed 292 years; use days"), "INTERVAL")
+    failure = fail(
+        out_of_range("the time part of an interval exceeds 292 years; use days instead of hours"), "INTERVAL"
+    )
     return Expr(
         render(f"CASE WHEN abs(date_part('hour', {{0}})) > 2562046 THEN {failure} ELSE {{0}} END", expr), expr.type
     )

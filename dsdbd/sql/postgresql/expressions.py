@@ -55,7 +55,7 @@ class Expressions:
         """Translate an expression. A string constant, NULL or parameter may still have an unknown type."""
         kind, fields = unwrap(node)
         if kind not in _HANDLERS:
-            raise unsupported(_CONSTRUCTS.get(kind, f"expressions of the kind {kind}"))
+            raise unsupported(_CONSTRUCTS.get(kind, f"expressions of type {kind}"))
         expr = _HANDLERS[kind](self, fields)
         self.environment.charge(len(expr.sql))
         return self.scope.grouped(expr)
@@ -125,7 +125,7 @@ class Expressions:
             if unit and expr.type == UNKNOWN:  # INTERVAL '5' MINUTE
                 return casts.constant(f"{expr.literal} {unit}", INTERVAL)
         if target == INTERVAL:
-            raise unsupported("this interval with fields or a precision", "Write the units inside the string.")
+            raise unsupported("this interval with fields or a precision", "Specify the units inside the string.")
         if None in modifiers:
             raise invalid("type modifiers must be integer constants")
         return casts.with_modifiers(casts.cast(expr, target), [modifier or 0 for modifier in modifiers])
@@ -267,7 +267,7 @@ class Expressions:
             element = casts.resolved(value).type
             values = casts.cast(values, Type("text" if element.name in STRINGS else element.name).array)
         if not values.type.is_array:
-            raise invalid(f"{quantifier} needs an array or a subquery on its right side")
+            raise invalid(f"{quantifier} requires an array or a subquery on its right side")
         if values.items is None:
             if operator not in comparisons.OPERATORS:
                 raise unsupported(f"{operator} {quantifier} with an array that is not a constant")

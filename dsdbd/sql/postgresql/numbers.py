@@ -92,7 +92,9 @@ def _define_float_functions(table: Signatures) -> None:
     )
     power = f"CASE WHEN NOT isfinite(pow({{0}}, {{1}})) THEN {failure} ELSE pow({{0}}, {{1}}) END"
     table.define("^ pow power(float8, float8) float8", power)
-    bad_bounds = fail(bad_argument("width_bucket needs different bounds and a positive count"), "INTEGER")
+    bad_bounds = fail(
+        bad_argument("width_bucket requires distinct lower and upper bounds and a positive count"), "INTEGER"
+    )
     table.define(
         "width_bucket(float8, float8, float8, int4) int4",
         f"CASE WHEN {{0}} + {{1}} + {{2}} + {{3}} IS NULL THEN NULL WHEN {{3}} <= 0 OR {{1}} = {{2}} THEN {bad_bounds} "
@@ -187,7 +189,7 @@ def _to_scale(function: str, value: Expr, scale: Expr) -> Expr:
 def _numeric_bucket(value: Expr, low: Expr, high: Expr, count: Expr) -> Expr:
     buckets = Expr(f"CAST({count} AS VARCHAR)", NUMERIC)
     position = compute("/", compute("*", compute("-", value, low), buckets), compute("-", high, low))
-    failure = fail(bad_argument("width_bucket needs a positive count"), "INTEGER")
+    failure = fail(bad_argument("width_bucket requires a positive count"), "INTEGER")
     template = (
         f"CASE WHEN {{0}} IS NULL THEN NULL WHEN {{1}} <= 0 THEN {failure} "
         "ELSE CAST(least(greatest({0} + 1, 0), {1} + 1) AS INTEGER) END"

@@ -110,7 +110,7 @@ class Scope:
         similar = [
             one.name for namespace in namespaces for one in namespace.columns if one.name.lower() == name.lower()
         ]
-        hint = f'\nNames without double quotes are folded to lowercase; write "{similar[0]}".' if similar else ""
+        hint = f'\nNames without double quotes are folded to lowercase; use "{similar[0]}".' if similar else ""
         raise invalid(f'column "{".".join(path)}" not found{hint}')
 
 

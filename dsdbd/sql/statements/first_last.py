@@ -115,8 +115,8 @@ def _edits(call: Mapping[str, Any], source: Source, order: str) -> list[Edit]:
 def _needs_order(call: Mapping[str, Any], source: Source) -> SqlError:
     name = call["function_name"].lower().removesuffix("_value")
     return SqlError(
-        f"{name}() requires an ordering column here: write {name}(value, time), or any_value(value) if the order "
-        "does not matter",
+        f"{name}() requires an ordering column in this context: use {name}(value, time), or any_value(value) if "
+        "the order does not matter",
         "Binder",
         source.position(call["query_location"]),
     )

@@ -74,6 +74,8 @@ class Source:
                 edits.append(Edit(start, found[-1].end - start, space + text))
         if not edits:
             raise SqlError(
-                f'write the name "{name.path[-1]}" in plain double quotes', "Parser", self.position(name.start)
+                f'cannot resolve the name "{name.path[-1]}" as written; enclose it in plain double quotes',
+                "Parser",
+                self.position(name.start),
             )
         return edits

@@ -10,8 +10,8 @@ _COMPARED = re.compile(r"(?:[=<>~]|\blike|\bin\s*\([^()]*+)\s*+$", re.IGNORECASE
 _COLUMN = re.compile(r'Referenced column "([^"]*)" not found')
 _INFLUXQL_HINTS = (
     (re.compile(r"\btime\s*\(\s*\d\w++\s*\)", re.IGNORECASE), "To group by time, use time_bucket('5 minutes', time)."),
-    (re.compile(r"[=!]~\s*/"), "To match a regular expression, write host ~ 'web.*'; use !~ to negate it."),
-    (re.compile(r"[-+]\s*\d+(?:ns|ms|u|µ|s|m|h|d|w)\b"), "Write durations as INTERVAL '1 hour'."),
+    (re.compile(r"[=!]~\s*/"), "To match a regular expression, use host ~ 'web.*'; use !~ to negate it."),
+    (re.compile(r"[-+]\s*\d+(?:ns|ms|u|µ|s|m|h|d|w)\b"), "Specify durations as INTERVAL '1 hour'."),
     (re.compile(r"^\s*SHOW\s+(?:TAG|FIELD|SERIES|RETENTION)\b", re.IGNORECASE), "DESCRIBE cpu lists tags and fields."),
 )  # fmt: skip
 """Patterns for InfluxQL syntax, each with a hint that shows the SQL equivalent."""
@@ -23,9 +23,9 @@ def advice(kind: str, message: str, text: str, position: int) -> str:
         return next((advised for word, advised in _INFLUXQL_HINTS if word.search(text)), "")
     column = _COLUMN.match(message)
     if column is not None and position and _COMPARED.search(text[: position - 1]):
-        return f"If you meant a string, write it in single quotes: '{column[1]}'."
+        return f"If you meant a string, enclose it in single quotes: '{column[1]}'."
     if message.startswith("Cannot compare values of type TIMESTAMP"):
-        return "Write timestamps in single quotes, such as '2026-12-01', or as now() - INTERVAL '1 hour'."
+        return "Specify timestamps in single quotes, such as '2026-12-01', or as now() - INTERVAL '1 hour'."
     return ""
 
 

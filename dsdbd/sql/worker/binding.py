@@ -190,7 +190,7 @@ class Binder:
     def _missing(self, name: TableName, position: int) -> SqlError:
         message = f"Table with name {name.path[-1]} does not exist!"
         if not self._client.database:
-            message += ' No database is selected: select one, or write "database"."public"."table"'
+            message += ' No database is selected: select one, or use "database"."public"."table"'
         else:
             with contextlib.suppress(RequestFailed):  # the hint is optional, so ignore an unreachable node
                 message += "\n" + table_advice(name.path[-1], table_names(self._daemon))

@@ -185,9 +185,7 @@ class StatementRun:
         if (problem := self._instance.functions.problem) and "Function with name" in message:
             message += f"\nThere is an error in [sql] functions-file = {problem}"
         if bound.order_edits and 'not have a column named "time"' in message:
-            message += (
-                "\nfirst(value) and last(value) are ordered by time. Select that column, or write last(value, t)."
-            )
+            message += "\nfirst(value) and last(value) are ordered by time. Select that column, or use last(value, t)."
         is_known = position > 0 and not bound.is_translated
         return SqlError(
             message, found.kind, original_position(bound.written, bound.all_edits, position) if is_known else 0

@@ -86,7 +86,7 @@ def peer_families(peers: FiguresByTag) -> Iterator[Metric]:
     )
     yield gauges(
         "dsdb_peer_clock_ahead_seconds",
-        "How far the peer's clock is ahead of this node's clock, beyond what the probe's latency can explain.",
+        "How far the peer's clock is ahead of this node's clock, after allowing for the probe's latency.",
         "peer",
         each(peers, "clockAheadSeconds"),
     )

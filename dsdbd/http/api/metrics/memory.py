@@ -20,13 +20,15 @@ def memory_families(budget: MemoryBudget) -> Iterator[Metric]:
     yield gauge("dsdb_memory_budget_bytes", "Memory budget of the node.", budget.total_bytes)
     yield gauge(
         "dsdb_memory_used_bytes",
-        "Memory of the daemon and its SQL workers that the kernel cannot reclaim.",
+        "Memory used by the daemon and its SQL workers that the kernel cannot reclaim.",
         budget.measured_bytes(),
     )
     limits = {share.value: budget.limit_bytes(share) for share in Share}
     yield gauges("dsdb_memory_share_limit_bytes", "Size of each share of the memory budget.", "share", limits)
     used = {share.value: budget.used_bytes(share) for share in Share}
-    yield gauges("dsdb_memory_share_used_bytes", "Estimated usage of each share of the memory budget.", "share", used)
+    yield gauges(
+        "dsdb_memory_share_used_bytes", "Estimated memory in use in each share of the memory budget.", "share", used
+    )
     yield counter(
         "dsdb_memory_releases_total", "Times that memory pressure caused flushes and cache evictions.", budget.releases
     )

@@ -38,7 +38,7 @@ def state_families(services: Services) -> Iterator[Metric]:
     )
     yield gauges(
         "dsdb_node_info",
-        "Always 1; the label contains the address that other nodes use for this node in their peer label.",
+        "Always 1; the label contains this node's address as it appears in the peer label on other nodes.",
         "peer",
         {node.addresses.tcp: 1},
     )

@@ -41,7 +41,10 @@ def released_families(counted: FiguresByTag, peers: FiguresByTag) -> Iterator[Me
     yield gauges("dsdb_queries", "See also dsdb_query_seconds and others.", "name", counted["queryExecutor"])
     services = {name: counted[name] for name in _SERVICES if name in counted}
     yield gauges(
-        "dsdb_services", "Counters of each service; each also has its own metric.", "service name", _flat(services)
+        "dsdb_services",
+        "Counters for each service; each counter is also exported as a separate metric.",
+        "service name",
+        _flat(services),
     )
     yield gauges("dsdb_peer", "See also dsdb_peer_up and others.", "peer name", _flat(peers))
     yield gauges("dsdb_store", "See also dsdb_storage_head_bytes and others.", "name", counted.get("storage", {}))

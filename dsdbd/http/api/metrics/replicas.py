@@ -20,7 +20,7 @@ def hint_families(services: Services, counted: Mapping[str, float]) -> Iterator[
     yield counter(
         "dsdb_hints_stored_total", "Writes and deletes queued as hints for a node that missed them.", counted["kept"]
     )
-    yield counter("dsdb_hints_delivered_total", "Hints delivered to their node.", counted["delivered"])
+    yield counter("dsdb_hints_delivered_total", "Hints delivered to their target node.", counted["delivered"])
     yield counter(
         "dsdb_hints_dropped_total",
         "Hints discarded because their shards were dropped before delivery.",

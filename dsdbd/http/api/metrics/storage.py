@@ -19,13 +19,13 @@ def disk_families(disks: FiguresByTag) -> Iterator[Metric]:
     """Yield the most recently measured disk space of each of the node's directories."""
     yield gauges(
         "dsdb_disk_free_bytes",
-        "Free space on the disk of each directory: meta, data, wal, hh.",
+        "Free space on the disk that holds each directory: meta, data, wal, hh.",
         "directory",
         each(disks, "free"),
     )
     yield gauges(
         "dsdb_disk_size_bytes",
-        "Size of the disk of each directory.",
+        "Size of the disk that holds each directory.",
         "directory",
         each(disks, "total"),
     )
@@ -71,7 +71,7 @@ def store_families(stats: Mapping[str, float]) -> Iterator[Metric]:
         {"hit": stats["cache_hits"], "miss": stats["cache_misses"]},
     )
     yield gauge("dsdb_storage_cache_bytes", "Size of the decoded columns cached for queries.", stats["cache_bytes"])
-    yield gauge("dsdb_series_index_bytes", "Estimated memory of the series index.", stats["series_index_bytes"])
+    yield gauge("dsdb_series_index_bytes", "Estimated memory usage of the series index.", stats["series_index_bytes"])
     yield gauge(
         "dsdb_series_index_full",
         "1 while new series are rejected because the series index has used its share of the memory budget.",
@@ -93,7 +93,7 @@ def series_families(rejected_points: Mapping[str, int], limit: int) -> Iterator[
         "reason",
         rejected_points,
     )
-    yield gauge("dsdb_series_limit", "[data] series-limit of this node; 0 if there is no limit.", limit)
+    yield gauge("dsdb_series_limit", "Value of [data] series-limit on this node; 0 if there is no limit.", limit)
 
 
 def database_families(statistics: Sequence[StatisticsRow]) -> Iterator[Metric]:

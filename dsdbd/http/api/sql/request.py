@@ -92,7 +92,7 @@ async def read_request(request: web.Request, form: Mapping[str, str]) -> SqlRequ
             text = text_of(content)
     if len(text) > MAX_QUERY_CHARS:
         raise BodyTooLarge(
-            f"the statement has {len(text)} characters, but the limit is {MAX_QUERY_CHARS} (MAX_QUERY_CHARS); "
+            f"the statement is {len(text)} characters long, but the limit is {MAX_QUERY_CHARS} (MAX_QUERY_CHARS); "
             "shorten it, or send long values in params"
         )
     if not text.strip():
@@ -123,7 +123,7 @@ def _check_size(name: str, size_bytes: int) -> None:
     """Reject a list that is too large to decode: its Python objects need many times as much memory as its text."""
     if size_bytes > MAX_SQL_MESSAGE_BYTES:
         raise BodyTooLarge(
-            f"{name} has {size_bytes} bytes, but the limit is {MAX_SQL_MESSAGE_BYTES} (MAX_SQL_MESSAGE_BYTES); "
+            f"{name} is {size_bytes} bytes, but the limit is {MAX_SQL_MESSAGE_BYTES} (MAX_SQL_MESSAGE_BYTES); "
             "split the values over several statements"
         )
 

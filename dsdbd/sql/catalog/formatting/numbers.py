@@ -63,7 +63,9 @@ class _NumberFormat:
             whole, fraction = "#" * self._width, "#" * len(fraction)
         is_cut = len(fraction) < self._scale
         if is_cut and (self._after or (whole == "0" and not fraction)):
-            raise FormatError(f"the format has more than the {significant} digits of the value; cast it to numeric")
+            raise FormatError(
+                f"the format requires more than the {significant} significant digits of the value; cast it to numeric"
+            )
         point = "." if self._has_point and (fraction or is_overflow) else ""
         if not self._fill:
             fraction = fraction.rstrip("0").ljust(min(self._min_scale, len(fraction)), "0")

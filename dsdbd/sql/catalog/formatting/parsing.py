@@ -64,7 +64,7 @@ def _parse(text: str, template: str) -> str:
     for part in parts:
         is_known = part.pattern in _NUMBERS or part.pattern in _NAMES or part.pattern in ("", "TZH", "OF", "TZ")
         if not is_known or part.suffix or part.prefix == "TM":
-            raise unsupported(part, "in to_timestamp and to_date; the duckdb dialect has strptime")
+            raise unsupported(part, "in to_timestamp and to_date; use strptime in the duckdb dialect")
     try:
         return _timestamp(_Reader(text).read(parts))
     except (ValueError, OverflowError) as error:
