@@ -54,7 +54,10 @@ class RemoteReadHandler:
         if not database:
             raise RequestError("database is required")
         if self._auth.enabled and not self._auth.may_read(user, database):
-            raise Forbidden(f'{user or "a request without a user"} may not read database "{database}"')
+            raise Forbidden(
+                f'permission denied for database "{database}": {user or "an anonymous user"} does not have the '
+                "READ privilege"
+            )
         body = await read_body(request, self._node.config.http.max_body_size_bytes, packed="snappy")
         place = await self._policy(database, params.get("rp", ""))
         with self._response_budget.held() as hold:

@@ -61,13 +61,15 @@ def _message_name(request: web.Request) -> str:
     """Return the name of the protobuf message that the request headers specify. Raises UnsupportedFormat."""
     encoding = request.headers.get("Content-Encoding", "snappy")
     if encoding.lower() != "snappy":
-        raise UnsupportedFormat(f'Content-Encoding "{encoding}" is not supported here; use snappy')
+        raise UnsupportedFormat(f'Content-Encoding "{encoding}" is not supported for remote write; use snappy')
     header = Message()
     header["Content-Type"] = sent = request.headers.get("Content-Type", "application/x-protobuf")
     name = header.get_param("proto", _V1_MESSAGE)
     if header.get_content_type() != "application/x-protobuf" or name not in (_V1_MESSAGE, _V2_MESSAGE):
         known = f"{_V1_MESSAGE} or {_V2_MESSAGE}"
-        raise UnsupportedFormat(f'Content-Type "{sent}" is not supported here; use application/x-protobuf with {known}')
+        raise UnsupportedFormat(
+            f'Content-Type "{sent}" is not supported for remote write; use application/x-protobuf with {known}'
+        )
     return str(name)
 
 
