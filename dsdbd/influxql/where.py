@@ -347,7 +347,7 @@ def _advice(value: Expr) -> str:
         case BinaryExpr(_, lhs, rhs):
             return _advice(rhs if isinstance(lhs, Call | DurationLiteral | TimeLiteral) else lhs)
         case VarRef(name) if looks_like_time(name):
-            return f"double quotes denote an identifier; use single quotes: '{name}'"
+            return f"double quotes denote an identifier; use '{name}'"
         case VarRef(name):
             return "it is a column name, not a timestamp"
         case StringLiteral(text) if text.isdecimal():
