@@ -31,7 +31,7 @@ def clock_problem(node: LocalNode, detector: FailureDetector, versions: VersionC
     """
     if len(node.members) == 1 and versions.has_jumped():
         return (
-            "this host's clock may be wrong: within the last ten minutes it was changed, or it differed from the "
-            "last write by more than a day when this node started"
+            "this host's clock may be wrong: within the last ten minutes, either the clock was changed, or this "
+            "node started with a clock that differed from the time of the last write by more than a day"
         )
     return clock_disagreement(detector)

@@ -203,10 +203,10 @@ class HealthChecks:
             return self._storage.waiting
         if not node.metadata.state.index:
             # Every request fails in this state (``MetadataCatchUp``), even if a leader is already known.
-            return "this node has no metadata yet" if node.metadata.has_leader() else "no leader is elected"
+            return "this node has no metadata yet" if node.metadata.has_leader() else "no leader has been elected"
         if purpose == "write":
             if not self._detector.expects_leader():
-                return self.no_leader() if node.metadata.leader() else "no leader is elected"
+                return self.no_leader() if node.metadata.leader() else "no leader has been elected"
             store = self._storage.opened
             return next(iter([] if store is None else store.log_problems()), "")
         if self._detector.is_cut_off() and count_shards(node.metadata.state, self._detector.down()).unavailable:

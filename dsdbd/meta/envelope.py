@@ -33,4 +33,4 @@ def decode_envelope(data: bytes) -> Envelope:
     try:
         return _envelope_decoder.decode(data)
     except (msgspec.MsgspecError, ValueError, RecursionError) as error:
-        raise ValueError(f"not a metadata command: {error}") from error
+        raise ValueError(f"cannot decode the metadata command: {error}") from error

@@ -90,8 +90,7 @@ def load_identity(meta_dir: Path) -> Identity | None:
         return None
     except OSError as error:
         raise StorageFailed(
-            f"cannot read the node's identity {path}: {error.strerror}; check the disk, and that this user may read "
-            "the file"
+            f"cannot read the node's identity {path}: {error.strerror}; check the disk and the file's permissions"
         ) from error
     except (msgspec.MsgspecError, UnicodeDecodeError) as error:
         raise StorageCorrupt(
@@ -99,7 +98,7 @@ def load_identity(meta_dir: Path) -> Identity | None:
             f"{replace_member()}."
         ) from error
     if not 1 <= identity.format <= FORMAT:
-        raise StorageCorrupt(f"{path} has format {identity.format}; this version reads formats up to {FORMAT}")
+        raise StorageCorrupt(f"{path} uses format {identity.format}; this version reads formats up to {FORMAT}")
     return identity
 
 

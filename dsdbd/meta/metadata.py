@@ -150,7 +150,8 @@ class Metadata:
         encoded = encode_envelope(envelope)
         if len(encoded) > limits.MAX_COMMAND_BYTES:
             raise RequestError(
-                f"the metadata change is {len(encoded)} bytes, more than {limits.MAX_COMMAND_BYTES}; split the request"
+                f"the metadata change is {len(encoded)} bytes, which exceeds the limit of "
+                f"{limits.MAX_COMMAND_BYTES}; split the request"
             )
         raw = await self.propose_encoded(encoded, timeout_s=timeout_s)
         result = decode_result(raw)
@@ -192,7 +193,7 @@ class Metadata:
             pause_s = min(pause_s * 2, _MAX_PAUSE_S)
         if outcome_unknown:
             raise OutcomeUnknown(f"the metadata change was not confirmed within {timeout_s:g}s: {reason}")
-        raise NoLeader(f"the metadata cannot be changed at the moment: {reason}")
+        raise NoLeader(f"the metadata is temporarily read-only: {reason}")
 
     async def barrier(self, timeout_s: float) -> None:
         """Wait until this node's state includes every change that was committed before the call. Raises NoLeader."""

@@ -118,4 +118,4 @@ class RaftBackend:
                 f"{have} of {len(status.voters)} meta nodes are reachable, {needed} are needed; missing: "
                 f"{', '.join(missing)}"
             )
-        return "no leader is elected" if not status.leader else f"not committed ({error.reason.lower()})"
+        return "no leader has been elected" if not status.leader else f"not committed ({error.reason.lower()})"

@@ -84,7 +84,7 @@ def refusal(survey: Survey) -> str:
         return f"{newest} has already been recovered: start this node, and it will join automatically"
     follower, leader = next(((one, answer.leader) for one, answer in survey.answers.items() if answer.leader), ("", ""))
     if leader:
-        return f"{follower} follows the leader {leader}, so the cluster still has a quorum. Start this node"
+        return f"{follower} is following the leader {leader}, so the cluster still has a quorum. Start this node"
     if survey.own_voters == {survey.tcp_addr}:
         return "this node is the only voter, so the quorum cannot be lost: start the node"
     present = len(survey.voters) - len(survey.given_up)

@@ -103,4 +103,4 @@ def decode_result(data: bytes) -> Result:
     try:
         return _decoder.decode(data)
     except (msgspec.MsgspecError, ValueError, RecursionError) as error:
-        raise ValueError(f"not a metadata result: {error}") from error
+        raise ValueError(f"cannot decode the result of a metadata command: {error}") from error

@@ -115,7 +115,7 @@ def parse_query(text: str) -> ast.CreateContinuousQuery:
     """Parse a stored continuous query. Raises RequestError if the text is not a continuous query."""
     statements = parse(text)
     if len(statements) != 1 or not isinstance(statements[0], ast.CreateContinuousQuery):
-        raise RequestError(f"not a continuous query: {text}")
+        raise RequestError(f"invalid continuous query: {text}")
     return statements[0]
 
 

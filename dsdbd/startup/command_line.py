@@ -174,7 +174,7 @@ def _switch(name: str, value: str | None) -> bool:
         return True
     if value.lower() in ("false", "f", "0"):
         return False
-    raise UsageError(f'invalid boolean value "{value}" for -{name}; write true or false\n{_USAGE}')
+    raise UsageError(f'invalid boolean value "{value}" for -{name}; use true or false\n{_USAGE}')
 
 
 def _path(text: str | None) -> Path | None:

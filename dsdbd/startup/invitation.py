@@ -52,8 +52,8 @@ async def accept_invitation(config: Config, identity: Identity | None) -> Identi
         store_secrets(meta_dir, grant.secrets)
     except OSError as error:
         raise SecretError(
-            f"cannot write {meta_dir / FILE_NAME}: {error.strerror}. Correct this, then start the node with a new "
-            'invitation from "dsdb node invite"'
+            f"cannot write {meta_dir / FILE_NAME}: {error.strerror}. Fix the problem, then start the node with a "
+            'new invitation from "dsdb node invite"'
         ) from error
     log.info("cluster secret received", source=",".join(config.join))
     return identity

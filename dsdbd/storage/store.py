@@ -425,8 +425,8 @@ class Store:
                 shard = self._add_shard(key, self._directory(key))
             elif shard.key != key:
                 raise ShardUnavailable(
-                    f"shard {key.shard_id} belongs to {shard.key.database!r}.{shard.key.policy!r} here, not to "
-                    f"{key.database!r}.{key.policy!r}"
+                    f"shard {key.shard_id} belongs to {shard.key.database!r}.{shard.key.policy!r} on this node, "
+                    f"not to {key.database!r}.{key.policy!r}"
                 )
             return shard
 

@@ -77,7 +77,7 @@ def refusal(error: BaseException, directories: Collection[Path]) -> StartError |
 
 def _directory_error(path: Path, own: Path, directories: Iterable[Path], number: int) -> StartError:
     if number in FULL_ERRNOS:
-        return StorageFull(f"there is no space for {path}: free disk space or inodes (df -h, df -i)")
+        return StorageFull(f"no space left for {path}: free disk space or inodes (df -h, df -i)")
     if number == errno.EROFS:
         return StartError(
             f"{path} is read-only: mount its disk read-write, or give the service write access (with systemd, set "

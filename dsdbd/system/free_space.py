@@ -73,8 +73,8 @@ class Disk(NamedTuple):
         if self.is_short:
             return (
                 f"the disk that holds {where} has {left} left, and {_size(self.reserve)} are reserved for "
-                "deletes: writes are rejected until space is freed; enlarge the disk, or drop or delete data "
-                "that is not needed"
+                "deletes: writes are rejected until space is freed; expand the disk, or drop or delete data that "
+                "is not needed"
             )
         return (
             f"the disk that holds {where} has {left} left; free up space, because writes are rejected below "

@@ -179,6 +179,6 @@ class MemoryBudget:
         self.rejections += 1
         self._rejected_s = time.monotonic()
         return Overloaded(
-            f"{what}: this node uses {self.measured_bytes() >> 20} MiB of its {self}; retry later, and if this "
-            f"persists, {remedy} or give the node more memory"
+            f"{what}: this node is using {self.measured_bytes() >> 20} MiB of its {self}; retry later, and if "
+            f"this persists, {remedy} or give the node more memory"
         )

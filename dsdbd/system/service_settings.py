@@ -120,7 +120,7 @@ def lost_settings(environ: Mapping[str, str]) -> Iterator[str]:
         assignment = _ASSIGNMENT.match(plain)
         if assignment is None:
             if _FLAG.match(plain):
-                yield f'{path}:{number}: the option is not assigned to a variable; write {_OPTIONS[0]}="{plain}"'
+                yield f'{path}:{number}: the option is not assigned to a variable; use {_OPTIONS[0]}="{plain}"'
             continue
         name, value = assignment[1], _value(assignment[2])
         if not value or re.search(r"[$`\\]", value):
@@ -130,12 +130,12 @@ def lost_settings(environ: Mapping[str, str]) -> Iterator[str]:
         given[name] = number, value
     for name, (number, value) in given.items():
         if name in _OPTIONS and environ.get(name, "").split() != value.split():
-            yield f'{path}:{number}: {name} was not parsed as intended; write {name}="{value}"'
+            yield f'{path}:{number}: {name} was not parsed as intended; use {name}="{value}"'
         elif name not in _OPTIONS and _FLAG.match(value):
-            yield f'{path}:{number}: {name} is not used; write {_OPTIONS[0]}="{value}"'
+            yield f'{path}:{number}: {name} is ignored; use {_OPTIONS[0]}="{value}"'
         elif name.startswith(("DSDB_", "INFLUXDB_")) and environ.get(name, "").split() != value.split():
             yield (
-                f'{path}:{number}: {name} was not parsed as intended; write {name}="value", in straight quotes '
+                f'{path}:{number}: {name} was not parsed as intended; use {name}="value", with straight quotes '
                 "and without spaces around the equals sign"
             )
 

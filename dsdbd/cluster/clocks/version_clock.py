@@ -47,7 +47,7 @@ down.
 """
 _CLOCK_AHEAD_MESSAGE = (
     "this host's clock is more than a day ahead of all reachable nodes: writes are rejected, because every later "
-    "write would inherit the wrong time; correct the clock, and write through another node until then"
+    "write would inherit the wrong time; correct the clock, and until then send writes to another node"
 )
 
 

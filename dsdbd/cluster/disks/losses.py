@@ -43,7 +43,7 @@ class Losses:
             self._content = _Content()
         except (OSError, msgspec.MsgspecError, UnicodeDecodeError) as error:
             raise StartError(
-                f"cannot read {self._path}: {error}. The file lists the shards that an accepted disk loss affected; "
+                f"cannot read {self._path}: {error}. The file lists the shards affected by an accepted disk loss; "
                 f"to start without that list, run: sudo mv {self._path} {self._path}.corrupt"
             ) from error
 

@@ -103,11 +103,11 @@ def refusal(state: MetaState, request: JoinRequest) -> DSDBError | None:
     names = " and ".join(f"{role.value} node {node.id} ({node.tcp_addr}, uuid {node.uuid})" for role, node in taken)
     drops = " and ".join(role.drop_statement(node.id) for role, node in taken)
     return MembershipRejected(
-        f"node already exists: {names} {'is' if len(taken) == 1 else 'are'} registered at this node's address "
+        f"node already exists: {names} {('is' if len(taken) == 1 else 'are')} registered at this node's address "
         "with another identity. If this is the same host, mount the disk with its metadata directory; if that "
         f"disk is lost, run {drops} on a member and start this node again. If the statement is rejected because "
         "this node had the only replica of a shard, keep its old directories, add FORCE, and afterwards load "
-        "them with dsdb import. If two hosts share the address, change the address of one."
+        'them with "dsdb import". If two hosts share the address, assign a different address to one of them.'
     )
 
 
@@ -349,7 +349,9 @@ class Admission:
         leader = self._node.metadata.leader()
         if not self._node.is_member or not leader or forwarded or leader == self._node.addresses.tcp:
             waiting = self._node.progress.waiting
-            raise NoLeader("no leader is elected yet" if self._node.is_member else f"this node is not ready: {waiting}")
+            raise NoLeader(
+                "no leader has been elected yet" if self._node.is_member else f"this node is not ready: {waiting}"
+            )
         return await self._node.peers.call(leader, "POST", path + "?forwarded=1", body, timeout_s=_FORWARD_TIMEOUT_S)
 
     async def _forward_leave(self, body: bytes, *, forwarded: bool) -> bytes:
@@ -369,8 +371,8 @@ class Admission:
             raise reason
         if (moved := self._node.peers.current(request.tcp_addr)) != request.tcp_addr:
             raise Unavailable(
-                f"the address {request.tcp_addr} is not free yet: the node that used it is still changing its "
-                f"address to {moved}"
+                f"the address {request.tcp_addr} is not available yet: the node that used it is still changing "
+                f"its address to {moved}"
             )
         try:
             answer = await hello(self._node.peers, request.tcp_addr)
@@ -386,13 +388,14 @@ class Admission:
         if answer.feature_level < level:
             raise MembershipRejected(
                 f"the node runs DSDB {answer.version}, which does not support this cluster's metadata (feature "
-                f"level {answer.feature_level}, the cluster has {level}); install the version that the members run"
+                f"level {answer.feature_level}, the cluster has {level}); install the same version as on the "
+                "existing members"
             )
         if answer.uuid != request.uuid:
             raise MembershipRejected(
                 f"the address {request.tcp_addr} belongs to another node (uuid {answer.uuid}). Set hostname (or "
-                "-hostname) on the joining node to a name that the members resolve to that node; localhost does "
-                "not work."
+                "-hostname) on the joining node to a name that the members resolve to that node; localhost "
+                "cannot be used."
             )
 
     async def _drop_data(self, data: DataNode, *, force: bool) -> None:

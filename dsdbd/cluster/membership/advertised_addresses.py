@@ -50,9 +50,9 @@ def misleading_names(config: Config, is_loopback: Callable[[str], bool] = is_loo
     hosts = dict.fromkeys(split_address(one)[0] for one in (config.bind_address, config.meta.http_bind_address))
     return tuple(
         (
-            f"the name {host} resolves to a loopback address, so other hosts cannot reach this node: make it resolve "
-            "to the host's network address (see /etc/hosts), or put that address in [meta] bind-address and "
-            "http-bind-address, and restart"
+            f"the name {host} resolves to a loopback address, so other hosts cannot reach this node: make it "
+            "resolve to the host's network address (see /etc/hosts), or specify that address in [meta] "
+            "bind-address and http-bind-address, and restart"
         )
         for host in hosts
         if host and not _is_meant(host) and is_loopback(host)

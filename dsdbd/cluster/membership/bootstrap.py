@@ -306,6 +306,6 @@ async def check_lone_member(identity: Identity, join: tuple[str, ...], peers: Pe
             raise IdentityError(
                 f"this node already formed its own cluster {identity.cluster_id}, but {address} belongs to "
                 f"cluster {answer.cluster_id}. To keep it separate, start it without -join. To join the other "
-                'cluster, save its points ("dsdb backup" here, later "dsdb restore" there), stop it, '
-                f"{MOVE_ASIDE}, and start it again."
+                f'cluster, save its points with "dsdb backup", stop it, {MOVE_ASIDE}, and start it again. Then '
+                'load the points into the other cluster with "dsdb restore".'
             )

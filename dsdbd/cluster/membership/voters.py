@@ -46,7 +46,7 @@ class Voters:
         try:
             return await raft.prepare_learner(address, _CHANGE_TIMEOUT_S)
         except NotCommitted as error:
-            raise Unavailable(f"the list of voters is not committed ({error.reason.lower()}); try again") from error
+            raise Unavailable(f"could not commit the voter change ({error.reason.lower()}); try again") from error
 
     async def promote(self, address: str) -> None:
         """Make a learner a voter once it is connected and has caught up. Raises Unavailable."""
@@ -93,4 +93,4 @@ class Voters:
             else:
                 await raft.remove_voter(address, _CHANGE_TIMEOUT_S)
         except NotCommitted as error:
-            raise Unavailable(f"the change of voters was not committed ({error.reason.lower()}); try again") from error
+            raise Unavailable(f"could not commit the voter change ({error.reason.lower()}); try again") from error

@@ -118,7 +118,7 @@ class ResponseReader:
             if end < 0 or (is_last and len(data) < end + len(_HEAD_END)):
                 self._rest = data[at:]
                 if len(self._rest) > _MAX_SIZE_LINE_BYTES:
-                    raise MalformedResponse("a response chunk has no valid size")
+                    raise MalformedResponse("a response chunk has an invalid size")
                 return False
             if is_last:
                 return True
@@ -134,4 +134,4 @@ class ResponseReader:
         try:
             return int(line.partition(b";")[0], 16)
         except ValueError:
-            raise MalformedResponse("a response chunk has no valid size") from None
+            raise MalformedResponse("a response chunk has an invalid size") from None

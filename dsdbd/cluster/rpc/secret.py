@@ -86,7 +86,7 @@ def check_secret(secret: bytes, path: Path, mode: int) -> None:
             f"the cluster secret {path} is readable by every user on this host; run: {restrict_access_command(path)}"
         )
     if len(secret) < _MIN_BYTES:
-        raise SecretError(f"the cluster secret {path} has {len(secret)} bytes; it needs at least {_MIN_BYTES}")
+        raise SecretError(f"the cluster secret {path} is {len(secret)} bytes; it must be at least {_MIN_BYTES}")
 
 
 def secret_encoding_warning(configured: Path | None, meta_dir: Path) -> str:

@@ -70,8 +70,8 @@ def stale_file_advice(node: LocalNode) -> str:
     if file is None or not file.secret or node.config.meta.cluster_secret_file is not None:
         return ""
     return (
-        f"if the cluster has renewed its secret, {file.path} is stale: set secret in it to the content of a member's "
-        f"{FILE_NAME}, and restart this node"
+        f'if the cluster has renewed its secret, {file.path} is stale: set "secret" in that file to the '
+        f"contents of a member's {FILE_NAME}, and restart this node"
     )
 
 

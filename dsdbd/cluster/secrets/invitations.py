@@ -72,7 +72,7 @@ class Invitations:
         now_s = time.monotonic()
         self._open = {code: end_s for code, end_s in self._open.items() if end_s > now_s}
         if len(self._open) >= limits.MAX_INVITATIONS:
-            raise RequestError(f"{len(self._open)} invitations are already open: use one, or wait until they expire")
+            raise RequestError(f"{len(self._open)} invitations are already pending: use one, or wait until they expire")
         code = secrets.token_hex(_CODE_BYTES)
         self._open[code] = now_s + LIFETIME_S
         log.info("invitation made", valid_s=int(LIFETIME_S))
@@ -110,5 +110,5 @@ async def request_grant(invitation: str, addresses: Sequence[str]) -> Grant:
         await peers.close()
     reason = "; ".join(reasons) or "-join does not list any member"
     raise SecretError(
-        f"the invitation cannot be used: {reason}. Start the node with the whole line that dsdb node invite prints"
+        f'the invitation cannot be used: {reason}. Start the node with the complete line printed by "dsdb node invite"'
     )

@@ -189,7 +189,7 @@ class Restore:
         except DSDBError as error:
             raise RequestError(f"cannot decode the points: {error.message}") from error
         if any(len(part) and part.versions is None for part in batch.points):
-            raise RequestError("the points have no versions; use dsdb restore to send them")
+            raise RequestError('the points have no write versions; use "dsdb restore" to send them')
         newest = max((part.newest_version(0) for part in batch.points), default=0)
         if newest > _MAX_VERSION:
             raise RequestError(
@@ -261,7 +261,7 @@ def _routed(points: Sequence[Points], groups: Sequence[ShardGroup]) -> tuple[lis
 
 def _deleted(points: Points, tombstones: Sequence[Tombstone]) -> int:
     """Return the number of versioned rows that are masked by a shard's tombstones."""
-    assert points.versions is not None, "rows of a backup have versions"
+    assert points.versions is not None, "backup rows must have versions"
     mine = [tombstone for tombstone in tombstones if tombstone.measurement == points.measurement]
     unknown = np.full(len(points), -1, dtype=np.int64)
     return int(np.count_nonzero(deleted_points(points, points.versions, unknown, (), mine)))

@@ -86,7 +86,7 @@ _REFRESH_TIMEOUT_S = 2.0
 _REPAIR_TIMEOUT_S = 2.0
 _SKIP_REPAIRS_S = 30.0
 """How long queries skip read repair after a repair has timed out, to avoid adding load to a busy cluster."""
-_SLOW_REPAIR = "the comparison is taking too long"
+_SLOW_REPAIR = "the replica comparison is taking too long"
 _MAX_MOVED_SHARD_RETRIES = 5
 """The maximum number of times a shard is retried on an owner because another shard in the same request had moved.
 

@@ -282,7 +282,7 @@ class PointsWriter:
             if is_all_or_nothing and await has_mixed_types(points):
                 # Reject the write before registering anything: a field's first type must be registered by the write
                 # that stores it, because other writes wait for that write.
-                return policy, [], [DroppedPoints("a field has several types", count_rows(points))]
+                return policy, [], [DroppedPoints("a field has conflicting types", count_rows(points))]
             if not keep_expired:
                 points, dropped = self._drop_expired(policy, points)
             policy = await self._ensure_shard_groups(database, policy, points)
@@ -354,7 +354,7 @@ class PointsWriter:
                 CreateShardGroups(database, policy.name, wanted, closed_nodes(self._node, self._detector))
             )
             policy = self._policy(database, policy.name)
-        raise Unavailable("shard groups for the points could not be created; is a data node registered?")
+        raise Unavailable("shard groups for the points could not be created; check that a data node is registered")
 
     # --- storing at the owners
 

@@ -185,9 +185,9 @@ class SeriesAdmission:
         remaining = await run_or_offload(rows, _without, points, frozenset(), policy)
         count = rows - count_rows(remaining)
         reason = (
-            f"cannot create a measurement or field: the names in the metadata have used their {max_bytes >> 20} MiB "
-            "share of the memory budget; give the node more memory ([data] max-memory), or remove measurements that "
-            "you no longer need with DROP MEASUREMENT"
+            f"cannot create a measurement or field: measurement and field names have used their {max_bytes >> 20} "
+            "MiB share of the memory budget; give the node more memory ([data] max-memory), or remove "
+            "measurements that you no longer need with DROP MEASUREMENT"
         )
         return remaining, [DroppedPoints(reason, count, MEMORY)] if count else []
 

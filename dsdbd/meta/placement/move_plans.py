@@ -357,8 +357,8 @@ def _cannot_receive(cluster: ClusterLoad, node_id: int) -> str:
         return f"data node {node_id} is draining and does not accept shards"
     if node_id not in cluster.receivers:
         return (
-            f"data node {node_id} does not accept shards now: it is paused (dsdb node resume {node_id}) or its "
-            "disk is full"
+            f"data node {node_id} is not accepting shards: it is paused (dsdb node resume {node_id}) or its disk "
+            "is full"
         )
     return ""
 

@@ -23,4 +23,4 @@ def decode(data: bytes | memoryview) -> Any:
     try:
         return _decoder.decode(data)
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
-        raise ValueError(f"not a Raft message: {error}") from None
+        raise ValueError(f"cannot decode the Raft message: {error}") from None

@@ -138,7 +138,7 @@ class RaftNode:
         for address in (self_address, *bootstrap):
             check_address(address)
         if not bootstrap:
-            raise ValueError("bootstrap lists no voters; pass this node's own address to create a cluster")
+            raise ValueError("the bootstrap list has no voters; pass this node's own address to create a cluster")
         self.self_address = self_address
         self._data_dir = data_dir
         self._bootstrap = tuple(bootstrap)

@@ -285,7 +285,7 @@ class CrashedCoordinators:
 
     async def _fetch_recent_writes(self, node_id: int, ago_s: float) -> RecentWritesResponse:
         peer = lookups.data_node(self._node.metadata.state, node_id)
-        assert peer is not None, "the node ID comes from the metadata"
+        assert peer is not None, "the node ID must exist in the metadata"
         body = encode(RecentWritesRequest(self._node.data_id or 0, ago_s))
         async with asyncio.timeout(_REQUEST_TIMEOUT_S):
             # Reads wait for this response, so the request must not queue behind shard transfers.

@@ -160,7 +160,7 @@ class Puller:
     async def _delete(self, place: ShardPlace, missing: Sequence[Tombstone], progress: RepairProgress) -> None:
         self._clock.observe(max(one.version for one in missing))
         store = self._storage.opened
-        assert store is not None, "its content has been read"
+        assert store is not None, "the replica's content must be read first"
         await self._digest_server.run(store.delete, key_of(place), missing)
         progress.tombstones += len(missing)
 
@@ -174,7 +174,7 @@ class Puller:
         progress: RepairProgress,
     ) -> None:
         store = self._storage.opened
-        assert store is not None, "its content has been read"
+        assert store is not None, "the replica's content must be read first"
         replica = store.make_replica(key_of(place), place.group.start_ns, place.group.end_ns)
         while True:
             for some in in_groups(response.grids, _MAX_CONCURRENT_MEASUREMENTS):
@@ -258,7 +258,7 @@ class Puller:
 
     async def _submit(self, place: ShardPlace, batch: Batch) -> None:
         store = self._storage.opened
-        assert store is not None, "its content has been read"
+        assert store is not None, "the replica's content must be read first"
         for turn in range(_MAX_OVERLOAD_ATTEMPTS):
             try:
                 stored = await self._digest_server.run(store.submit, key_of(place), batch)

@@ -335,7 +335,7 @@ class ShardOperations:
         silent = {one.tcp_addr for one in self._node.metadata.state.data_nodes if one.id in down}
         silent |= self._detector.down_reasons().keys()
         loss = vote_loss(voters, frozenset(voters) - silent, meta.tcp_addr)
-        return [] if loss is None else [f"without meta node {meta.id}, the metadata could not be changed: {loss}"]
+        return [] if loss is None else [f"removing meta node {meta.id} would make metadata changes impossible: {loss}"]
 
     # --- execution
 

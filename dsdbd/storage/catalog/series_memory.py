@@ -78,7 +78,7 @@ class SeriesMemory:
         max_bytes = _QUERY_LIMIT_FACTOR * self.limit_bytes
         if self.used_bytes() > max_bytes and self.measure() > max_bytes:
             raise Overloaded(
-                f"cannot load the series of shard {shard_id}: the series index has reached its limit for reads of "
-                f"{max_bytes >> 20} MiB; retry, query a shorter time range, or give the node more memory "
-                "([data] max-memory)"
+                f"cannot load the series of shard {shard_id}: the series index has reached its {max_bytes >> 20} "
+                "MiB limit for reads; retry, query a shorter time range, or give the node more memory ([data] "
+                "max-memory)"
             )

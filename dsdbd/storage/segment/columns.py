@@ -173,7 +173,7 @@ class ColumnReader:
         table = reader.read_row_groups(groups, columns=stored, use_threads=len(names) > 1)
         self._cache.files.put_back(self._id, reader)
         if table.num_rows != self.bounds[groups[-1] + 1] - self.bounds[groups[0]]:
-            raise CorruptData("a row group does not have the number of rows listed in the footer")
+            raise CorruptData("the row count of a row group does not match the footer")
         return {name: _times(table) if name == TIME else Column.from_arrow(table.column(name)) for name in names}
 
     def _spans(self, groups: list[int]) -> list[list[int]]:

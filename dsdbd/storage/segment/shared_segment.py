@@ -337,7 +337,7 @@ class SharedSegment:
         names = [TIME, NANOS, VERSION, *(kind.value for _, kind in held)]
         table = reader.read_row_group(group, names, use_threads=False)
         if len(table) != stop - start:
-            raise CorruptData("a row group does not have the number of rows listed in the footer")
+            raise CorruptData("the row count of a row group does not match the footer")
         nanos = table.column(NANOS).to_numpy().astype(np.int64)
         times: Int64s = table.column(TIME).cast(pa.int64()).to_numpy() * 1000 + nanos
         words: Int64s = np.zeros(len(table), np.int64)

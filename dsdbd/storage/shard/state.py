@@ -247,7 +247,7 @@ class ShardState:
 
         The caller must hold ``merge_lock`` and ``files_lock``, must have flushed all rows, and must prevent inserts.
         """
-        assert not self.heads(), "in-memory rows use the series IDs of the old catalog"
+        assert not self.heads(), "cannot retire the series catalog while in-memory rows use its series IDs"
         successor = ShardState(self._key, self.directory.path, self._resources, self.log_id, catalog, self.generations)
         with self.lock:
             self._is_retired = True

@@ -108,8 +108,8 @@ async def _start_connection(
         raise SecretRejected(_untrusted_message(f"{host}:{port}", error, contexts)) from error
     except (ssl.SSLError, ConnectionError) as error:
         raise NotEncrypted(
-            "the node aborted the TLS handshake: it is shutting down or does not support encryption; if it does "
-            "not, install the version that the members run"
+            "the node aborted the TLS handshake: it is shutting down or does not support encryption; in the "
+            "latter case, install the same version as on the other members"
         ) from error
     transport, protocol = made
     if contexts.wanted_digest:

@@ -82,8 +82,9 @@ def from_files(files: CertificateFiles) -> NodeContexts:
     except ssl.SSLError as error:
         named = ", ".join(str(path) for path in files if path is not None)
         raise ConfigError(
-            f"cannot use the certificates for connections between nodes: {named} must hold the node's chain, its "
-            f"private key and the authority in PEM format; OpenSSL reports {error.reason or error}"
+            f"cannot use the certificates for connections between nodes: {named} must contain the node's "
+            "certificate chain, its private key and the CA certificate in PEM format; OpenSSL reports "
+            f"{error.reason or error}"
         ) from error
     except OSError as error:
         named = ", ".join(str(path) for path in files if path is not None and not os.access(path, os.R_OK))

@@ -22,7 +22,7 @@ def server_tls(certificate: Path, key: Path | None) -> ssl.SSLContext:
     except ssl.SSLError as error:
         files = f"{certificate} and {key}" if key else f"{certificate}"
         raise ConfigError(
-            f"cannot use the certificate: {files} must hold the certificate chain and its private key in PEM "
+            f"cannot use the certificate: {files} must contain the certificate chain and its private key in PEM "
             f"format; OpenSSL reports {error.reason or error}"
         ) from error
     except OSError as error:

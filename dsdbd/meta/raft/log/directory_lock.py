@@ -26,7 +26,8 @@ class DirectoryLock:
         except OSError:
             os.close(descriptor)
             raise IdentityError(
-                f"another process uses the metadata directory {self._path.parent}; stop it or choose another directory"
+                f"another process is using the metadata directory {self._path.parent}; stop it or choose another "
+                "directory"
             ) from None
         self._descriptor = descriptor
 

@@ -44,7 +44,7 @@ def check_address(address: object) -> tuple[str, int]:
         raise ValueError("a Raft address must be a short printable host:port")
     host, colon, port = address.rpartition(":")
     if not colon or not host or not port.isascii() or not port.isdigit() or not 0 < int(port) < 65536:
-        raise ValueError(f"the Raft address {address!r} is not host:port")
+        raise ValueError(f"the Raft address {address!r} is not in host:port format")
     if host.startswith("[") and host.endswith("]"):
         host = host[1:-1]
     return host, int(port)
@@ -97,7 +97,7 @@ def recover(
         members, applied = set(voters), entry.log_index
         if entries and entries[0].log_index > previous.log_index:
             raise CorruptData(
-                f"the Raft journal begins at entry {entries[0].log_index}, the snapshot ends at {entry.log_index}"
+                f"the Raft journal begins at entry {entries[0].log_index}, but the snapshot ends at {entry.log_index}"
             )
         position = previous.log_index - entries[0].log_index if entries else -1
         if 0 < position < len(entries) - 1 and entries[position : position + 2] == [previous, entry]:

@@ -154,7 +154,7 @@ class SnapshotStore:
     def _write(self, header: SnapshotHeader, state: bytes) -> None:
         try:
             if len(state) > limits.MAX_RAFT_SNAPSHOT_BYTES:
-                raise CorruptData(f"the state of {len(state)} bytes exceeds the snapshot size limit")
+                raise CorruptData(f"the metadata state ({len(state)} bytes) exceeds the snapshot size limit")
             durable_files.write_atomic(self.path, encode_snapshot(header, state))
             self._written = header
         except (OSError, CorruptData) as error:

@@ -133,7 +133,7 @@ def _decode(body: bytes) -> Hello | Challenge | Proof | Refusal:
     try:
         return _decoder.decode(body)
     except (msgspec.DecodeError, UnicodeDecodeError) as error:
-        raise ValueError(f"not a Raft handshake: {error}") from None
+        raise ValueError(f"cannot decode the Raft handshake: {error}") from None
 
 
 def _explain(kind: RefusalKind, ours: Credentials, peer: str, their_cluster: str, stands_at: str | None = None) -> str:
@@ -152,8 +152,8 @@ def _explain(kind: RefusalKind, ours: Credentials, peer: str, their_cluster: str
             )
         case "secret":
             return (
-                f"{peer} and this node ({ours.address}) of cluster {ours.cluster_id!r} have different cluster secrets; "
-                "give both the same one"
+                f"{peer} and this node ({ours.address}) of cluster {ours.cluster_id!r} have different cluster "
+                "secrets; configure the same secret on both"
             )
         case "address":
             where = (
@@ -242,7 +242,7 @@ class Acceptor:
     def _challenge(self, hello: Hello, body: bytes) -> bytes:
         check_address(hello.sender)
         if not (hello.cluster.isprintable() and hello.target.isprintable()):
-            raise ValueError("unprintable names in a handshake")
+            raise ValueError("the handshake contains unprintable names")
         if hello.version != VERSION:
             raise self._refusal("version", hello)
         if hello.cluster != self._ours.cluster_id:

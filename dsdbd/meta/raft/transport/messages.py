@@ -40,7 +40,7 @@ def check_message(value: object) -> Message:
     kind = value.get("type")
     fields = _FIELDS.get(kind) if isinstance(kind, str) else None
     if fields is None:
-        raise ValueError("unknown type of Raft message")
+        raise ValueError("unknown Raft message type")
     for name, types in fields.items():
         if type(value.get(name)) not in types:
             raise ValueError(f"{kind}: {name} is missing or has the wrong type")
@@ -51,7 +51,7 @@ def check_message(value: object) -> Message:
     elif kind == "apply_command_response":
         needed = ("error",) if "error" in value else ("log_idx", "log_term")
         if any(type(value.get(name)) is not int for name in needed):
-            raise ValueError("apply_command_response: neither an error nor a log position")
+            raise ValueError("apply_command_response: the message contains neither an error nor a log position")
     return value
 
 
@@ -83,9 +83,9 @@ def _check_append(message: Message) -> None:
         return
     previous, entries = message["prevLogIdx"], message.get("entries")
     if type(previous) not in (int, _NONE) or type(message.get("prevLogTerm")) not in (int, _NONE):
-        raise ValueError("append_entries: bad previous entry")
+        raise ValueError("append_entries: invalid previous entry")
     if not isinstance(entries, list):
-        raise ValueError("append_entries: no list of entries")  # noqa: TRY004  a peer's fault
+        raise ValueError("append_entries: the list of entries is missing")  # noqa: TRY004  a peer's fault
     for offset, entry in enumerate(entries, 1):
         if not isinstance(entry, list) or len(entry) != 3 or type(entry[0]) is not bytes or type(entry[2]) is not int:
             raise ValueError("append_entries: malformed entry")
@@ -103,7 +103,7 @@ def _check_chunk(chunk: object) -> None:
 
 def _check_command(command: bytes, types: frozenset[int]) -> None:
     if not 0 < len(command) <= MAX_ENTRY_BYTES:
-        raise ValueError(f"a command of {len(command)} bytes is outside the limits")
+        raise ValueError(f"invalid command size: {len(command)} bytes")
     if command[0] not in types:
-        raise ValueError("unknown type of log entry")
+        raise ValueError("unknown log entry type")
     parse_change(command)
