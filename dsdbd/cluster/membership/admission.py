@@ -389,7 +389,7 @@ class Admission:
             raise MembershipRejected(
                 f"the node runs DSDB {answer.version}, which does not support this cluster's metadata (feature "
                 f"level {answer.feature_level}, the cluster has {level}); install the same version as on the "
-                "existing members"
+                "other members"
             )
         if answer.uuid != request.uuid:
             raise MembershipRejected(
