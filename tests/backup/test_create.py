@@ -84,7 +84,7 @@ def test_full_disk_is_reported_and_partial_backup_is_removed(
     assert program.run(["backup", "-host", address, "-full", str(kept)], {}) == 1
     report = capsys.readouterr().err.splitlines()
     assert report[-2].endswith("no backup was made: the copied files were removed, and earlier backups are unchanged")
-    assert report[-1].startswith(f"backup: there is no space for {kept}/db.autogen.00001.01/m/00000001.parquet: free")
+    assert report[-1].startswith(f"backup: no space left for {kept}/db.autogen.00001.01/m/00000001.parquet: free")
     assert sorted(kept.rglob("*")) == before
 
 

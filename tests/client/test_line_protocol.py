@@ -115,7 +115,7 @@ def test_empty_write_sends_no_request() -> None:
 @pytest.mark.parametrize(
     ("columns", "options", "said"),
     [
-        ({"v": [1]}, {"tags": "host"}, "there is no column 'host'; the columns are 'v'"),
+        ({"v": [1]}, {"tags": "host"}, "column 'host' does not exist; the columns are 'v'"),
         ({"at": [NOON], "v": [1]}, {}, "If this column holds the timestamps, pass time='at'"),
         ({"time": ["noon"], "v": [1]}, {}, "column 'time' must contain timestamps, but has type string"),
         ({"host": ["a"], "time": [1]}, {"tags": ["host"]}, "has no field columns"),

@@ -64,7 +64,7 @@ def test_zone_applies_to_strings_without_one() -> None:
     assert split("time >= '2020-01-01T00:00:00Z'", "Europe/Paris") == (None, DAY_2020_NS, None)
 
 
-FORMS = "write a time as '2020-01-31', '2020-01-31 12:00:00', '2020-01-31T12:00:00Z' or 1580472000s"
+FORMS = "specify a time as '2020-01-31', '2020-01-31 12:00:00', '2020-01-31T12:00:00Z' or 1580472000s"
 BAD_CONDITIONS = [
     ("time > 'x'", f"time cannot be compared with 'x': {FORMS}"),
     ("time > '2020-13-01'", f"invalid timestamp string '2020-13-01': {FORMS}"),
@@ -76,19 +76,19 @@ BAD_CONDITIONS = [
     ("time =~ /x/", f"time cannot be compared with /x/: {FORMS}"),
     ("time > true", f"time cannot be compared with true: {FORMS}"),
     ("time > host", "time cannot be compared with host: it is a column name, not a timestamp"),
-    ("time > now() - '1h'", "time cannot be compared with now() - '1h': write 1h without quotes"),
+    ("time > now() - '1h'", "time cannot be compared with now() - '1h': use 1h without quotes"),
     ("time > 9223372036854775808", f"time cannot be compared with 9223372036854775808: {FORMS}"),
     (
         'time > "2020-01-01"',
-        "time cannot be compared with \"2020-01-01\": double quotes enclose a name, so write '2020-01-01'",
+        "time cannot be compared with \"2020-01-01\": double quotes denote an identifier; use '2020-01-01'",
     ),
     (
         "time > '1600000000'",
-        "time cannot be compared with '1600000000': write a number without quotes, and with its unit: 1600000000s",
+        "time cannot be compared with '1600000000': use an unquoted number with a unit: 1600000000s",
     ),
     (
         "time < yesterday()",
-        "time cannot be compared with yesterday(): write now() or today(); today() - 1d is yesterday",
+        "time cannot be compared with yesterday(): use now() or today(); today() - 1d is yesterday",
     ),
     ("time > '3000-01-01'", "time 3000-01-01T00:00:00Z overflows time literal"),
     ("time > '1500-01-01'", "time 1500-01-01T00:00:00Z underflows time literal"),

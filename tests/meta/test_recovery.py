@@ -40,7 +40,7 @@ def survey(answers: Mapping[str, Witness] | None = None, *, voters: str = "abc",
         (survey({"b:1": Witness(100)}), "a majority of the 3 voters is available: b:1, plus this node"),
         (survey({"b:1": Witness(101)}, voters="abcde"), "b:1 has newer metadata than this node"),
         (survey({"b:1": Witness(1, recovered_ns=5)}), "b:1 has already been recovered: start this node"),
-        (survey({"d:1": Witness(1, leader="b:1")}), "d:1 follows the leader b:1"),
+        (survey({"d:1": Witness(1, leader="b:1")}), "d:1 is following the leader b:1"),
         (survey(voters="a"), "this node is the only voter"),
         # A non-voter learns the voters from a peer, or assumes that the unreachable nodes are voters.
         (survey(voters=""), ""),

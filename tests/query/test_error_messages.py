@@ -29,7 +29,7 @@ SHARD = MemoryShard([Row("state", (("room", "hall"),), 1, (("value", "open"), ("
         ),
         (
             "SELECT derivative(n, 60) FROM state",
-            "second argument to derivative must be a duration, got 60; write a number with a unit, such as 60s",
+            "second argument to derivative must be a duration, got 60; use a number with a unit, such as 60s",
         ),
         ("SELECT moving_average(n, 5m) FROM state", "second argument for moving_average must be an integer, got 5m"),
         ("SHOW MEASUREMENTS WHERE room", "invalid condition room: compare a tag with a value, as in host = 'a'"),

@@ -65,11 +65,11 @@ def test_total_buckets_across_groups_are_limited() -> None:
         f"select mean(v) from cpu where time >= 0 and time < {MAX_QUERY_BUCKETS * width * 3 // 4} "
         f"group by time({width}ns), host"
     )
-    assert "groups and buckets" in text
+    assert "groups times buckets" in text
 
 
 def test_an_open_lower_bound_is_bounded_by_the_data() -> None:
-    assert "groups and buckets" in error("select mean(v) from cpu group by time(1ns)")
+    assert "groups times buckets" in error("select mean(v) from cpu group by time(1ns)")
     assert len(values("select mean(v) from cpu group by time(10s)")) == 7
 
 

@@ -204,7 +204,7 @@ def test_a_query_without_group_by_time_has_no_schedule() -> None:
 
 
 def test_non_continuous_query_is_rejected() -> None:
-    with pytest.raises(RequestError, match="not a continuous query"):
+    with pytest.raises(RequestError, match="invalid continuous query"):
         parse_query("SELECT v FROM m")
 
 

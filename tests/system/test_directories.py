@@ -35,7 +35,7 @@ def test_a_node_does_not_start_on_an_unmounted_disk(tmp_path: Path) -> None:
     [
         (errno.EACCES, "the account [^ ]+ cannot access {file}; .* chown -R [^ ]+ {own}/wal {own}$"),
         (errno.EROFS, "{file} is read-only: mount"),
-        (errno.ENOSPC, "there is no space for {file}: free disk space"),
+        (errno.ENOSPC, "no space left for {file}: free disk space"),
     ],
 )
 def test_an_inaccessible_file_is_not_reported_as_corrupt(tmp_path: Path, number: int, said: str) -> None:

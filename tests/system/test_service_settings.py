@@ -33,13 +33,13 @@ def test_correctly_passed_options_are_not_reported(tmp_path: Path, content: str)
 @pytest.mark.parametrize(
     ("line", "sentence"),
     [
-        (f"INFLUXD_OPTS={JOIN}", "INFLUXD_OPTS was not parsed as intended; write "),
-        (f'INFLUXD_OPTS = "{JOIN}"', "INFLUXD_OPTS was not parsed as intended; write "),
-        (f"INFLUXD_OPTS=“{JOIN}”", "INFLUXD_OPTS was not parsed as intended; write "),
-        (f"\ufeffINFLUXD_OPTS=“{JOIN}”", "INFLUXD_OPTS was not parsed as intended; write "),
-        (f"–{JOIN.removeprefix('-')}", "the option is not assigned to a variable; write "),
-        (f'INFLUXDB_OPTS="{JOIN}"', "INFLUXDB_OPTS is not used; write "),
-        (f"influxd_opts='{JOIN}'", "influxd_opts is not used; write "),
+        (f"INFLUXD_OPTS={JOIN}", "INFLUXD_OPTS was not parsed as intended; use "),
+        (f'INFLUXD_OPTS = "{JOIN}"', "INFLUXD_OPTS was not parsed as intended; use "),
+        (f"INFLUXD_OPTS=“{JOIN}”", "INFLUXD_OPTS was not parsed as intended; use "),
+        (f"\ufeffINFLUXD_OPTS=“{JOIN}”", "INFLUXD_OPTS was not parsed as intended; use "),
+        (f"–{JOIN.removeprefix('-')}", "the option is not assigned to a variable; use "),
+        (f'INFLUXDB_OPTS="{JOIN}"', "INFLUXDB_OPTS is ignored; use "),
+        (f"influxd_opts='{JOIN}'", "influxd_opts is ignored; use "),
     ],
 )
 def test_ignored_join_option_is_reported(tmp_path: Path, line: str, sentence: str) -> None:
@@ -55,7 +55,7 @@ def test_overridden_line_is_reported(tmp_path: Path) -> None:
 
 def test_ignored_setting_is_reported_without_value(tmp_path: Path) -> None:
     (sentence,) = lost(tmp_path / "dsdb", "DSDB_HTTP_SHARED_SECRET = 4711\n")
-    assert sentence.startswith("FILE:1: DSDB_HTTP_SHARED_SECRET was not parsed as intended; write ")
+    assert sentence.startswith("FILE:1: DSDB_HTTP_SHARED_SECRET was not parsed as intended; use ")
     assert "4711" not in sentence
 
 

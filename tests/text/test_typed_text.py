@@ -67,7 +67,7 @@ def test_plain_bytes_are_not_copied() -> None:
             2,
             "not UTF-8 text: found byte FC, which is 'ü' in Windows-1252; save it as UTF-8",
         ),
-        ("a\nb\nc".encode("utf-16")[:-1], 3, "starts as UTF-16 but is invalid or truncated here"),
+        ("a\nb\nc".encode("utf-16")[:-1], 3, "starts as UTF-16 but is invalid or truncated on this line"),
         ("a\nb".encode("utf-16") + b"\x00\xd8a\x00", 2, "starts as UTF-16"),
     ],
 )

@@ -210,7 +210,7 @@ def test_keep_flag_preserves_data(install: Install, shell_environment: Any, tmp_
 @pytest.mark.parametrize(
     ("words", "part"),
     [
-        (["-nodes", "0"], "a demo has 1 to 9 nodes"),
+        (["-nodes", "0"], "the number of nodes must be between 1 and 9"),
         (["-nodes", "x"], "whole number"),
         (["three"], "unknown arguments: three"),
     ],

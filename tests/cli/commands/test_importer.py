@@ -112,7 +112,7 @@ def test_import_respects_rate_limit(influxd: Any, dsdb: Any, database: str, tmp_
         (["-import", "-path", "."], ". cannot be imported: "),
         (["-import", "-path", "other"], "other cannot be imported: "),
         (["-import", "-path", "plain", "-precision", "rfc3339"], "Timestamps in an import file are integers"),
-        (["-import", "-path", "plain"], "plain:2 is a point, but no target database is specified"),
+        (["-import", "-path", "plain"], "plain:2 contains a point, but no target database is specified"),
     ],
 )
 def test_invalid_imports_are_rejected(influxd: Any, dsdb: Any, tmp_path: Path, flags: list[str], message: str) -> None:

@@ -32,7 +32,7 @@ def test_flags_may_precede_or_follow_node_ids() -> None:
         ("add 0", '"0" is not a valid node ID'),
         ("drain 4 -for 4h", "-for applies only to dsdb node pause, not to drain"),
         ("drain 4 -force", "flag provided but not defined: -force"),
-        ("list -format csv", "prints text or json"),
+        ("list -format csv", "supports only text or json"),
     ],
 )
 def test_invalid_arguments_are_rejected(words: str, reason: str) -> None:

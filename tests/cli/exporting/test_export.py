@@ -201,7 +201,7 @@ def test_user_exports_only_readable_databases(tmp_path: Path, dsdb: Run, capsys:
         post(node, "REVOKE WRITE ON yours FROM r", **admin)
         assert node.write(f"m v=1i {100 * DAY_NS}", db="mine", **admin).status == 204
         assert export(node, Path("-"), *reader) == 1
-        assert "only an administrator can export them" in capsys.readouterr().err
+        assert "exporting them requires admin privileges" in capsys.readouterr().err
     finally:
         node.kill()
 

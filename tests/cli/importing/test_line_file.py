@@ -111,7 +111,9 @@ def test_only_selected_database_is_created(tmp_path: Path) -> None:
 
 
 def test_points_without_a_database(tmp_path: Path) -> None:
-    with pytest.raises(SourceError, match=r"export:2 is a point, but no target database is specified: use -database"):
+    with pytest.raises(
+        SourceError, match=r"export:2 contains a point, but no target database is specified: use -database"
+    ):
         read(tmp_path / "export", "# a comment\nm v=1 1\n")
 
 

@@ -170,7 +170,7 @@ def test_hostname_can_be_set_in_environment(tmp_path: Path) -> None:
         (
             "[machines.a]\n[settings.cluster]\nquery-timeout = 5\n",
             (
-                "FILE:3: [cluster] query-timeout = 5: found an integer, expected a duration; write it with its "
+                "FILE:3: [cluster] query-timeout = 5: found an integer, expected a duration; include the "
                 'unit, like "10s"'
             ),
         ),
@@ -178,16 +178,19 @@ def test_hostname_can_be_set_in_environment(tmp_path: Path) -> None:
         ("", "FILE: no hosts are listed; add a [machines.NAME] section for each host, where NAME is its host name"),
         (
             '[machines.a]\nport = 1\naddress = "h"\n[machines.b]\naddress = "h"\nport = 1\nmeta-port = 2\n',
-            "FILE:5: a and b have the same address h:1; correct one",
+            "FILE:5: a and b have the same address h:1; give each host its own address",
         ),
-        ("machines = 3", "FILE:1: machines: not a table; write [machines.NAME] above the keys of each host"),
-        ("[[machines]]\nname = 3", "FILE:1: machines: not a table; write [machines.NAME] above the keys of each host"),
-        ("settings = 3\n[machines.a]", "FILE:1: settings: not a table; write [settings.SECTION] above its keys"),
+        ("machines = 3", "FILE:1: machines: not a table; put [machines.NAME] above the keys of each host"),
+        ("[[machines]]\nname = 3", "FILE:1: machines: not a table; put [machines.NAME] above the keys of each host"),
+        ("settings = 3\n[machines.a]", "FILE:1: settings: not a table; put [settings.SECTION] above its keys"),
         (
             'hostname = "x"\n[machines.a]',
             "FILE:1: hostname: cannot be shared by all hosts; set address under [machines.NAME] instead",
         ),
-        ("[machines.a]\n[machines.A]\n", "FILE:2: a and A have the same address a:8088; correct one"),
+        (
+            "[machines.a]\n[machines.A]\n",
+            "FILE:2: a and A have the same address a:8088; give each host its own address",
+        ),
         ('{"a": {}\n"b": {}}', "FILE:2: not valid JSON: expecting ',' delimiter (column 1)"),
         ('{"a": {}, "a": {}}', 'FILE: not valid JSON: duplicate key "a"; correct it'),
         (

@@ -74,5 +74,5 @@ def test_unprivileged_user_is_advised_to_run_as_root(shared_path: Path) -> None:
         findings = list(directory_findings({"data": data}, 16 << 20, account_of(0)))
     finally:
         os.seteuid(0)
-    assert [one.advice for one in findings] == ["run dsdb doctor as root to see more", ""]
+    assert [one.advice for one in findings] == ["run 'dsdb doctor' as root to see more", ""]
     assert findings[1].measured == "not measured: Permission denied"

@@ -170,7 +170,7 @@ def test_a_parameter_is_a_value_and_never_syntax() -> None:
 
 def test_oversized_and_invalid_queries_are_rejected_before_parsing() -> None:
     assert "characters" in error("x" * (MAX_QUERY_CHARS + 1))
-    assert "not valid text at character 8" in error("SELECT \ud800 FROM m")
+    assert "invalid Unicode at character 8" in error("SELECT \ud800 FROM m")
 
 
 @pytest.mark.parametrize(

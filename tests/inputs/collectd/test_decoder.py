@@ -74,7 +74,7 @@ def test_multi_value_types_are_split_or_joined() -> None:
 @pytest.mark.parametrize(
     ("bad", "reason"),
     [
-        (packet(type_="mine"), 'typesdb has no type "mine"'),
+        (packet(type_="mine"), 'type "mine" is not defined in typesdb'),
         (packet(type_="load"), 'type "load" has 3 values in typesdb, but 1 were received'),
         (packet("p", (GAUGE, math.inf)), "a value is infinite"),
         (packet(time=2**64 - 1), "the timestamp is after the year 2262"),

@@ -81,10 +81,10 @@ def test_influxd_maps_names_identically(tmp_path: Path) -> None:
         (["a b c d"], '"a b c d" is not of the form [filter] template [tag=value,…]'),
         ([" "], '" " is not of the form [filter] template [tag=value,…]'),
         (["a.* measurement x=1 y=2"], '"a.* measurement x=1 y=2" is not'),
-        (["measurement a=b=c"], '"measurement a=b=c": "a=b=c" is not a tag; write key=value'),
+        (["measurement a=b=c"], '"measurement a=b=c": "a=b=c" is not a tag; use key=value'),
         (["measurement a=b,"], '"measurement a=b,": "" is not a tag'),
-        (["a*.b measurement"], 'has the filter "a*.b", whose parts must be a word or *'),
-        (["a..b measurement"], 'has the filter "a..b"'),
+        (["a*.b measurement"], 'has an invalid filter "a*.b": each part must be a word or *'),
+        (["a..b measurement"], 'has an invalid filter "a..b"'),
         (["measurement*.field*"], "has both measurement* and field*"),
         (["measurement.field.field"], "has more than one field part"),
         (
@@ -100,5 +100,5 @@ def test_invalid_template_is_reported(templates: list[str], problem: str) -> Non
 
 
 def test_invalid_tag_is_reported() -> None:
-    with pytest.raises(ConfigError, match='tags: "region" is not a tag; write key=value'):
+    with pytest.raises(ConfigError, match='tags: "region" is not a tag; use key=value'):
         Templates(tags=["region"])

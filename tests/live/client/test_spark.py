@@ -88,8 +88,8 @@ def check_options(url: str) -> None:
             read(**options)
     writer = DataSource({"url": url, "path": "untagged"}).writer(schema, overwrite=False)
     writer.commit([writer.write(iter([batch])) for batch in one_series] + [writer.write(iter([]))])
-    with pytest.raises(ValueError, match="the option tags is not set"):
+    with pytest.raises(ValueError, match="the 'tags' option is not set"):
         writer.write(iter(read(since="2026-01-01")))
     two_partitions = [writer.write(iter(one_series)) for _ in range(2)]
-    with pytest.raises(ValueError, match="the option tags is not set"):
+    with pytest.raises(ValueError, match="the 'tags' option is not set"):
         writer.commit(two_partitions)

@@ -235,7 +235,8 @@ def test_rolling_upgrade_keeps_all_points_and_raises_feature_level(cluster: Clus
 
     late = beyond_loopback(cluster, environ, secret).start(wait=False)
     wait_until(
-        lambda: "install the version that the members run" in late.log, "the refusal of a node of the first release"
+        lambda: "install the same version as on the other members" in late.log,
+        "the refusal of a node of the first release",
     )
     # The first release also rejects a member's directories, whose files it would quarantine as corrupt.
     back = cluster.daemons[2]

@@ -111,7 +111,7 @@ def test_names_in_the_metadata_are_limited(cluster: Cluster) -> None:
         response = node.write(body, db="d")
         for shard_id, *_ in node.rows("SHOW SHARDS"):
             node.rows(f"DROP SHARD {shard_id} NOW")  # as retention does, which leaves the names
-        return b"names in the metadata" in response.body
+        return b"measurement and field names have used" in response.body
 
     wait_until(is_rejected, "new names are rejected", 120)
     assert node.write(f"m{0:050000} value=1 1", db="d").status == 204

@@ -172,7 +172,7 @@ def test_local_report_for_stopped_node_or_invalid_configuration(
     assert "Sesame" not in "".join(found.values())
     assert json.loads(found["machine.json"])["processors"]["usable"] > 0
     assert run(tmp_path / "named.zip", *flags, "-anonymous", environ={"HOME": str(tmp_path)}) == 1
-    assert "needs the node's configuration to find the names to replace" in capsys.readouterr().err
+    assert "needs the node's configuration to find the names to anonymize" in capsys.readouterr().err
 
 
 def test_report_never_overwrites_or_leaves_partial_file(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:

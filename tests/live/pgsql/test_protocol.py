@@ -188,7 +188,7 @@ def test_users_and_tls(tmp_path: Path) -> None:
         users = "CREATE USER bob WITH PASSWORD 'b'; GRANT READ ON d TO bob"
         ask_over_tls(node, pem, f"CREATE DATABASE d; CREATE DATABASE e; {users}", u="ann", p="her password")
         assert "password authentication failed" in refusal(f"{address} user=ann password=wrong")
-        assert 'may not read the database "e"' in refusal(f"{address} user=bob password=b dbname=e")
+        assert 'permission denied for database "e"' in refusal(f"{address} user=bob password=b dbname=e")
         verified = f"{address} user=bob password=b sslmode=verify-full sslrootcert={pem}"
         with psycopg.connect(verified, autocommit=True) as connection:
             assert connection.pgconn.ssl_in_use

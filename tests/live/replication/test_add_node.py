@@ -205,7 +205,7 @@ def test_cancelled_add_leaves_shards_in_place(cluster: Cluster) -> None:
     second = cluster.add(join=[first.meta_address], settings=slow).start()
     cluster.wait_servers(2)
     new = data_id(second)
-    assert "started: run dsdb node list to see the progress" in done(first, "add", new, "-detach")
+    assert "started: run 'dsdb node list' to see the progress" in done(first, "add", new, "-detach")
     assert moves(first)
     with subprocess.Popen(
         [sys.executable, "-m", "dsdb_cli.main", "node", "add", new, "-host", first.host, "-port", str(first.http_port)],
@@ -253,7 +253,7 @@ def test_operations_that_would_lose_data_or_quorum_are_rejected(cluster: Cluster
     # With one of three meta nodes down, removing another voter would lose the quorum.
     refused = node_command(asked, "remove", data_id(nodes[1]), "-dry-run")
     assert refused.returncode == 1
-    assert "the metadata could not be changed" in refused.stdout
+    assert "would make metadata changes impossible" in refused.stdout
     assert before == asked.query("SHOW SHARDS")
     assert holdings(asked)[number]["state"] == "down", "not draining"
     answer = asked.get("/cluster/plan")

@@ -192,7 +192,7 @@ def test_rebalance_moves_replicas_off_full_nodes():
         move_plans.plan_add(machine.state, sizes, (), new, closed=(new,)),
         move_plans.plan_replace(machine.state, sizes, (), 1, new, closed=(new,)),
     ):
-        assert "does not accept shards now: it is paused" in plan.refusals[0]
+        assert "is not accepting shards: it is paused" in plan.refusals[0]
     (refusal,) = move_plans.plan_drain(machine.state, sizes, (2,), 1, closed=(new,)).refusals
     assert f"data node {new}, which is paused or full" in refusal
 

@@ -71,7 +71,7 @@ def test_nothing_is_unpickled():
 
     payload = pickle.dumps(Exploit(), protocol=2)
     for loads in (pysyncobj.pickle.loads, pysyncobj.journal.loads, codec.decode):
-        with pytest.raises(ValueError, match="not a Raft message"):
+        with pytest.raises(ValueError, match="cannot decode the Raft message"):
             loads(payload)
     with pytest.raises(RuntimeError, match="which DSDB does not allow"):
         pysyncobj.pickle.pickle.loads(payload)

@@ -219,7 +219,7 @@ def test_corrupt_or_missing_journal_prevents_startup(tmp_path):
         journal = tmp_path / "raft.journal"
         sound = journal.read_bytes()
         journal.write_bytes(sound[:40] + bytes([sound[40] ^ 1]) + sound[41:])
-        with pytest.raises(StorageCorrupt, match="damaged"):
+        with pytest.raises(StorageCorrupt, match="is corrupt"):
             await Member(address, tmp_path, [address]).start()
         journal.unlink()
         (tmp_path / "raft.snap").write_bytes(b"x")

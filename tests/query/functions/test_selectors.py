@@ -115,9 +115,9 @@ def test_limit_applies_after_top() -> None:
     [
         (
             "select holt_winters(first(v), 5, 0) from cpu where time >= 0 and time < 50s group by time(2ms) fill(0)",
-            "would have to fit 25005 values, the limit is 20000",
+            "would have to fit 25005 values, but the limit is 20000",
         ),
-        ("select mean(v) from cpu group by time(1ns) tz('Europe/Berlin')", "rows of groups and buckets, the limit is"),
+        ("select mean(v) from cpu group by time(1ns) tz('Europe/Berlin')", "(groups times buckets), but the limit is"),
         ("select chande_momentum_oscillator(v, 1) from cpu", "period must be greater than 1 without a warmup type"),
     ],
 )

@@ -55,7 +55,7 @@ def test_deletion_plans(text: str, expected: list[Deletion]) -> None:
         ("DROP SERIES FROM cpu WHERE host = 3", FIELDS_REFUSED),
         ("DROP SERIES FROM cpu WHERE host != 3", FIELDS_REFUSED),
         ("DROP SERIES FROM cpu WHERE host::field = 'a'", FIELDS_REFUSED),
-        ("DELETE FROM net WHERE w != 'a'", 'both a tag and a field of measurement "net"; write w::tag or w::field'),
+        ("DELETE FROM net WHERE w != 'a'", 'both a tag and a field of measurement "net"; use w::tag or w::field'),
         ("DELETE FROM net WHERE w =~ /a/", "both a tag and a field"),
         ("DELETE FROM cpu WHERE _name != 'a' AND v > 1", "_name cannot be combined"),
         ("DELETE FROM cpu WHERE v > 1 AND host > 'a'", "invalid tag comparison operator"),

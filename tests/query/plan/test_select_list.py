@@ -26,6 +26,6 @@ def test_wildcards_cover_a_limited_number_of_tags() -> None:
         lambda: expand_fields([everything], more, frozenset()),
     ):
         with pytest.raises(
-            RequestError, match=f"matches {len(tags) + 1} tags, the limit is {len(tags)}; list the tags"
+            RequestError, match=f"matches {len(tags) + 1} tags, but the limit is {len(tags)}; list the tags"
         ):
             refused()

@@ -57,7 +57,7 @@ def test_search_path_skips_missing_schemas():
 
 
 def test_name_that_matches_several_databases_is_rejected():
-    with pytest.raises(SqlError, match='write "Plant" or "plant"'):
+    with pytest.raises(SqlError, match='use "Plant" or "plant"'):
         places(("PLANT",))
 
 

@@ -76,5 +76,5 @@ def test_unusable_certificate_files_are_reported(tmp_path: Path) -> None:
     empty.touch()
     with pytest.raises(ConfigError, match=r"cannot read .*missing\.pem: No such file"):
         from_files(CertificateFiles(missing, None, empty))
-    with pytest.raises(ConfigError, match=r"empty\.pem must hold"):
+    with pytest.raises(ConfigError, match=r"empty\.pem must contain"):
         from_files(CertificateFiles(empty, None, None))
