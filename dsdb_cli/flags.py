@@ -55,9 +55,9 @@ def flag_name(word: str) -> str | None:
 
 
 def parse_flags(kinds: Mapping[str, Kind], args: Sequence[str]) -> Parsed:
-    """Split ``args`` into flags and the rest; a flag given twice keeps its last value.
+    """Split ``args`` into flags and remaining arguments. If a flag is repeated, the last value wins.
 
-    Raises UsageError for an unknown flag, a missing value and a value of the wrong type.
+    Raises UsageError if a flag is unknown, or if its value is missing or has the wrong type.
     """
     values: dict[str, Value] = {}
     index = 0

@@ -27,7 +27,10 @@ class Address(NamedTuple):
 
 
 def read_address(text: str) -> Address:
-    """Parse ``host``, ``host:port`` or ``https://user:password@host:port/database``. Raises ValueError."""
+    """Parse ``host``, ``host:port`` or ``https://user:password@host:port/database``.
+
+    Raises ValueError if the address is invalid.
+    """
     is_bare_ipv6 = text.count(":") > 1 and not set(text) & set("[]@/")
     url = text if "://" in text else f"http://[{text}]" if is_bare_ipv6 else f"http://{text}"
     try:

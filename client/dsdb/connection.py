@@ -18,7 +18,7 @@ from dsdb.errors import ConnectionFailed
 
 CONNECT_TIMEOUT_S = 5.0
 _SMALL_BYTES = 1 << 20
-"""The maximum size of a response that is read immediately, which frees its connection for reuse."""
+"""Responses up to this size are read immediately, so that the connection can be reused."""
 _WRONG_NAME, _WRONG_TIME = (62, 64), (9, 10)
 """OpenSSL's certificate verification codes for a host name or IP mismatch, and for an invalid validity period."""
 _NOT_TLS = ("WRONG_VERSION_NUMBER", "RECORD_LAYER_FAILURE")
@@ -123,7 +123,10 @@ class Answer:
 
 
 class Connection:
-    """A persistent connection to a node, which serves one request at a time. Raises ConnectionFailed."""
+    """A persistent connection to a node, which serves one request at a time.
+
+    Network errors are raised as ConnectionFailed.
+    """
 
     def __init__(self, address: Address, tls: ssl.SSLContext | None) -> None:
         self.address = address
@@ -162,7 +165,10 @@ class Connection:
             raise
 
     def is_usable(self) -> bool:
-        """Return True if this idle connection is still open. It becomes readable only if the node has closed it."""
+        """Return True if this idle connection is still open.
+
+        An idle socket becomes readable only if the node has closed the connection.
+        """
         with selectors.DefaultSelector() as selector:
             selector.register(self._socket, selectors.EVENT_READ)
             return not selector.select(0)

@@ -17,7 +17,7 @@ from dsdb.connection import Answer, Connection, Request
 from dsdb.errors import ConnectionFailed, Error, Unavailable
 
 PATIENCE_S = 60.0
-"""How long a request with ``is_patient`` is retried. A node restart or a leader election takes less time."""
+"""How long to retry a request that has ``is_patient`` set. This allows for a node restart or a leader election."""
 _INITIAL_BACKOFF_S = 0.25
 _MAX_BACKOFF_S = 5.0
 _UNAVAILABLE_STATUSES = (502, 503, 504)

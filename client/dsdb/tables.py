@@ -17,7 +17,7 @@ from dsdb.errors import Error
 _UNNAMED_LEVEL = re.compile(r"__index_level_\d+__")
 """Matches Arrow's name for a pandas index level that is unnamed or has the same name as a column."""
 _FIELD_TYPES = {pa.string(): (1, "_string"), pa.bool_(): (2, "_boolean")}
-"""Maps each non-numeric field type to its rank and column name suffix. The lowest rank keeps the plain name."""
+"""The priority and column name suffix of each non-numeric field type. The lowest number gets no suffix."""
 
 
 def batches_of(answer: Answer) -> Generator[Any, None, None]:
@@ -97,7 +97,10 @@ def rows_of(table: Any) -> list[dict[str, Any]]:
 
 
 def read_table(data: Any) -> Any:
-    """Convert a data frame, a dictionary or a list of dictionaries to an Arrow table. Raises TypeError."""
+    """Convert a data frame, a dictionary or a list of dictionaries to an Arrow table.
+
+    Raises TypeError if the data cannot be converted.
+    """
     if _is_pandas(data, "Series"):
         if data.name is None:
             raise TypeError('a Series needs a name, which becomes the field key: use series.rename("value")')
@@ -144,15 +147,16 @@ def _from_pandas(frame: Any) -> Any:
         is_column = name is not None and list(frame.columns).count(name) == 1
         if is_column and not frame.index.get_level_values(level).equals(sys.modules["pandas"].Index(frame[name])):
             raise ValueError(f"the index and a column are both named {name!r} but differ: rename one of them")
-    # By default, Arrow omits a RangeIndex even if it has a name, and pandas can choose one for any integer column.
+    # By default, Arrow omits a RangeIndex even if it is named, and pandas may use a RangeIndex for any integer column.
     return pa.Table.from_pandas(frame, preserve_index=True if frame.index.name is not None else None)
 
 
 def resolve_index(table: Any, time: str, tags: Sequence[str]) -> tuple[Any, str | None]:
-    """Return the table without its unnamed pandas index levels, and the name of the time column, if there is one.
+    """Drop the unnamed pandas index levels, and return the table and the name of its time column, if any.
 
-    The time column is ``time``, otherwise the column named "time", otherwise the only index level with timestamps or
-    dates. An unnamed level is never a field. Raises ValueError if dropping one would lose anything but row labels.
+    The ``time`` argument selects the time column. The default is the column named "time" or, failing that, the only
+    index level that contains timestamps or dates. Unnamed levels are never stored as fields. Raises ValueError if
+    dropping a level would lose data other than row labels.
     """
     unnamed = [name for name in table.column_names if _UNNAMED_LEVEL.fullmatch(name) and name not in (time, *tags)]
     if not time and "time" in table.column_names:

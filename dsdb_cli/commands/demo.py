@@ -111,7 +111,7 @@ def _run(cluster: Cluster, signals: Signals, *, keep: bool) -> int:
 
 @dataclass(slots=True)
 class Signals:
-    """The number of termination signals received. Counting them instead of raising avoids interrupting a step."""
+    """Counts termination signals. A signal does not raise an exception, so it cannot interrupt an operation."""
 
     count: int = 0
 

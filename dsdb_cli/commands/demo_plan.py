@@ -115,7 +115,7 @@ def daemon_environment(environ: Mapping[str, str]) -> dict[str, str]:
 
 
 def missing_servers(response: Response, count: int) -> str | None:
-    """Return the reason why SHOW SERVERS does not yet list all ``count`` nodes, or None if it lists them all."""
+    """Return None if SHOW SERVERS lists all ``count`` nodes, or otherwise a description of what is missing."""
     error = response.first_error()
     if error is not None:
         return error

@@ -81,7 +81,10 @@ class ExportOptions:
 
 
 def parse_export(args: Sequence[str], environ: Mapping[str, str]) -> ExportOptions:
-    """Parse the arguments of ``dsdb export``. Flags may also follow the target. Raises UsageError."""
+    """Parse the arguments of ``dsdb export``, raising UsageError if they are invalid.
+
+    Flags may also follow the output path.
+    """
     values: dict[str, Value] = {}
     targets: list[str] = []
     unread = tuple(args)

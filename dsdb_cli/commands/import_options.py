@@ -73,7 +73,10 @@ class ImportOptions:
 
 
 def parse_import(args: Sequence[str], environ: Mapping[str, str]) -> ImportOptions:
-    """Parse the arguments of ``dsdb import``. Flags may appear between and after the sources. Raises UsageError."""
+    """Parse the arguments of ``dsdb import``, raising UsageError if they are invalid.
+
+    Flags may appear between and after the sources.
+    """
     values: dict[str, Value] = {}
     locations: list[str] = []
     unread = tuple(args)
@@ -113,7 +116,7 @@ def _node_options(parsed: Parsed) -> NodeOptions:
 
 
 def _check_flags(parsed: Parsed, locations: Sequence[str], *, reads_nodes: bool) -> None:
-    """Reject the flags that do not apply to the kind of source."""
+    """Reject flags that do not apply to this type of import source."""
     for location in locations:
         reject_unreadable(location)
     for flag in _NOT_FOR_NODES if reads_nodes else _NODE_FLAGS:

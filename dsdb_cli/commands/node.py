@@ -237,7 +237,7 @@ class PlacementChange:
             applied = self._retry(lambda: self._post("/cluster/apply"))
 
     def _wait_for_copies(self, own: Collection[tuple[str, str]]) -> None:
-        """Show progress until the moves in ``own`` have finished, or all moves if ``own`` is empty."""
+        """Show progress until the shard moves in ``own`` have finished. If ``own`` is empty, wait for all moves."""
         total = len(own)
         while moves := [move for move in self._retry(self._moves) if not own or (move["shard"], move["to"]) in own]:
             total = max(total, len(moves))

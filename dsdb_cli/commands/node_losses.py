@@ -1,4 +1,4 @@
-"""`dsdb node acknowledge-loss` and `dsdb node set-aside`: the messages for the server's responses."""
+"""Formats the server's responses to `dsdb node acknowledge-loss` and `dsdb node set-aside`."""
 
 from __future__ import annotations
 

@@ -47,7 +47,10 @@ class NodeOptions:
 
 
 def parse_node(args: Sequence[str], environ: Mapping[str, str]) -> NodeOptions:
-    """Parse the arguments of ``dsdb node``. Flags may appear between and after the arguments. Raises UsageError."""
+    """Parse the arguments of ``dsdb node``, raising UsageError if they are invalid.
+
+    Flags may appear between and after the positional arguments.
+    """
     values: dict[str, Value] = {}
     arguments: list[str] = []
     unread = tuple(args)

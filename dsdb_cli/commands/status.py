@@ -1,4 +1,4 @@
-"""`dsdb status`: the state of the cluster on one screen."""
+"""`dsdb status`: prints a one-screen summary of the cluster's state."""
 
 from __future__ import annotations
 
@@ -191,7 +191,7 @@ def _leader(document: Mapping[str, Any]) -> str:
 
 
 def _state(node: Mapping[str, Any]) -> str:
-    """Return the state to display; a paused node is expected to be down."""
+    """Return the node state to display, taking into account that a paused node is expected to be down."""
     # JSON numbers are decoded as strings here, and the string "0" is truthy.
     is_paused = int(node.get("paused_s") or 0) > 0
     return "paused" if node.get("state") == "down" and is_paused else value_text(node.get("state"))

@@ -1,4 +1,4 @@
-"""The flags of `dsdb import` that specify how a table is read."""
+"""The `dsdb import` flags that control how tabular input is parsed."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ _DELIMITERS = {"tab": "\t", "\\t": "\t", "space": " ", "comma": ",", "semicolon"
 
 
 def table_options(parsed: Parsed) -> TableOptions:
-    """Return the options for tables. Raises UsageError if a flag has an invalid value."""
+    """Return the options for tabular input. Raises UsageError if a flag has an invalid value."""
     dates, decimal = parsed.text("dates"), parsed.text("decimal")
     if dates not in ("", "day-first", "month-first", "year-first"):
         raise _invalid("dates", dates, "day-first, month-first or year-first")

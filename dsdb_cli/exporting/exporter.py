@@ -40,7 +40,7 @@ class Exporter:
         self._ranges = 0
 
     def export(self, catalog: Catalog, whole: TimeRange) -> int:
-        """Export the points in the time range ``whole`` and return their number.
+        """Export the points in the time range ``whole`` and return the number of points exported.
 
         Raises ShellError if the export fails.
         """

@@ -94,7 +94,7 @@ def _paths(directory: Path, names: Sequence[str]) -> dict[str, Path]:
 
 
 def _counted(batches: Iterable[Any], points: dict[TimeRange, int], span: TimeRange) -> Iterator[Any]:
-    """Yield the batches and record their number of rows, which replaces the count of a failed attempt."""
+    """Yield the batches and record their row count, overwriting the count from any failed attempt."""
     points[span] = 0
     for batch in batches:
         points[span] += batch.num_rows

@@ -47,10 +47,11 @@ def query_ranges(
 
 
 def periods_of(groups: Sequence[TimeRange], shard_duration_ns: int) -> list[Period]:
-    """Return the shard group durations, by period, that reproduce the boundaries of ``groups`` on import.
+    """Return the shard group durations that an import needs to reproduce the boundaries of ``groups``.
 
-    A field has one type per shard group, so an import must not merge groups that were created with an earlier, shorter
-    duration. The result is empty if ``shard_duration_ns`` fits every group.
+    Each duration applies to a period of time. A field has one type per shard group, so an import must not merge groups
+    that were created with an earlier, shorter duration. The result is empty if every group matches
+    ``shard_duration_ns``.
     """
     periods: list[Period] = []
     for group in sorted(groups):
@@ -64,7 +65,7 @@ def periods_of(groups: Sequence[TimeRange], shard_duration_ns: int) -> list[Peri
 
 
 def split(whole: TimeRange, periods: Sequence[Period]) -> list[TimeRange]:
-    """Split a time range at the start of each period."""
+    """Split a time range wherever the shard group duration changes."""
     bounds = [whole.start, *(one.start_ns for one in periods if whole.start < one.start_ns < whole.stop), whole.stop]
     return [TimeRange(start, stop) for start, stop in pairwise(bounds)]
 

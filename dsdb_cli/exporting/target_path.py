@@ -1,6 +1,7 @@
 """Creates the output file or directory of an export.
 
-The output gets its final name only when it is complete, and an existing file is replaced only on request.
+The output is written under a temporary name and renamed on completion. An existing file is overwritten only if the user
+requests it.
 """
 
 from __future__ import annotations

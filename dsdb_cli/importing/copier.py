@@ -110,7 +110,10 @@ class Copier:
             self._clients.close()
 
     def _count_finished_writes(self) -> None:
-        """Count the writes that were in flight. The position advances only up to the first write that failed."""
+        """Add the results of the in-flight writes to the totals.
+
+        The resume position stops at the first failed write.
+        """
         while self._pending and _succeeded(self._pending[0].future):
             self._wait_for(len(self._pending) - 1)
         if self._checkpoint.position:

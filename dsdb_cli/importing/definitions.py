@@ -26,11 +26,11 @@ _CONFLICT = "retention policy conflicts with an existing policy"
 
 
 def define(client: Client, statement: str) -> Note | InputProblem | None:
-    """Run a statement. An existing object is left unchanged, with a note if it differs from the statement.
+    """Run a DDL statement. If the object already exists, leave it unchanged and report any differences.
 
     An export can contain ``CREATE DATABASE d WITH NAME p`` once for each retention policy. If the database exists, the
-    retention policy is added to it. If the database of a retention policy is missing, it is created. A retention policy
-    without REPLICATION gets the replication factor of the default retention policy.
+    retention policy is added to it. If a retention policy's database does not exist, the database is created. A
+    retention policy without a REPLICATION clause inherits the replication factor of the default retention policy.
     """
     error = run(client, _with_replication(client, statement))
     if error.startswith(_NO_DATABASE) and (parts := _ANY_POLICY.match(statement)):
@@ -46,7 +46,8 @@ def define(client: Client, statement: str) -> Note | InputProblem | None:
     if error.endswith("already exists"):
         return Note(f"{error} and was left unchanged: {shown}")
     if _NOT_AN_ADMINISTRATOR in error and (_WITH_POLICY.fullmatch(statement) or _ANY_POLICY.match(statement)):
-        # A user who may only write can import into existing retention policies. If one is missing, the write fails.
+        # A user with only the WRITE privilege can import into existing retention policies. Writes to a missing policy
+        # fail.
         return Note(f"Skipped because it requires admin privileges: {shown}")
     return InputProblem(shown, error)
 
@@ -60,7 +61,7 @@ def without_password(statement: str) -> str:
 
 
 def check_default_policy(client: Client, statement: str) -> Note | None:
-    """Return a note if the retention policy of ``CREATE DATABASE … WITH`` is not the default in the cluster."""
+    """Return a warning if the retention policy in ``CREATE DATABASE … WITH`` is not the database's default."""
     parts = _WITH_POLICY.fullmatch(statement)
     default = _default_policy(client, parts[1]) if parts else {}
     if not parts or not default or parts[6] in (default["name"], quote_identifier(default["name"])):

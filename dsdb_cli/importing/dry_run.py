@@ -24,7 +24,7 @@ _MAX_SAMPLE_CHARS = 500
 
 
 def dry_run(location: str, options: SourceOptions) -> bool:
-    """Print the notes of a source, its time range, sample points and row counts. Return whether it has no errors."""
+    """Print a source's notes, time range, sample points and row counts. Return True if there were no errors."""
     source = open_source(location, options)
     is_file = not isinstance(source, Countable)
     report, progress, preview = Report(), Progress(), _Preview()

@@ -9,17 +9,17 @@ _UNITS_PER_SECOND = {"s": 1, "ms": 10**3, "u": 10**6, "ns": 10**9}
 _DAY_NS = 86_400 * 10**9
 _YEAR_NS = 366 * _DAY_NS
 _WRONG_UNIT_BEFORE_NS = 31 * _DAY_NS
-"""The bound below which a timestamp suggests a wrong unit.
+"""Timestamps below this threshold were probably parsed with the wrong unit.
 
-A current timestamp that is read in a unit at least 1,000 times too small falls in January 1970.
+A present-day timestamp falls in January 1970 if it is parsed with a unit that is at least 1,000 times too small.
 """
 _EARLIEST_PLAUSIBLE_NS = -220 * _YEAR_NS
 MODERN_EPOCHS = {unit: (10**9 * scale, 4 * 10**9 * scale) for unit, scale in _UNITS_PER_SECOND.items()}
-"""The range of the timestamps from 2001 to 2096 in each unit."""
+"""The numeric range of timestamps between 2001 and 2096, for each time unit."""
 
 
 def modern_unit(number: int) -> str:
-    """Return the unit in which a number is a timestamp of this century, or an empty string if there is none."""
+    """Return the time unit that places a numeric timestamp in this century, or an empty string if none does."""
     return next((unit for unit, (low, high) in MODERN_EPOCHS.items() if low <= number < high), "")
 
 

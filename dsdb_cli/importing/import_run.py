@@ -45,7 +45,7 @@ def import_source(client: Client, location: str, options: SourceOptions, copy: C
 
 
 class _Run:
-    """A single import run. A migration is verified against its source's totals, and a file against the ledger."""
+    """A single import run. Migrations are verified against the source's totals, and files against the points sent."""
 
     def __init__(self, client: Client, name: str, source: Source, saved: SavedPosition, ledger: Ledger) -> None:
         self._client = client
@@ -83,7 +83,7 @@ class _Run:
         return is_verified and not progress.rejected and not progress.errors
 
     def _check_resume(self, start: Progress) -> Progress:
-        """Return the saved progress if the cluster still has the points imported so far, or otherwise a fresh start."""
+        """Return the saved progress if the cluster still has the points imported so far. Otherwise, start over."""
         if not start.position or not start.accepted:
             return Progress(started_ns=start.started_ns)
         rows = counted(start.accepted, "row")

@@ -76,9 +76,9 @@ def with_timestamps(body: bytes, now: bytes) -> bytes:
 
 
 def within(body: bytes, since_ns: int, to_ns: int, unit_ns: int) -> tuple[bytes, int]:
-    """Return the points in a time range, and their number.
+    """Return the points within a time range, and their count.
 
-    Every point must have a timestamp. Other lines are replaced by blank lines, which preserves the line numbers.
+    Every point must have a timestamp. Other lines are replaced with blank lines to preserve line numbers.
     """
     parts, count = [], 0
     for line in each_line(body):
@@ -92,7 +92,7 @@ def within(body: bytes, since_ns: int, to_ns: int, unit_ns: int) -> tuple[bytes,
 
 
 def parse_body(body: bytes, precision: str) -> Sequence[Points]:
-    """Return the valid lines of a body as columns. A body with too many different fields is parsed in halves."""
+    """Parse the valid lines of a request body into columns. A body with too many distinct fields is split in half."""
     try:
         return parse_lines(body, precision=precision, default_time_ns=0).points
     except DSDBError:

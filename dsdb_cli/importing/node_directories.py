@@ -18,14 +18,14 @@ SHARD_DEPTH = 3
 
 
 def absolute_path(location: str) -> Path:
-    """Return the real path of a location, except for a data directory that is a link next to its WAL directory."""
+    """Resolve symlinks in a path, unless the path is a symlinked data directory next to its WAL directory."""
     path = Path(location).expanduser()
     is_linked = path.name == "data" and is_directory(path.with_name("wal"))
     return path.parent.resolve() / path.name if is_linked else Path(os.path.realpath(path))
 
 
 def is_node_directory(path: Path) -> bool:
-    """Return whether a path is a data or WAL directory of a node, a part of a data directory, or a parent of these."""
+    """Return True if a path is a node's data or WAL directory, is inside a data directory, or is a parent of one."""
     return any(is_wal_directory(one) or shard_depth(one) is not None for one in (path, *_candidates(path)))
 
 
@@ -49,11 +49,11 @@ def _candidates(path: Path) -> list[Path]:
 
 
 def data_directories_below(path: Path) -> list[Path]:
-    """Return the data directories below the parent of one node, of several nodes, or of quarantined shards."""
+    """Return the data directories under a directory that contains one or more nodes or quarantined shards."""
     children = subdirectories(path)
     own = [child for child in children if _is_data_directory(child)]
     if own:
-        # A node that was given a new data directory may have the previous one next to it under another name.
+        # If a node's data directory was replaced, the old directory may still be next to it under another name.
         return [child for child in own if child.name == "data"] or own
     return [child / "data" for child in children if _is_data_directory(child / "data")]
 

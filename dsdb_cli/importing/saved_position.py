@@ -39,7 +39,7 @@ class Progress:
     skipped: Mapping[str, int] = field(default_factory=dict)
 
     def reject(self, rows: int) -> None:
-        """Count rejected rows, or one other error if ``rows`` is 0."""
+        """Add ``rows`` to the rejected row count. If ``rows`` is 0, increment the general error count instead."""
         self.rejected += rows
         self.errors += not rows
 
@@ -57,7 +57,7 @@ class SavedPosition:
         self._saved_s = 0.0
 
     def load(self) -> Progress:
-        """Return the progress of an interrupted run, or no progress if there is no readable file."""
+        """Return the progress of an interrupted run, or empty progress if there is no readable checkpoint file."""
         try:
             document = json.loads(self.path.read_text(encoding="utf-8"))
             return Progress(**document["progress"])

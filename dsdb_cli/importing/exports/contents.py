@@ -75,7 +75,7 @@ def read_contents(path: Path, *, is_parquet: bool) -> Contents:
 
 
 def _manifests(path: Path) -> Iterator[tuple[Path, Manifest]]:
-    """Yield the manifests in a directory, or otherwise the nearest one above the path, each with its directory."""
+    """Yield (with its directory) each manifest under the path or, if there are none, the nearest one above it."""
     found = _files(path, FILE_NAME) if path.is_dir() else []
     above = (folder / FILE_NAME for folder in path.parents[:_LEVELS_BELOW_MANIFEST])
     for file in found or [one for one in above if one.is_file()][:1]:
@@ -128,7 +128,7 @@ def _command(path: Path, database: str = "NAME", *flags: str) -> str:
 
 
 def _differences(expected: list[tuple[Path, ExportedMeasurement]], files: list[ExportedFile]) -> Iterator[Note]:
-    """Warn about each measurement whose files do not have as many points as were exported."""
+    """Warn about each measurement whose files contain a different number of points than were exported."""
     found = dict.fromkeys((place for place, _ in expected), 0)
     for file in files:
         for place in (file.path, file.path.parent.parent):

@@ -29,7 +29,10 @@ _ORIGIN_KEYS = ("dsdb.database", "dsdb.retention_policy", "dsdb.measurement", "d
 
 
 def open_parquet(path: Path) -> ExportedFile:
-    """Read the footer of a file. Raises NotAsExported, or SourceError for a segment file of a node."""
+    """Open an exported Parquet file and read its footer.
+
+    Raises NotAsExported if the file is not an unmodified export, or SourceError if it is one of a node's segment files.
+    """
     try:
         with pq.ParquetFile(path) as file:
             schema, points = file.schema_arrow, file.metadata.num_rows

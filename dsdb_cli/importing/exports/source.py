@@ -1,4 +1,4 @@
-"""The source for a Parquet or CSV export of DSDB: a whole export, a directory in it, or one file."""
+"""The import source for a DSDB Parquet or CSV export, or for a single directory or file within one."""
 
 from __future__ import annotations
 
@@ -133,7 +133,10 @@ class ExportSource:
         yield Definition(alter_shard_duration(database, policy.name, _shard_duration(policy)))
 
     def _read_file(self, file: ExportedFile, policy: ExportedPolicy, shard_duration_ns: int) -> Iterator[Item]:
-        """Yield the points of a file; unless ``shard_duration_ns`` is 0, only those in periods with that duration."""
+        """Yield the points in an exported file.
+
+        If ``shard_duration_ns`` is not 0, yield only the points from periods that had that shard group duration.
+        """
         self._step += 1
         passes = len({period.shard_duration_ns for period in policy.periods}) if shard_duration_ns else 1
         if self._step < self._start[0]:
@@ -155,7 +158,7 @@ class ExportSource:
                 yield Points(database, policy_name, lines.body, lines.points, f"{self._step} {number}", read=share)
 
     def _selected(self, batch: Batch, policy: ExportedPolicy, shard_duration_ns: int) -> tuple[Batch, int]:
-        """Return the rows of this step that are in the time range, and the number of rows that are outside it."""
+        """Return the rows to import in this step, and the number of rows outside the selected time range."""
         times, arrays = batch
         in_step = np.ones(len(times), np.bool_)
         if shard_duration_ns:

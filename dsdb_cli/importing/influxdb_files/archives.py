@@ -24,7 +24,10 @@ _END_BYTES = 2 * tarfile.BLOCKSIZE
 
 
 def database_and_policy(archive: Path) -> tuple[str, str] | None:
-    """Return the database and the retention policy of an archive; None if it is empty. Raises ARCHIVE_ERRORS."""
+    """Return the database and retention policy of a shard archive, or None if the archive is empty.
+
+    Raises one of ``ARCHIVE_ERRORS`` if the archive cannot be read.
+    """
     with _open(archive) as stream, tarfile.open(fileobj=stream, mode="r|") as members:
         first = members.next()
     if first is None:

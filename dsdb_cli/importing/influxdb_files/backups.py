@@ -29,7 +29,10 @@ _MAX_NAMED = 10
 
 
 def find_backups(path: Path) -> InfluxdbFiles | None:
-    """Return the content of a backup directory; None for any other directory. Raises SourceError, OSError."""
+    """Return the contents of an InfluxDB backup directory, or None if the directory contains no backup.
+
+    Raises SourceError or OSError if the backup cannot be read.
+    """
     names = sorted((entry.name for entry in path.iterdir() if not entry.is_dir()), key=lambda name: (len(name), name))
     metadata_names = [name for name in names if _METADATA.fullmatch(name)]
     archives = _archives(path, names, metadata_names)
@@ -51,7 +54,8 @@ def find_backups(path: Path) -> InfluxdbFiles | None:
 
 def _archives(path: Path, names: Sequence[str], metadata_names: Sequence[str]) -> dict[int, list[Archive]]:
     """Return the archives of each shard, oldest first."""
-    # A legacy backup starts with its metadata, and only the modification time shows when that was.
+    # A legacy backup writes its metadata file first, so that file's modification time is the only record of the start
+    # time.
     starts_s = [_modified_s(path / name) for name in metadata_names if name.startswith("meta.")]
     found: dict[int, list[Archive]] = {}
     for name in names:
@@ -126,10 +130,11 @@ def _place(archives: Sequence[Archive]) -> tuple[tuple[str, str] | None, list[In
 def _empty_shards(
     path: Path, empty: dict[tuple[str, str], list[int]], others: Sequence[ShardFiles]
 ) -> Iterator[Remark]:
-    """Yield a remark for shards whose archives are all empty.
+    """Yield a warning about shards whose archives are all empty.
 
-    Nothing marks a backup as incremental, and a shard is also empty if all of its points were deleted. An incremental
-    backup without its full backup is assumed if the oldest shard or at least half of the shards are empty.
+    Incremental backups are not marked as such, and a shard is also empty if all of its points were deleted. If the
+    oldest shard or at least half of the shards are empty, the backup is assumed to be incremental, with its full backup
+    missing.
     """
     numbers = [number for (database, _), found in empty.items() if is_copied(database) for number in found]
     filled = [shard.number for shard in others if is_copied(shard.database)]

@@ -1,6 +1,6 @@
-"""Recognizes a directory of InfluxDB 1.x, and finds the shards in a data directory.
+"""Detects InfluxDB 1.x directories, and finds the shards in a data directory.
 
-A data directory has ``meta/meta.db``, ``data/home/autogen/7/`` and ``wal/home/autogen/7/``.
+A data directory contains paths such as ``meta/meta.db``, ``data/home/autogen/7/`` and ``wal/home/autogen/7/``.
 """
 
 from __future__ import annotations
@@ -19,7 +19,10 @@ _SERIES_DIRECTORY = "_series"
 
 
 def find_files(path: Path) -> InfluxdbFiles | None:
-    """Return the files of InfluxDB 1.x in a directory; None if it has none. Raises SourceError, OSError."""
+    """Return the InfluxDB 1.x files in a directory, or None if there are none.
+
+    Raises SourceError or OSError if the directory cannot be read.
+    """
     if backups := find_backups(path):
         return backups
     if (path / "influxd.bolt").exists() or (path / "engine" / "data").is_dir():

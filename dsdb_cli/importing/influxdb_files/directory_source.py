@@ -1,4 +1,4 @@
-"""The source for a directory of InfluxDB 1.x: its metadata becomes statements, and its shards become points."""
+"""The import source for InfluxDB 1.x directories. It converts metadata to statements and shards to points."""
 
 from __future__ import annotations
 
@@ -189,7 +189,7 @@ class DirectorySource:
         self._recoded = ""
         self._tally = Tally()
         self._tallied: dict[ShardFiles, int] = {}
-        """The size in bytes of each shard that was copied in full, so that ``_tally`` includes all of its fields."""
+        """The size in bytes of each fully copied shard. ``_tally`` covers all fields in these shards."""
 
     def read(self, after: str = "") -> Iterator[Item]:
         """Yield the DDL statements and then the points, shard by shard, resuming after the position ``after``."""
@@ -226,11 +226,12 @@ class DirectorySource:
         yield from self._final_notes()
 
     def totals(self) -> Iterator[Total]:
-        """List the directory again, and return the totals of each measurement in it.
+        """Rescan the directory, and return the value counts and sums for each measurement.
 
-        Decoding everything twice would make an import a third slower. The totals collected during the copy are
-        therefore reused for a retention policy if the copy read exactly the shards that are listed now, including every
-        measurement, field and type in their indexes. Any other retention policy is read again.
+        Decoding everything twice would make an import a third slower, so the totals collected during the copy are
+        reused where possible. They are reused for a retention policy if the copy read exactly the shards that the
+        rescan finds, including every measurement, field and type in their indexes. Any other retention policy is read
+        again.
         """
         selection = _Selection(self._path, self._options)
         listed = {shard: shard.size_bytes for shard in selection.shards}
@@ -241,7 +242,7 @@ class DirectorySource:
         return iter(sorted(found, key=lambda total: (total.database, total.retention_policy)))
 
     def totals_before(self, position: str) -> Iterator[Total]:
-        """Return the totals of the values that an import has copied when it reaches ``position``."""
+        """Return the counts and sums of the values that precede the resume position ``position``."""
         return self._count(_Selection(self._path, self._options), _Position(*json.loads(position)))
 
     def _count(self, selection: _Selection, end: _Position | None) -> Iterator[Total]:

@@ -153,7 +153,7 @@ def reconstruct(archives: Sequence[Archive], opened: ExitStack, report: Report) 
                 if file not in needed:
                     file.tsm.file.close()
         for order, deleted in tombstones.items():
-            # A delete also applies to the files that had the same points before a compaction.
+            # A delete also applies to the older files that held the same points before they were compacted.
             for file in (one for one in kept if one.order <= order):
                 _delete(file.tsm, deleted)
             if order not in tsm_files and order not in known:

@@ -19,7 +19,7 @@ _TSM = re.compile(r"(\d+)-(\d+)\.tsm(?:\.bad)?")  # influxd renames a file that 
 _TOMBSTONE = re.compile(r"(\d+)-(\d+)\.tombstone")
 _LOG = re.compile(r"_(\d+)\.wal")
 _UNKNOWN_DATA = re.compile(r".*\.(tsm|tombstone|wal)\b(?!.*\.tmp$).*")
-"""A file that may have points or deletes. Temporary files are the incomplete output of a compaction."""
+"""Matches files that may contain points or deletes. Temporary files are the incomplete output of a compaction."""
 
 
 def sort_files(files: Iterable[OpenFile], report: Report) -> tuple[list[TsmFile], list[OpenFile]]:
@@ -31,7 +31,7 @@ def sort_files(files: Iterable[OpenFile], report: Report) -> tuple[list[TsmFile]
 def read_files(
     files: Iterable[OpenFile], report: Report
 ) -> tuple[dict[Order, TsmFile], dict[Order, Deleted], list[OpenFile]]:
-    """Return the TSM files in their order, all tombstones, and the WAL segments in their order."""
+    """Return the TSM files in order, all tombstones, and the WAL segments in order."""
     tsm_files: dict[Order, OpenFile] = {}
     deleted: dict[Order, Deleted] = {}
     log: dict[int, OpenFile] = {}

@@ -131,7 +131,7 @@ class MergedCells:
         return Totals(keys, int(self._times_ns[:stop].min()), int(self._times_ns[:stop].max()))
 
     def _as_utf8(self, cells: Cells) -> Any:
-        """Return the values with all strings in UTF-8. InfluxDB stores any bytes, but DSDB does not."""
+        """Return the values with all strings converted to UTF-8. InfluxDB allows arbitrary bytes, but DSDB does not."""
         try:
             if cells.type is BlockType.STRING:
                 cells.values.cast(_TEXT)

@@ -40,7 +40,7 @@ class Metadata:
 
     @property
     def shard_places(self) -> dict[int, tuple[str, str]]:
-        """The database and the retention policy of each shard, by its ID."""
+        """Maps each shard ID to its database and retention policy."""
         return {
             number: (database.name, policy.name)
             for database in self.databases
@@ -51,7 +51,7 @@ class Metadata:
 
 
 def load_metadata(file: Path | None, directory: Path | None = None) -> Metadata | InputProblem:
-    """Read a metadata file, or describe why that fails. ``file`` is None if ``directory`` has none."""
+    """Read a metadata file, or report why it cannot be read. ``file`` is None if ``directory`` has no such file."""
     unknown = "continuous queries, users and the durations of retention policies are not known"
     if file is None:
         return InputProblem(str(directory), f"the metadata is missing, so {unknown}")
@@ -69,7 +69,8 @@ def is_backup_of_metadata(path: Path) -> bool:
 
 def read_metadata(data: bytes) -> Metadata:
     """Decode the protobuf metadata of InfluxDB. Raise CorruptBlock if it is invalid."""
-    if data.startswith(_BACKUP_HEADER):  # influxd backup without -portable: the length follows, then the message
+    # Without -portable, `influxd backup` writes the message length next, followed by the message.
+    if data.startswith(_BACKUP_HEADER):
         data = data[16 : 16 + int.from_bytes(data[8:16])]
     message = _read(data)
     # `influxd backup -portable` wraps the metadata in another message.

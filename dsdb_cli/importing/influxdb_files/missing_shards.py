@@ -14,17 +14,16 @@ _MAX_NAMED = 10
 
 
 def missing_shards(path: Path, metadata: Metadata, found: Collection[int], *, is_complete: bool) -> Iterator[Remark]:
-    """Yield a remark for each retention policy that has shards without any file.
+    """Yield a warning for each retention policy that has shards with no files.
 
-    InfluxDB creates the successor of the newest shard group in advance, and its files only with the first write. So
-    shards at the end of a retention policy are not necessarily missing.
+    InfluxDB creates the next shard group in advance, but does not create its files until the first write. The newest
+    shards of a retention policy may therefore have no files without being missing.
 
     Args:
-        path: The directory.
-        metadata: Its newest metadata.
+        path: The InfluxDB directory.
+        metadata: The newest metadata in the directory.
         found: The IDs of the shards that have files.
-        is_complete: True if manifests list the files, so that any other shard was not part of the backup.
-
+        is_complete: True if manifests list the files, in which case unlisted shards were not backed up.
     """
     for database in metadata.databases:
         for policy in database.policies:

@@ -1,4 +1,4 @@
-"""Opens the files or archives of a shard as the layers that ``ShardReader`` merges."""
+"""Opens the files or archives of an InfluxDB shard so that ``ShardReader`` can merge them."""
 
 from __future__ import annotations
 
@@ -23,7 +23,10 @@ _TAGS = re.compile(rb"(?<!\\),")
 
 
 class OpenedShard(NamedTuple):
-    """An open InfluxDB shard with its layers, oldest first. ``history`` is empty unless it comes from backups."""
+    """An open InfluxDB shard. Its layers (TSM files and groups of WAL entries) are ordered oldest first.
+
+    ``history`` is empty unless the shard was read from backups.
+    """
 
     layers: list[Layer]
     history: History

@@ -25,7 +25,7 @@ from dsdb_cli.importing.influxdb_files.value_blocks import decode_booleans, deco
 from dsdb_cli.importing.influxdb_files.write_ahead_log import Report, decode_wal_blocks
 
 BATCH_POINTS = 500_000
-"""The number of values that are decoded together. With their line protocol, they use about 200 MB."""
+"""The number of values decoded per batch. A batch and its line protocol use about 200 MB."""
 
 _STRING_BYTES_PER_VALUE = 16  # this many bytes of compressed strings count as one value
 

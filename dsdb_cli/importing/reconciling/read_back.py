@@ -32,10 +32,10 @@ _NOT_FOUND = ("database not found", "retention policy not found")
 
 @dataclass(slots=True)
 class Extent:
-    """The part of one retention policy that an import writes to.
+    """The measurements, series and time range that an import writes to in one retention policy.
 
-    ``series`` is None if there are too many to list. ``complete`` has the fields that every imported point of a
-    measurement has; selecting one of them finds all the points.
+    ``series`` is None if there are too many series to list. ``complete`` contains the fields that are present in every
+    imported point of a measurement, so selecting any one of these fields returns all the points.
     """
 
     database: str
@@ -82,7 +82,7 @@ def read_keys(client: Client, extent: Extent, receive: Callable[[Keys], None]) -
 
 
 def statements(extent: Extent) -> Iterator[str]:
-    """Yield SELECT statements that together return every stored point in the extent of an import."""
+    """Yield SELECT statements that together return every stored point in the imported series and time range."""
     measurements: dict[tuple[Field, ...], list[str]] = defaultdict(list)
     for measurement, fields in extent.fields.items():
         complete = sorted(extent.complete[measurement], key=lambda one: (one[1] is FieldType.STRING, one[0]))
@@ -100,7 +100,7 @@ def statements(extent: Extent) -> Iterator[str]:
 
 
 def _selections(fields: set[Field]) -> Iterator[tuple[Field, ...]]:
-    """Split fields into lists in which each key occurs once, because a statement reads one type of each field."""
+    """Split fields into lists without duplicate keys, because a statement can read only one type per field."""
     remaining = sorted(fields, key=lambda one: (one[0], one[1].name))
     while remaining:
         selected = tuple(dict(remaining).items())[:_MAX_FIELDS_PER_STATEMENT]

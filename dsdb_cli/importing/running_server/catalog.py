@@ -61,7 +61,8 @@ def read_users(server: Server) -> list[User]:
 def read_measurements(server: Server, database: str, policy: str) -> list[Measurement]:
     """Return the measurements of a retention policy with the types of their fields."""
     found: dict[str, dict[str, frozenset[FieldType]]] = {}
-    # Omit FROM: with a regular expression there, InfluxDB takes minutes for hundreds of measurements in many shards.
+    # Omit the FROM clause: with a regular expression, InfluxDB takes minutes for hundreds of measurements in many
+    # shards.
     for name, row in server.show("SHOW FIELD KEYS", database, policy):
         types = found[name] = _take(found, name) or {}
         kind = FieldType.INTEGER if row["fieldType"] == "unsigned" else FieldType(row["fieldType"])
@@ -70,10 +71,10 @@ def read_measurements(server: Server, database: str, policy: str) -> list[Measur
 
 
 def _take(found: dict[str, _Value], name: str) -> _Value | None:
-    """Return the entry for a name, removing it if ``name`` is recoded so that the caller reinserts it under that key.
+    """Look up a name in a mapping. If ``name`` was converted to UTF-8, remove the entry so that it can be re-keyed.
 
-    If a name exists both in UTF-8 and in another encoding, the recoded name must be the key, because its regular
-    expression matches both.
+    If a name exists both in UTF-8 and in another encoding, the converted name must be the key, because its regular
+    expression matches both forms.
     """
     return found.pop(name, None) if isinstance(name, Recoded) else found.get(name)
 

@@ -105,9 +105,9 @@ def _groups(wanted: Sequence[tuple[Measurement, Sequence[Span]]]) -> Iterator[di
 
 
 def _casts(measurement: Measurement) -> list[tuple[str, FieldType]]:
-    """Return the fields that need a count per type, because ``count(*)`` of InfluxDB sees only one of their types.
+    """Return the fields that must be counted separately for each type.
 
-    A cast to float includes the integers.
+    InfluxDB's ``count(*)`` counts only one type per field. A cast to float also includes integer values.
     """
     return [
         (name, kind)

@@ -36,9 +36,9 @@ _SIZES = {
 
 
 def decode(document: bytes, on_recoded: Callable[[str], None] = lambda _: None) -> Any:
-    """Decode one document, and pass each string that is not UTF-8 to ``on_recoded``.
+    """Decode one MessagePack document, and pass each string that is not valid UTF-8 to ``on_recoded``.
 
-    Raises ValueError if the document is truncated or has a type that responses do not have.
+    Raises ValueError if the document is truncated or contains a type that query responses never use.
     """
     recoded: list[str] = []
     try:

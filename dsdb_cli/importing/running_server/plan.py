@@ -99,7 +99,7 @@ class Stage:
 
 
 def spans_of_shards(shards: Iterable[Span]) -> list[Span]:
-    """Return the time ranges that shards cover, in order and split at the start and at the end of every shard."""
+    """Return the time ranges that the shards cover, in order and split at every shard boundary."""
     changes: Counter[int] = Counter()
     for shard in shards:
         changes[shard.start_ns] += 1
@@ -113,16 +113,15 @@ def spans_of_shards(shards: Iterable[Span]) -> list[Span]:
 
 
 def stages(groups: Sequence[ShardGroup], durations_ns: Mapping[int, int], wanted: Span) -> list[Stage]:
-    """Return the stages of a copy, so that the cluster creates shard groups with the bounds of ``groups``.
+    """Order the copy into stages, so that the cluster recreates the shard group boundaries of ``groups``.
 
-    The cluster shortens a new shard group if it would overlap an existing one. So the groups that keep their full
-    length are copied first, and then the remaining groups in the order of their creation.
+    The cluster truncates a new shard group if it would overlap an existing one. Full-length groups are therefore copied
+    first, followed by the remaining groups in creation order.
 
     Args:
-        groups: The shard groups of the source, in the order of their creation.
-        durations_ns: The shard duration of each group by its ID; empty if the bounds do not matter.
+        groups: The source's shard groups, in creation order.
+        durations_ns: The shard duration for each group ID, or empty if the boundaries do not matter.
         wanted: The time range to copy.
-
     """
     intervals = spans_of_shards(Span(group.start_ns, group.end_ns) for group in groups)
 

@@ -35,7 +35,7 @@ class PolicyReader:
         self._overlaps = Overlaps(server, database, policy)
 
     def batches(self, reads: Sequence[Read]) -> Iterator[Batch | InputProblem]:
-        """Run the reads and yield their points in large batches, because a write has a cost for each shard."""
+        """Run the queries and yield their points in large batches, because each write has a per-shard overhead."""
         bodies: list[bytes] = []
         size = points = 0
         for item in self._rows(reads):

@@ -1,7 +1,8 @@
-"""Runs SELECT statements, and splits those that exceed a limit of the server.
+"""Runs SELECT statements, and splits any statement that exceeds a server limit.
 
-``max-select-point`` and ``query-timeout`` are avoided with shorter time ranges, and ``max-select-series`` with
-conditions on tags. The two halves of a statement are complements, so together they always select the same values.
+A statement is split by time range to stay within ``max-select-point`` and ``query-timeout``, and by tag conditions to
+stay within ``max-select-series``. The two halves are complementary, so together they select the same values as the
+original.
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ _ASCII_SYMBOL = re.compile(r"[^\w\x80-\U0010ffff]")
 _SERIES_LIMIT = "max-select-series limit"
 _SIZE_LIMITS = ("max-select-point limit", "query-timeout limit")
 _MIN_SPLIT_NS = 1_000_000_000
-"""The duration below which a failed statement is split by series in preference to splitting it by time."""
+"""A failed statement whose time range is shorter than this is split by series rather than by time, if possible."""
 
 _TagValues = tuple[tuple[str, tuple[str, ...]], ...]
 

@@ -1,9 +1,10 @@
 """The import source for a running server.
 
-It yields databases and retention policies first, then points, and finally continuous queries and users.
+The source yields databases and retention policies first, then points, and finally continuous queries and users.
 
-The inventory is independent of the copy. Its counts do not depend on the shard list, and its measurements come from
-both ``SHOW MEASUREMENTS`` and ``SHOW FIELD KEYS``, so it detects omissions in the lists that the copy used.
+Verification lists and counts the server's data independently of the copy, so that it can detect anything the copy
+missed. Its counts do not depend on the shard list, and it takes measurements from both ``SHOW MEASUREMENTS`` and ``SHOW
+FIELD KEYS``.
 """
 
 from __future__ import annotations
@@ -41,9 +42,9 @@ from dsdb_cli.server.endpoint import split_address
 from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
 
 _EXPIRY_MARGIN_NS = 60_000_000_000
-"""The margin before expiry within which points are not copied, because the cluster would reject them on arrival."""
+"""Points that expire within this margin are not copied, because the cluster would reject them on arrival."""
 _CLOCK_MARGIN_NS = 60_000_000_000
-"""The maximum time by which the clocks of the source server's clients are assumed to run ahead."""
+"""How far ahead the clocks of the source server's clients are assumed to be, at most."""
 
 
 def policy_totals(
@@ -155,9 +156,9 @@ class RunningServer:
             self._server.close()
 
     def totals(self) -> Iterator[Total]:
-        """List and count the server again, independently of the copy.
+        """List and count the data on the source server again, independently of the copy.
 
-        The time between the start of the import and now is excluded, because clients may have continued to write.
+        Timestamps between the start of the import and now are excluded, because clients may still be writing.
         """
         spans = (Span(MIN_TIME_NS, self._started_ns), Span(time.time_ns() + _CLOCK_MARGIN_NS, MAX_TIME_NS + 1))
         try:
@@ -168,7 +169,7 @@ class RunningServer:
             self._server.close()
 
     def totals_before(self, position: str) -> Iterator[Total]:
-        """Return the totals of the values that an import has copied when it reaches ``position``."""
+        """Return the counts and sums of the values that precede the resume position ``position``."""
         end = _Position.parse(position)
         try:
             for database, policy in _policies(self._selected(read_databases(self._server))):
