@@ -88,7 +88,7 @@ class LocalNode(msgspec.Struct, dict=True):
 
     @property
     def is_member(self) -> bool:
-        """Whether the node has its final identity."""
+        """Whether the node has finished bootstrapping or joining a cluster."""
         return self.identity is not None and self.identity.phase is Phase.MEMBER
 
     @property
@@ -111,7 +111,7 @@ class LocalNode(msgspec.Struct, dict=True):
         return {self.uuid, *(one.uuid for one in self.metadata.state.nodes)}
 
     def paused_nodes(self) -> dict[int, str]:
-        """Return the node-to-node address of every node that is paused for maintenance, by each of its IDs."""
+        """Return a mapping from node ID to node-to-node address for all nodes that are paused for maintenance."""
         return {one.id: one.tcp_addr for one in lookups.paused_nodes(self.metadata.state, self.clock.now_ns())}
 
     async def update_identity(self, **changes: object) -> None:

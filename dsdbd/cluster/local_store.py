@@ -1,4 +1,4 @@
-"""The storage engine of this node, which opens after the other services exist."""
+"""Holds this node's storage engine, which is opened after the other services have been created."""
 
 from __future__ import annotations
 

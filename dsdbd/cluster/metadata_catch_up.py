@@ -50,7 +50,7 @@ class MetadataCatchUp:
 
     @property
     def caught_up(self) -> bool:
-        """Whether the metadata has caught up since the last startup or outage."""
+        """Whether the local metadata has caught up with the cluster since the last startup or outage."""
         return self._caught_up is not None and self._caught_up == self._detector.absence()
 
     async def catch_up(self) -> None:

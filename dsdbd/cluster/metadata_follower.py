@@ -31,7 +31,7 @@ LONG_POLL_S = 5.0
 EXECUTE_TIMEOUT_S = 5.0
 """How long a meta node tries to commit a command before it responds."""
 NO_VOTE = "does not vote on the metadata"
-"""The suffix of the error with which a non-voter rejects a follower's request."""
+"""The suffix of the error that a non-voting meta node returns for a metadata follower's request."""
 _GRACE_S = 2.0
 _PAUSE_S = 0.5
 _DOWN_TIMEOUT_S = 0.5
@@ -80,7 +80,7 @@ class MetadataFollower:
             self._on_fatal(Unavailable(f"metadata replication to this node failed: {error!r}; restart the daemon"))
 
     async def stop(self) -> None:
-        """Stop following; idempotent."""
+        """Stop polling for metadata. This method is idempotent."""
         if self._task is not None:
             self._task.cancel()
             with contextlib.suppress(asyncio.CancelledError):
@@ -92,12 +92,13 @@ class MetadataFollower:
         return self._leader
 
     async def propose(self, envelope: bytes, timeout_s: float) -> bytes:
-        """Send the command to the meta nodes in turn until one gets it committed; raises ProposalFailed."""
+        """Send the command to each meta node in turn until it is committed. Raises ProposalFailed."""
         reasons: list[str] = []
         outcome_unknown = False
         for address in self._nodes():
             try:
-                # Wait longer than the meta node tries: its error is more useful than a timeout with an unknown outcome.
+                # Wait longer than the meta node's own timeout, because its error is more useful than a timeout with an
+                # unknown outcome.
                 patience_s = max(timeout_s, EXECUTE_TIMEOUT_S) + _GRACE_S
                 return await self._peers.call(address, "POST", "/execute", envelope, timeout_s=patience_s)
             except (NoLeader, OutcomeUnknown) as error:

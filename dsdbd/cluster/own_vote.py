@@ -248,7 +248,8 @@ class OwnVote:
             timings=RaftTimings(
                 election_timeout_s=max(config.meta.election_timeout_s, config.meta.heartbeat_timeout_s),
                 leader_lease_s=config.meta.leader_lease_timeout_s,
-                # More than ten heartbeats per election timeout are useless, because writes never wait for a heartbeat.
+                # More than ten heartbeats per election timeout bring no benefit, because writes never wait for a
+                # heartbeat.
                 append_period_s=max(config.meta.commit_timeout_s, config.meta.election_timeout_s / 10),
             ),
             on_fatal=fatal,

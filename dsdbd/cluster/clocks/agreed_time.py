@@ -38,7 +38,10 @@ class StableClock:
         self._since_s = 0.0
 
     def look(self, now_ns: int, now_s: float) -> float:
-        """Return the seconds since the first call or the last detected clock step; ``now_s`` is monotonic."""
+        """Return the seconds since the wall clock was last stepped, or since the first call if it never was.
+
+        ``now_s`` is the current monotonic time.
+        """
         begin_ns = now_ns - int(now_s * 1e9)
         if self._begin_ns is None or abs(begin_ns - self._begin_ns) > TOLERANCE_NS:
             self._since_s = now_s
@@ -47,9 +50,10 @@ class StableClock:
 
 
 def agreed_time(clocks_ns: Collection[int], members: int) -> AgreedTime | None:
-    """Return the time agreed by ``clocks_ns``, or None if the readings are not a majority of ``members``.
+    """Return the cluster time computed from the clock readings ``clocks_ns``.
 
-    A minority of wrong clocks cannot move the result outside the range of the remaining clocks.
+    Returns None unless a majority of ``members`` have provided a reading. A minority of wrong clocks cannot move the
+    result outside the range of the remaining clocks.
     """
     majority = members // 2 + 1
     if len(clocks_ns) < majority:

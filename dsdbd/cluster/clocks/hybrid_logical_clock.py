@@ -24,9 +24,10 @@ than this for its coordinator's disk (one second) and for a connection.
 _STEP_S = 0.25
 """The resolution at which the arrival times of versions are recorded."""
 AHEAD_NS = 5_000_000_000
-"""How far a version may be ahead of the wall clock before it is logged. A crash alone cannot explain more.
+"""How far a version may be ahead of the wall clock before a warning is logged.
 
-Such versions are harmless and need no action once the fast clock has been corrected.
+The limit exceeds the jump that a restart after a crash causes, so a larger lead means that some node's clock was ahead.
+Such versions are harmless and need no action once that clock has been corrected.
 """
 FAR_NS = 24 * 3_600 * 10**9
 """How far a node's clock may be ahead of all peers before the node stops issuing write versions.
@@ -73,7 +74,7 @@ class HybridLogicalClock:
         self._last = max(self._last, version)
 
     def is_reserved(self, version: int) -> bool:
-        """Return True if the ceiling on stable storage covers ``version``."""
+        """Return True if ``version`` does not exceed the version ceiling on stable storage."""
         return version <= self._ceiling
 
     def wanted_ceiling(self) -> int | None:
@@ -137,9 +138,10 @@ class SettledVersions:
         self._seen: deque[tuple[float, int]] = deque()
 
     def look(self, now_s: float, now_ns: int, last: int) -> int:
-        """Return the version below which all writes have settled.
+        """Return the version below which all writes are at least ``settle_s`` seconds old.
 
-        ``last`` is the newest version issued or observed, and ``now_s`` is monotonic. Call this method frequently.
+        ``last`` is the newest version issued or observed, and ``now_s`` is the monotonic time. Call this method
+        frequently.
         """
         if not self._seen or now_s - self._seen[-1][0] >= self._settle_s / 4:
             self._seen.append((now_s, last))

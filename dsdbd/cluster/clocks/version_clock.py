@@ -171,10 +171,10 @@ class VersionClock:
             self._floor.note(self._node.clock.monotonic_s(), version)
 
     async def keep(self, version: int) -> None:
-        """Raise the stored ceiling to about ``version``, which another coordinator issued.
+        """Raise the stored version ceiling to approximately ``version``, which another coordinator issued.
 
         This lets the node keep rejecting much older writes after a crash. The call waits for the disk only if the
-        version is far ahead of the wall clock; otherwise the wall clock is sufficient.
+        version is far ahead of the wall clock; otherwise the wall clock is a sufficient lower bound after a restart.
         """
         if self._clock.wanted_ceiling() is None:
             return

@@ -211,7 +211,7 @@ def _listed(paths: Mapping[Kind, str]) -> str:
 def foreign_data_message(
     paths: Mapping[Kind, str], marks: Mapping[Kind, Mark | None], meta_dir: str, *, of_influxdb: bool = False
 ) -> str:
-    """Return why a node without an identity must not start with directories that hold points."""
+    """Return the startup error for a node that has no identity but whose directories already contain points."""
     owner = next((mark for mark in marks.values() if mark is not None), None)
     if owner is None and of_influxdb:
         return (

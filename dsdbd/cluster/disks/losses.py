@@ -1,4 +1,4 @@
-"""The consequences of an accepted disk loss that outlive a restart, stored in the metadata directory.
+"""Persists the unresolved consequences of an accepted disk loss in a file in the metadata directory.
 
 Earlier releases ignore the file.
 """
@@ -59,7 +59,10 @@ class Losses:
 
     @property
     def older(self) -> Mapping[int, tuple[int, ...]]:
-        """The shards from an older copy that await handover, mapped to their other owners at the time of the loss."""
+        """The shards from outdated data directories that must still be transferred to a current owner.
+
+        Each shard is mapped to its other owners at the time of the data loss.
+        """
         return self._content.older
 
     def add(
@@ -81,7 +84,7 @@ class Losses:
             )
 
     def release(self, shard_ids: Collection[int]) -> None:
-        """Record that the given shards from an older copy no longer await handover."""
+        """Record that the given shards from outdated data directories no longer need to be transferred."""
         with self._lock:
             older = {one: owners for one, owners in self._content.older.items() if one not in shard_ids}
             self._save(msgspec.structs.replace(self._content, older=older))

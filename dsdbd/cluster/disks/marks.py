@@ -93,7 +93,7 @@ class DiskMarks:
 
     @property
     def older(self) -> bool:
-        """Whether the directories are an older copy."""
+        """Whether the storage directories are an outdated copy, such as a restored snapshot."""
         return self._record is not None and self._record.older
 
     def reject_foreign_directories(self) -> None:
@@ -132,7 +132,7 @@ class DiskMarks:
 
     @property
     def has_old_metadata(self) -> bool:
-        """Whether the metadata directory is an older copy that has neither been accepted nor caught up."""
+        """Whether the metadata directory is an outdated copy that has not been accepted or brought up to date."""
         return self._record is not None and self._record.old_metadata
 
     @property
@@ -195,7 +195,7 @@ class DiskMarks:
                 refill = refill or kind is not Kind.HH
                 older = older or (kind is not Kind.HH and situation is not Situation.EMPTY)
             elif situation not in USABLE:
-                # Record the directory even if the first release left it without a marker.
+                # Record the directory even if version 0.1.0 left it without a marker file.
                 numbers.setdefault(kind, 0)
                 refused.append(kind)
                 continue
@@ -265,7 +265,7 @@ class DiskMarks:
 
     @property
     def has_news(self) -> bool:
-        """Whether ``save_news`` has anything to save. Does not block."""
+        """Whether there are unsaved generation numbers for ``save_news`` to write. Does not block."""
         return self._record is not None and self._with_news(self._record) != self._record
 
     def save_news(self) -> None:
@@ -354,7 +354,7 @@ class DiskMarks:
         except OSError as error:
             raise _unreadable(path, error) from error
         except (msgspec.MsgspecError, UnicodeDecodeError) as error:
-            # The markers still identify the owner of the directories, although not their age.
+            # The marker files still show which node the directories belong to, but not whether they are current.
             log.warning("record of directory marks is damaged", path=str(path), reason=str(error))
             return None
         return record if (record.cluster_id, record.uuid) == (identity.cluster_id, identity.uuid) else None
@@ -363,7 +363,10 @@ class DiskMarks:
         durable_files.write_atomic(self._meta_dir / RECORD_FILE, msgspec.json.encode(record))
 
     def _owns_shards(self, identity: Identity) -> bool:
-        """Return True if the metadata on disk lists this node as a shard owner; used at the first marked startup."""
+        """Return True if the metadata on disk lists this node as a shard owner.
+
+        This check is used at the first startup that writes marker files.
+        """
         if identity.data_id is None:
             return False
         try:

@@ -9,7 +9,7 @@ import threading
 from concurrent.futures import ThreadPoolExecutor
 
 _NICENESS = 5
-"""Added to the daemon's nice value. Such a thread still gets a quarter of a CPU when the daemon is busy."""
+"""The increment to the nice value of background threads. They still get a quarter of a CPU under load."""
 
 
 def low_priority_executor(count: int, name: str) -> ThreadPoolExecutor:

@@ -26,8 +26,8 @@ class ByteBudget:
     def take(self, size_bytes: int, own_bytes: int) -> None:
         """Reserve bytes until ``give_back`` is called, or raise Overloaded if the limit would be exceeded.
 
-        ``own_bytes`` is what the calling request already holds. A request that is alone is always admitted, because
-        request size is limited separately.
+        ``own_bytes`` is the amount that the calling request has already reserved. A request is always admitted if no
+        other request holds a reservation, because request size is limited separately.
         """
         if self.held_bytes > own_bytes and self.held_bytes + size_bytes > self._limit_bytes:
             raise Overloaded(
@@ -41,7 +41,7 @@ class ByteBudget:
         self.held_bytes -= size_bytes
 
     def held(self) -> Hold:
-        """Return a hold that grows with ``Hold.grow``, and is released at the end of a ``with`` block."""
+        """Return a reservation that grows with ``Hold.grow`` and is released at the end of a ``with`` block."""
         return Hold(self)
 
 

@@ -70,7 +70,7 @@ _CHANGE_TIMEOUT_S = 10.0
 _FORWARD_TIMEOUT_S = 30.0
 _SWEEP_S = 2.0
 _ABANDONED_S = 120.0
-"""How long a voter may remain unregistered: ten times the longest join, which allows for a restart."""
+"""How long a voter may remain unregistered: ten times the maximum join duration, to allow for a restart."""
 
 _NOBODY = "", float("-inf")
 _SETTLE_S = 2.0
@@ -284,7 +284,7 @@ class Admission:
         if meta is not None and request.role in ("", "meta"):
             if meta.tcp_addr == self._node.addresses.tcp and len(state.meta_nodes) > 1:
                 return await self._hand_over(raft, meta, request)
-            # Each removal must count the voters that the previous removal has left.
+            # Serialize removals, so that each quorum check sees the result of the previous removal.
             async with self._dropping_meta:
                 await self._drop_meta(raft, meta, request)
         elif data is not None and request.role in ("", "data"):
@@ -342,7 +342,7 @@ class Admission:
         except DSDBError as error:
             log.warning("vote of a removed node cannot be removed yet", address=voter, reason=error.message)
 
-    # --- steps of the leader
+    # --- steps performed by the leader
 
     async def _forward(self, path: str, body: bytes, *, forwarded: bool) -> bytes:
         """Forward a request to the leader at most once, so that nodes that disagree on the leader cannot loop."""

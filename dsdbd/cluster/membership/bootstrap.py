@@ -62,7 +62,10 @@ _JOIN_TIMEOUT_S = 30.0
 _FIRST_PAUSE_S = 0.1
 _LONGEST_PAUSE_S = 1.0
 _PAUSE_PER_ADDRESS_S = 0.05
-"""The retry delay per address in the join list, so that small clusters form quickly and large ones are not flooded."""
+"""The retry delay per address in the join list.
+
+The total delay grows with the list, so small clusters form quickly and large clusters are not flooded with requests.
+"""
 
 
 async def hello(peers: PeerClient, address: str, *, cluster_id: str | None = None) -> HelloResponse:
@@ -81,7 +84,7 @@ async def hello(peers: PeerClient, address: str, *, cluster_id: str | None = Non
 
 
 class Bootstrap:
-    """Turns a node without a final identity into a cluster member."""
+    """Makes a new node a cluster member by bootstrapping or joining a cluster."""
 
     def __init__(
         self,
@@ -196,7 +199,7 @@ class Bootstrap:
         return answer.cluster_id not in ("", identity.cluster_id)
 
     async def _save(self, identity: Identity) -> None:
-        """Store the identity in a thread; the write completes even when this is cancelled."""
+        """Store the node identity in a worker thread; the write completes even if the caller is cancelled."""
         await asyncio.to_thread(save_identity, self._meta_dir, identity)
 
     async def _ask(self, addresses: tuple[str, ...]) -> None:

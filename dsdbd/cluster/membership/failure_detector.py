@@ -54,7 +54,7 @@ _ELECTION_S = 10.0
 An election takes up to three seconds, and restarting the only meta node takes longer.
 """
 _START_S = 5.0
-"""The period after startup during which newly discovered peers are assumed to still consider this node down."""
+"""The period after startup during which this node assumes that newly discovered peers consider it down."""
 
 
 class WatchedPeer(msgspec.Struct):
@@ -76,7 +76,7 @@ class WatchedPeer(msgspec.Struct):
     kept_for_s: float = NOT_REPORTED_S
     clock_read_s: float = float("-inf")
     clock_begin_ns: int = 0
-    """The peer's clock reading at ``elapsed_s`` 0, which is unaffected by jumps of the local clock."""
+    """The peer's clock reading extrapolated to ``elapsed_s`` = 0, so that local clock jumps do not affect it."""
     limit: asyncio.Timeout | None = None
     """The timeout of the probe in progress."""
     downs: int = 0
@@ -86,7 +86,7 @@ class WatchedPeer(msgspec.Struct):
     excludes_us: bool = False
     """Whether the peer is believed to consider this node down."""
     owes_writes: bool | None = False
-    """Whether the peer holds writes that this node may be missing; None if the peer cannot tell."""
+    """Whether the peer holds writes that this node may be missing, or None if the peer does not know."""
     recovered_ns: int = 0
     """The time of the last metadata recovery known to the peer."""
     is_full: bool = False
@@ -594,7 +594,8 @@ class FailureDetector:
             watched.address, max(answer.disk_number, 0 if known is None else known.number)
         )
         if 0 < marks.number < answer.remembered:
-            # The startup check missed this because no peer that knew the higher generation was reachable then.
+            # The startup check missed the stale directories because no peer that knew the higher generation was
+            # reachable.
             self._node.fail(
                 StartError(
                     f"{watched.address} has seen a newer state of this node's directories: the current "

@@ -37,7 +37,7 @@ def was_dropped(state: MetaState, uuid: str) -> bool:
 
 
 def is_forgotten(state: MetaState, uuid: str) -> bool:
-    """Return True if a member is missing from recovered metadata because it joined just before the loss."""
+    """Return True if a member is missing from recovered metadata because it joined just before the quorum was lost."""
     known = {one.uuid for one in state.nodes} | {stone.uuid for stone in state.tombstones}
     return bool(state.recoveries) and uuid not in known
 
@@ -59,7 +59,7 @@ async def follow_setting(node: LocalNode, membership: Admission) -> None:
             log.warning("the meta role of this node was dropped, so [meta] enabled has no effect")
             return
         pause_s = _LOOK_S
-        # Below level 2, nodes of an earlier version assume that every meta node is a voter.
+        # Below feature level 2, nodes that run an earlier version assume that every meta node is a voter.
         if state.feature_level >= 2:
             try:
                 await (_register(node) if wanted else _leave(node, membership))

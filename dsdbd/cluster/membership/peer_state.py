@@ -45,7 +45,7 @@ class PeerState(msgspec.Struct):
     refused: int = 0
     reason: str = ""
     clock_ahead_s: float = 0.0
-    """The seconds by which the peer's clock is ahead (negative: behind), beyond what the round trip can explain."""
+    """The peer's clock offset in seconds (positive if ahead), excluding the uncertainty due to round-trip time."""
 
     @classmethod
     def begin(cls, now_s: float) -> PeerState:
@@ -69,7 +69,7 @@ class PeerState(msgspec.Struct):
         self.heard_s = max(self.heard_s, now_s)
 
     def is_heard(self, now_s: float) -> bool:
-        """Return True if the peer has sent traffic recently, so that its response is worth waiting for."""
+        """Return True if the peer has sent traffic recently and is therefore likely to respond."""
         return now_s - self.heard_s < HEARD_S
 
     def failed(self, reason: str, *, refused: bool) -> None:

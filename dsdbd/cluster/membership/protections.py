@@ -1,6 +1,6 @@
-"""Encryption settings that each node has separately, although they protect the whole cluster.
+"""Checks that the encryption settings, which are configured per node, are consistent across the cluster.
 
-Passwords and data are the same on every node, so one node without encryption exposes them for all.
+Passwords and data are the same on every node, so a single node without encryption exposes them for the whole cluster.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ _MESSAGES = {
 
 
 def own_protections(node: LocalNode) -> dict[str, bool]:
-    """Return whether each protection is enabled on this node, omitting protections that the node does not need."""
+    """Return whether each kind of encryption is enabled on this node, omitting kinds that the node does not need."""
     config, found = node.config, {}
     addresses = [one.address for one in optional_addresses(config)]
     if config.http.enabled:
@@ -46,7 +46,7 @@ def own_protections(node: LocalNode) -> dict[str, bool]:
 
 
 def protection_gaps(by_address: Mapping[str, Mapping[str, bool]]) -> Iterator[str]:
-    """Yield a message for each protection that is enabled on some nodes and disabled on other nodes."""
+    """Yield a message for each kind of encryption that is enabled on some nodes but disabled on others."""
     for name, message in _MESSAGES.items():
         enabled = sorted(address for address, found in by_address.items() if found.get(name) is True)
         disabled = sorted(address for address, found in by_address.items() if found.get(name) is False)

@@ -1,4 +1,4 @@
-"""Notices that this node, or one of its roles, was removed from the cluster."""
+"""Detects that this node, or one of its roles, was removed from the cluster."""
 
 from __future__ import annotations
 

@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 class Lane(enum.Enum):
     """Kinds of traffic between nodes."""
 
-    # The hash of Enum is written in Python, and every request looks up its lane.
+    # Enum.__hash__ is implemented in Python, which is too slow for the lane lookup on every request.
     __hash__ = object.__hash__
 
     PULSE = "pulse"
@@ -35,7 +35,7 @@ class Lane(enum.Enum):
     CONTROL = "control"
     """Membership, metadata and status requests, which are rare and are sent even if the peer is down."""
     WRITE = "write"
-    """Batches of points only, so that the receiver can bypass its general-purpose HTTP server."""
+    """Point batches. The lane carries nothing else, so the receiver can bypass its general-purpose HTTP server."""
     DELETE = "delete"
     READ = "read"
     BULK = "bulk"

@@ -14,9 +14,9 @@ FAILURES_TO_OPEN = 3
 """The number of consecutive failures that opens the circuit. A peer that is merely busy can fail once or twice."""
 FIRST_PAUSE_S = 1.0
 LONGEST_PAUSE_S = 2.0
-"""The longest time for which a recovered peer gets no requests if no probe detects the recovery.
+"""The maximum time that the circuit stays open if no probe detects that the peer has recovered.
 
-One trial per interval adds negligible load, and on a lossy link many requests would succeed.
+One trial request per interval adds negligible load, and on a lossy link many requests would succeed.
 """
 _BACKOFF = Backoff(FIRST_PAUSE_S, LONGEST_PAUSE_S)
 
@@ -42,7 +42,7 @@ class CircuitBreaker(msgspec.Struct):
         return self.failures < FAILURES_TO_OPEN
 
     def allows(self, now_s: float) -> bool:
-        """Return True if a request may be sent now; unless the circuit is closed, it becomes the trial."""
+        """Return True if a request may be sent now. If the circuit is not closed, that request is the trial request."""
         if self.refuses(now_s):
             return False
         self.trial = not self.is_closed

@@ -90,7 +90,7 @@ _HELD_BACK = frozenset((Lane.WRITE, Lane.DELETE, Lane.BULK))
 _PROBE_TIMEOUT_S = 1.0
 """The timeout of the probe that precedes a last-resort request to a peer that is down."""
 _CLOSED = (ConnectionError, aiohttp.ServerDisconnectedError, aiohttp.ClientPayloadError)
-"""Errors of a request whose connection the peer has closed or reset."""
+"""The exceptions that indicate that the peer has closed or reset the connection."""
 _AWAY_S = 2.0
 """How long a peer is avoided after a connection to it failed."""
 _MOVED_S = 10.0
@@ -147,7 +147,8 @@ class PeerClient:
         if since_s is not None and time.monotonic() - since_s < _AWAY_S:
             return True
         line = self._channels.get((address, Lane.READ))
-        # A peer that is due for a trial counts as up; if it were tried last, no request would detect its recovery.
+        # Treat a peer that is due for a trial request as up; if it were tried last, no request would detect its
+        # recovery.
         return line is not None and line.breaker.refuses(time.monotonic())
 
     def set_down(self, address: str, reason: str) -> None:
@@ -272,9 +273,9 @@ class PeerClient:
             self.secret_verdicts.note(address, accepted=accepted)
 
     async def _require_return(self, address: str, *, probe: bool) -> None:
-        """Raise PeerUnreachable for a peer that is down, unless a ``probe`` finds that it has just returned.
+        """Raise PeerUnreachable if a peer is down, unless a ``probe`` shows that it has just recovered.
 
-        The probe has a short timeout, so that a peer that hangs does not use up the long timeout of the request.
+        The probe has a short timeout, so that an unresponsive peer does not consume the much longer request timeout.
         """
         if not probe:
             raise PeerUnreachable(f"{address} is down: {self._down[address]}", sent=False)
@@ -285,14 +286,14 @@ class PeerClient:
 
     @contextlib.asynccontextmanager
     async def _explained(self, address: str) -> AsyncIterator[None]:
-        """Turn the failures of an aiohttp connection into PeerUnreachable."""
+        """Convert aiohttp connection errors to PeerUnreachable."""
         try:
             yield
         except (TimeoutError, aiohttp.ClientError, NoConnection) as failure:
             raise self._error_of(address, failure) from failure
 
     def _error_of(self, address: str, failure: Exception) -> DSDBError:
-        """Return the error for the failure of a connection."""
+        """Return the exception to raise for a connection failure."""
         if isinstance(failure, ResponseTooLarge):
             return _too_long(address)
         if not isinstance(failure, NoConnection | aiohttp.ClientConnectorError | aiohttp.ConnectionTimeoutError):

@@ -34,7 +34,7 @@ Kernels may delay an acknowledgement by 40 ms while a process is busy, whereas a
 immediately.
 """
 _USUAL_DOUBLES_S = 3600.0
-"""The interval in which the baseline round-trip time can at most double. The baseline decreases without delay."""
+"""The minimum time in which the baseline round-trip time can double. Decreases take effect immediately."""
 _LEAST_USUAL_S = 1e-5
 
 
@@ -75,7 +75,7 @@ class LinkQuality:
             before = known.get(reading.connection)
             if before is None or any(then > now for then, now in zip(before[2:], reading[2:], strict=True)):
                 before = LinkReading(reading.connection, 0.0, 0, 0)
-            # A spurious retransmission is reported slightly after it is sent, so this may be negative.
+            # The count may be negative, because a spurious retransmission is reported slightly after it is sent.
             resent += reading.resent - before.resent - (reading.needless - before.needless)
             sent += reading.sent - before.sent
             self._known[reading.connection] = reading
@@ -93,7 +93,7 @@ class LinkQuality:
         usual_s = self.usual_s * 2 ** (pause_s / _USUAL_DOUBLES_S) if self.usual_s else reading.rtt_s
         self.usual_s = max(_LEAST_USUAL_S, min(usual_s, reading.rtt_s))
         if before is None or not before.rtt_s:
-            # The first value of a connection is not smoothed.
+            # The first round-trip time sample of a connection is not smoothed.
             self.rtt_s = reading.rtt_s
             weight = LATE_LEAST if self.is_doubtful and self.rtt_s >= CONFIRMING_RTT_S else 1
             self.is_doubtful = self.rtt_s >= max(LATE_S, LATE_FACTOR * self.usual_s)

@@ -28,7 +28,7 @@ class SecretVerdicts:
         self._verdicts[peer] = accepted, self._now_s()
 
     def rejecting(self, leader: str) -> list[str]:
-        """Return the peers that reject this node's secret if that secret is the wrong one, otherwise an empty list.
+        """Return the peers that reject this node's secret, or an empty list if this node has the correct secret.
 
         ``leader`` is the address of the Raft leader, or empty. The leader's secret is authoritative. Without a leader,
         this node's secret is correct if this node and the peers that accept it form a majority of the nodes that have

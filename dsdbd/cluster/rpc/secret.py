@@ -148,7 +148,7 @@ def resolve_secret(
 
 
 def store_secret(meta_dir: Path, secret: bytes) -> None:
-    """Store the secret of this node, readable by its user only."""
+    """Store this node's secret in a file that only its owner can read."""
     write_atomic(meta_dir / FILE_NAME, secret + b"\n", mode=0o600)
 
 

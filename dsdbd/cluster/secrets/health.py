@@ -1,4 +1,4 @@
-"""Health checks of the cluster secret: peers that reject it, and a cluster file that contains another secret."""
+"""Health checks that detect peers that reject the cluster secret and cluster files with a different secret."""
 
 from __future__ import annotations
 
@@ -36,10 +36,10 @@ def rejected_secret(node: LocalNode) -> str:
 
 
 def register_checks(node: LocalNode) -> None:
-    """Add the checks to ``/health``.
+    """Register the cluster secret health checks with ``/health``.
 
-    A stale cluster file is reported by the renewal itself. The warning starts with the next restart, and lasts until
-    the file is updated.
+    A secret renewal reports stale cluster files in its own response. The health warning appears after the next restart
+    and remains until the file is updated.
     """
     node.health.register(lambda: [Check("secret", FAIL, reason)] if (reason := rejected_secret(node)) else [])
     for warning in stale_file_warnings(node):

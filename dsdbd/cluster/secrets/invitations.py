@@ -1,7 +1,7 @@
-"""Invitations: a node without a valid cluster secret receives it from a member, once, over an encrypted connection.
+"""Invitations, which let a node without a valid cluster secret fetch it once over an encrypted connection.
 
-An invitation contains a random code and the digest of the member's certificate, which the invited node verifies before
-it sends the code. The member keeps open invitations in memory, so a restart invalidates them.
+An invitation contains a random code and the digest of the issuing member's certificate, which the invited node verifies
+before it sends the code. The member keeps unused invitations in memory, so a restart invalidates them.
 """
 
 from __future__ import annotations
@@ -46,7 +46,7 @@ class Grant(msgspec.Struct, frozen=True):
 
     secrets: tuple[bytes, ...]
     cluster_id: str = ""
-    """Empty if the member runs version 0.2.0, which sends only its secret."""
+    """The list of secrets; empty if the member runs version 0.2.0, which sends only a single secret."""
 
     def encode(self) -> bytes:
         """Encode the grant as the response body for a node that sent ``?grant=1``."""
@@ -61,7 +61,7 @@ class Invitations:
         self._open: dict[str, float] = {}
 
     async def make(self) -> Invitation:
-        """Create an invitation. Raises RequestError if the cluster has no secret or too many are open."""
+        """Create an invitation. Raises RequestError if the cluster has no secret or too many unused invitations."""
         node = self._node
         contexts = await node.peers.security.contexts()
         if contexts is None or not node.peers.security.secret:

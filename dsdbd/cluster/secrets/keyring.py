@@ -31,7 +31,7 @@ class Step(enum.Enum):
     SURVEY = "survey"
     """Report whether the node can take part in a renewal."""
     BEGIN = "begin"
-    """Reject all earlier renewals from now on."""
+    """Reject all further steps from earlier secret renewals."""
     USE = "prefer"
     """Use the given secret, and continue to accept the node's other secrets."""
     SET = "set"
@@ -58,7 +58,7 @@ class StepResponse(msgspec.Struct, frozen=True):
 
 
 class Keyring:
-    """Changes the secrets of this node, one step at a time. Use it on the event loop."""
+    """Applies the steps of a secret renewal to this node's secrets, one at a time. Use it on the event loop."""
 
     def __init__(self, node: LocalNode) -> None:
         self._node = node
@@ -67,7 +67,7 @@ class Keyring:
         self._renewal = 0
         """The highest renewal ID for which this process has accepted BEGIN."""
         self._cancelled_by = ""
-        """The address of the node whose admission has cancelled that renewal."""
+        """The address of the node whose admission to the cluster cancelled the current secret renewal."""
         self._admitting: list[str] = []
         self._coordinating = 0
 
@@ -78,7 +78,7 @@ class Keyring:
 
     @contextlib.contextmanager
     def coordinating(self) -> Iterator[None]:
-        """Reject SURVEY within the block, so that clients that retry do not keep superseding each other's renewals."""
+        """Return a context that rejects SURVEY steps, so that client retries cannot keep superseding a renewal."""
         self._coordinating += 1
         try:
             yield

@@ -49,16 +49,17 @@ class StaleClusterFile(msgspec.Struct, frozen=True):
 
 
 class Renewed(msgspec.Struct, frozen=True):
-    """Response of ``POST /cluster/renew-secret``."""
+    """The response to ``POST /cluster/renew-secret``."""
 
     nodes: int
     stale_cluster_files: list[StaleClusterFile]
 
 
 async def renew_secret(node: LocalNode, keyring: Keyring) -> Renewed:
-    """Give all members a new secret.
+    """Replace the cluster secret on all members.
 
-    Raises RequestError, MembershipRejected or Unavailable. The members continue to accept each other after any failure.
+    Raises RequestError, MembershipRejected or Unavailable. The members can still authenticate each other after any
+    failure.
     """
     await node.metadata.barrier(TIMEOUT_S)
     _check_cluster(node, keyring)
@@ -73,7 +74,7 @@ async def renew_secret(node: LocalNode, keyring: Keyring) -> Renewed:
             return await _run(keyring, requests, outcome)
 
         await run(Step.BEGIN, _UNCHANGED)
-        # A node that is admitted from now on cancels the renewal (``Keyring.admitting``).
+        # Admitting a node after this point cancels the renewal (``Keyring.admitting``).
         await node.metadata.barrier(TIMEOUT_S)
         if joined := _members(node) - members:
             raise MembershipRejected(f"{min(joined)} joined the cluster during the renewal; {_UNCHANGED}: {_REPEAT}")
@@ -105,7 +106,7 @@ def _check_cluster(node: LocalNode, keyring: Keyring) -> None:
 
 
 async def _run(keyring: Keyring, requests: Mapping[str, StepRequest], outcome: str) -> dict[str, StepResponse]:
-    """Run one step on all members, by address. ``outcome`` describes the state of the cluster if the step fails."""
+    """Run one renewal step on all members. ``outcome`` describes the state of the cluster if the step fails."""
     addresses = sorted(requests)
     results = await asyncio.gather(*(keyring.send(one, requests[one]) for one in addresses), return_exceptions=True)
     responses = {}
@@ -119,7 +120,7 @@ async def _run(keyring: Keyring, requests: Mapping[str, StepRequest], outcome: s
 
 
 def _explain(address: str, error: DSDBError, outcome: str) -> DSDBError:
-    """Return the error for the operator when a member has failed a step."""
+    """Return the error to show the operator when a renewal step fails on a member."""
     if isinstance(error, RequestError):
         return MembershipRejected(
             f"{address} runs an earlier version, which cannot renew the secret safely; {outcome}. Upgrade all nodes, "

@@ -1,4 +1,4 @@
-"""Handlers that create, change and drop databases and retention policies, by the rules of InfluxDB 1.x."""
+"""Handlers that create, alter and drop databases and retention policies with InfluxDB 1.x semantics."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ SAME_CHANGE_NS = 24 * HOUR_NS
 
 
 def create_database(state: MetaState, command: CreateDatabase, _context: Context) -> Applied:
-    """Create a database with its first retention policy, or check that it exists as described."""
+    """Create a database with its first retention policy, or check that the existing database matches the command."""
     check_name(command.name)
     existing = state.databases.get(command.name)
     if command.policy is None:
@@ -126,7 +126,7 @@ def update_retention_policy(state: MetaState, command: UpdateRetentionPolicy, co
 
 
 def raise_replication(state: MetaState, command: RaiseReplication, _context: Context) -> Applied:
-    """Raise automatic replication factors to the number of data nodes, up to the cap."""
+    """Raise automatic replication factors to the number of data nodes, without exceeding the given maximum."""
     for database in state.databases.values():
         changed = database
         for policy in database.policies.values():

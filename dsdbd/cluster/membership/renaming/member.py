@@ -74,7 +74,7 @@ class Renaming:
 
     @property
     def _vote(self) -> str:
-        """The address under which this node votes."""
+        """The Raft address under which this node is a voter."""
         assert self._node.identity is not None
         return self._node.identity.tcp_addr
 
