@@ -187,7 +187,7 @@ class Applications:
 
 
 def _options(check: Handler | None) -> Handler:
-    """Return the handler of OPTIONS, which is a browser's preflight request or a load balancer's health check."""
+    """Return the handler for OPTIONS requests: browser preflight requests and load balancer health checks."""
 
     async def handler(request: web.Request) -> web.StreamResponse:
         if check is None or "Origin" in request.headers:

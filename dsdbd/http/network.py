@@ -85,7 +85,10 @@ class Network:
             raise
 
     def _listen(self, address: ListenAddress, required_by: str | None, setting: str) -> None:
-        """Bind one address. A failure raises AddressError only if the configured address ``required_by`` needs it."""
+        """Bind one address.
+
+        A failure raises AddressError only if the socket is required for the configured address ``required_by``.
+        """
         try:
             self._sockets[address] = listen(address)
         except OSError as error:

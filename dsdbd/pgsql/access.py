@@ -1,4 +1,4 @@
-"""Checks, for every statement, that the user of a session still exists and what the user may read."""
+"""Checks before each statement that the session's user still exists and has the required privileges."""
 
 from __future__ import annotations
 

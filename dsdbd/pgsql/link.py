@@ -20,11 +20,11 @@ if TYPE_CHECKING:
 
 log = structlog.get_logger("pgsql")
 _SEND_BYTES = 1 << 16
-"""The size of buffered output at which it is sent without an explicit flush."""
+"""The amount of buffered output that triggers a send without an explicit flush."""
 _MAX_BUSY_S = 0.005
 """The time after which a session that runs pipelined statements yields to the event loop."""
 _CLOSE_TIMEOUT_S = 10.0
-"""How long a client can take to read the last bytes of a closed session."""
+"""The time that a client is given to read the remaining output after its session is closed."""
 
 
 class ClientGone(ConnectionError):
@@ -133,7 +133,7 @@ class ClientLink(asyncio.Protocol):
         self._unsent_bytes += len(data)
 
     async def drain(self) -> None:
-        """Flush the output if it is large, and yield to the event loop if this session has been busy for long."""
+        """Flush the output buffer if it is large, and yield to the event loop if the session has run too long."""
         if self._unsent_bytes >= _SEND_BYTES:
             await self.flush()
         if time.monotonic() - self._resumed_s > _MAX_BUSY_S:

@@ -40,7 +40,10 @@ if TYPE_CHECKING:
 log = structlog.get_logger("pgsql")
 _COUNTERS = ("authFail", "bytesTx", "connsActive", "connsHandled", "errors", "rowsTx", "statements")
 _FILE_LIMIT_DIVISOR = 4
-"""The divisor of the open file limit that caps the number of sessions. Storage and the HTTP API also need files."""
+"""The open file limit is divided by this value to get the maximum number of sessions.
+
+The remaining file descriptors are left for storage and the HTTP API.
+"""
 _MAX_ENCRYPTION_REQUESTS = 4
 """The maximum number of encryption requests per connection. A client sends one for each method that it supports."""
 

@@ -72,7 +72,7 @@ async def _user(link: ClientLink, name: str, auth: Authorizer, state: Callable[[
     letter, content = await link.message()
     if letter != b"p":
         raise ProtocolViolation("expected a password")
-    users = state().users  # the account can be replaced while the password is verified
+    users = state().users  # the account may have been replaced while the password was being verified
     try:
         return users[await auth.log_in(UserPassword(name, client.parse_text(content)), link.address)]
     except Unauthenticated as error:

@@ -18,10 +18,10 @@ _OPEN_SCALES = {b"scales": b"open"}
 
 
 class RowMemory:
-    """Limits the memory that the unread rows of all open cursors on a node use.
+    """Limits the total memory used by the unread rows of all open cursors on a node.
 
-    When the limit is reached, the session that uses the most memory loses a cursor. A client that stops reading
-    therefore cannot keep other clients from using their share.
+    When the limit is reached, a cursor is evicted from the session that uses the most memory. A client that stops
+    reading therefore cannot starve other clients.
     """
 
     def __init__(self, limit_bytes: int) -> None:
@@ -48,7 +48,7 @@ class RowMemory:
             max(largest, key=largest.__getitem__).fail(error)
 
     def release(self, session: object, stream: RowStream) -> None:
-        """Release all memory of a stream."""
+        """Release all memory reserved for a stream."""
         streams = self._sessions.get(session, {})
         self.total_bytes -= streams.pop(stream, 0)
         if not streams:
@@ -140,14 +140,14 @@ def cast_to_described(batch: Any, described: Any) -> list[pa.Array]:
 
 
 def with_open_scales(schema: Any) -> Any:
-    """Return a schema whose numeric columns are described without a scale, which can depend on parameter values."""
+    """Return a schema whose numeric columns have no fixed scale, since it can depend on parameter values."""
     return schema.with_metadata(_OPEN_SCALES)
 
 
 def has_open_scales(schema: Any) -> bool:
-    """Return True if a schema was marked by ``with_open_scales``.
+    """Return True if ``with_open_scales`` has marked a schema's numeric columns as having no fixed scale.
 
-    Without the mark, clients such as JDBC round numeric values to the described scale.
+    Without this mark, clients such as JDBC round numeric values to the described scale.
     """
     return bool(schema.metadata == _OPEN_SCALES)
 
@@ -161,7 +161,7 @@ def _cast_keeping_scale(column: pa.Array, kind: Any) -> pa.Array:
 
 
 def columns_changed() -> PgsqlError:
-    """Return PostgreSQL's exact error for a changed result type, on which drivers prepare the statement again."""
+    """Return PostgreSQL's error for a changed result type, which makes drivers prepare the statement again."""
     message, routine = "cached plan must not change result type", "RevalidateCachedQuery"
     return PgsqlError(SqlState.NOT_SUPPORTED, message, routine=routine)
 

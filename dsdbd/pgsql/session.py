@@ -43,7 +43,7 @@ if TYPE_CHECKING:
 log = structlog.get_logger("pgsql")
 _Result = TypeVar("_Result")
 _INLINE_CHARS = 2_000
-"""The maximum length of statements and parameters that are parsed on the event loop, in about two milliseconds."""
+"""The maximum combined length of statements and parameters to parse on the event loop (about 2 ms)."""
 _LARGE_CHARS = 64 << 10
 _LARGE_PARSER = ThreadPoolExecutor(1, thread_name_prefix="dsdb-pgsql")
 """A dedicated thread for parsing large input, which can take seconds and must not block the node's shared threads."""
@@ -61,7 +61,7 @@ class Prepared(msgspec.Struct):
 
     @property
     def declared(self) -> tuple[str, ...]:
-        """The name of each type in ``types``, or an empty string if the client leaves it to the server."""
+        """The name of each type in ``types``, or an empty string if the client left the type unspecified."""
         return tuple("" if oid in _UNKNOWN else type_of_oid(oid).name for oid in self.types)
 
 

@@ -49,7 +49,7 @@ class _Value(msgspec.Struct, frozen=True):
 
 
 class _Level(msgspec.Struct):
-    """A transaction or a savepoint, with the earlier values of the settings that were changed since it started."""
+    """A transaction or savepoint, with the original values of the settings changed since it started."""
 
     name: str
     saved: dict[str, _Value] = {}
@@ -249,7 +249,7 @@ def _size_bytes(value: _Value) -> int:
 
 
 def _options(text: str) -> Iterator[tuple[str, str]]:
-    """Yield the settings in ``-c name=value --name=value``."""
+    """Yield the settings from an options string such as ``-c name=value --name=value``."""
     for argument in _ARGUMENT.findall(text):
         name, has_value, value = re.sub(r"\\(.)", r"\1", argument).partition("=")
         if has_value:

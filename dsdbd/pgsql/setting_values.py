@@ -1,7 +1,7 @@
 """Validates and normalizes the values of session settings. This module performs no I/O.
 
-A setting that changes results in PostgreSQL or DuckDB is either implemented or restricted to the value that describes
-what DSDB does. It is ignored, with a warning, only if that cannot cause a wrong result.
+A setting that affects results in PostgreSQL or DuckDB is either implemented or restricted to the value that matches
+DSDB's behaviour. A setting is ignored, with a warning, only if ignoring it cannot cause a wrong result.
 """
 
 from __future__ import annotations
@@ -58,7 +58,7 @@ def checked_value(key: str, value: str) -> str:
 
 
 def is_ignored(key: str, value: str) -> bool:
-    """Return whether DSDB accepts this value of a PostgreSQL setting, but continues to behave as with the default."""
+    """Return True if DSDB accepts this value for a PostgreSQL setting but ignores it and uses the default."""
     return key in _APPLIED_VALUES and value.lower() not in _APPLIED_VALUES[key]
 
 
@@ -90,7 +90,8 @@ def _zone(value: str) -> str | None:
         pass
     if known := _zones().get(value.lower()):
         return known
-    # A plain number counts hours east of Greenwich. Every other form, even "+02:00", is POSIX and counts west.
+    # A plain number is in hours east of Greenwich. Every other form, even "+02:00", follows the POSIX convention, in
+    # which positive means west.
     if found := _ISO_OFFSET.fullmatch(value.strip()):
         hours_west = -int(found[1] + found[2])
     elif found := _POSIX_OFFSET.fullmatch(value.strip()):

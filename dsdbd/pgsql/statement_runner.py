@@ -35,7 +35,7 @@ _COUNTED = frozenset(("SELECT", "FETCH", "MOVE", "COPY"))
 
 
 def result_schema(evaluated: Any, names: Sequence[str]) -> Any:
-    """Return the result schema of a ``set_config`` query, with one text column replacing each call's arguments."""
+    """Return the result schema of a ``set_config`` query, with one text column for each ``set_config`` call."""
     kept = list(evaluated)[: -_ARGUMENTS * len(names)]
     return pa.schema([*kept, *(pa.field(name, pa.string()) for name in names)])
 
@@ -97,7 +97,10 @@ class Portal(msgspec.Struct):
     is_held: bool = False
     """Whether the portal outlives its transaction (WITH HOLD)."""
     settings: Mapping[str, Any] | None = None
-    """The session's settings when the portal was created. Its query runs later, but must not see later changes."""
+    """The session's settings when the portal was created.
+
+    The portal's query runs later, but must not be affected by later changes.
+    """
     declared: tuple[str, ...] = ()
     """The type that the client declared for each parameter, or an empty string."""
     depth: int = 0
@@ -138,7 +141,7 @@ class StatementRunner:
         """Checks and stores the statement of a PREPARE command."""
 
     def verify(self, command: Command | None) -> None:
-        """Raise PgsqlError if the login has expired, or if the transaction has failed and ``command`` continues it."""
+        """Raise PgsqlError if the login has expired, or if ``command`` is not allowed in a failed transaction."""
         self._login.verify()
         self.settings.is_admin = self._login.is_admin
         is_rollback = isinstance(command, commands.Savepoint) and command.tag == "ROLLBACK"
@@ -329,7 +332,7 @@ class StatementRunner:
                 return tag
 
     async def _leave_levels(self, depth: int, *, is_rollback: bool) -> None:
-        """Close the cursors declared at ``depth`` or deeper on rollback, or move them to the enclosing level."""
+        """Close the cursors declared at ``depth`` or deeper on rollback; otherwise move them to the parent level."""
         for name in self.portals.names():
             portal = self.portals.get(name)
             if portal.depth >= depth:

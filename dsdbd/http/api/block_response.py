@@ -31,7 +31,7 @@ set_zlib_backend(cast("Any", isal_zlib))
 
 
 def gzip_compressor() -> Any:
-    """Return a compressor for a stream."""
+    """Return a streaming gzip compressor."""
     return isal_zlib.compressobj(_GZIP_LEVEL, wbits=_GZIP)
 
 
@@ -65,7 +65,10 @@ class BlockResponse(Generic[_Response]):
         return len(self._held)
 
     def cut(self, size_bytes: int) -> None:
-        """Truncate the buffer to an earlier value of ``held_bytes``; no data may have been sent in between."""
+        """Truncate the buffer to an earlier value of ``held_bytes``.
+
+        No data must have been sent since that value was read.
+        """
         del self._held[size_bytes:]
 
     def hold(self, data: bytes) -> None:

@@ -1,4 +1,4 @@
-"""The endpoints of ``dsdb node``: list the nodes, plan and start moves of shards, and show their progress."""
+"""The endpoints behind ``dsdb node``, which list nodes, plan and start shard moves, and report progress."""
 
 from __future__ import annotations
 

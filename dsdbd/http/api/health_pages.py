@@ -99,7 +99,10 @@ class HealthPages:
         return json_response(page, status=503 if status == FAIL else 200)
 
     async def _ready(self, request: web.Request) -> web.StreamResponse:
-        """Report whether a load balancer should route requests to this node; ``for=query`` needs no leader."""
+        """Report whether a load balancer should route requests to this node.
+
+        With ``for=query``, the node can be ready even if the cluster has no leader.
+        """
         wanted = request.query.get("for", "write")
         if wanted not in ("write", "query"):
             raise RequestError('parameter "for" must be "write" or "query"')

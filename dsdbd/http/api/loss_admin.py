@@ -29,14 +29,14 @@ class _Request(msgspec.Struct, forbid_unknown_fields=True):
 
 
 class LossAdmin:
-    """Forwards an administrator's request to the data node that reports the warning."""
+    """Forwards an administrator's request to the data node that is reporting lost or unknown shards."""
 
     def __init__(self, node: LocalNode, auth: Authorizer) -> None:
         self._node = node
         self._auth = auth
 
     def routes(self) -> list[web.RouteDef]:
-        """Return the routes."""
+        """Return the routes for acknowledging data loss and quarantining shards."""
         return [
             web.post("/cluster/acknowledge-loss", partial(self._forward, "acknowledge-loss")),
             web.post("/cluster/set-aside", partial(self._forward, "set-aside")),

@@ -80,7 +80,10 @@ class Authorizer:
         return credentials.name
 
     def known_user(self, credentials: Credentials | None) -> str | None:
-        """Return the user if the credentials are valid without hashing, or None if ``user_of`` must verify them."""
+        """Return the user if the credentials can be verified without hashing a password.
+
+        Otherwise return None; the caller must then call ``user_of``.
+        """
         if credentials is None or not self._has_admin:
             return None
         if isinstance(credentials, BearerToken):
@@ -134,7 +137,7 @@ class Authorizer:
             raise Forbidden(f'"{user}" user is not authorized to write to database "{database}"')
 
     async def require_admin(self, request: web.Request) -> None:
-        """Raise Unauthenticated or Forbidden unless an administrator sends the request."""
+        """Raise Unauthenticated or Forbidden unless the request is from an administrator."""
         if request.app.get(IS_PRIVATE):
             return
         user = await self.user_of(request, {})
@@ -151,7 +154,7 @@ class Authorizer:
 
 
 def why_forbidden(state: MetaState, user: str | None, statement: ast.Statement, database: str) -> str:
-    """Return the reason why ``user`` may not run a statement, or an empty string if the statement is allowed.
+    """Return the reason that ``user`` is denied permission to run a statement, or "" if it is allowed.
 
     ``user`` is None if no administrator exists yet.
     """

@@ -1,9 +1,9 @@
-"""Protects against cross-site request forgery by rejecting changes that another site's page requests.
+"""Protects against cross-site request forgery by rejecting changes requested by pages on other sites.
 
 Any web page can embed an image or a form that points at this node, and a visitor's browser then sends the request if it
-can reach the node. Clients other than browsers do not send the headers that identify a browser, and are not affected.
-Browsers report a request's origin in ``Sec-Fetch-Site`` over TLS and on localhost, and otherwise in ``Origin``, which
-they omit for images and links.
+can reach the node. Non-browser clients do not send the headers that identify a browser, and are not affected. Browsers
+report a request's origin in ``Sec-Fetch-Site`` over TLS and on localhost. Otherwise they use ``Origin``, which they
+omit for images and links.
 """
 
 from __future__ import annotations

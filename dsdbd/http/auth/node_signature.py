@@ -1,4 +1,4 @@
-"""Authenticates requests from other nodes of the cluster by their signatures."""
+"""Authenticates requests from other cluster nodes by verifying their signatures."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from dsdbd.cluster.local_node import LocalNode
 
 FORWARDED = ("Forwarded", "Via", "X-Forwarded-For", "X-Real-IP")
-"""Headers that proxies add to the requests which they forward."""
+"""Headers that proxies add to forwarded requests."""
 _FORWARDED_LOWER = frozenset(name.lower() for name in FORWARDED)
 _MAX_ADDRESSES = 1_000
 
@@ -102,7 +102,7 @@ class NodeSignatures:
 
     @contextlib.asynccontextmanager
     async def _body_of_older_node(self, request: web.Request) -> AsyncIterator[bytes]:
-        """Yield the body of a request from a first-release node, verifying the signature after reading the body.
+        """Yield the body of a request from a version 0.1.0 node, verifying the signature after reading the body.
 
         Version 0.1.0 does not send a digest header, so the signature cannot be verified earlier.
         """
@@ -131,7 +131,7 @@ class NodeSignatures:
             self._older.add(request.remote or "")
 
     def _may_be_older(self, address: str) -> bool:
-        """Return True if a first-release node was seen at ``address`` and the feature level still allows such nodes."""
+        """Return True if a version 0.1.0 node was seen at ``address`` and the feature level still allows it."""
         return address in self._older and self._node.metadata.state.feature_level < 1
 
     def _is_signed(self, request: web.Request, digest: str) -> bool:

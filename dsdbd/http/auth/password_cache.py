@@ -72,10 +72,11 @@ class PasswordCache:
         return None
 
     async def check(self, credentials: UserPassword, stored: str | None, address: str = "") -> bool:
-        """Return True if the password matches the hash ``stored``. The check takes equally long for an unknown user.
+        """Return True if the password matches the hash ``stored``.
 
-        Clients at different addresses are served round-robin. Raises Overloaded if this client has too many pending
-        checks or the wait times out. After a timeout the check still runs, and a later request uses the cached result.
+        The check takes the same time for an unknown user. Clients at different addresses are served round-robin. Raises
+        Overloaded if this client has too many pending checks or the wait times out. After a timeout the check still
+        runs, and a later request uses the cached result.
         """
         key = self._key_of(credentials, stored)
         known = self._known(key)
@@ -86,7 +87,7 @@ class PasswordCache:
         result = self._waiting.get(key)
         if result is None:
             result = asyncio.get_running_loop().create_future()
-            # Unknown user names are probably guesses, so all of them share one turn regardless of their network.
+            # Unknown user names are probably guesses, so they are all queued as if they came from a single network.
             network = "" if stored is None else network_of(address)
             if not self._queue.add((network, credentials.name), _Login(key, credentials, stored, result)):
                 raise Overloaded(_QUEUE_FULL_MESSAGE)

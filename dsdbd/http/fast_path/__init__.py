@@ -1,9 +1,9 @@
-"""Handles ordinary writes and queries without aiohttp.
+"""The fast path, which handles ordinary writes and queries without aiohttp.
 
-aiohttp creates a request, a task and a response object for each request. That takes ten times as long as storing one
-point, and a quarter as long as a small query.
+aiohttp creates a request, a task and a response object for each request. This overhead is ten times the cost of storing
+one point, and a quarter of the cost of a small query.
 
-``connection`` is the protocol of every connection to a public address, ``request_head`` recognizes ordinary requests,
-and ``query_client`` sends the response to a query. All other requests go to aiohttp on the same connection. Both paths
-use ``WriteHandler`` and ``QueryHandler``, and have the same responses, log lines and counters.
+``connection`` implements the protocol for every connection to a public address, ``request_head`` recognizes ordinary
+requests, and ``query_client`` sends query responses. All other requests are passed to aiohttp on the same connection.
+Both paths use ``WriteHandler`` and ``QueryHandler``, and produce the same responses, log lines and counters.
 """

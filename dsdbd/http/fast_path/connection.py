@@ -104,7 +104,7 @@ class FastPath:
         return self._headers % (encoded_id, encoded_id)
 
     def closing_headers(self, request_id: str) -> bytes:
-        """Return ``common_headers`` for the last response of a connection."""
+        """Return the common response headers for the last response on a connection."""
         return b"Connection: close\r\n" + self.common_headers(request_id)
 
     def _renew_headers(self) -> None:
@@ -296,7 +296,7 @@ class FastPathConnection(asyncio.Protocol):
             self._aiohttp.data_received(data)
 
     def _start_request(self, data: bytes) -> bool:
-        """Start an ordinary request. Return False, without any effect, for a request that is left to aiohttp."""
+        """Start handling a request on the fast path. Return False, with no side effects, if it needs aiohttp."""
         if self._must_use_tls:
             return False
         return self._start_query(data) if data.startswith(QUERY_STARTS) else self._start_write(data)

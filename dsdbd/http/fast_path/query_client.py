@@ -57,7 +57,7 @@ class QueryClient:
         self._write(self._head(content_type, headers, "Transfer-Encoding: chunked"))
 
     async def write(self, block: bytes) -> None:
-        """Send a part of the stream, and wait while the transport's buffer is full."""
+        """Send part of the response body, and wait while the transport's buffer is full."""
         if self._compressor is not None:
             compress = self._compressor.compress
             block = compress(block) if len(block) <= _INLINE_GZIP_BYTES else await asyncio.to_thread(compress, block)
@@ -113,7 +113,7 @@ class QueryClient:
             self._cancelled.cancel()
 
     def cancel_when_gone(self, cancelled: Cancellation) -> QueryClient:
-        """Return this object as a context that cancels a query if the client disconnects or the block raises."""
+        """Return this object as a context manager that cancels the query on disconnect or on an exception."""
         self._cancelled = cancelled
         return self
 

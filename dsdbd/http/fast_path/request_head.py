@@ -23,7 +23,7 @@ REMOTE_WRITE = "/api/v1/prom/write"
 WRITE_STARTS = (b"POST /write?", b"POST /api/v1/prom/write?")
 QUERY_STARTS = (b"GET /query?", b"POST /query?", b"POST /query ")
 STARTS = WRITE_STARTS + QUERY_STARTS
-"""The first bytes of every ordinary request."""
+"""The prefixes that identify requests which the fast path may be able to handle."""
 HEAD_END = b"\r\n\r\n"
 MAX_HEAD_BYTES = 4096
 _MAX_CACHED = 1024
@@ -54,20 +54,20 @@ _UNIQUE = frozenset(
 
 
 class RequestLine(NamedTuple):
-    """The first line of an ordinary request."""
+    """The request line of a fast-path request."""
 
     path: str
     params: Mapping[str, str]
     path_qs: str
-    """The path and query string for the log, which redacts passwords unless the string is already redacted."""
+    """The path and query string to log. Passwords are redacted during logging, unless they already have been."""
     target: Target
 
 
 class RequestHeaders(NamedTuple):
-    """The headers of an ordinary request."""
+    """The headers of a fast-path request."""
 
     size_bytes: int
-    """Length of the body as it is sent, compressed or not; -1 without a Content-Length header."""
+    """The size of the body as transmitted, before any decompression, or -1 if Content-Length is missing."""
     packed: bool
     """Whether the body is gzipped."""
     has_samples: bool
@@ -85,7 +85,7 @@ class RequestHeaders(NamedTuple):
 
 
 class QueryHead(NamedTuple):
-    """An ordinary request to ``/query``. ``form`` has the parameters of its URL and of its body."""
+    """A fast-path request to ``/query``. ``form`` holds the parameters from both the URL and the body."""
 
     method: str
     path_qs: str
@@ -99,7 +99,7 @@ class QueryHead(NamedTuple):
 
 
 class RequestHead(NamedTuple):
-    """The request line and headers of an ordinary write."""
+    """The request line and headers of a fast-path write."""
 
     line: RequestLine
     headers: RequestHeaders

@@ -27,9 +27,10 @@ def detached(making: Coroutine[object, object, bytes]) -> asyncio.Future[bytes]:
 
 
 async def respond_when_done(request: web.Request, making: Coroutine[object, object, bytes]) -> web.StreamResponse:
-    """Respond with the bytes that a coroutine returns. The coroutine runs to completion if the peer disconnects.
+    """Respond with the bytes that a coroutine returns.
 
-    An error within ``KEEPALIVE_S`` is raised; a later error is sent at the end of the response body.
+    The coroutine runs to completion even if the peer disconnects. An error that occurs within ``KEEPALIVE_S`` is
+    raised; a later error is sent at the end of the response body.
     """
     work = detached(making)
     await asyncio.wait({work}, timeout=KEEPALIVE_S)
@@ -39,7 +40,7 @@ async def respond_when_done(request: web.Request, making: Coroutine[object, obje
 
 
 async def keep_alive(request: web.Request, work: asyncio.Future[bytes]) -> web.StreamResponse:
-    """Send keep-alive bytes until ``work`` is done, then its result or its error."""
+    """Send keep-alive bytes until ``work`` completes, then send its result or error."""
     response = web.StreamResponse()
     response.content_type = KEPT_ALIVE
     await start_stream(request, response)

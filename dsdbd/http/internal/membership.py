@@ -32,7 +32,7 @@ class MembershipHandlers:
         self._admission = services.membership
 
     async def hello(self, request: web.Request, _: bytes) -> web.StreamResponse:
-        """Tell a node that wants to join which cluster this node belongs to."""
+        """Return this node's cluster identity to a node that is about to join."""
         reply = self._admission.hello(request.headers.get(signing.SENDER_HEADER, ""))
         return web.Response(body=encode(reply), content_type=JSON)
 

@@ -227,6 +227,6 @@ def _response(status: int, body: bytes) -> bytes:
 
 
 def _late_response(status: int, body: bytes) -> bytes:
-    """Return the last chunks of a response that was kept alive."""
+    """Return the final chunks of a response for which keep-alive bytes have already been sent."""
     tag = TAG_ANSWER if status < 300 else TAG_ERROR
     return b"".join((b"%x\r\n" % (len(tag) + len(body)), tag, body, b"\r\n0\r\n\r\n"))

@@ -56,7 +56,7 @@ class PointHandlers:
         return write
 
     def begin_batches(self, query: Mapping[str, str]) -> Callable[[bytes], Awaitable[bytes]]:
-        """Start to store a list of batches, as ``begin_write`` does for one batch."""
+        """Start a multi-batch write before its body has arrived, as ``begin_write`` does for a single batch."""
         index, floor = query.get("index", "0"), self._versions.floor()
 
         async def write(body: bytes) -> bytes:
@@ -104,11 +104,11 @@ class PointHandlers:
                 work.cancel()
 
     async def check_series(self, _request: web.Request, body: bytes) -> web.StreamResponse:
-        """Report which series of a write this node has, and which it rejects."""
+        """Report which of the series in a write already exist on this node, and which this node rejects."""
         return web.Response(body=await self._writer.admission.serve(body))
 
     async def read_small(self, _request: web.Request, _: bytes) -> web.StreamResponse:
-        """Return an empty response, which makes first-release nodes fall back to ``/internal/read``."""
+        """Return an empty response, which makes version 0.1.0 nodes fall back to ``/internal/read``."""
         return web.Response()
 
     async def queries(self, request: web.Request, _: bytes) -> web.StreamResponse:

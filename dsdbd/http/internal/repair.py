@@ -48,7 +48,7 @@ class RepairHandlers:
         return await respond_when_done(request, self._repair().read_repair.answer(body))
 
     async def serve_complete(self, body: bytes) -> bytes:
-        """Do the work of ``complete``, which continues if the call is cancelled."""
+        """Repair this node's replica before a quorum read. The repair continues even if the call is cancelled."""
         return await asyncio.shield(detached(self._repair().read_repair.answer(body)))
 
     async def recent_writes(self, _request: web.Request, body: bytes) -> web.StreamResponse:
@@ -56,5 +56,5 @@ class RepairHandlers:
         return web.Response(body=await self._repair().crashed_coordinators.serve_recent_writes(body))
 
     async def progress(self, _request: web.Request, _: bytes) -> web.StreamResponse:
-        """Return this node's rows of SHOW REPAIRS."""
+        """Return the SHOW REPAIRS rows for this node."""
         return web.Response(body=local_repairs(self._services.repair, self._services.transfer))

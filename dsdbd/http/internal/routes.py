@@ -162,7 +162,7 @@ class NodeApi:
         return answer
 
     async def _write_shard(self, request: web.Request) -> web.StreamResponse:
-        """Store a write from a first-release node, whose headers alone do not authenticate the sender."""
+        """Store a write from a version 0.1.0 node, which cannot be authenticated from the headers alone."""
         write = self._points.begin_write(int(request.match_info["shard_id"]), request.query)
 
         async def answer(_: web.Request, body: bytes) -> web.StreamResponse:
@@ -185,7 +185,7 @@ class NodeApi:
         return checked
 
     def _check_member(self, headers: Mapping[str, str]) -> None:
-        """Raise unless the sender is a member of this cluster."""
+        """Raise an error unless the sender is a member of this cluster."""
         node = self._node
         cluster_id = headers.get(signing.CLUSTER_HEADER, "")
         sender = headers.get(signing.SENDER_HEADER, "")

@@ -41,7 +41,7 @@ class TransferHandlers:
         self._older_sync = FinalSync(node, sync, partial(trusted_since, node, services.storage))
 
     async def list_files(self, _: web.Request, body: bytes) -> web.StreamResponse:
-        """Open a lease on the files of a shard, and list them."""
+        """Acquire a lease on a shard's files, and list the files."""
         wanted = decode_request(body, ListRequest)
         try:
             listing = await self._files.list_files(wanted.shard_id)
@@ -80,7 +80,7 @@ class TransferHandlers:
         return web.Response(body=await self._final_sync.receive(body))
 
     async def absorb_older(self, _: web.Request, body: bytes) -> web.StreamResponse:
-        """Store those rows of an outdated replica that cannot have been deleted in the meantime."""
+        """Store the rows from an outdated replica, except those that may have been deleted in the meantime."""
         return web.Response(body=await self._older_sync.receive(body))
 
     async def progress(self, _request: web.Request, _: bytes) -> web.StreamResponse:

@@ -32,9 +32,10 @@ def reason_of(message: str) -> str:
 
 
 def body_bytes_after(data: bytes) -> int | None:
-    """Return how many body bytes follow ``data``, which starts with a request head, or None if that is unclear.
+    """Return the number of body bytes still expected after ``data``, or None if it cannot be determined.
 
-    The result is negative if ``data`` includes a part of the next request.
+    ``data`` must start with the request line and headers. The result is negative if ``data`` includes part of the next
+    request.
     """
     end = data.find(_HEAD_END)
     if end < 0:
@@ -59,7 +60,10 @@ def track_requests(server: web.Server) -> None:
 
 
 class AiohttpConnection(web.RequestHandler):
-    """A connection of a server that was passed to ``track_requests``. ``is_idle``: no request is being handled."""
+    """A connection to a server that was passed to ``track_requests``.
+
+    ``is_idle`` is true while no request is being handled.
+    """
 
     __slots__ = ("_is_writing_paused", "_missing_bytes", "_pending_requests", "is_idle")
 
@@ -73,7 +77,7 @@ class AiohttpConnection(web.RequestHandler):
 
     @property
     def can_detach(self) -> bool:
-        """Whether every request has its response, and the next bytes start a new request."""
+        """Whether all requests have been answered and the next bytes will start a new request."""
         return self._missing_bytes == 0 and not self._pending_requests and not self._is_writing_paused
 
     def detach(self) -> None:

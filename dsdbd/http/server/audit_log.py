@@ -39,5 +39,5 @@ def log_operation(request: web.Request, operation: str, **details: object) -> No
 
 
 def _safe(value: object) -> object:
-    """Return a string without passwords and truncated, or any other value unchanged."""
+    """Return a string with passwords redacted and its length limited. Other values are returned unchanged."""
     return RedactedText(redact(value)[:MAX_SHOWN_QUERY_CHARS]) if isinstance(value, str) else value

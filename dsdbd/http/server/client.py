@@ -1,4 +1,4 @@
-"""The client of a request whose response can be long, regardless of whether aiohttp or the fast path serves it."""
+"""An interface for sending potentially large responses through either aiohttp or the fast path."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ class Client(Protocol[_Response_co]):
         """Start a stream with status 200."""
 
     async def write(self, block: bytes) -> None:
-        """Send a part of the stream, and wait if the client reads slowly. Raises ConnectionError."""
+        """Send part of the response body, waiting if the client reads slowly. Raises ConnectionError."""
 
     async def finish(self) -> _Response_co:
         """Mark the stream as complete."""
@@ -52,7 +52,7 @@ class Client(Protocol[_Response_co]):
         """Reset the connection."""
 
     def cancel_when_gone(self, cancelled: Cancellation) -> contextlib.AbstractContextManager[None]:
-        """Return a context that cancels a query if the client disconnects or the block raises."""
+        """Return a context manager that cancels the query if the client disconnects or an exception is raised."""
 
 
 class AiohttpClient:
@@ -74,7 +74,7 @@ class AiohttpClient:
         return bool(self._request.get(STREAMING))
 
     def send(self, content_type: str, headers: Mapping[str, str], body: bytes) -> web.StreamResponse:
-        """Return the response, which aiohttp sends."""
+        """Return a complete response for aiohttp to send."""
         return web.Response(body=body, content_type=content_type, headers=headers)
 
     async def start(self, content_type: str, headers: Mapping[str, str], *, gzip: bool) -> None:
@@ -86,7 +86,7 @@ class AiohttpClient:
         await start_stream(self._request, self._stream)
 
     async def write(self, block: bytes) -> None:
-        """Send a part of the stream."""
+        """Send part of the response body."""
         assert self._stream is not None, "the stream has started"
         await self._stream.write(block)
 
@@ -102,5 +102,5 @@ class AiohttpClient:
             self._request.transport.abort()
 
     def cancel_when_gone(self, cancelled: Cancellation) -> contextlib.AbstractContextManager[None]:
-        """Return a context that polls the connection and cancels the query if the client disconnects."""
+        """Return a context manager that polls the connection and cancels the query if the client disconnects."""
         return cancel_when_gone(self._request, cancelled)

@@ -31,9 +31,10 @@ def normalize_params(params: Mapping[str, str]) -> dict[str, str]:
 
 
 def check_encoding(sent: bytes) -> None:
-    """Raise RequestError unless the raw request itself contains U+FFFD.
+    """Raise RequestError if a U+FFFD character in a decoded parameter was caused by invalid UTF-8.
 
-    Call this if a decoded parameter contains that replacement character, which otherwise indicates invalid UTF-8.
+    Call this only if a decoded parameter contains U+FFFD. The character is accepted if it also appears in the raw
+    request.
     """
     if b"%EF%BF%BD" not in sent.upper() and "\ufffd".encode() not in sent:
         raise RequestError("a parameter is not valid UTF-8: encode non-ASCII characters in UTF-8, not in Windows-1252")

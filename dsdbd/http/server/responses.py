@@ -39,7 +39,7 @@ _CORS_HEADERS = (
 )
 """The headers allowed in cross-origin requests, which must never include ``browser_requests.PAGE_HEADER``."""
 ERROR_CODE = "X-DSDB-Error-Code"
-"""Header with the stable code of an error."""
+"""The response header that carries the stable error code."""
 _FORMATTED_PATHS = frozenset(("/query", "/write", "/api/v2/write"))
 _MAX_HEADER_BYTES = 1024
 """The maximum size of a header value. By default, nginx returns 502 if a response's headers exceed 4 KiB in total."""
@@ -50,8 +50,8 @@ _GREGORIAN = 0x01B21DD213814000
 def error_response(error: DSDBError, request: web.Request | None = None) -> web.Response:
     """Return the response for an error, with Retry-After for a 503 and WWW-Authenticate for a 401.
 
-    The body is JSON, or CSV or MessagePack if the client accepts only that format. The error code appears in a header
-    and in the body. For a rejected query it is omitted from the body, which matches InfluxDB's byte for byte.
+    The body is JSON, unless the client accepts only CSV or only MessagePack. The error code appears in a header and in
+    the body. For a rejected query, the code is omitted from the body so that the body is identical to InfluxDB's.
     """
     if request is None:
         return formatted_error(error)
@@ -73,7 +73,7 @@ def formatted_error(
     is_pretty: bool = False,
     name_realm: Callable[[], str] | None = None,
 ) -> web.Response:
-    """Return the response of ``error_response`` for a client that accepts ``content_type``."""
+    """Return the same response as ``error_response``, for a client that accepts ``content_type``."""
     message = visible_in_json(error.message)
     body = error_body(error, with_code=not is_query or error.http_status >= 500)
     if content_type == CSV:

@@ -35,11 +35,11 @@ _PREAMBLES = frozenset(one for purpose in Purpose for one in purpose.value if on
 _ENCRYPTED = frozenset(purpose.value[1] for purpose in Purpose)
 _ACCEPTS_PER_WAKEUP = 64
 _NODE_STARTS = (b"POST /internal/shards/", b"GET /cluster/pulse")
-"""First bytes of connections that other nodes open for writes and probes."""
+"""The first bytes that other nodes send on connections for writes and probes."""
 
 
 class Endpoint(msgspec.Struct):
-    """The event loop that serves connections of one kind, and the factory of their protocols."""
+    """The event loop and protocol factory that serve one kind of connection."""
 
     loop: asyncio.AbstractEventLoop
     factory: Callable[[], Any]
@@ -185,7 +185,7 @@ class Listener(msgspec.Struct):
         self._hand_over(endpoint, connection, head, self.security if head in _ENCRYPTED else None)
 
     async def _first_bytes(self, connection: socket.socket) -> bytes:
-        """Peek at a connection until its first bytes either form a complete preamble or cannot be one."""
+        """Peek at a connection until its first bytes either match a complete preamble or cannot match any."""
         while True:
             await _readable(connection)
             head = _peek(connection)

@@ -42,9 +42,10 @@ class Assignment(msgspec.Struct, frozen=True):
 
 
 class SetConfig(msgspec.Struct, frozen=True):
-    """A SELECT whose last columns, called ``names``, are calls of ``set_config``.
+    """A SELECT whose last columns are ``set_config`` calls.
 
-    ``question`` returns the other columns, followed by the three arguments of each call.
+    ``names`` holds the names of those columns. ``question`` is a query that returns the other columns, followed by the
+    three arguments of each call.
     """
 
     question: Query
@@ -65,7 +66,7 @@ class Show(msgspec.Struct, frozen=True):
 
 
 class Prepare(msgspec.Struct, frozen=True):
-    """Create a prepared statement. ``types`` has the OIDs of the declared parameter types."""
+    """Create a prepared statement. ``types`` holds the OIDs of the declared parameter types."""
 
     name: str
     question: Query
@@ -73,7 +74,7 @@ class Prepare(msgspec.Struct, frozen=True):
 
 
 class Execute(msgspec.Struct, frozen=True):
-    """Run a prepared statement. ``arguments`` has the text of each constant, or None for NULL."""
+    """Run a prepared statement. ``arguments`` holds the text of each constant, or None for NULL."""
 
     name: str
     arguments: tuple[str | None, ...] = ()

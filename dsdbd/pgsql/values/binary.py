@@ -172,7 +172,7 @@ def sized(values: pa.Array) -> pa.Array:
 
 
 def with_lengths(columns: Sequence[pa.Array]) -> list[pa.Array]:
-    """Return an array of encoded lengths followed by the values, for each column. A null has length -1."""
+    """Return two arrays per column: the encoded lengths and the values. Nulls have a length of -1."""
     parts: list[pa.Array] = []
     for column in columns:
         lengths = pc.binary_length(column).fill_null(-1).to_numpy()

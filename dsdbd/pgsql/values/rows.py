@@ -40,7 +40,7 @@ def encode_lines(lines: pa.Array) -> pa.Buffer:
 
 
 def slices(batch: pa.RecordBatch, size_bytes: int) -> Iterator[pa.RecordBatch]:
-    """Yield slices of a batch of about ``size_bytes`` each."""
+    """Split a batch into slices of about ``size_bytes`` each."""
     rows = max(1, batch.num_rows * size_bytes // max(batch.nbytes, 1))
     for start in range(0, batch.num_rows, rows):
         yield batch.slice(start, rows)

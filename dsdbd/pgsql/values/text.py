@@ -25,7 +25,7 @@ _DAY_US = 86_400 * SECOND_US
 _FIRST_US, _LAST_US = -62_135_596_800 * SECOND_US, 253_402_300_800 * SECOND_US
 """The range of the years 1 to 9999, which are written with four digits."""
 _ZONE_RANGE_US = 9 * 10**15
-"""The bound of the timestamps whose UTC offset is looked up, which covers the years 1684 to 2255.
+"""The limit of the timestamp range (the years 1684 to 2255) for which UTC offsets are looked up.
 
 Timestamps outside this range use the offset at the nearest end of the range.
 """
@@ -152,7 +152,7 @@ def _offset_texts(offsets_us: Any) -> pa.Array | str:
 
 
 def _trimmed(texts: pa.Array) -> pa.Array:
-    """Strip trailing zeros from fractional seconds. Every input string must have a fractional part."""
+    """Strip trailing zeros from fractional seconds. Every input string must include a fractional part."""
     return pc.utf8_rtrim(pc.utf8_rtrim(texts, characters="0"), characters=".")
 
 

@@ -150,7 +150,7 @@ class QueryHandler:
         )
 
     async def answer(self, client: Client[_Response], query: Query, audit: _Audit | None = None) -> _Response:
-        """Execute a query and send its results while they are produced. Raises DSDBError and ConnectionError."""
+        """Execute a query and stream its results as they are produced. Raises DSDBError or ConnectionError."""
         context, form, statements = await self._context(query), query.form, query.statements
         cancelled, events = context.cancelled, self._runner.run(statements, context, client.method, audit)
         if "max_points" in form and (max_points := parse_max_points(form)):
@@ -195,7 +195,7 @@ class QueryHandler:
 
 
 async def _cancelled_result(error: QueryCancelled) -> AsyncGenerator[ResultEvent, None]:
-    """Yield the error result for a request that was cancelled before its first statement."""
+    """Yield the error result for a request that was cancelled before its first statement started."""
     yield ResultBegin(0)
     yield ResultEnd(0, error.message)
 

@@ -62,11 +62,11 @@ def track(
     database: str,
     cancelled: Cancellation,
 ) -> QueryWatch:
-    """Add a request to the running queries, and return the context that removes it. Enter the context immediately.
+    """Register a request as a running query, and return a context manager that unregisters it.
 
-    KILL QUERY and ``[cluster] query-timeout`` cancel its work, and reset the connection if the client does not read the
-    rest of the response soon. Raises QueryCancelled if ``[cluster] max-concurrent-queries`` are running, and Overloaded
-    at the fixed limit.
+    The caller must enter the context immediately. KILL QUERY and ``[cluster] query-timeout`` cancel the query, and
+    reset the connection if the client does not promptly read the rest of the response. Raises QueryCancelled if
+    ``[cluster] max-concurrent-queries`` is reached, or Overloaded if the built-in limit on running queries is reached.
     """
     is_limited = reads_points = False
     for statement in statements:

@@ -48,7 +48,7 @@ _DEFAULT_CHUNK_ROWS = 10_000
 PARTIAL_HEADER = "X-DSDB-Partial"
 """The header that marks a response as incomplete because some shards could not be read."""
 WARNING_HEADER = "X-DSDB-Warning"
-"""Header with a warning about the request's parameters, or about a result in SQL, CSV or Arrow."""
+"""The header for warnings about request parameters, and about SQL, CSV or Arrow results."""
 Document = JsonDocument | CsvDocument | MsgpackDocument | ArrowDocument
 
 
@@ -172,7 +172,10 @@ class ResponseStream(Generic[_Response]):
         return await self._body.finish()
 
     def _add_headers(self, begin: ResultBegin) -> None:
-        """Report an incomplete result in the headers. Raises ShardUnavailable if it is too late to flag stale data."""
+        """Add the headers that flag an incomplete result.
+
+        Raises ShardUnavailable if the result contains stale data and it is too late to warn the client.
+        """
         headers = self._body.headers
         if begin.partial:
             headers[PARTIAL_HEADER] = "true"
@@ -188,7 +191,7 @@ class ResponseStream(Generic[_Response]):
             raise ShardUnavailable(begin.warning)
 
     def _hold_document(self, document: Document) -> None:
-        """Charge a buffered MessagePack document to the byte budget. Raises Overloaded if the budget is exhausted."""
+        """Charge a buffered MessagePack document to the memory budget. Raises Overloaded if it is exhausted."""
         if isinstance(document, MsgpackDocument) and self._hold is not None:
             self._hold.grow(document.size_bytes - self._hold.size_bytes)
 
@@ -231,11 +234,10 @@ class ResponseStream(Generic[_Response]):
     # --- chunks
 
     async def send_chunks(self, events: AsyncIterator[ResultEvent]) -> _Response:
-        """Send the results as chunks, each a document with rows of one series.
+        """Send the results in chunks, each of which is a document that contains rows from one series.
 
-        Raises the same errors as ``send_document``.
-
-        An Arrow stream already consists of record batches, so it is not split further.
+        Raises the same errors as ``send_document``. An Arrow stream already consists of record batches, so it is not
+        split further.
         """
         if self._content_type == ARROW:
             return await self.send_document(events)

@@ -30,7 +30,7 @@ class ResultBegin(msgspec.Struct, frozen=True):
     chunking: Chunking = Chunking.ROWS
     partial: bool = False
     warning: str = ""
-    """The part of ``messages`` that reports missing or stale data, for formats that have no messages."""
+    """The warning in ``messages`` about missing or stale data, for output formats that cannot carry messages."""
 
 
 class ResultEnd(msgspec.Struct, frozen=True):

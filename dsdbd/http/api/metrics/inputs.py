@@ -18,7 +18,7 @@ _OUTCOMES = {"stored": "pointsTx", "dropped": "pointsDropped", "unreadable": "po
 
 
 def input_families(statistics: Iterable[StatisticsRow]) -> Iterator[Metric]:
-    """Yield the traffic metrics of each listener. Listeners are identified by the ``proto`` tag of their statistics."""
+    """Yield traffic metrics for each listener, which is identified by the ``proto`` tag in its statistics."""
     listeners = {
         (one.name, one.tags["bind"], one.tags["proto"]): one.values for one in statistics if "proto" in one.tags
     }

@@ -1,4 +1,4 @@
-"""Metrics of the memory budget and its shares."""
+"""Metrics for the node's memory budget and the shares into which it is divided."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 
 def memory_families(budget: MemoryBudget) -> Iterator[Metric]:
-    """Yield the size and the usage of the budget and of each share."""
+    """Yield the size and usage of the memory budget and of each of its shares."""
     yield gauge("dsdb_memory_budget_bytes", "Memory budget of the node.", budget.total_bytes)
     yield gauge(
         "dsdb_memory_used_bytes",

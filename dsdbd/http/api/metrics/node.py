@@ -86,7 +86,7 @@ def backup_families(counted: Mapping[str, float]) -> Iterator[Metric]:
 
 
 def task_families(counted: FiguresByTag) -> Iterator[Metric]:
-    """Yield the metrics of the tasks that the node ran as the leader, from the statistics of all services."""
+    """Yield metrics for the leader-only tasks that this node has run, from the statistics of all services."""
     tasks = {task: counted[service] for service, task in _TASKS.items() if service in counted}
     yield counters(
         "dsdb_leader_task_runs_total",
@@ -115,7 +115,7 @@ def task_families(counted: FiguresByTag) -> Iterator[Metric]:
 
 
 def subscription_families(counted: Mapping[str, float]) -> Iterator[Metric]:
-    """Yield the metrics of writes forwarded to subscriptions, from the ``subscriber`` statistics."""
+    """Yield metrics for writes forwarded to subscriptions, from the ``subscriber`` statistics."""
     yield counters(
         "dsdb_subscription_points_total",
         "Points for subscription destinations: sent, or dropped because a queue was full.",

@@ -32,7 +32,7 @@ _SERVICES = (
 
 
 def released_families(counted: FiguresByTag, peers: FiguresByTag) -> Iterator[Metric]:
-    """Yield the metrics of version 0.1.0 as labelled gauges, from the statistics of all services and peers."""
+    """Yield the version 0.1.0 metrics as labelled gauges, from the statistics of all services and peers."""
     writes = counted["write"]
     outcomes = {"ok": "writeOk", "partial": "writePartial", "error": "writeError", "unknown": "writeTimeout"}
     places = {"local": "pointReqLocal", "remote": "pointReqRemote"}

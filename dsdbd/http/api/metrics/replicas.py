@@ -73,7 +73,7 @@ def repair_families(counted: Mapping[str, float]) -> Iterator[Metric]:
 
 
 def transfer_families(counted: Mapping[str, float]) -> Iterator[Metric]:
-    """Yield the metrics of shard transfers to this node, from the ``transfer`` statistics."""
+    """Yield metrics for shard transfers to this node, from the ``transfer`` statistics."""
     yield counter("dsdb_copy_shards_total", "Shards copied to this node.", counted["shards"])
     yield counter("dsdb_copy_files_total", "Files copied to this node.", counted["files"])
     yield counter("dsdb_copy_bytes_total", "Bytes copied to this node.", counted["bytes"])

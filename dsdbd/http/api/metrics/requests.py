@@ -44,7 +44,7 @@ def request_families(http: Mapping[str, float]) -> Iterator[Metric]:
 
 
 def write_families(writes: Mapping[str, float]) -> Iterator[Metric]:
-    """Yield the metrics of the writes that this node coordinated, from the ``write`` statistics."""
+    """Yield metrics for the writes that this node coordinated, from the ``write`` statistics."""
     yield counters(
         "dsdb_writes_total",
         "Writes that this node coordinated: ok, partial (some points were dropped), error (nothing was stored) "
@@ -87,7 +87,7 @@ def top_families(statistics: Iterable[StatisticsRow]) -> Iterator[Metric]:
 
 
 def query_families(queries: Mapping[str, float]) -> Iterator[Metric]:
-    """Yield the metrics of client queries on this node, from the ``queryExecutor`` statistics."""
+    """Yield metrics for client queries on this node, from the ``queryExecutor`` statistics."""
     yield gauge("dsdb_queries_running", "Queries that are currently running.", queries["queriesActive"])
     yield SummaryMetricFamily(
         "dsdb_query_seconds",

@@ -85,7 +85,7 @@ def store_families(stats: Mapping[str, float]) -> Iterator[Metric]:
 
 
 def series_families(rejected_points: Mapping[str, int], limit: int) -> Iterator[Metric]:
-    """Return the metrics of the limits on new series."""
+    """Return metrics for the limits on series creation."""
     yield counters(
         "dsdb_series_rejected_points_total",
         "Points of new series that this coordinator dropped because of [data] series-limit (series_limit) or a full "

@@ -53,7 +53,7 @@ class RemoteWriteHandler:
         self.packed.inline_bytes = BodyFormat.inline_bytes
 
     async def __call__(self, request: web.Request) -> web.StreamResponse:
-        """Store the samples."""
+        """Store the samples in a remote write request."""
         return await self._handlers[_message_name(request)](request)
 
 

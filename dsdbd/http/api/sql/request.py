@@ -59,7 +59,7 @@ class _Body(msgspec.Struct, forbid_unknown_fields=True):
     q: str = ""
     db: str = ""
     params: msgspec.Raw = _NULL
-    """Decoded separately, after its size was checked."""
+    """Decoded separately, once its size has been checked."""
     tz: str = ""
     format: str = ""
     epoch: str = ""
@@ -120,7 +120,10 @@ def _json(content: bytes) -> _Body:
 
 
 def _check_size(name: str, size_bytes: int) -> None:
-    """Reject a list that is too large to decode: its Python objects need many times as much memory as its text."""
+    """Raise BodyTooLarge if a list is too large to decode.
+
+    The decoded Python objects take many times more memory than the encoded text.
+    """
     if size_bytes > MAX_SQL_MESSAGE_BYTES:
         raise BodyTooLarge(
             f"{name} is {size_bytes} bytes, but the limit is {MAX_SQL_MESSAGE_BYTES} (MAX_SQL_MESSAGE_BYTES); "

@@ -1,7 +1,8 @@
-"""Coalesces concurrent writes of line protocol: the bodies that arrive during a write become the next write.
+"""Coalesces concurrent line protocol writes.
 
-The bodies of a group are parsed together, and become one batch and one WAL record for each shard. If any line or point
-of the group is rejected, or the write fails, the bodies are stored separately, so each request gets its own result.
+Request bodies that arrive while a write is in progress are grouped into the next write. They are parsed together, and
+produce one batch and one WAL record per shard. If any line or point in the group is rejected, or the write fails, the
+bodies are stored separately, so that each request gets its own result.
 """
 
 from __future__ import annotations
@@ -34,13 +35,16 @@ if TYPE_CHECKING:
 
 log = structlog.get_logger("http")
 _MAX_BODY_BYTES = 64 << 10
-"""The maximum size of a body that is coalesced. Larger bodies are parsed in parallel instead.
+"""The maximum size of a request body that is eligible for coalescing.
 
-Their batches still share WAL syncs and requests to other owners.
+Larger bodies are parsed in parallel instead. Their batches still share WAL syncs and requests to other shard owners.
 """
 _MAX_GROUP_BYTES = 512 << 10
 _MAX_WAIT_S = 0.05
-"""How long a group of writes waits for the previous group at most, because its owners can be distant or slow."""
+"""The maximum time that a group of writes waits for the previous group.
+
+The wait is limited because the shard owners for the previous group may be distant or slow.
+"""
 _SPECIAL_STARTS = frozenset(b"{ \t\n\r\x0b\x0c" + GZIP_MAGIC[:1])
 """The first bytes that can indicate a JSON or gzip body, which only the regular write handler recognizes."""
 
@@ -91,11 +95,14 @@ class WriteCoalescer:
 
     @staticmethod
     def accepts(body: bytes) -> bool:
-        """Return whether a body may be passed to ``add``."""
+        """Return True if a request body can be coalesced with others by ``add``."""
         return 0 < len(body) <= _MAX_BODY_BYTES and body[0] not in _SPECIAL_STARTS
 
     def add(self, target: Target, body: bytes, sender: str, done: Done) -> None:
-        """Store a body, and call ``done`` with None or the error after this method has returned."""
+        """Queue a request body for writing.
+
+        ``done`` is called with None on success or with the error on failure, but never before this method returns.
+        """
         queue = self._queues.get(target)
         if queue is None:
             queue = self._queues[target] = _Queue()
@@ -113,7 +120,7 @@ class WriteCoalescer:
             raise error
 
     def _start(self, target: Target, queue: _Queue) -> None:
-        """Store the next group after this iteration of the event loop, which can read more bodies."""
+        """Schedule the next group for writing after this event loop iteration, so that more bodies can join it."""
         queue.current = task = asyncio.get_running_loop().create_task(self._store_group(target, queue))
         self._tasks.add(task)
 

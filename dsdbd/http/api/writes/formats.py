@@ -122,7 +122,7 @@ def raise_if_rejected(parsed: Parsed, dropped: list[DroppedPoints]) -> None:
 
 
 def _raise_unparsable(parsed: Parsed) -> None:
-    """Raise for a body without a valid line; a body of comments and blank lines is valid."""
+    """Raise an error if a body contains no valid line, unless it consists only of comments and blank lines."""
     lines = [error.message for error in parsed.errors] + _more(parsed.error_count, parsed.errors)
     if parsed.conflicts:
         raise PartialWrite(f"partial write: {parsed.conflicts[0].reason} dropped={parsed.conflict_count}")

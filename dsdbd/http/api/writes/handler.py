@@ -57,11 +57,11 @@ class WriteHandler:
         self._fitting_body_bytes = node.memory.limit_bytes(Share.REQUESTS, 0.5)
 
     def max_body_bytes(self) -> int:
-        """Return ``[http] max-body-size``, or less if the memory budget cannot hold the points of such a body."""
+        """Return ``[http] max-body-size``, reduced if the points in such a body would exceed the memory budget."""
         return min(self._node.config.http.max_body_size_bytes, self._fitting_body_bytes)
 
     def explain(self, error: DSDBError) -> DSDBError:
-        """Return the error of a write, with the reason added if the memory budget has reduced the body size limit."""
+        """Return a write error, adding an explanation if the memory budget has lowered the body size limit."""
         memory, is_reduced = self._node.memory, self.max_body_bytes() < self._node.config.http.max_body_size_bytes
         if not (is_reduced and isinstance(error, BodyTooLarge) and error.message == TOO_LARGE):
             return error
@@ -112,10 +112,11 @@ class WriteHandler:
         return body_format.answer(request, target, parsed, dropped)
 
     def accepted_sender(self, target: Target, head: HasCredentials, address: str, size_bytes: int) -> str | None:
-        """Return the sender of a write that needs no further checks: the user, or ``address`` if authentication is off.
+        """Return the sender of a write if the write can be accepted without further checks.
 
-        Returns None if the body is too large, the database does not exist, the user may not write to it, or only the
-        regular handler can decide, for example because the password has to be hashed first.
+        The sender is the user, or ``address`` if authentication is disabled. Returns None if the body is too large, the
+        database does not exist, the user lacks write permission, or the regular handler must decide, for example
+        because the password has to be hashed first.
         """
         if size_bytes > self._fitting_body_bytes or size_bytes > self._node.config.http.max_body_size_bytes:
             return None
