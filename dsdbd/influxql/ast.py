@@ -138,7 +138,7 @@ Expr: TypeAlias = VarRef | Literal | Wildcard | Distinct | Call | ParenExpr | Bi
 
 
 class Measurement(msgspec.Struct, frozen=True):
-    """A measurement by name or by regex; the name is empty for the back-reference ``:MEASUREMENT`` of INTO."""
+    """A measurement given by name or by regex. The name is empty for the ``:MEASUREMENT`` back-reference in INTO."""
 
     name: str = ""
     regex: RegexLiteral | None = None
@@ -322,7 +322,7 @@ class DropShard(Statement, frozen=True):
 
 
 class DropDropped(Statement, frozen=True):
-    """DROP DROPPED id, a DSDB extension that permanently deletes dropped data before its retention time ends."""
+    """DROP DROPPED id, a DSDB extension that permanently deletes dropped data that could still be restored."""
 
     dropped_id: int
 

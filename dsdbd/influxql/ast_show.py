@@ -183,4 +183,4 @@ FromStatement: TypeAlias = (
 """The SHOW statements that accept a FROM clause."""
 
 SchemaStatement: TypeAlias = ShowMeasurements | FromStatement
-"""The SHOW statements about measurements, series, tags and fields, which read shards rather than metadata."""
+"""The SHOW statements for measurements, series, tags and fields, which read shards rather than metadata."""

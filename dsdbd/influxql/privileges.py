@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 
 class RequiredPrivilege(msgspec.Struct, frozen=True):
-    """Administrator rights, or a privilege on a database (``None``: the database of the request)."""
+    """A required privilege: admin rights, or a privilege on a database (``None`` means the request's database)."""
 
     privilege: ast.Privilege
     database: str | None = None

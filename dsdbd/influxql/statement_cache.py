@@ -56,7 +56,7 @@ _cache: Final[BoundedCache[Hashable, _Binder]] = BoundedCache(MAX_STATEMENT_CACH
 def parse(text: str, params: Mapping[str, object] | None = None) -> _Statements:
     """Parse a query like ``dsdbd.influxql.parser.statements.parse``, using a thread-safe cache.
 
-    Statements are immutable, so callers may share them. Only SELECT and the SHOW statements about stored points are
+    Statements are immutable, so callers may share them. Only SELECT and the SHOW statements that read shards are
     cached. Other statements are infrequent, and some contain passwords.
 
     Raises:
@@ -139,7 +139,7 @@ def _unbindable(_: Sequence[str]) -> _Statements:
 
 
 def _marker(value: str, number: int) -> tuple[str, object]:
-    """Return the text that replaces a parameter, and its form in the syntax tree."""
+    """Return the placeholder text for a query parameter, and the value that the placeholder parses to."""
     match value[-1]:
         case "'":
             return f"'{number}'", ast.StringLiteral(str(number))

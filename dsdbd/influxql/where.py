@@ -187,7 +187,10 @@ def _time_range_applies_to_all(operand: Expr, remaining: Expr | None) -> bool:
 
 
 _Steps = list[tuple[int, Expr]]
-"""A condition as a step function of time: (start timestamp, tag and field condition until the next start)."""
+"""A condition as a step function of time.
+
+Each step is a start timestamp and the tag and field condition that applies until the next step.
+"""
 
 
 def _ranges_of(condition: Expr, now_ns: int | None, zone: tzinfo | None) -> tuple[TimePart, ...]:

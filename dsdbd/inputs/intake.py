@@ -1,4 +1,4 @@
-"""Decodes what clients and agents send, and stores the points."""
+"""Decodes writes from clients and agents, and stores the points."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ INLINE_COMPILED_BYTES = 64 << 10 if IS_COMPILED else INLINE_BYTES
 Bodies that arrive together and are decoded on the event loop can share a WAL sync.
 """
 _MEMO_FRACTION = 0.03
-"""The fraction of the cache memory budget for the parser's and listeners' series caches and series hashes."""
+"""The fraction of the cache memory budget that is reserved for caching parsed series and series hashes."""
 _THREADS = max(2, cpu_count())
 """The number of decoder threads. More threads than cores would only contend for the GIL."""
 
@@ -89,7 +89,7 @@ class Intake:
         return await asyncio.get_running_loop().run_in_executor(self._threads, work)
 
     async def store(self, parsed: Parsed, destination: Destination, sender: str) -> list[DroppedPoints]:
-        """Wait until enough owners have the points on stable storage, and return the points that were dropped.
+        """Store the points, wait until they are durable on enough shard owners, and return any dropped points.
 
         ``sender`` is the user, or the address or listener if there is no user. Raises DSDBError if nothing is stored or
         the outcome is unknown.

@@ -8,6 +8,6 @@ _FREE_ENTRIES = 1_000
 
 
 def check_entries(entries: int, min_bytes: int, body: bytes) -> None:
-    """Raise RequestError if a body has many entries that average fewer than ``min_bytes`` bytes each."""
+    """Raise RequestError if a JSON body has many entries and their average size is below ``min_bytes``."""
     if entries > _FREE_ENTRIES + len(body) // min_bytes:
         raise RequestError("the body has too many JSON entries for its size, so they cannot all be valid data points")

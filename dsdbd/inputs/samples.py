@@ -33,7 +33,7 @@ def target_of(measurement: str, tags: Mapping[str, str]) -> Target:
 
 
 def target_bytes(target: Target) -> int:
-    """Return the approximate memory of a target, for a cache."""
+    """Return the approximate memory usage of a ``Target``, for cache size accounting."""
     return _TARGET_BYTES + len(target.measurement) + len(target.series) + len(target.field)
 
 
@@ -49,11 +49,11 @@ class SampleCollector:
         """The lines and other parts of messages that were rejected."""
 
     def place(self, target: Target) -> int:
-        """Register a target if it is new, and return the index to pass to ``add``."""
+        """Register a target series if it is new, and return the index to pass to ``add``."""
         return self._places.setdefault(target, len(self._places))
 
     def add(self, place: int, time_ns: int, value: float) -> None:
-        """Add a sample to the target whose index is ``place``."""
+        """Add a sample to the target series at index ``place``."""
         self._index.append(place)
         self._times.append(time_ns)
         self._values.append(value)

@@ -28,7 +28,7 @@ def _expressible(text: str) -> str:
 
 
 def rejection_reason(series: Series, key: bytes) -> str | None:
-    """Return the reason why a series is invalid, or None if it is valid. ``key`` is its series key."""
+    """Return the reason why the series with key ``key`` is invalid, or None if it is valid."""
     if not series.measurement:
         return "missing measurement"
     if len(key) > MAX_KEY_BYTES:

@@ -169,7 +169,7 @@ class Points(msgspec.Struct, frozen=True):
         return Points(self.measurement, series, index, self.time_ns[start:stop], fields, versions)
 
     def newest_version(self, otherwise: int) -> int:
-        """Return the highest row version, or ``otherwise`` if there are no rows or no per-row versions."""
+        """Return the highest row version, or the default ``otherwise`` if there are no rows or no per-row versions."""
         return otherwise if self.versions is None or not len(self.versions) else int(self.versions.max())
 
 

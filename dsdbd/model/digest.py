@@ -29,7 +29,10 @@ UInt8s: TypeAlias = npt.NDArray[np.uint8]
 DIGEST_FORMAT = 1
 """The version of the digest format. Nodes only compare digests that have the same version."""
 TIME_RANGES = 32
-"""The number of equal intervals in a shard group's time range. Outlying timestamps map to the first or last."""
+"""The number of equal intervals that a digest divides a shard group's time range into.
+
+Timestamps outside the range map to the first or last interval.
+"""
 SERIES_BUCKETS = 32
 """The number of buckets that a measurement's series are split into, by the top five bits of the series hash."""
 CELLS = TIME_RANGES * SERIES_BUCKETS
@@ -88,7 +91,7 @@ def total_of(measurement: str, cells: UInt64s) -> int:
 
 
 def totals_of(measurements: Sequence[str], sums: UInt64s) -> list[int]:
-    """Return ``total_of`` for many measurements in one call, given the sum of each measurement's cells."""
+    """Return the ``total_of`` hash for many measurements at once, given the sum of each measurement's digest cells."""
     totals: list[int] = _mix(sums + string_hashes(pa.array(measurements, pa.string()))).tolist()
     return totals
 
@@ -264,7 +267,7 @@ class TimeRanges(msgspec.Struct, frozen=True):
         return (parts * np.uint64(SERIES_BUCKETS) + (series >> _BUCKET_SHIFT)).astype(np.intp)
 
     def span_ns(self, cell: int) -> tuple[int, int]:
-        """Return the inclusive time range of a cell. The first and last intervals extend to the int64 limits."""
+        """Return the inclusive time range of a digest cell. The first and last intervals extend to the int64 limits."""
         part = cell // SERIES_BUCKETS
         low = self.start_ns + part * self._width_ns
         high = low + self._width_ns - 1
@@ -277,7 +280,7 @@ def series_buckets(series: UInt64s) -> npt.NDArray[np.intp]:
 
 
 def add_to_cells(cells: UInt64s, places: npt.NDArray[np.intp], sums: UInt64s) -> None:
-    """Add each row's hash sum to ``cells`` in place, at the cell index given by ``places``."""
+    """Add each row's hash sum to the digest ``cells`` in place, at the index given by ``places``."""
     if not len(places):
         return
     starts = np.concatenate([np.zeros(1, dtype=np.intp), np.flatnonzero(places[1:] != places[:-1]) + 1])

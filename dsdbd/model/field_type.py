@@ -35,14 +35,17 @@ _SUBSTITUTE_MARK = _TYPE_MARK * 2
 def key_for(field: str, field_type: FieldType, first: FieldType) -> str:
     """Return the storage key for values of ``field_type`` in a field whose original type was ``first``.
 
-    A field may change type between shard groups. Storing each type under a separate key makes it an ordinary column, so
-    the order in which replicas receive the values does not matter.
+    A field may change type between shard groups. Each type is stored as an ordinary column under its own key, so the
+    order in which replicas receive the values does not matter.
     """
     return field if field_type is first else f"{field}{_TYPE_MARK}{field_type.value}"
 
 
 def possible_keys(field: str, field_type: FieldType) -> tuple[str, str, str]:
-    """Return the storage keys that a field of the given type can have: plain name, typed key and substitute key."""
+    """Return every storage key under which a shard may store a field of the given type.
+
+    The keys are the plain field name, the name with a type suffix, and the substitute key (see ``key_in_shard``).
+    """
     return field, f"{field}{_TYPE_MARK}{field_type.value}", f"{field}{_SUBSTITUTE_MARK}{field_type.value}"
 
 
@@ -64,7 +67,10 @@ def key_in_shard(key: str, field_type: FieldType, held: Mapping[str, FieldType])
 
 
 def add_type(types: dict[str, FieldType], key: str, field_type: FieldType) -> None:
-    """Add one shard's key to a map of types merged across shards. A conflicting type gets a substitute key."""
+    """Add a storage key from one shard to a map of field types merged across shards.
+
+    If the map already has the key with a different type, the new type is added under a substitute key.
+    """
     known = types.setdefault(key, field_type)
     if known is not field_type:
         types[key], narrower = sorted((known, field_type), key=TYPES.index)
@@ -72,7 +78,7 @@ def add_type(types: dict[str, FieldType], key: str, field_type: FieldType) -> No
 
 
 def digest_key(key: str) -> str:
-    """Return the key that digests hash: the field's name for a substitute key (``key_in_shard``)."""
+    """Return the storage key to hash in a digest. A substitute key (see ``key_in_shard``) maps to the field name."""
     return key.partition(_SUBSTITUTE_MARK)[0]
 
 
@@ -82,7 +88,7 @@ def field_of(key: str) -> str:
 
 
 def readable_key(key: str) -> str:
-    """Return a storage key in readable form, such as ``value_integer`` for integers of the field ``value``."""
+    """Return a storage key in readable form, such as ``value_integer`` for the integer values of field ``value``."""
     return key.replace(_TYPE_MARK, "_")
 
 

@@ -41,10 +41,10 @@ SERIES_MEMOS = MemoLimit()
 
 
 class Memo(dict[_Key, _Value]):
-    """``memo[key]`` returns ``compute(key)``, which is cached unless it raises. Thread-safe.
+    """A thread-safe cache in which ``memo[key]`` returns ``compute(key)``. Exceptions are not cached.
 
-    Clients choose the length of names, so a limit on the number of entries would not bound the memory.
-    ``size_of`` estimates the bytes that a key and its value take besides their headers.
+    Clients control the length of names, so a limit on the number of entries would not bound memory usage. ``size_of``
+    estimates the size of a key and its value in bytes, excluding object headers.
     """
 
     def __init__(
@@ -63,7 +63,7 @@ class Memo(dict[_Key, _Value]):
 
 
 class BoundedCache(Generic[_Key, _Value]):
-    """A least recently used cache whose callers estimate the size of each entry. Thread-safe."""
+    """A thread-safe LRU cache that is bounded by the entry sizes that its callers supply."""
 
     def __init__(self, max_bytes: int) -> None:
         self.size_bytes = 0
@@ -81,7 +81,7 @@ class BoundedCache(Generic[_Key, _Value]):
             return entry[0]
 
     def put(self, key: _Key, value: _Value, size_bytes: int) -> None:
-        """Add or replace an entry, unless it would take more than a sixteenth of the cache."""
+        """Add or replace an entry, unless it would occupy more than 1/16 of the cache."""
         with self._lock:
             if (previous := self._entries.pop(key, None)) is not None:
                 self.size_bytes -= previous[1]

@@ -33,7 +33,7 @@ def count_rows(points: Iterable[Points]) -> int:
 
 
 def count_parts(points: Sequence[Points]) -> int:
-    """Return the number of tables or sampled fields, which estimates the cost of checking the field types."""
+    """Return the number of tables (or of fields, for ``Samples``), a proxy for the cost of checking field types."""
     return len(points.fields) if type(points) is Samples else len(points)
 
 
@@ -59,7 +59,7 @@ def is_small(points: Sequence[Points]) -> bool:
 
 
 def columns_of(points: Sequence[Points]) -> Iterable[tuple[str, str, FieldType]]:
-    """Return the measurement, storage key and type of each table column or sampled field."""
+    """Return the measurement, storage key and type of each table column, or of each field in ``Samples``."""
     if type(points) is Samples:
         return points.fields
     return ((part.measurement, key, column.type) for part in points for key, column in part.fields.items())

@@ -12,7 +12,7 @@ from dsdbd.model.columns import Column, Int32s, Int64s, Points, used_series
 from dsdbd.model.field_type import FieldType
 
 MOST_CELLS = 4
-"""The maximum ratio of cells to values in a table.
+"""The maximum ratio of a table's cells (rows times columns) to its non-missing values.
 
 Sparser rows are kept in separate tables, so that memory and CPU time remain proportional to the number of values.
 """

@@ -20,7 +20,7 @@ from dsdbd.model.row_parts import Part, points_of
 from dsdbd.model.words import NO_TEXTS, column_of, words_of
 
 _MIN_COLUMNS, _MAX_VALUES_PER_COLUMN = 8, 64
-"""The minimum number of columns, and the maximum number of values per column, for a write to use ``Samples``."""
+"""The thresholds for storing a write as ``Samples``: minimum column count and maximum values per column."""
 _MAX_BODIES = 8
 
 
@@ -173,7 +173,7 @@ class Samples(Sequence[Points]):
             )
 
     def without(self, marked: Bools) -> Samples:
-        """Return the samples without the points that contain a marked sample."""
+        """Return the samples, excluding every point that contains a sample marked in the mask."""
         kept = ~marked
         if self.begins is not None:
             point_of = np.cumsum(self.begins) - 1
@@ -270,9 +270,9 @@ def _part(samples: Samples, fields: Sequence[SampledField], at: Int64s, rows: In
 
 
 def are_small(columns: int, values: int, bodies: int = 1) -> bool:
-    """Return True if a write with these column and value totals is faster to process as ``Samples``.
+    """Return True if a write with this many columns and values is faster to process as ``Samples``.
 
-    When a few ``bodies`` are parsed together, the threshold is scaled so that they get the same representation as each
-    would alone.
+    ``bodies`` is the number of request bodies that were parsed together. The threshold scales with it, up to a limit,
+    so that a few bodies get the same representation together as they would separately.
     """
     return columns >= _MIN_COLUMNS and values <= _MAX_VALUES_PER_COLUMN * columns * min(bodies, _MAX_BODIES)

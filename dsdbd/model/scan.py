@@ -22,7 +22,10 @@ from dsdbd.model.string_dictionary import StringDictionary
 _MAX_SERIES_WITHOUT_ARROW = 64
 """The maximum number of series to process in plain Python, which is faster than calling Arrow for small sets."""
 _SERIES_PER_STEP = 1 << 16
-"""The number of series to examine per step. One step usually finds all values of a low-cardinality tag."""
+"""The number of series to examine per step when collecting distinct tag values.
+
+One step usually finds all values of a low-cardinality tag.
+"""
 
 
 class TagColumn(msgspec.Struct, frozen=True):
@@ -176,7 +179,7 @@ class SeriesSet(msgspec.Struct, frozen=True):
 
 
 def runs_of(mask: Bools, run_starts: Int64s) -> tuple[Int64s, Int64s]:
-    """Return the runs that still have rows after applying ``mask``, and their start offsets in the filtered rows."""
+    """Return the series runs that still have rows after applying ``mask``, and their new start offsets."""
     counts = np.add.reduceat(mask, run_starts, dtype=np.int64)
     runs = np.flatnonzero(counts)
     return runs, (np.cumsum(counts) - counts)[runs]

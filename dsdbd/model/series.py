@@ -60,7 +60,7 @@ def parse_key(key: bytes) -> Series:
 
 
 def _escape(text: str) -> str:
-    return text.replace(",", "\\,").replace(" ", "\\ ")  # many times as fast as str.translate
+    return text.replace(",", "\\,").replace(" ", "\\ ")  # much faster than str.translate
 
 
 def _escape_tag(text: str) -> str:

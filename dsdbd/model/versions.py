@@ -4,4 +4,4 @@ from __future__ import annotations
 
 NODE_BITS = 10
 NODES = 1 << NODE_BITS
-"""The step between the versions that one node can issue. The values in between belong to other nodes."""
+"""The increment between the row versions that one node can issue. The values in between belong to other nodes."""

@@ -18,7 +18,10 @@ NO_TEXTS = pa.array([], pa.string())
 
 
 def words_of(column: Column) -> tuple[Int64s, Any]:
-    """Encode a column without missing values as 64-bit words, and return them with the distinct strings they index."""
+    """Encode a column that has no missing values as 64-bit words.
+
+    Return the words and, for a string column, the distinct strings that the words index.
+    """
     if column.type is FieldType.STRING:
         encoded = column.values.dictionary_encode()
         return encoded.indices.to_numpy().astype(np.int64), encoded.dictionary

@@ -1,4 +1,4 @@
-"""The parser's token cursor, which reads typed values, substitutes bound parameters and positions errors."""
+"""The parser's token cursor, which reads typed values, substitutes bound parameters and reports error positions."""
 
 from __future__ import annotations
 
@@ -152,7 +152,10 @@ class Cursor:
         return self.error_at(f"found {token.found}, expected {', '.join(expected)}", token.at)
 
     def expected_adjacent(self, *expected: str) -> QueryParseError:
-        """Return the error for a token that must not follow whitespace, reporting any whitespace as what was found."""
+        """Return the error for a token that must not follow whitespace.
+
+        If whitespace precedes the token, the error reports the whitespace as the unexpected input.
+        """
         token = self.peek()
         if token.space and token.kind != "EOF":
             at = token.start - len(token.space)
@@ -317,7 +320,7 @@ class Cursor:
 
 
 def _json_type(value: object) -> str:
-    """Describe the type of a bound parameter in the terms of JSON."""
+    """Return the JSON type name of a bound parameter's value."""
     match value:
         case None:
             return "null"

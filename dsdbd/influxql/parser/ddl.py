@@ -295,7 +295,7 @@ def parse_revoke(cursor: Cursor) -> Statement:
 
 
 def _privilege(cursor: Cursor, user_word: str) -> tuple[Privilege, Token]:
-    """Parse a privilege and the keyword after it, which must be ON or, after ALL only, ``user_word`` (TO or FROM)."""
+    """Parse a privilege and the ON keyword. After ALL, ``user_word`` (TO or FROM) is accepted instead of ON."""
     token = cursor.peek()
     if token.kind not in {"READ", "WRITE", "ALL"}:
         raise cursor.expected(token, "READ", "WRITE", "ALL [PRIVILEGES]")

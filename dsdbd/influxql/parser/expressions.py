@@ -104,9 +104,9 @@ def require_regex(cursor: Cursor) -> RegexLiteral:
 
 
 def parse_segments(cursor: Cursor, first: str | None = None) -> list[str]:
-    """Parse names joined by dots, such as ``db.rp.name`` and ``db..name``, up to a dot before ``/`` or ``:``.
+    """Parse a dotted name such as ``db.rp.name`` or ``db..name``, stopping at a dot followed by ``/`` or ``:``.
 
-    ``first`` is the first name if it has been read already.
+    ``first`` is the first segment of the name, if the caller has already consumed it.
     """
     names = [cursor.identifier() if first is None else first]
     while cursor.adjacent("."):
@@ -282,7 +282,7 @@ def _cast(cursor: Cursor) -> str | None:
 
 
 def _call(cursor: Cursor, name: str) -> Call:
-    """Parse the arguments of a call whose opening parenthesis has been read."""
+    """Parse the arguments of a function call whose opening parenthesis has already been consumed."""
     cursor.enter_nesting()
     cursor.operators += 1
     args: list[Expr] = []

@@ -110,7 +110,7 @@ def is_bare_identifier(name: str) -> bool:
 
 
 def common_token(match: re.Match[str]) -> Token:
-    """Convert a match of ``COMMON_TOKEN`` into a token; its last group must not have matched."""
+    """Convert a ``COMMON_TOKEN`` match into a token. The pattern's final catch-all group must not have matched."""
     group, space, start = match.lastindex, match[1], match.end(1)
     assert group is not None
     if group == WORD:

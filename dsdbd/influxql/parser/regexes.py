@@ -33,11 +33,10 @@ _REPETITION = re.compile(r"[?*+]|\{\d*,(\d*)\}")
 
 
 def check_regex(pattern: str) -> None:
-    """Raise ValueError for an invalid or too expensive RE2 pattern.
+    """Validate an RE2 pattern, rejecting it if it is invalid or too expensive to compile.
 
     Raises:
-        ValueError: ``error parsing regexp: …``.
-
+        ValueError: The pattern is rejected. The message starts with ``error parsing regexp:``.
     """
     if len(pattern) > MAX_REGEX_CHARS:
         raise ValueError(

@@ -38,7 +38,7 @@ _FILL_KEYWORDS = {
 
 
 class IntoClause(enum.Enum):
-    """Whether a SELECT must have INTO."""
+    """Whether the INTO clause is required in a SELECT statement."""
 
     REQUIRED = "required"
     OPTIONAL = "optional"

@@ -22,7 +22,7 @@ from dsdbd.influxql.parser.select import parse_group_by, parse_measurement, pars
 
 
 def parse_database(cursor: Cursor) -> str | None:
-    """Parse ``ON database``, if given."""
+    """Parse the optional ``ON database`` clause."""
     return cursor.identifier() if cursor.accept("ON") else None
 
 

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
 
 class CollectdDecoder:
-    """Decodes collectd packets. A packet that is malformed or below the security level ``least`` is rejected.
+    """Decodes collectd packets, rejecting those that are malformed or below the minimum security level ``least``.
 
     ``types`` maps each collectd type to the names of its values. If ``joined`` is true, the values of one value list
     become a single point with one field per value (``parse-multivalue-plugin``).

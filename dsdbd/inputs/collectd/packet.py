@@ -30,7 +30,7 @@ class BadPacket(Exception):
 
 
 class ValueList(NamedTuple):
-    """The values that a collectd plugin read at one time. ``time_ns`` is 0 if the packet has no timestamp."""
+    """The values that a collectd plugin collected in one reading. ``time_ns`` is 0 if the packet has no timestamp."""
 
     host: str
     plugin: str

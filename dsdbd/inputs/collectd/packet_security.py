@@ -65,7 +65,10 @@ def parse_passwords(table: bytes) -> dict[bytes, bytes]:
 
 
 def open_packet(packet: bytes, auth: AuthFile, min_level: SecurityLevel) -> bytes:
-    """Verify or decrypt a packet, and return its parts. Raises BadPacket if it is invalid or below ``min_level``."""
+    """Verify or decrypt a packet, and return its parts.
+
+    Raises BadPacket if the packet is invalid or its security level is below ``min_level``.
+    """
     kind, end = part_end(packet, 0)
     if kind == ENCRYPTED:
         if end != len(packet):

@@ -115,7 +115,7 @@ class GraphiteDecoder:
         path, *pairs = name.split(";")
         tags = dict(pair.partition("=")[::2] for pair in pairs)
         if not all("=" in pair[1:] for pair in pairs):
-            path, tags = name, {}  # a name that contains semicolons, not Graphite 1.1 tags
+            path, tags = name, {}  # the semicolons are part of the name and do not introduce Graphite 1.1 tags
         meaning = self._templates.apply(path)
         target = target_of(meaning.measurement, meaning.tags | tags)
         if meaning.field == "time":
@@ -170,7 +170,7 @@ def _number(text: str) -> float:
 
 def _numbers(texts: Sequence[str]) -> Floats:
     try:
-        return np.asarray(pa.array(texts, pa.string()).cast(pa.float64()))  # three times as fast as float()
+        return np.asarray(pa.array(texts, pa.string()).cast(pa.float64()))  # three times faster than float()
     except ValueError:  # pyarrow's parse error is also a ValueError
         return np.fromiter(map(_number, texts), np.float64, len(texts))
 

@@ -104,7 +104,7 @@ class Templates:
                 self._otherwise = template
 
     def apply(self, name: str) -> ParsedName:
-        """Parse a name with the matching template. If no measurement results, the whole name is the measurement."""
+        """Parse a name with the matching template. If the template yields no measurement, the whole name is used."""
         template = self._filters.find(name) or self._otherwise
         if template is None:
             return ParsedName(name, dict(self._tags), "value")

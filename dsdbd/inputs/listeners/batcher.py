@@ -107,7 +107,7 @@ class Batcher:
         self._task: asyncio.Task[None] | None = None
 
     def start(self) -> None:
-        """Start the task that writes batches. Messages are only queued until then."""
+        """Start the task that writes batches. Until it starts, messages are queued but not written."""
         self._task = asyncio.get_running_loop().create_task(self._run(), name=f"input {self._name}")
 
     async def stop(self, timeout_s: float) -> None:

@@ -40,7 +40,7 @@ class LineConnection(asyncio.Protocol):
         self.batcher.add_source(self)
 
     def connection_lost(self, _: Exception | None) -> None:
-        """Unregister the connection, and pass on its final unterminated line."""
+        """Unregister the connection, and pass any final unterminated line to the batcher."""
         self.batcher.counters["connsActive"] -= 1
         self.batcher.remove_source(self)
         if self._part:
@@ -48,7 +48,7 @@ class LineConnection(asyncio.Protocol):
             self._part = b""
 
     def data_received(self, data: bytes) -> None:
-        """Pass on the complete lines, and buffer the remainder."""
+        """Pass the complete lines to the batcher, and buffer the remainder."""
         end = data.rfind(b"\n") + 1
         if self._is_skipping:
             start = data.find(b"\n") + 1

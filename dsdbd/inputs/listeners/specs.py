@@ -46,7 +46,7 @@ class ListenerSpec(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def protocol(self) -> str:
-        """The transport protocol, ``udp`` or ``tcp``. A port can have one listener for each."""
+        """The transport protocol, ``udp`` or ``tcp``. A UDP and a TCP listener can share a port number."""
         return "udp" if self.transport == socket.SOCK_DGRAM else "tcp"
 
 

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from dsdbd.model.samples import Target
 
 VERSION_REQUEST = b"version"
-"""The only command that receives a reply. It does not contain a sample."""
+"""The only telnet command that the server replies to. It carries no sample."""
 
 
 def decode_lines(messages: Sequence[Message]) -> Parsed:

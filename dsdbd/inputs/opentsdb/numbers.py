@@ -9,7 +9,7 @@ from dsdbd.inputs.samples import BadSample
 from dsdbd.model.timestamps import MAX_TIME_NS
 
 _FIRST_MILLISECONDS = 10**10
-"""The smallest timestamp that is read as milliseconds. As seconds, it would be in the year 2286."""
+"""The smallest timestamp that is interpreted as milliseconds. In seconds, it would fall in the year 2286."""
 _TIME = re.compile(rb"([0-9]{1,19})(?:\.([0-9]+))?")
 
 

@@ -25,5 +25,5 @@ def partial_success(rejected: int, message: str) -> bytes:
 
 
 def status(message: str) -> bytes:
-    """Encode a ``google.rpc.Status``, reusing a message type whose error text has the same field number."""
+    """Encode a ``google.rpc.Status`` by using another message type whose error text has the same field number."""
     return ExportMetricsPartialSuccess(error_message=message).SerializeToString()

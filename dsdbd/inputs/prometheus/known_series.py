@@ -52,7 +52,10 @@ class KnownSeries:
         return self._recent_bytes + self._older_bytes
 
     def find(self, labels: Hashable) -> Target | None:
-        """Return the cached series for a label set, given in the same form as to ``add``, or None."""
+        """Return the cached series for a label set, or None.
+
+        The labels must be in the form that was passed to ``add``.
+        """
         found = self.recent.get(labels)
         if found is None and (found := self._older.get(labels)) is not None:
             self.add(labels, found)

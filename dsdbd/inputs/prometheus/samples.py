@@ -27,7 +27,7 @@ class RemoteWrite(Parsed, frozen=True):
 
 
 class PlainSamples(NamedTuple):
-    """The n storable samples that the compiled parser found, in request order.
+    """The n valid samples that the compiled parser extracted from a remote write, in request order.
 
     The first columns are the same as in ``Samples``. ``number_of`` (int32[n]) is the index of each sample's series in
     the request, and ``values`` is float64[n]. ``infinite`` counts infinite values, which cannot be stored, and
@@ -46,7 +46,7 @@ class PlainSamples(NamedTuple):
     others: list[int]
 
     def write(self) -> RemoteWrite:
-        """Return the samples as a complete write. Valid only if ``others`` is empty."""
+        """Return the samples as a complete write. Valid only if no series remain to be parsed (``others`` is empty)."""
         words = self.values.view(np.int64)
         points = Samples(self.keys, self.fields, self.key_of, self.field_of, self.time_ns, words)
         return RemoteWrite(points, (), (), len(words), 0, self.infinite, len(words) + self.ended)
@@ -86,7 +86,7 @@ class RemoteSamples:
         self._histogram_samples += samples
 
     def write(self, plain: PlainSamples | None) -> RemoteWrite:
-        """Return the collected points, merged in request order with the compiled parser's ``plain`` samples."""
+        """Return the collected points, merged in request order with ``plain``, the samples from the compiled parser."""
         targets = self._targets
         times, values = np.array(self._times_ms, np.int64) * _MS, np.array(self._values, np.float64)
         finite = np.isfinite(values)

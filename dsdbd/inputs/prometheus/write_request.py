@@ -31,17 +31,21 @@ class RemoteWriteReader:
     """
 
     def __init__(self, max_bytes: int = MAX_KNOWN_LABELS_BYTES, *, is_compiled: bool = True) -> None:
-        """Create the reader. ``max_bytes`` limits each parser's label cache; a sender mostly uses only one parser."""
+        """Create the reader.
+
+        ``max_bytes`` limits the label cache of each parser (compiled and Python) separately, because most of a sender's
+        series go through the same parser.
+        """
         self._known = KnownSeries(max_bytes)
         self._plain = None if RequestReader is None or not is_compiled else RequestReader(max_bytes)
         self._max_bytes = max_bytes
 
     def size_bytes(self) -> int:
-        """Return the estimated memory of the cached labels."""
+        """Return the estimated memory usage of the cached labels."""
         return self._known.size_bytes + (0 if self._plain is None else self._plain.size_bytes)
 
     def clear(self) -> None:
-        """Forget all labels. Requests that are being read keep the previous caches."""
+        """Clear the label caches. Requests that are already being parsed continue to use the old caches."""
         self._known = KnownSeries(self._max_bytes)
         self._plain = None if self._plain is None else RequestReader(self._max_bytes)
 

@@ -50,19 +50,28 @@ class _WireBatch(msgspec.Struct, array_like=True, forbid_unknown_fields=True):
 
 _FORMAT = 2
 _FORMAT_VERSIONS = 3
-"""The format of batches in which at least one table has a version column."""
+"""The batch format that is used if at least one table has a version column."""
 _FORMAT_NUMBERS = 4
-"""A legacy format that is only read: a single entry, with an empty measurement, holds float-only ``Samples``."""
+"""A read-only legacy batch format, which stores float-only ``Samples`` in one entry with an empty measurement name."""
 _FORMAT_COMPRESSED = 5
-"""The compressed format: a single entry, with an empty measurement, holds a batch in another format."""
+"""The compressed batch format, which wraps a batch of another format in one entry with an empty measurement name."""
 _FORMAT_SAMPLES = 6
-"""The format for ``Samples``, which are stored in a single entry with an empty measurement."""
+"""The batch format for ``Samples``, which are stored in one entry with an empty measurement name."""
 _MIN_TABLES_TO_COMPRESS = 8
-"""The minimum number of tables for compressing a batch. Small tables consist mostly of near-identical headers."""
+"""The minimum number of tables that a batch must have to be compressed.
+
+Small tables consist mostly of near-identical headers.
+"""
 _MAX_TABLE_BYTES_TO_COMPRESS = 8 << 10
-"""The maximum average table size for compression. Larger tables take longer to compress than to write."""
+"""The maximum average table size at which a batch is compressed.
+
+Larger tables take longer to compress than to write.
+"""
 _MIN_SAMPLES_BYTES_TO_COMPRESS = 4 << 10
-"""The minimum encoded size for compressing samples. They shrink by 75% or more because series share most tags."""
+"""The minimum encoded size at which samples are compressed.
+
+Samples shrink by 75% or more, because series share most of their tags.
+"""
 _MAX_BYTES_TO_COMPRESS = 1 << 20
 """The maximum size of a batch to compress.
 
@@ -127,7 +136,7 @@ def encode_points(points: Points) -> bytes:
 
 
 def _encoded(points: Points, more: Sequence[Any] = (), names: Sequence[str] = ()) -> bytes:
-    """Encode points as an Arrow stream writer would, without creating a writer. ``more`` holds extra columns."""
+    """Encode points as an Arrow IPC stream without creating a stream writer. ``more`` holds extra columns."""
     arrays = [pa.array(points.series_index, pa.int32()), pa.array(points.time_ns, pa.int64())]
     arrays += [column.to_arrow() for column in points.fields.values()]
     known = ["series", "time", *(_FIELD + name for name in points.fields)]

@@ -18,7 +18,7 @@ except ImportError:
 
 _COMMENT_STRING_OR_RETURN = re.compile(rb'(?<![^\r])#[^\r]*+|"(?:\\.|[^"\\])*+"?|\r', re.DOTALL)
 IS_COMPILED = read_bodies is not line_reader.read_bodies
-"""True if the compiled reader is available. Without it, writes use many times more CPU."""
+"""True if the compiled reader is available. Without it, writes use far more CPU."""
 
 
 def _with_line_ends(body: bytes) -> bytes:

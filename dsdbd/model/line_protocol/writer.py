@@ -64,7 +64,7 @@ def _keys(points: Points, start: int, stop: int) -> Any:
 
 
 def _cells(key: str, column: Column) -> tuple[str, Any, str]:
-    """Return the text before each value, the values as strings (null if missing), and the text after each value."""
+    """Return a field's values as strings (null if missing), with the prefix and suffix that surround each value."""
     values, prefix = column.to_arrow(), field_of(key).translate(_FIELD_KEY_ESCAPES) + "="
     if column.type is FieldType.STRING:
         return f'{prefix}"', pc.replace_substring(pc.replace_substring(values, "\\", "\\\\"), '"', '\\"'), '"'
