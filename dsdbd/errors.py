@@ -47,11 +47,11 @@ from __future__ import annotations
 from typing import ClassVar
 
 STALE_RESULT = "the result may be out of date"
-"""The start of the warning about a replica that may have missed writes. Clients search warnings for it."""
+"""The prefix of the warning that a replica may have missed writes. Clients match on this text."""
 
 
 class DSDBError(Exception):
-    """Base class of the errors that DSDB raises on purpose."""
+    """Base class for all exceptions that DSDB defines."""
 
     http_status: ClassVar[int] = 500
     code: ClassVar[str] = "internal"
@@ -153,7 +153,7 @@ class MembershipRejected(DSDBError):
 
 
 class ForeignCluster(MembershipRejected):
-    """A node-to-node request has the ID of a different cluster."""
+    """A node-to-node request carries a cluster ID that does not match this node's cluster."""
 
     code = "foreign_cluster"
 
@@ -172,7 +172,7 @@ class SecretRejected(MembershipRejected):
     code = "secret_refused"
 
     def __init__(self, message: str, file: str = "") -> None:
-        """Create the error. ``file`` is the path of the secret, for a local client that may be able to read it."""
+        """Create the error. ``file`` is the path of the secret file, which a local client may be able to read."""
         super().__init__(message)
         self.file = file
 
@@ -211,7 +211,10 @@ class NotOwner(ShardUnavailable):
 
 
 class VersionBehind(ShardUnavailable):
-    """A new batch's version is far below the replica's newest version. The coordinator retries with a newer version."""
+    """A batch's version is far older than the replica's newest version.
+
+    The coordinator retries with a newer version.
+    """
 
     code = "version_behind"
 

@@ -95,11 +95,11 @@ if TYPE_CHECKING:
 log = structlog.get_logger("daemon")
 _STOP_TIMEOUT_S = 25.0
 _SHUTDOWN_FLUSH_TIMEOUT_S = 5.0
-"""The part of the shutdown timeout for flushing in-memory rows. Unflushed rows are replayed from the WAL at startup."""
+"""The portion of the shutdown timeout reserved for flushing. Unflushed rows are replayed from the WAL at startup."""
 
 
 def run(invocation: Invocation, config: Config) -> int:
-    """Run this process as a node until it stops, and return the exit code. Raises DSDBError."""
+    """Run this process as a node until it stops, and return the exit code. Raises DSDBError on a fatal error."""
     return process.run(invocation, config, partial(serve, partial(process.read_config, invocation)))
 
 
@@ -183,7 +183,7 @@ async def serve(read_config: Callable[[], Config], config: Config, marks: DiskMa
     services = create_services(node, marks, None if subscriptions is None else subscriptions.forward)
     intake = Intake(node, services.writer)
     inputs = Inputs(node, intake)
-    # Bind the inputs first, so that an optional address cannot take the port of a configured listener.
+    # Bind the input listeners first, so that an optional listener cannot take one of their ports.
     inputs.bind()
     network = Network(config, node.peers.security)
     network.bind()
@@ -248,7 +248,7 @@ async def _run_member(services: Services, network: Network, applications: Applic
         secret_note=secret_encoding_warning(node.config.meta.cluster_secret_file, meta_dir) or stale_file_advice(node),
     )
     if node.identity is None:
-        # Store nothing until the node has an identity, so that every directory with points has a known owner.
+        # Store nothing until the node has an identity, so that every data directory can be attributed to a node.
         node.identity = await bootstrap.choose()
         await asyncio.to_thread(marks.open, node.identity)
     elif node.join and node.config.cluster_file is None and node.identity.tcp_addr == node.addresses.tcp:

@@ -56,7 +56,7 @@ class Policy:
         return any(later[0] < earlier[1] for earlier, later in pairwise(spans))
 
     def expiry_note(self, database: str) -> Note:
-        """Return the note that expired points, which the source has not removed yet, are not copied."""
+        """Return a message saying that expired points are not copied, even if the source still has them."""
         days = self.duration_ns / _DAY_NS
         return Note(
             f"Not copied: points of {database}.{self.name} that are older than its duration of {days:g}d. "
@@ -133,13 +133,12 @@ def define_queries_and_users(databases: Iterable[Database], users: Iterable[User
 
 
 def describe_omissions(copied: Sequence[Database], all_names: Iterable[str], has_selection: bool) -> Iterator[Note]:
-    """Yield a note for everything that the source has besides points and that an import does not copy.
+    """Yield a message for each kind of source object, other than points, that the import does not copy.
 
     Args:
         copied: The databases and retention policies that are copied.
-        all_names: The names of all databases of the source.
-        has_selection: True if the command line selects a part of the source, so that users are not copied.
-
+        all_names: The names of all databases on the source.
+        has_selection: True if the command line selects only part of the source, in which case users are not copied.
     """
     if has_selection:
         yield Note("Not copied: users and their privileges, because only a part of the source is selected.")
@@ -168,11 +167,11 @@ def describe_omissions(copied: Sequence[Database], all_names: Iterable[str], has
 
 
 class ShardDurations:
-    """Changes the shard duration of a retention policy during a copy, if that is needed to store all points.
+    """Temporarily changes a retention policy's shard duration during an import, if needed to store all points.
 
-    A field has one type per shard group. If types changed between shard groups of an earlier duration, a longer group
-    in the cluster would reject all but one of these types. So the cluster has to use the durations of the source.
-    ``of_groups`` has the duration for each shard group by its ID, and is empty if nothing has to be changed.
+    A field has one type per shard group. If a field's type changed between the source's older, shorter shard groups, a
+    longer group in the cluster would reject all but one of the types. The cluster must therefore use the source's
+    durations. ``of_groups`` maps each shard group ID to its duration, and is empty if no change is needed.
     """
 
     def __init__(self, database: str, policy: Policy, has_changed_types: bool) -> None:
@@ -212,7 +211,7 @@ def earlier_durations(policy: Policy) -> dict[int, int]:
     current_ns = policy.shard_duration_ns
     if not current_ns or all(group.end_ns - group.start_ns == current_ns for group in policy.groups):
         return {}
-    # A group that was shortened to fit between its neighbours does not show its duration.
+    # The original duration cannot be inferred from a group that was truncated to fit between its neighbours.
     lengths = ((group, group.end_ns - group.start_ns) for group in policy.groups)
     known = sorted({current_ns, *(length for group, length in lengths if length >= _HOUR_NS and fits(group, length))})
     found = {group.id: next((one for one in known if fits(group, one)), current_ns) for group in policy.groups}

@@ -143,11 +143,11 @@ class Countable(Protocol):
     """A source that can count its own data, so that the result of the import can be compared with the cluster."""
 
     def totals(self) -> Iterator[Total]:
-        """Return the totals of each measurement, without relying on what ``read`` has listed or planned."""
+        """Return the value counts and sums for each measurement, computed independently of ``read``."""
         ...
 
     def totals_before(self, position: str) -> Iterator[Total]:
-        """Return the totals of the values that an import has copied when it reaches ``position``."""
+        """Return the counts and sums of the values that precede the resume position ``position``."""
         ...
 
 

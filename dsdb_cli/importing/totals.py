@@ -49,7 +49,7 @@ class Comparison:
         sums = (self.source.sum, self.cluster.sum)
         if self.missing or self.additional or not all(map(math.isfinite, sums)):
             return False
-        # The order of the additions changes the last digits of a sum.
+        # Floating-point sums differ in their last digits depending on the order of addition.
         return not math.isclose(*sums, rel_tol=1e-9, abs_tol=1e-6)
 
     @property

@@ -14,7 +14,7 @@ from dsdb_cli.server.client import Client
 from dsdb_cli.server.retry import retry
 
 MAX_LOCATED_LINES = 20
-"""The maximum number of rejected lines per batch that are located. For the rest, the server's count is used."""
+"""The maximum number of rejected lines per batch to identify individually. The server's count covers the rest."""
 _DROPPED = re.compile(r"dropped=(\d+)\s*\Z")
 _MORE = re.compile(r"^(\d+) more lines like these", re.MULTILINE)
 _TOO_LARGE = 413

@@ -34,9 +34,9 @@ class ExactLines(NamedTuple):
 
 
 def points_of(measurement: Any, tags: Mapping[str, Any], times: Any, fields: Mapping[str, Any]) -> Points:
-    """Return the rows of Arrow arrays as points, with tag values changed by ``tag_text``. Empty tags are omitted.
+    """Convert Arrow arrays to points, sanitizing tag values with ``tag_text``. Empty tags are omitted.
 
-    ``measurement`` is a name, or an array with the name for each row. ``times`` are int64 nanoseconds. ``fields`` are
+    ``measurement`` is a name, or an array with one name per row. ``times`` are int64 nanoseconds. ``fields`` are
     float64, int64, bool or string arrays.
     """
     keys, index = series_of(_names(measurement, len(times)), tags, tag_text)
@@ -45,14 +45,15 @@ def points_of(measurement: Any, tags: Mapping[str, Any], times: Any, fields: Map
 
 
 def tag_text(value: str) -> str:
-    """Return a value that line protocol can express: line ends become spaces, and trailing backslashes are removed."""
+    """Sanitize a tag value for line protocol: replace line breaks with spaces and remove trailing backslashes."""
     return _LINE_END.sub(" ", value.rstrip("\r\n")).rstrip("\\")
 
 
 def exact_lines(measurement: Any, tags: Mapping[str, Any], times: Any, fields: Sequence[tuple[str, Any]]) -> ExactLines:
-    """Return line protocol that stores exactly these rows. Rows that it cannot express are skipped, never changed.
+    """Convert rows to line protocol losslessly. Rows that cannot be represented are skipped rather than altered.
 
-    The arguments are as for ``points_of``, but ``fields`` are pairs, because a field can have an array for each type.
+    The arguments are the same as for ``points_of``, except that ``fields`` is a sequence of pairs, because a field can
+    have one array per type.
     """
     if not len(times):
         return ExactLines(b"", 0, {})

@@ -1,6 +1,7 @@
-"""Aligns columns with tabs by the elastic tabstop rule of Go's text/tabwriter.
+"""Aligns columns with tabs, using the elastic tabstop algorithm of Go's text/tabwriter.
 
-Fixed to the values of InfluxDB's original shell: minimal width 0, tab width 8, padding 1, padding character TAB.
+The parameters match InfluxDB's original shell: minimum width 0, tab width 8, padding 1, and tab as the padding
+character.
 """
 
 from __future__ import annotations

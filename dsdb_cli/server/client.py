@@ -277,7 +277,7 @@ class _SocketConnection(http.client.HTTPConnection):
     """An HTTP connection over a Unix domain socket. ``host`` is the socket path."""
 
     def connect(self) -> None:
-        """Open the socket. Raises OSError."""
+        """Open the socket. Raises OSError if the connection fails."""
         self.sock = socket.socket(socket.AF_UNIX)
         self.sock.settimeout(self.timeout)
         self.sock.connect(self.host)
@@ -320,7 +320,7 @@ def _connection_failed(endpoint: Endpoint, error: Exception) -> ConnectionFailed
 
 
 def _remedy(error: Exception) -> str:
-    """Return the advice for a failed connection; the safe remedy comes first."""
+    """Return advice for a failed connection, listing the safe remedy first."""
     if not isinstance(error, ssl.SSLCertVerificationError):
         return "Please check your connection settings and ensure 'dsdbd' is running."
     if error.verify_code in _WRONG_NAME:

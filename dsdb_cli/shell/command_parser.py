@@ -127,7 +127,7 @@ def first_word(line: str) -> str:
 
 
 def parse_command(line: str) -> Command:
-    """Parse one command or query; never fails, because the server checks queries."""
+    """Parse one command or query. Parsing never fails, because queries are validated by the server."""
     text = trimmed(line)
     word = first_word(text)
     argument = text[len(text.split(maxsplit=1)[0]) :].strip() if word else ""

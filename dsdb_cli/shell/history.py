@@ -1,4 +1,4 @@
-"""History of the lines entered, stored in a file between sessions; lines with passwords are never stored."""
+"""The shell's command history, which is saved to a file between sessions. Lines with passwords are never saved."""
 
 from __future__ import annotations
 

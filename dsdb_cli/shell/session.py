@@ -235,7 +235,7 @@ class Session:
         self._print(f"Using retention policy {policy}")
 
     def _names(self, statement: str) -> list[str] | None:
-        """Return the first column of a statement's result, or print a warning and return None if it is denied."""
+        """Return the first column of a statement's result. If permission is denied, print a warning and return None."""
         response = self.client.query(statement)
         error = response.first_error()
         if error is not None:

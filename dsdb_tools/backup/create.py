@@ -40,7 +40,7 @@ if TYPE_CHECKING:
     from dsdbd.coordinator.backup.manifest import ListedFile
 
 _MAX_SHARD_ATTEMPTS = 3
-"""The maximum attempts to copy a shard. Each attempt reopens the shard, possibly on a different owner."""
+"""The maximum number of attempts to copy a shard. Each attempt reopens the shard, possibly on a different owner."""
 
 
 class _FileIdentity(NamedTuple):
@@ -76,10 +76,11 @@ class Backup:
         self._has_freed_space = False
 
     def run(self) -> None:
-        """Take the backup. Raises ShellError, CorruptData or OSError.
+        """Take the backup. Raises ShellError, CorruptData or OSError on failure.
 
-        A failed backup leaves the destination unchanged, except that a full destination loses the backups that this
-        backup would have made obsolete. A crash leaves files without a manifest, which the next backup removes.
+        A failed backup leaves the destination unchanged, with one exception: if the destination fills up, the backups
+        that this backup would have superseded are removed early. A crash leaves files without a manifest, which the
+        next backup removes.
         """
         scope = self._options.scope
         parameters = {"database": scope.database, "retention": scope.retention, "shard": scope.shard}
@@ -159,7 +160,7 @@ class Backup:
             self._report(f"kept until a later backup, because a restore is reading them: {_names(removal.in_use)}")
 
     def _require_backup_of(self, after_ns: int) -> None:
-        """Raise ShellError unless a backup from ``after_ns`` or later exists. This detects an unmounted disk."""
+        """Raise ShellError unless a backup taken at or after ``after_ns`` exists. This detects an unmounted disk."""
         numbers = self._directory.numbers()
         if not numbers or self._directory.read(numbers[-1]).taken_ns < after_ns:
             place, moment = self._directory.files.place, datetime.fromtimestamp(after_ns // 10**9, UTC)

@@ -1,10 +1,11 @@
 """Manages the backups in one destination: a manifest ``meta.NN`` per backup, and directories of segment files.
 
-The manifest is written last. The files of an interrupted backup carry its number, and the next backup removes them. The
-next backup also finishes an interrupted removal of an old backup, whose manifest is named ``meta.NN.pending``.
+The manifest is written last. The files of an interrupted backup are named with its number, and the next backup removes
+them. The next backup also finishes any interrupted removal of an old backup, whose manifest is named
+``meta.NN.pending``.
 
-A reader protects a manifest first and then checks that it exists. Retention renames a manifest first and then checks
-that it is unprotected. In any interleaving of these steps, the reader either keeps all files or never starts.
+A reader protects a manifest and then checks that it exists. Retention renames a manifest and then checks that it is
+unprotected. However these steps interleave, a reader either has access to all of its files or never starts.
 """
 
 from __future__ import annotations
@@ -29,7 +30,7 @@ if TYPE_CHECKING:
 
 PENDING = ".pending"
 _SHARD_DIRECTORY = re.compile(r".+\.[0-9]{5,20}\.([0-9]{2,6})(\.pending)?")
-"""Version 0.1.0 wrote to directories that end in ``.pending`` until a shard was complete."""
+"""Version 0.1.0 gave a shard's directory the suffix ``.pending`` until the shard was complete."""
 _PENDING_MANIFEST = re.compile(r"meta\.[0-9]{2,6}\.pending")
 _CHUNK_BYTES = 1 << 20
 
@@ -106,9 +107,10 @@ class BackupDirectory:
 
     @contextlib.contextmanager
     def protect(self, numbers: Iterable[int]) -> Iterator[str]:
-        """Keep retention from removing backups during the block; yields the reason if that is not possible.
+        """Prevent retention from removing the given backups while the context is active.
 
-        The caller must check afterwards that the backups still exist.
+        If the backups cannot be protected, the context manager yields the reason. After entering the context, the
+        caller must check that the backups still exist.
         """
         with contextlib.ExitStack() as stack:
             problems = [stack.enter_context(self.files.protect(manifest_name(number))) for number in numbers]
@@ -124,7 +126,8 @@ class BackupDirectory:
     def remove(self, numbers: list[int]) -> Removal:
         """Remove backups unless they are being read. Files that another backup references are kept.
 
-        After a crash the manifests end in ``.pending`` and are no longer backups; the next backup removes their files.
+        If the removal is interrupted, the manifests are left with the suffix ``.pending`` and are ignored. The next
+        backup removes their files.
         """
         protected = self.files.protected({name: name for name in map(manifest_name, numbers)})
         in_use = [number for number in numbers if manifest_name(number) in protected]
@@ -135,9 +138,10 @@ class BackupDirectory:
         return Removal(removed, in_use)
 
     def _remove_pending(self) -> None:
-        """Remove the unprotected pending manifests, after removing the files that only those manifests reference.
+        """Remove the ``.pending`` manifests that no reader is using, and the files that only they reference.
 
-        A manifest may exist under both its names, because a bucket renames by copying. Its files are kept in that case.
+        The files are removed first. A manifest may exist under both its old and new names, because renaming in a bucket
+        is done by copying. In that case, its files are kept.
         """
         pending = {name.removesuffix(PENDING): name for name in self.files.names() if _PENDING_MANIFEST.fullmatch(name)}
         if not pending:

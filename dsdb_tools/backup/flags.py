@@ -95,7 +95,10 @@ Restores all or part of the newest backup in the directory PATH or in s3://BUCKE
 """
 )
 DEFAULT_RATE_BYTES = 20 << 20
-"""The default backup rate. A megabyte costs a node about 20 ms of CPU time, so this uses at most half a core."""
+"""The default backup rate.
+
+Each megabyte costs a node about 20 ms of CPU time, so this rate uses at most half a core.
+"""
 _MIN_RATE_BYTES = 64 << 10
 """The minimum backup rate. A slower download could outlast the lease on the owner's files."""
 _CONSISTENCIES = ("any", "one", "quorum", "all")
@@ -105,10 +108,10 @@ _TIME = re.compile(r"(\d{4}-\d\d-\d\d)[Tt ](\d\d:\d\d(?::\d\d)?)(?:(?<=:\d\d:\d\
 class BackupOptions(msgspec.Struct, frozen=True):
     """The options of `dsdb backup`.
 
-    ``since_ns`` is None without ``-since``. ``rate_bytes`` is the limit per second, or 0 for no limit. ``keep`` is the
-    number of backups of this scope to keep, or 0 for all; it counts one backup per ``every_ns``. ``stale`` allows using
-    one node's metadata without a quorum. If ``after_ns`` is set, the destination must already contain a backup from
-    that time or later.
+    ``since_ns`` is None without ``-since``. ``rate_bytes`` is the limit in bytes per second, or 0 for no limit.
+    ``keep`` is the number of backups with the same scope to keep, or 0 to keep all; at most one backup per ``every_ns``
+    interval counts towards it. ``stale`` allows using one node's metadata without a quorum. If ``after_ns`` is set, the
+    destination must already contain a backup taken at or after that time.
     """
 
     server: ServerOptions
@@ -127,8 +130,8 @@ class BackupOptions(msgspec.Struct, frozen=True):
 class RestoreOptions(msgspec.Struct, frozen=True):
     """The options of `dsdb restore`.
 
-    ``number`` is None for the newest backup. ``lists`` and ``verifies`` only read the backups, and need no cluster.
-    ``at_ns`` is the time for a point-in-time restore.
+    ``number`` selects the backup, or is None for the newest. If ``lists`` or ``verifies`` is set, the backups are only
+    read and no cluster is needed. ``at_ns`` is the target time of a point-in-time restore.
     """
 
     server: ServerOptions

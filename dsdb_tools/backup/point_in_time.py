@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 
 
 class ShardPart(NamedTuple):
-    """A shard to restore, limited to the rows with versions up to ``newest`` that ``deleted`` does not cover."""
+    """A shard to restore, limited to rows with versions up to ``newest`` that are not deleted by ``deleted``."""
 
     record: ShardRecord
     newest: int | None = None

@@ -40,7 +40,7 @@ def _run_backup(args: Sequence[str], environ: Mapping[str, str]) -> int:
     if options is None:
         sys.stdout.write(BACKUP_USAGE)
         return 0
-    # Scheduled backups could not read the files that root adds to their directory.
+    # If root added files to the backup directory, scheduled backups would be unable to read them.
     become_service_in(options.destination)
     client = BackupClient(options.server, _report)
     try:

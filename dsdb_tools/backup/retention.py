@@ -22,16 +22,16 @@ class BackupAge(NamedTuple):
 
 
 def age_of(manifest: Manifest) -> BackupAge:
-    """Extract the properties that retention needs from a manifest, which is about a thousand times larger."""
+    """Extract a small summary for retention decisions from a manifest, which is about a thousand times larger."""
     return BackupAge(manifest.scope, manifest.taken_ns, all(shard.whole for shard in manifest.shards))
 
 
 def outdated(backups: Mapping[int, BackupAge], keep: int, every_ns: int = 0) -> list[int]:
     """Return the numbers of the backups to remove, keeping the newest ``keep`` backups.
 
-    Only backups with the same scope as the newest backup are considered. One backup is counted per ``every_ns``; the
-    backups in between are removed once they are older than twice ``every_ns``. A backup that omits files is not
-    counted, because it cannot replace an older backup.
+    Only backups with the same scope as the newest backup are considered. At most one backup per ``every_ns`` interval
+    counts towards ``keep``; the others are removed once they are older than twice ``every_ns``. A partial backup does
+    not count, because it cannot replace an older backup.
     """
     if not backups:
         return []

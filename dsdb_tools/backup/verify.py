@@ -32,7 +32,10 @@ if TYPE_CHECKING:
 def open_backup(
     directory: BackupDirectory, options: RestoreOptions, report: Callable[[str], None]
 ) -> Iterator[RestorePoint]:
-    """Choose a backup, and protect it from retention during the block. Raises NotFound, CorruptData, ShellError."""
+    """Select a backup, and protect it from removal for the duration of the ``with`` block.
+
+    Raises NotFound, CorruptData or ShellError if the backup cannot be opened.
+    """
     moment = choose_backup(directory, options, report)
     with directory.protect(moment.numbers) as problem:
         if problem:
@@ -123,7 +126,10 @@ def list_backups(options: RestoreOptions, show: Callable[[str], None]) -> None:
 
 
 def verify_backup(options: RestoreOptions, report: Callable[[str], None]) -> None:
-    """Check the files of a backup as a restore does before it sends points. Raises NotFound, CorruptData, OSError."""
+    """Verify a backup's files with the same checks that a restore runs first.
+
+    Raises NotFound, CorruptData or OSError if the backup is missing, corrupt or unreadable.
+    """
     directory = open_directory(options)
     with open_backup(directory, options, report) as moment:
         _verify_shards(directory, [part.record for part in parts_at(moment, options.scope, options.at_ns)], report)

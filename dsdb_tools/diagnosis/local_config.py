@@ -57,5 +57,5 @@ def _started(port: int, flags: Flags, environ: Mapping[str, str]) -> tuple[Path 
 
 
 def is_of_service(config: Config | None) -> bool:
-    """Return whether a packaged service runs the node of this configuration."""
+    """Return True if the node with this configuration is run by the packaged system service."""
     return config is not None and config.source is not None and find_service(config.source, {}) is not None

@@ -1,4 +1,4 @@
-"""Finds the data directory, the WAL and the metadata that belong to a path on the command line."""
+"""Finds the data directory, WAL and metadata that correspond to a path given on the command line."""
 
 from __future__ import annotations
 
@@ -61,7 +61,10 @@ class NodeFiles(msgspec.Struct, frozen=True):
 
 
 def find_nodes(locations: tuple[str, ...], wal_flag: str, meta_flag: str, findings: Findings) -> list[NodeFiles]:
-    """Return the files for each data directory on the command line. Raises ShellError, UsageError."""
+    """Return the node files for each data directory on the command line.
+
+    Raises ShellError or UsageError if a directory cannot be used.
+    """
     places: dict[Path, tuple[int, str]] = {}
     for location in locations:
         path = absolute_path(location)
@@ -201,7 +204,7 @@ def _is_metadata_locked(directory: Path) -> bool:
 
 
 def _note_other_points(data: Path, findings: Findings) -> None:
-    """Print a note about quarantined shards and hints of the node, which are not part of the import."""
+    """Tell the user that the node's quarantined shards and hints are not imported."""
     if subdirectories(data / SET_ASIDE):
         findings.note(f"Quarantined shards are not included. To import them, run: {import_command(data / SET_ASIDE)}")
     queues = subdirectories(data.parent / "hh") if data.name == "data" else []

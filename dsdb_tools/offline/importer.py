@@ -1,4 +1,4 @@
-"""Writes surveyed shards into a cluster through the endpoints of `dsdb restore`."""
+"""Writes offline shards to a cluster through the endpoints that `dsdb restore` uses."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ if TYPE_CHECKING:
     from dsdbd.model.columns import Points
 
 _SMALL_TABLE_ROWS = 256
-"""The row count below which measurements are combined into one request. A shard can have thousands of them."""
+"""Measurements with fewer rows than this are combined into one request. A shard can have thousands of measurements."""
 _MAX_TABLES_PER_REQUEST = 256
 _MAX_REQUEST_BYTES = 4 << 20
 
@@ -160,10 +160,10 @@ class Importer:
         return in_cluster or bool(shard.reader.replicas)
 
     def _may_be_deleted(self, shard: SourceShard, newest_version: int) -> bool:
-        """Return True if the cluster may have deleted rows of a shard and already purged the tombstones.
+        """Return True if the cluster may have deleted rows from a shard and already purged the tombstones.
 
         Tombstones are kept for at least LATE_BATCH_NS. The imported directory was still in use when its newest row was
-        written, so it can have missed only later deletes.
+        written, so it can only be missing deletes issued after that time.
         """
         if self._live_shard(shard) is None or self._options.node.force or self._options.node.new_database:
             return False
@@ -215,7 +215,7 @@ class Importer:
 
 
 def _split(points: Points, max_rows: int, max_span_ns: int) -> Iterator[Points]:
-    """Split points into parts of at most ``max_rows`` rows and, unless it is 0, a span of ``max_span_ns``."""
+    """Split points into parts of at most ``max_rows`` rows that span at most ``max_span_ns`` (0 means no limit)."""
     parts = [points]
     if max_span_ns:
         spans = points.time_ns // max_span_ns

@@ -106,7 +106,7 @@ def _list(shards: Sequence[SourceShard]) -> str:
 
 
 def _file_sizes(nodes: Sequence[NodeFiles]) -> dict[Path, int]:
-    """Return the sizes of the WAL files. They reveal a daemon that started after the check for locks."""
+    """Return the WAL file sizes, which are used to detect a daemon that started after the lock check."""
     return {path: path.stat().st_size for node in nodes if node.wal for path in node.wal.glob("*.wal")}
 
 

@@ -1,7 +1,7 @@
-"""Reads one shard of a stopped node with the storage engine: its segments, its WAL records and its tombstones.
+"""Reads one shard of a stopped node, including its segments, WAL records and tombstones.
 
-The engine removes, moves and writes files when it opens a shard. It therefore works in a temporary directory that
-holds links to the segments and copies of the small files.
+The storage engine removes, moves and writes files when it opens a shard. It is therefore run in a temporary directory
+that contains links to the segments and copies of the small files.
 """
 
 from __future__ import annotations
@@ -60,7 +60,7 @@ class ShardReader:
     _skipped: set[Path] = field(default_factory=set)
 
     def stored_tombstones(self) -> tuple[Tombstone, ...]:
-        """Return the tombstones in the shard's file. Raises CorruptData, OSError."""
+        """Return the tombstones in the shard's tombstone file. Raises CorruptData or OSError if it cannot be read."""
         try:
             return decode_tombstone_file((self.directory / TOMBSTONES_FILE).read_bytes())
         except (FileNotFoundError, NotADirectoryError):
@@ -75,7 +75,8 @@ class ShardReader:
         with tempfile.TemporaryDirectory(prefix="dsdb-import-") as scratch:
             root, problems = Path(scratch), list[str]()
             links = self._link_segments(root)
-            with contextlib.suppress(CorruptData, OSError):  # The survey reports a file that cannot be read.
+            # Unreadable files are reported by the initial scan of the shards.
+            with contextlib.suppress(CorruptData, OSError):
                 if self.stored_tombstones():
                     shutil.copyfile(self.directory / TOMBSTONES_FILE, root / TOMBSTONES_FILE)
             resources = ShardResources(_SETTINGS, ColumnCache(_SETTINGS.read_cache_bytes), problems.append)
@@ -175,7 +176,7 @@ class ShardReader:
                 shard.flush()
 
     def _all_tombstones(self) -> list[Tombstone]:
-        """Return the tombstones in the shard's file and in the WAL. The survey reports corrupt ones."""
+        """Return the tombstones in the shard's tombstone file and in the WAL. The initial scan reports corrupt ones."""
         found: list[Tombstone] = []
         with contextlib.suppress(CorruptData, OSError):
             found += self.stored_tombstones()

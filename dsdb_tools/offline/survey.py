@@ -108,7 +108,7 @@ def _directories(path: Path, depth: int, findings: Findings) -> Iterator[Path]:
     except FileNotFoundError:
         return
     except OSError as error:
-        # The root of a mounted disk has this directory, which only root can read.
+        # This directory exists at the top of a mounted file system, and only root can read it.
         if path.name != "lost+found":
             findings.unreadable(path, error)
         return

@@ -1,4 +1,4 @@
-"""Determines the databases, retention policies and field keys that imported rows get in the cluster.
+"""Maps imported rows to databases, retention policies and field keys in the cluster.
 
 This module performs no I/O.
 """

@@ -1,4 +1,4 @@
-"""Finds the records of each shard in a WAL, so that shards can be read one at a time. Never changes the WAL."""
+"""Indexes the WAL records by shard, so that shards can be read one at a time. The WAL is never modified."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
 """Chooses the host name that this node advertises to its peers. This module performs no I/O.
 
-A peer that is given "localhost" as this node's name would connect to itself, so that fallback always causes a warning.
+Falling back to "localhost" always causes a warning, because a peer that used that name would connect to itself.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ class AdvertisedHost(msgspec.Struct, frozen=True):
 
 
 def advertised_host(config: Config, bind_address: str, os_hostname: str, resolves_non_loopback: bool) -> AdvertisedHost:
-    """Return the host to advertise for ``bind_address``. An IPv6 address has no brackets.
+    """Return the host to advertise for ``bind_address``. IPv6 addresses are returned without brackets.
 
     The first available value is used: the host in ``bind_address``; ``-hostname`` or the top-level hostname; ``[meta]
     hostname`` unless it is localhost; the operating system's host name if it resolves to a non-loopback address;

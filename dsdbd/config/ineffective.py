@@ -46,7 +46,7 @@ class _Unused(NamedTuple):
 
 
 def ineffective_settings(config: Config, given: Mapping[KeyPath, GivenValue]) -> Iterator[ConfigWarning]:
-    """Yield one warning for each given setting that another setting makes ineffective."""
+    """Yield a warning for each explicitly configured setting that has no effect because of another setting."""
     reported: set[KeyPath] = set()
     for unused in (*_disabled_services(config), *_tls(config), *_overridden(config)):
         if not unused.applies:
@@ -66,7 +66,7 @@ def _is_default(key_path: KeyPath, given: GivenValue) -> bool:
     section, _, key = key_path
     setting = SECTIONS[section].settings[key]
     if setting.kind is Kind.PATH and not setting.optional:
-        # The default of a directory depends on who generated the file.
+        # A directory's default value depends on the user who generated the file.
         return True
     defaults = (setting.default, setting.packaged or setting.default, RELEASED_DEFAULTS.get((section, key)))
     return any(raw is not None and given.value == parse_value(setting, raw) for raw in defaults)

@@ -63,7 +63,7 @@ class Flags(msgspec.Struct, frozen=True):
         return {"join": self.join, "hostname": self.hostname, "invitation": self.invitation}
 
     def completed(self, others: Mapping[str, str]) -> Flags:
-        """Return these flags, with the values of ``others`` for the flags that were not given."""
+        """Return a copy of these flags in which unset flags are filled in from ``others``."""
         return Flags(**{name: getattr(self, name) or others.get(name, "") for name in self.__struct_fields__})
 
 

@@ -36,7 +36,7 @@ def extra_http_addresses(config: Config) -> list[OptionalAddress]:
     api_host = split_address(http.bind_address)[0]
     found = [_address(ALIAS, http.alias_bind_address, api_host)] if http.alias_bind_address else []
     if admin.enabled:
-        # If the API uses TLS, the default must not expose passwords on the network without it.
+        # If the HTTP API uses TLS, this listener must not by default accept passwords over the network without TLS.
         is_weaker = http.https_enabled and not admin.https_enabled
         found.append(_address(ADMIN, admin.bind_address, "localhost" if is_weaker else api_host))
     return found

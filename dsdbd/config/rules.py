@@ -126,8 +126,8 @@ def _directories(config: Config) -> Iterator[BrokenRule]:
                     (key_path, other),
                     f"the same directory as [{other[0]}] {other[2]}; use a separate directory for each setting",
                 )
-    # Subdirectories of the data, WAL and hint directories are read as databases or nodes. The meta directory may
-    # contain other directories.
+    # Subdirectories of the data, WAL and hint directories are interpreted as databases or nodes. Only the meta
+    # directory may contain other directories.
     for key_path, path in used:
         for other, other_path in stored:
             if other_path in path.parents:

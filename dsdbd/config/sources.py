@@ -36,7 +36,10 @@ SECRET_KEY = re.compile(r"secret|pass|pwd|token|credential|(?:^|[-_])(?:pw|key|p
 """Matches the keys whose values must never appear in messages, including keys meant for other programs."""
 
 OTHER_VARIABLES = frozenset({"CONFIG_PATH", "LOG_FORMAT", "OPTS", "USERNAME", "PASSWORD", "DEFAULTS", "URL"})
-"""Variables that have a settings prefix but are read elsewhere: by the daemon, the CLI or the Python client."""
+"""Variables that share the settings prefix but are not settings.
+
+The daemon, the CLI or the Python client reads them.
+"""
 _ONLY_WITH_OWN_PREFIX = frozenset({"LOG_FORMAT", "OPTS", "DEFAULTS"})
 
 
@@ -62,7 +65,7 @@ class Source(msgspec.Struct):
 
     given: dict[KeyPath, GivenValue] = msgspec.field(default_factory=dict)
     entries: dict[str, int] = msgspec.field(default_factory=dict)
-    """Number of entries of each array of tables in the source."""
+    """The number of entries in each array of tables in the source."""
     problems: list[Problem] = msgspec.field(default_factory=list)
     failed: set[KeyPath] = msgspec.field(default_factory=set)
     warnings: list[ConfigWarning] = msgspec.field(default_factory=list)

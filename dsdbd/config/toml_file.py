@@ -33,7 +33,7 @@ def read_toml(text: str, name: str) -> Source:
 
 
 def _without_released_defaults(document: dict[str, Any], text: str) -> dict[str, Any]:
-    """Remove the unchanged lines that an earlier version generated for settings that have since lost their effect."""
+    """Remove unmodified lines that an earlier version generated for settings that are now obsolete."""
     for (section, key), default in RELEASED_DEFAULTS.items() if is_generated(text) else ():
         content = document.get(section) if section else document
         for table in content if isinstance(content, list) else [content]:

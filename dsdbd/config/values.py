@@ -54,7 +54,10 @@ _BAD_SIZE = 'not a size; use a whole number of bytes, or a string with k, m or g
 
 
 def parse_duration(text: str) -> float:
-    """Parse a Go duration into seconds, also accepting days, weeks, spaces and unit names. Raises ValueError."""
+    """Parse a Go duration into seconds, also accepting days, weeks, spaces and spelled-out units.
+
+    Raises ValueError if the duration is invalid.
+    """
     total = Fraction(0)
     position = 0
     if text in ("0", "+0", "-0"):
@@ -120,7 +123,7 @@ def parse_size(value: int | str) -> int:
 
 
 def parse_host(text: str) -> str:
-    """Parse a host name or IP address, which may be empty. Raises ValueError."""
+    """Parse a host name or IP address, which may be empty. Raises ValueError if it is invalid."""
     host = _SCHEME.sub(r"\1", text)
     return check_host(host) if host else ""
 
@@ -149,7 +152,10 @@ def check_host(host: str) -> str:
 
 
 def split_address(address: str) -> tuple[str, int]:
-    """Split ``host:port``. The host is empty for all interfaces, and has no IPv6 brackets. Raises ValueError."""
+    """Split ``host:port`` into host and port. Raises ValueError if the address is invalid.
+
+    An empty host means all interfaces. IPv6 addresses are returned without brackets.
+    """
     if "://" in address:
         raise ValueError('an address must not have a scheme; use "host:port"')
     host, colon, port_text = address.rpartition(":")
@@ -174,7 +180,10 @@ def _without_spaces_around_colons(text: str) -> str:
 
 
 def parse_address(text: str) -> str:
-    """Normalize a bind address given as ``host:port``, ``:port``, ``port`` or ``[::1]:port``. Raises ValueError."""
+    """Normalize a bind address given as ``host:port``, ``:port``, ``port`` or ``[::1]:port``.
+
+    Raises ValueError if the address is invalid.
+    """
     address = _without_spaces_around_colons(_SCHEME.sub(r"\1", text.strip()))
     if address.isascii() and address.isdigit():
         address = f":{address}"

@@ -75,7 +75,7 @@ def read_contents(path: Path, *, is_parquet: bool) -> Contents:
 
 
 def _manifests(path: Path) -> Iterator[tuple[Path, Manifest]]:
-    """Yield (with its directory) each manifest under the path or, if there are none, the nearest one above it."""
+    """Yield (directory, manifest) for each manifest under the path, or else for the nearest manifest above it."""
     found = _files(path, FILE_NAME) if path.is_dir() else []
     above = (folder / FILE_NAME for folder in path.parents[:_LEVELS_BELOW_MANIFEST])
     for file in found or [one for one in above if one.is_file()][:1]:

@@ -1,4 +1,4 @@
-"""Finds rows that would overwrite each other with different values, and the tags that would separate them."""
+"""Finds rows that would overwrite each other with different values, and suggests tags to distinguish them."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ class _Row:
 
 
 _Groups = list[list[_Row]]
-"""Groups of rows, in each of which all rows have the same series and timestamp."""
+"""Groups of rows that share the same series and timestamp."""
 
 
 class Overwrites:
@@ -92,7 +92,7 @@ def _value_hashes(values: Any) -> Keys:
 
 
 def _sample(table: Iterable[Rows], cells: Keys) -> _Groups:
-    """Collect the rows that have the key of one of the conflicting cells, in the order of the table."""
+    """Collect, in table order, the rows whose key matches one of the conflicting cells."""
     groups: dict[int, list[_Row]] = defaultdict(list)
     sampled = 0
     for rows in table:

@@ -19,18 +19,17 @@ from dsdbd.model.columns import Bools, Int64s, Points
 
 @dataclass(frozen=True, slots=True)
 class Rows:
-    """Rows of one measurement. Every array has one element for each row.
+    """Rows of one measurement. Each array has one element per row.
 
     Attributes:
         measurement: The name of the measurement.
-        tags: Arrow string arrays.
-        times: Nanoseconds since 1970.
-        fields: Arrow arrays of a field type; a missing value is null.
-        is_local: Which times have no time zone, and are wall-clock times instead of UTC.
-        prefix: The text before a line or row number in a message, such as ``house.csv:``.
+        tags: The tag values, as Arrow string arrays.
+        times: The timestamps, in nanoseconds since 1970.
+        fields: The field values, as Arrow arrays. Missing values are null.
+        is_local: A mask of the timestamps that have no time zone and are in local time rather than UTC.
+        prefix: The text that precedes a line or row number in messages, such as ``house.csv:``.
         numbers: The line or row numbers.
-        share: The part of the input, from 0 to 1, that has been read.
-
+        share: The fraction of the input that has been read, from 0 to 1.
     """
 
     measurement: str
@@ -88,14 +87,14 @@ class Table(Protocol):
     zone: str
     """The time zone of local times, or an empty string for UTC."""
     tags: Sequence[str]
-    """The columns that are tags, as -tags would list them."""
+    """The tag columns, in the form that ``-tags`` accepts."""
 
     def notes(self) -> Iterator[str]:
         """Yield messages that describe the layout, the columns and everything that was inferred."""
         ...
 
     def can_be_tag(self, field: str) -> bool:
-        """Return whether -tags accepts the name of a field."""
+        """Return True if the given field can be made a tag with ``-tags``."""
         ...
 
     def rows(self, *, with_fields: bool) -> Iterator[Rows | InputProblem | Skipped]:

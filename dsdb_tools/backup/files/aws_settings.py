@@ -1,7 +1,7 @@
-"""Resolves the endpoint, region and CA bundle of a bucket with the precedence of the AWS CLI.
+"""Resolves a bucket's endpoint, region and CA bundle, using the same precedence as the AWS CLI.
 
-The options of the bucket's address take the place of the CLI's flags. They override the environment, which overrides
-the profile. The S3 library finds the credentials itself, but ignores most of these settings.
+Options in the bucket URL correspond to the AWS CLI's flags. They override the environment, which overrides the profile.
+The S3 library finds the credentials itself, but ignores most of these settings.
 """
 
 from __future__ import annotations
@@ -63,7 +63,7 @@ def resolve_settings(address: BucketAddress, environ: Mapping[str, str]) -> AwsS
 
 def _profile(config: _Sections, environ: Mapping[str, str]) -> dict[str, str]:
     """Return the settings of the selected profile. The credentials file overrides the configuration file."""
-    # The S3 library selects the profile of the credentials in this order.
+    # The S3 library uses the same order to select the profile for credentials.
     name = environ.get("AWS_DEFAULT_PROFILE") or environ.get("AWS_PROFILE") or "default"
     credentials = _read_sections("AWS_SHARED_CREDENTIALS_FILE", "credentials", environ)
     candidates = (config.get(name) if name == "default" else None, config.get(f"profile {name}"), credentials.get(name))
@@ -115,7 +115,7 @@ def _read_sections(variable: str, name: str, environ: Mapping[str, str]) -> _Sec
     try:
         text = path.read_text(encoding="utf-8-sig", errors="replace")
     except OSError as error:
-        # A service often has no home directory, or one that it cannot enter.
+        # A service account often has no home directory, or no permission to access it.
         if isinstance(error, FileNotFoundError) or not (environ.get(variable) or os.path.exists(path)):  # noqa: PTH110
             return {}
         raise ShellError(

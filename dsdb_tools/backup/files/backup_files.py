@@ -93,7 +93,7 @@ class BackupFiles(ABC):
 
 @contextlib.contextmanager
 def name_file_in_errors(path: Path) -> Iterator[None]:
-    """Add the file name to an OSError of the block that has none, such as the error of a full disk."""
+    """Add the file name to any OSError raised in the ``with`` block that lacks one, such as a disk-full error."""
     try:
         yield
     except OSError as error:

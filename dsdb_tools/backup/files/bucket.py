@@ -236,7 +236,7 @@ class BucketFiles(BackupFiles):
 
     @contextlib.contextmanager
     def _explained(self, path: str = "") -> Iterator[None]:
-        """Raise an error of the service as a ShellError with its reason; ``path`` is the object concerned."""
+        """Convert S3 errors to a ShellError that includes the reason. ``path`` is the affected object."""
         try:
             yield
         except OSError as error:
@@ -249,7 +249,10 @@ class BucketFiles(BackupFiles):
             raise kind(f"{self.place}: {failure.explain(self._settings.endpoint)}") from error
 
     def _failure_of_listing(self) -> S3Error | None:
-        """List the destination and return the error, if any, which reveals wrong credentials, region or account."""
+        """List the destination and return the error, if any.
+
+        This detects wrong credentials or a wrong region or account.
+        """
         try:
             self._system.get_file_info(fs.FileSelector(self._root, allow_not_found=True))
         except OSError as error:
@@ -257,9 +260,9 @@ class BucketFiles(BackupFiles):
         return None
 
     def _failure_of_get(self, path: str) -> S3Error | None:
-        """Repeat a failed request for an object as a GET, whose error response contains the reason.
+        """Retry a failed object request as a GET, because the GET error response includes the reason.
 
-        The library cannot always parse that response, because it pads it with the old contents of its buffer.
+        The S3 library cannot always parse that response, because it pads the response with stale data from its buffer.
         """
         from pyarrow import ArrowInvalid, dataset
 

@@ -34,7 +34,10 @@ def parse_reader_lease(lease: str) -> tuple[str, str] | None:
 
 @contextlib.contextmanager
 def held(write: Callable[[], object], remove: Callable[[], object]) -> Iterator[None]:
-    """Write a lease, renew it during the block, and remove it afterwards. Only the first write can raise an error."""
+    """Hold a lease for the duration of the ``with`` block, renewing it periodically and removing it on exit.
+
+    Only the initial write can raise an error.
+    """
     stop = threading.Event()
 
     def renew() -> None:
@@ -50,6 +53,6 @@ def held(write: Callable[[], object], remove: Callable[[], object]) -> Iterator[
     finally:
         stop.set()
         renewal.join()
-        # The lease expires anyway, and an error here would replace the error that ended the block.
+        # The lease will expire anyway, and an error here would mask any exception raised in the block.
         with contextlib.suppress(OSError, ShellError):
             remove()

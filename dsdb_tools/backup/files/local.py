@@ -109,8 +109,8 @@ class LocalFiles(BackupFiles):
     def protect(self, name: str) -> Iterator[str]:
         """Take a shared lock on the file, and write a lease.
 
-        The lock needs neither write access nor space, and ends with the process. The lease covers network file systems
-        whose locks other hosts cannot see. Either one is enough.
+        The lock needs neither write access nor disk space, and is released when the process exits. The lease covers
+        network file systems on which locks are not visible to other hosts. Either one is sufficient.
         """
         with contextlib.ExitStack() as stack:
             try:
@@ -125,7 +125,7 @@ class LocalFiles(BackupFiles):
             yield problem
 
     def protected(self, names: Mapping[str, str]) -> set[str]:
-        """Return the files that are locked, or that have a current lease of another host."""
+        """Return the files that are locked, or on which another host holds an unexpired lease."""
         found = {name for name, current in names.items() if _has_reader(self._path / current)}
         for entry in self.names():
             if (lease := leases.parse_reader_lease(entry)) is None:

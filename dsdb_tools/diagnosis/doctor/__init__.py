@@ -1,1 +1,1 @@
-"""`dsdb doctor`: compares a host with a node's requirements. ``examination`` runs the ``*_checks`` modules."""
+"""`dsdb doctor`: checks that a host meets a node's requirements. ``examination`` runs the ``*_checks`` modules."""

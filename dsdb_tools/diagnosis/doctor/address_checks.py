@@ -52,7 +52,7 @@ def bind_addresses(config: Config) -> list[BindAddress]:
 
 
 def name_findings(config: Config, peers: Iterable[str]) -> Iterator[Finding]:
-    """Yield a finding on whether other hosts can use this node's advertised name."""
+    """Check whether other hosts can use this node's advertised name, and yield the result."""
     addresses, notes = advertise(config, socket.gethostname())
     problems = [*notes, *misleading_names(config)]
     host = split_address(addresses.tcp)[0]
@@ -78,7 +78,7 @@ def port_findings(
     *,
     answers: bool,
 ) -> Iterator[Finding]:
-    """Yield a finding for each port, which reports the process that holds it.
+    """Check each port, and yield a result that identifies the process using it.
 
     ``node`` is the node's process, if it is visible. ``answers`` is True if a node responds at the API address.
     """

@@ -115,7 +115,7 @@ def _has_permission(path: Path, account: Account, wanted: int) -> bool:
 
 
 def _files(directory: Path) -> Iterator[Path]:
-    """Yield a sample of files, top down. Files that another account created are usually near the top."""
+    """Yield a sample of files, top down. Files created by another user are usually near the top of the tree."""
     seen = 0
     for parent, _, names in os.walk(directory):
         for name in names:

@@ -37,7 +37,10 @@ _TIMEOUT_S = 3.0
 
 
 def examine(options: DoctorOptions, environ: Mapping[str, str]) -> tuple[list[Finding], bool]:
-    """Return the findings, and whether the configuration is valid. If it is not, only the host is checked."""
+    """Return the check results, and whether the configuration is valid.
+
+    If the configuration is invalid, only the host checks are run.
+    """
     service = find_service(options.config, environ)
     if service is not None and service.is_hidden:
         hidden = Finding(

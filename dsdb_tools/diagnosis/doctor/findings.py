@@ -21,7 +21,7 @@ _SUBJECT_LABELS = {
     "compiled JSON answers": "compiled JSON encoder",
     "compiled small scans": "compiled segment scanner",
 }
-"""The table labels of checks whose names in the JSON output are fixed for compatibility."""
+"""Display labels for the checks whose names in the JSON output cannot be changed, for compatibility."""
 _VALUE_LABELS = {"there": "installed"}
 
 

@@ -80,7 +80,7 @@ def _open_files(config: Config | None, pid: int | None) -> float:
     """
     limit, most = resource.getrlimit(resource.RLIMIT_NOFILE)
     if pid is not None:
-        with contextlib.suppress(PermissionError):  # root in a container may be denied
+        with contextlib.suppress(PermissionError):  # access may be denied even to root in a container
             limit, most = resource.prlimit(pid, resource.RLIMIT_NOFILE)
     if pid is None and is_of_service(config):
         limit = most

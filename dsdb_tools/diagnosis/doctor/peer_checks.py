@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 _REQUESTS = 3
 _TIMEOUT_S = 3.0
 _MAX_ROUND_TRIP_S = RaftTimings().append_period_s
-"""The round-trip time that triggers a warning. It equals the Raft heartbeat interval; more can cause elections."""
+"""The round-trip time that triggers a warning: the Raft heartbeat interval. Higher latency can cause elections."""
 _MAX_CLOCK_SKEW_S = 1.0
 """The clock skew that triggers a warning. The nodes use the same threshold."""
 

@@ -1,8 +1,8 @@
 """Removes the literals and comments from an InfluxQL or SQL statement, for a report.
 
-The language of a logged statement is unknown, and the statement may be truncated or invalid. Only tokens that cannot be
-part of a literal in either language are kept. If the languages disagree about where a token ends, or a character is
-unexpected, the rest of the statement is removed.
+A logged statement may be in either language, and may be truncated or invalid. Only tokens that cannot be part of a
+literal in either language are kept. If the two languages would tokenize the text differently, or an unexpected
+character is found, the rest of the statement is removed.
 """
 
 from __future__ import annotations

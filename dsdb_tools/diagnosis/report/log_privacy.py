@@ -32,7 +32,7 @@ _EVENTS_WITHOUT_STATEMENT = frozenset(
 """The log events whose error messages are kept, because they never quote a statement."""
 _STATEMENT_KEYS = ("text", "query")
 _AUDIT_NAMES = {"user": "user", "database": "database", "forwarded_for": "host", "name": "object"}
-"""The keys of an audit line that contain names, each with the prefix of its pseudonyms."""
+"""Maps each audit log key that contains a name to the prefix for its pseudonyms."""
 _MESSAGE_KEYS = ("error", "reason")
 _RECORD_START = re.compile(r'\d{4}-\d\d-\d\dT\d\d:|\{"time"')
 _TEXT_LOGGER = re.compile(rf'\[(?:{"|".join(_STATEMENT_LOGGERS)})\]|"logger": "(?:{"|".join(_STATEMENT_LOGGERS)})"')
@@ -47,9 +47,9 @@ def clean_log(log: str) -> str:
 
 
 def anonymize_audit(log: str, names: dict[str, set[str]]) -> str:
-    """Return a log without the statements of its audit lines, and add the names in these lines to ``names``.
+    """Remove the statements from a log's audit lines, and add the object names in those lines to ``names``.
 
-    Audit lines mention objects that were dropped, whose names the cluster can no longer list.
+    Audit lines can refer to dropped objects, whose names the cluster can no longer list.
     """
     lines = log.split("\n")
     for index, line in enumerate(lines):
@@ -73,7 +73,7 @@ def _clean_line(line: str) -> str:
         record = None
     if record is not None:
         return json.dumps(_clean_record(record), ensure_ascii=False)
-    # The values of a human-readable or truncated line follow the logger's name, and cannot be separated reliably.
+    # In a human-readable or truncated line, the values after the logger name cannot be separated reliably.
     logger = _TEXT_LOGGER.search(line)
     return line if logger is None else f"{line[: logger.end()]} …"
 
@@ -95,7 +95,7 @@ def _clean_record(record: dict[str, Any]) -> dict[str, Any]:
 
 
 def _without_exception_messages(lines: Iterable[str], *, in_traceback: bool = False) -> Iterator[str]:
-    """Yield the lines, with only the frames and the exception types of each traceback."""
+    """Yield the log lines, reducing each traceback to its stack frames and exception types."""
     in_message = False
     for line in lines:
         if line == _TRACEBACK_START or _RECORD_START.match(line):

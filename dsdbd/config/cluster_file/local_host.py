@@ -77,7 +77,7 @@ def _named(machines: Sequence[Machine], name: str) -> list[Machine]:
 
 
 def _labels(name: str) -> tuple[str, ...]:
-    """Return a tuple with the first label of a qualified host name, or an empty tuple for other names and IPs."""
+    """Return the first label of a qualified host name as a tuple, which is empty for short names and IP addresses."""
     first, dot, rest = name.casefold().partition(".")
     return (first,) if dot and not rest.replace(".", "").isdigit() else ()
 

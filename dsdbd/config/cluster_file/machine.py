@@ -120,7 +120,7 @@ def settings_of(machine: Machine, others: Sequence[Machine]) -> Iterator[tuple[K
     host = machine.address if _is_loopback(machine.address) else ""
     clients = join_address(host, machine.port)
     yield (TOP, None, "hostname"), machine.address
-    # Only voters can hold an existing cluster, so non-voters are omitted from the join list.
+    # Only voters can show whether a cluster already exists, so non-voters are omitted from the join list.
     yield (TOP, None, "join"), tuple(other.meta_address for other in others if other.votes)
     yield (TOP, None, "bind-address"), clients
     yield ("meta", None, "bind-address"), clients

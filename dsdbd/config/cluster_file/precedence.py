@@ -1,7 +1,8 @@
 """Decides which lines of dsdb.conf are overridden by the cluster file. This module performs no I/O.
 
 A line that repeats a built-in default is overridden, because a generated file lists every default. A loopback address
-is never a built-in default, so it takes precedence, unless the package wrote it and not the operator.
+is never a built-in default, so it takes precedence over the cluster file unless it was written by the package rather
+than by the operator.
 """
 
 from __future__ import annotations

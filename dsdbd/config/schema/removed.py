@@ -88,7 +88,7 @@ RELEASED_DEFAULTS: dict[tuple[str, str], bool | int | str] = {
     ("opentsdb", "log-point-errors"): True,
     ("udp", "udp-payload-size"): 65_536,
 }
-"""Values that `dsdbd config` of version 0.1.0 printed and that are no longer defaults. They cause no warning."""
+"""Former defaults that `dsdbd config` printed in version 0.1.0. These values do not cause a warning."""
 
 SECTIONS_WITHOUT_EFFECT: dict[str, str] = {
     "enterprise": _NONE,

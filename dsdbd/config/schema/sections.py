@@ -721,5 +721,8 @@ class Config(msgspec.Struct, frozen=True, kw_only=True):
     """The configuration file that was read, or None."""
     cluster_file: ClusterFile | None = None
     origins: Mapping[str, str] = {}
-    """Where each given setting came from: ``"meta.dir"`` → ``"/etc/dsdb/dsdb.conf:12"``; defaults are absent."""
+    """Maps each configured setting to its origin: ``"meta.dir"`` → ``"/etc/dsdb/dsdb.conf:12"``.
+
+    Defaults are omitted.
+    """
     warnings: tuple[ConfigWarning, ...] = ()

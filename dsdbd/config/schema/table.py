@@ -27,7 +27,7 @@ class Section(msgspec.Struct, frozen=True):
     is_array: bool
     settings: dict[str, Setting]
     without_effect: dict[str, str]
-    """Keys that are accepted, each with the reason why it has no effect."""
+    """Keys that are accepted but ignored, each with the reason."""
 
     @property
     def title(self) -> str:

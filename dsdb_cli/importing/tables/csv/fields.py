@@ -56,14 +56,14 @@ class Fields:
         self._decimal_separator = self._options.decimal or self._common_separator(delimiter, is_american=is_american)
 
     def _common_separator(self, delimiter: str, *, is_american: bool) -> str:
-        """Return the decimal separator for the columns whose values do not reveal it."""
+        """Return the decimal separator to use for columns in which it cannot be inferred from the values."""
         floats = [(key, column) for (_, key), column in self._columns.items() if column.kind == "float"]
         shown = {column.decimal_separator for _, column in floats} - {""}
         if len(shown) == 1:
             return shown.pop()
         if is_american and delimiter == ",":
             return "."
-        # A file with semicolons usually has them because the comma is the decimal separator.
+        # A semicolon delimiter usually means that the decimal separator is a comma.
         usual = {",": ".", ";": ",", " ": "."}.get(delimiter, "")
         for key, column in floats:
             if (
@@ -82,7 +82,7 @@ class Fields:
         return list(dict.fromkeys(measurement for measurement, _ in self._columns))
 
     def describe(self, renamed: Mapping[str, str]) -> Iterator[str]:
-        """Yield one line for each field, given the original names of renamed columns."""
+        """Yield a one-line description of each field, including the original name if its column was renamed."""
         has_several = len(self.measurements()) > 1
         for (measurement, key), column in self._columns.items():
             prefix = f"  {measurement}." if has_several else "  "
@@ -98,7 +98,10 @@ class Fields:
         return column.decimal_separator or self._decimal_separator
 
     def convert(self, measurement: str, key: str, cells: Any) -> dict[str, Any]:
-        """Convert a block of a column to its fields: none, the values, or the values and a separate field for words."""
+        """Convert a block of a column's cells to zero, one or two fields.
+
+        The second field holds non-numeric strings.
+        """
         column = self._columns.get((measurement, key))
         if column is None or not column.kind or key in self._row_indexes:
             return {}

@@ -1,7 +1,7 @@
 """Finds the delimiter, the header and the first data row of a CSV file. This module performs no I/O.
 
-Titles and metadata can contain numbers and dates, so the search starts from the data: most rows have a timestamp, or at
-least a number, in one key column. The header is the best row of names above the first such rows.
+Titles and metadata can contain numbers and dates, so the data rows are identified first: most of them have a timestamp,
+or at least a number, in the same column. The header is the most header-like row above the first data rows.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ DELIMITER_NAMES = {",": "comma", ";": "semicolon", "\t": "tab", "|": "vertical b
 _EXAMINED_ROWS = 2_000
 _MAX_HEADER_LINES = 8
 _MIN_BODY_ROWS = 30
-"""The number of consecutive rows with timestamps that identifies them as data rather than metadata."""
+"""The number of consecutive rows that must have timestamps for them to be treated as data rather than metadata."""
 _ANYTHING = re.compile("")
 _NUMBER = re.compile(r"[+\-−]?[.,]?\d[\d.,]*(?:[eE][+-]?\d+)?")
 _MONTH = r"(?:jan|feb|m[aä]r|apr|ma[iy]|jun|jul|aug|sep|o[ck]t|nov|de[cz])[a-z]*"
@@ -206,7 +206,7 @@ class _Body:
     def fits(self, row: _Row) -> bool:
         """Return whether a row looks like a data row."""
         cells = row.cells
-        # The first cell of a data row can start with #, as a colour or the name of a channel does.
+        # The first cell of a data row can start with #, for example a colour code or a channel name.
         is_comment = cells[0].startswith("#") and (self.pattern is not _TIME or len(cells) < self.width)
         return len(cells) > max(1, self.key) and bool(self.pattern.match(cells[self.key])) and not is_comment
 
@@ -245,7 +245,7 @@ class _Body:
         return Layout(delimiter, 0, rows[start].first_line - 1, options.names or ("",) * self.width, self.key)
 
     def _names(self, header: Sequence[str], delimiter: str) -> tuple[str, ...]:
-        """Return the names in the header, and empty names for the columns that it does not cover."""
+        """Return the column names from the header, using empty names for any columns beyond its end."""
         names = header_names(header)
         if self.key and len(header) == self.width - 1 and self.pattern is _TIME:
             # R's write.table omits the name of the first column, which contains the row names.
@@ -260,7 +260,7 @@ class _Body:
         """Yield the subheader rows, which are the leading rows that have neither a timestamp nor numbers."""
         for row in rows:
             values = [cell for cell in row.cells if is_value(cell)]
-            # A unit can be the number 1, but most cells of a data row are values.
+            # A row of units may contain the number 1, so a data row is recognized by most of its cells being values.
             has_values = bool(values) and (set(values) != {"1"} or 2 * len(values) >= self.width)
             if self.fits(row) or (has_values and not row.cells[0].startswith("#")):
                 return
@@ -293,7 +293,7 @@ class _Body:
         return later[0] > earlier[0] or (later[0] == earlier[0] and not is_second_row)
 
     def _has_titled_header(self, rows: Sequence[_Row]) -> bool:
-        """Return whether a convincing header follows soon, so that the first rows are metadata and not data."""
+        """Return True if a likely header appears within the next rows, which means that the first rows are metadata."""
         ratings = (self._rate_header(row) for row in rows[:_MIN_BODY_ROWS] if not self.fits(row))
         return any(rating and rating.is_titled and rating.has_no_times for rating in ratings)
 

@@ -54,17 +54,16 @@ def _pairs(text: str) -> list[tuple[str, str]]:
 
 
 class HeaderPlan:
-    """The roles of the columns under one header. A file has several headers if it consists of several tables.
+    """The roles of the columns under one header. A file that contains several tables has several headers.
 
     Attributes:
         names: A unique name for each column.
         renamed: The original name of each column that had to be renamed.
-        time: The columns with the time.
-        tags: The position of each tag.
-        fields: The position of each field.
-        is_influx: Whether the header is one of InfluxDB 1.x, in which the column ``name`` has the measurement.
-        index: The name of the first column if it has no name in the file, because it may be a row index.
-
+        time: The timestamp columns.
+        tags: The position of each tag column.
+        fields: The position of each field column.
+        is_influx: Whether this is an InfluxDB 1.x header, in which the ``name`` column holds the measurement.
+        index: The generated name of the first column if it is unnamed in the file, because it may be a row index.
     """
 
     def __init__(self, path: Path, block: Block, options: SourceOptions, subheaders: Sequence[Sequence[str]]) -> None:

@@ -231,7 +231,7 @@ class _Scan:
         return not self._key or len(cells) < len(self._names) or not is_value(cells[self._key].strip())
 
     def _contains_row(self, cell: str) -> bool:
-        """Return whether a quoted cell has swallowed data rows, as it does after a stray quote."""
+        """Return True if a quoted cell contains whole data rows, which indicates a stray quote."""
         lines = [line.split(None if self._delimiter == " " else self._delimiter) for line in cell.splitlines()[1:]]
         return any(len(cells) == len(self._names) > self._key and _is_time(cells[self._key]) for cells in lines)
 
@@ -242,7 +242,10 @@ class _Scan:
         )
 
     def _is_data(self, line: int, cells: list[str]) -> bool:
-        """Return True if a row without a digit in its key column is data. If it is a header, switch to its names."""
+        """Decide whether a row with no digit in its key column is data.
+
+        If it is a new header, adopt its column names.
+        """
         names = header_names(cells)
         names = self._names if names == header_names(self._names) and any(names) else names
         if not names or tuple(cells) in self._subheaders:
@@ -283,7 +286,7 @@ class _Scan:
 
 
 def _has_wrapped_rows(head: bytes) -> bool:
-    """Return True if each row is one quoted cell, as after a spreadsheet opened it with the wrong delimiter."""
+    """Return True if each row is a single quoted cell, as when a spreadsheet was loaded with the wrong delimiter."""
     lines = head.splitlines()[1:100]
     return 2 * sum(b"," in line and bool(_WRAPPED_ROW.fullmatch(line)) for line in lines) > len(lines)
 

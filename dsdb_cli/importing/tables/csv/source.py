@@ -187,7 +187,7 @@ class CsvTable:
 
 
 def _are_text(columns: Sequence[Any], has_no_time: Bools) -> Bools:
-    """Return a mask of the rows without a timestamp that are prose, such as a legend: mostly empty, without values."""
+    """Return a mask of the rows that look like prose, such as a legend: mostly empty, with no timestamp or values."""
     found = np.zeros(len(has_no_time), np.bool_)
     for index in np.flatnonzero(has_no_time)[:_MAX_TEXT_ROWS].tolist():
         cells = [cell for column in columns if (cell := str(column[index]))]

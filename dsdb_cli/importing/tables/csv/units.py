@@ -43,9 +43,10 @@ def is_unit(text: str) -> bool:
 
 
 def unit_factors(units: Collection[str], column: str) -> tuple[dict[str, float], str] | None:
-    """Return the factor for each unit in a column and a description, or None if the units are incompatible.
+    """Return the conversion factor for each unit in a column, and a description of the conversion.
 
-    An empty string stands for numbers without a unit; ``units`` contains it only if one of them is not zero.
+    Returns None if the units are incompatible. An empty string represents numbers without a unit, and appears in
+    ``units`` only if at least one such number is nonzero.
     """
     named = sorted(set(units) - {""})
     is_temperature = named == ["K"] and _TEMPERATURE_NAME.search(column)

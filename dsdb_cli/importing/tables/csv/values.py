@@ -164,7 +164,10 @@ class ColumnValues:
         return ""
 
     def _decide_numbers(self) -> str:
-        """Determine the units and count the words. Return the reason to import the column as strings, or ""."""
+        """Determine the units and count the non-numeric cells.
+
+        Return a reason to import the column as strings, or "".
+        """
         values, examples = self._counts["values"], self._examples
         units = +self._units
         with_unit = sum(units.values()) - units[""]
@@ -196,7 +199,7 @@ class ColumnValues:
 
     @property
     def decimal_separator(self) -> str:
-        """The decimal separator that most of the numbers use, or an empty string if no number reveals it."""
+        """The decimal separator that most of the numbers use, or an empty string if it cannot be inferred."""
         point, comma = self._counts["only ."], self._counts["only ,"]
         return "" if not point and not comma else "." if point >= comma else ","
 
@@ -263,7 +266,7 @@ class ColumnValues:
         if set(self._factors.values()) == {1.0}:
             return numbers
         scaled = pc.multiply(numbers, pa.array(list(self._factors.values())).take(unit_index))
-        # The product has a rounding error in its last digit: 1.1 kW is 1100 W.
+        # Round off the floating-point error in the product, so that 1.1 kW becomes exactly 1100 W.
         return pa.array([None if one is None else float(f"{one:.15g}") for one in scaled.to_pylist()], pa.float64())
 
 

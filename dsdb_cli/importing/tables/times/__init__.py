@@ -1,5 +1,5 @@
-"""Finds and converts the times of a table.
+"""Detects and converts the timestamps in a table.
 
-``column_finder`` selects the columns that contain the time, ``strings`` and ``epochs`` convert their cells,
-``patterns`` has the recognized formats, and ``zones`` converts local times to UTC.
+``column_finder`` selects the timestamp columns, ``strings`` and ``epochs`` convert their cells, ``patterns`` defines
+the recognized formats, and ``zones`` converts local times to UTC.
 """

@@ -177,7 +177,7 @@ class TimeColumnFinder:
         return year + finest if finest else []
 
     def _clock_parts(self, taken: dict[int, str]) -> list[tuple[int, str]]:
-        """Return the columns with the time of day that belongs to a date."""
+        """Return the time-of-day columns that accompany a date column."""
         last = max(taken)
         others = [position for position in range(len(self._names)) if position not in taken]
         dates = self._sample[last]

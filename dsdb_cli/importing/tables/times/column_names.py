@@ -46,6 +46,6 @@ def is_time_name(name: str) -> bool:
 
 
 def named_time_columns(names: Sequence[str]) -> list[int]:
-    """Return the columns that have a usual name for a time column, the most likely first."""
+    """Return the columns whose names are commonly used for timestamps, most likely first."""
     words = [name_word(name) for name in names]
     return [words.index(word) for word in _TIME_NAMES if word in words]

@@ -20,7 +20,7 @@ NUMBER = r"^[+-]?\d{1,19}(?:[.,]\d+)?$"
 EXCEL = "excel"
 UNIT_NAMES = {"s": "seconds", "ms": "milliseconds", "u": "microseconds", "ns": "nanoseconds"}
 _UNIT_BOUNDS = (10**8, 10**11, 10**14, 10**17)
-"""The smallest number that is interpreted in each unit. Each bound is a timestamp in March 1973."""
+"""The smallest epoch timestamp that is assumed to be in each unit. Each bound corresponds to March 1973."""
 _EXCEL_DAYS = (20_000, 80_000)
 _EXCEL_EPOCH_DAYS = 25_569
 _DAY_MS = 86_400_000
@@ -79,7 +79,7 @@ def split_number(cells: Any) -> tuple[Int64s, Int64s, Bools]:
 def epoch_times(whole: Int64s, billionths: Int64s, units: list[str]) -> tuple[Int64s, Bools]:
     """Convert numbers to nanoseconds since 1970, with a mask of those that are in the supported range."""
     if units == [EXCEL]:
-        # Spreadsheets keep times to the millisecond.
+        # Spreadsheets store times with millisecond precision.
         milliseconds = (whole - _EXCEL_EPOCH_DAYS) * _DAY_MS + (billionths * _DAY_MS + 10**9 // 2) // 10**9
         return milliseconds * 10**6, (whole > 60) & (whole < _EXCEL_EPOCH_DAYS + MAX_TIME_NS // 10**6 // _DAY_MS)
     unit_ns = np.full(len(whole), PRECISION_NS[units[0]], np.int64)

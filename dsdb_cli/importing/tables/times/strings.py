@@ -68,7 +68,7 @@ class TimeStrings:
             self._add_dates(pc.unique(cells.filter(pa.array(~is_number))))
 
     def _add_intervals(self, cells: Any) -> None:
-        """Collect the evidence that "09:00-10:00" is an interval and not a time with a UTC offset."""
+        """Collect evidence on whether values such as "09:00-10:00" are intervals or times with a UTC offset."""
         if self._given_format or not matches(cells.slice(0, 1), patterns.INTERVAL_OR_OFFSET).all():
             return
         parts, _ = captured(cells, patterns.INTERVAL_OR_OFFSET)
@@ -111,7 +111,7 @@ class TimeStrings:
         self._add_order(cells.filter(pa.array(matches(cells, patterns.UNORDERED))))
 
     def _add_order(self, cells: Any) -> None:
-        """Collect the evidence for the order of day, month and year."""
+        """Collect evidence about the order of day, month and year."""
         if not len(cells):
             return
         # The first characters contain the date, and have far fewer distinct values than the cells.
@@ -148,7 +148,8 @@ class TimeStrings:
         """
         first, second, years = ({date[index] for date in self._dates} for index in range(3))
         if len(years) > 1 and sorted((len(first), len(second))) == [1, 12]:
-            # One row on the same day of every month is far more likely than rows on twelve days of one month per year.
+            # Data sampled on the same day of each month is far more likely than data on twelve days of a single month
+            # each year.
             return "month-first" if len(first) == 12 else "day-first"
         orders = [order for order in ("day-first", "month-first") if self._counts[f"midnights {order}"]]
         is_usual = len(orders) == 1 and 2 * self._counts[f"midnights {orders[0]}"] > self._counts["date changes"]
@@ -164,7 +165,7 @@ class TimeStrings:
             self._examples[evidence] = first_of(cells, chosen)
 
     def problem(self) -> str:
-        """Return why the column cannot be read and which flag resolves it, or an empty string."""
+        """Return a message that explains why the column cannot be parsed and which flag to use, or an empty string."""
         examples, numbers = self._examples, self._magnitudes.count
         if "first" not in examples:
             return "has no timestamp in any row"

@@ -1,4 +1,4 @@
-"""Converts the local times of a table to UTC, using the order of rows for the hour that occurs twice."""
+"""Converts a table's local times to UTC, using row order to resolve the repeated hour when clocks go back."""
 
 from __future__ import annotations
 
