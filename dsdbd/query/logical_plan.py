@@ -141,9 +141,9 @@ class CallPlan(msgspec.Struct, array_like=True, frozen=True):
 
     @property
     def counted_lead(self) -> int:
-        """The number of buckets before the time range that earlier DSDB versions read.
+        """The number of extra buckets that earlier DSDB versions read before the start of the time range.
 
-        They read one bucket for each transformation that needs previous values.
+        Those versions read one bucket for each transformation that needs previous values.
         """
         return sum(transform.name not in _NO_LEAD_BUCKETS for transform in self.transforms)
 

@@ -63,7 +63,7 @@ Schemas: TypeAlias = Mapping[tuple[str, str], Mapping[str, MeasurementSchema]]
 
 
 def mixed_fields_of(summary: MeasurementSummary) -> Mapping[str, frozenset[FieldType]]:
-    """Return all types of each field whose values do not all convert to one type."""
+    """Return the types of each field whose values cannot all be converted to a single type."""
     if not summary.changed:
         return _NOT_MIXED
     types = {name: frozenset(by_key.values()) for name, by_key in summary.changed.items()}
@@ -117,7 +117,7 @@ def _merge_subquery_columns(
 
 
 def _merge_extents(extents: tuple[Extent, ...]) -> tuple[Extent, ...]:
-    """Merge extents that are adjacent in time until their number is within the limit."""
+    """Merge size estimates (extents) that are adjacent in time until their number is within the limit."""
     while len(extents) > _MAX_EXTENTS:
         ordered = sorted(extents, key=lambda extent: extent.min_ns)
         pairs = [ordered[at : at + 2] for at in range(0, len(ordered), 2)]

@@ -37,7 +37,7 @@ def limit_buckets(plan: SelectPlan, most: int) -> SelectPlan:
 
 
 def check_series(plan: SelectPlan, source: tuple[str, str], readers: Iterable[ShardReader], most: int) -> None:
-    """Raise RequestError when a measurement of the plan has more than ``most`` selected series in a shard."""
+    """Raise RequestError if the plan selects more than ``most`` series from one measurement in a shard."""
     for reader in readers:
         for place in plan.sources:
             for measurement in place.measurements if (place.database, place.policy) == source else ():
@@ -51,14 +51,17 @@ class PointBudget(msgspec.Struct):
     used: int = 0
 
     def take(self, points: int, most: int) -> None:
-        """Add ``points`` to the number of values read. Raises RequestError once the total reaches ``most``."""
+        """Add ``points`` to the number of values read.
+
+        Raises RequestError once the total reaches the limit ``most``.
+        """
         self.used += points
         if self.used >= most:
             raise RequestError(f"max-select-point limit exceeed: ({self.used}/{most})")
 
 
 class CountingReader(msgspec.Struct, frozen=True):
-    """A ``ShardReader`` that counts scanned values and enforces the limit ``most`` on a shared budget."""
+    """A ``ShardReader`` that adds scanned values to a shared count, and enforces the limit ``most`` on that count."""
 
     reader: ShardReader
     budget: PointBudget

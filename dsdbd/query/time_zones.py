@@ -83,7 +83,7 @@ def _offset_spans(name: str, first_ns: int, last_ns: int) -> list[tuple[int, int
 
 
 def uniform_offset(first_ns: int, last_ns: int, interval_ns: int, offset_ns: int, name: str) -> int | None:
-    """Return the bucket offset at which UTC buckets coincide with the local buckets throughout a time range.
+    """Return the bucket offset that makes UTC buckets coincide with local-time buckets throughout a time range.
 
     Return None if the UTC offset changes in or near the range, in which case the buckets can differ in length.
     """
@@ -110,7 +110,7 @@ def zone_offsets(name: str, times_ns: Int64s) -> Int64s:
 
 
 def is_aligned(name: str, first_s: int, last_s: int, step_s: int) -> bool:
-    """Return True if a zone's offsets in a time range, and the times at which they change, are multiples of a step.
+    """Return True if a zone's UTC offsets and transition times within a time range are all multiples of a step.
 
     Returns False for an unknown zone.
     """
@@ -189,7 +189,8 @@ def _local_bucket_bounds(times: Int64s, interval_ns: int, offset_ns: int, name: 
     ends = times + (interval_ns - into)
     end_offsets = zone_offsets(name, ends)
     moved = zone - end_offsets
-    # Skipped local time belongs to the next bucket, so an end only moves back if the offset is unchanged there.
+    # Skipped local time belongs to the next bucket, so a bucket's end moves back only if the UTC offset at the new end
+    # is unchanged.
     holds = (moved > 0) | ((moved < 0) & (zone_offsets(name, ends + moved) == end_offsets))
     return starts, np.where(holds & (np.abs(moved) < interval_ns), ends + moved, ends)
 

@@ -10,7 +10,10 @@ from pathlib import PurePath
 
 
 def import_command(data_dir: PurePath | str, wal_dir: PurePath | str | None = None) -> str:
-    """Return the command that imports the points of a data directory. The package's files require root."""
+    """Return the command that imports the points from a data directory.
+
+    Importing the files of a packaged installation requires root.
+    """
     data = PurePath(data_dir)
     is_found = wal_dir is None or (data.name == "data" and PurePath(wal_dir) == data.with_name("wal"))
     flags = [] if is_found else ["-wal-dir", str(wal_dir)]

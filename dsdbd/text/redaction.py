@@ -21,9 +21,9 @@ if TYPE_CHECKING:
 
 REDACTED = "[REDACTED]"
 _MAX_DECODINGS = 3
-"""The maximum rounds of percent-decoding: one for the daemon, one for a nested URL, and one for a faulty proxy."""
+"""The maximum number of percent-decoding rounds: one each for the daemon, a nested URL and a faulty proxy."""
 _MAX_PASSWORDS = 16
-"""The maximum occurrences of "password" to analyse, because each may cost a scan to the end of the string.
+"""The maximum number of occurrences of "password" to analyse, because each may require a scan of the remaining string.
 
 If there are more, everything after the first occurrence is redacted.
 """
@@ -72,9 +72,9 @@ _CLUES = re.compile(
     "pass|pwd|token|secret|auth|api|signature|credential|params|create|alter|:/|:%2f|(?<![g-z])p(?:=|%3d)"
     "|%(?:25|3a[/%]|[46][1-9a-f]|[57][0-9a]|[89a-f])"
 )
-"""Matches signs that a string may contain a secret. A lowercase ASCII string without a match has none.
+"""Matches anything that suggests that a string may contain a secret.
 
-This holds even after the string is percent-decoded.
+A lowercase ASCII string that does not match contains no secret, even after percent-decoding.
 """
 _LOGIN = re.compile(r"([?&]p=)[^& \t\r\n]++")
 
@@ -86,11 +86,11 @@ class RedactedText(str):
 
 
 def redact(text: str) -> str:
-    """Return a string without the secrets in its statements, URL parameters and URLs, however they are encoded.
+    """Redact the secrets in a string's statements, URLs and URL parameters, regardless of their encoding.
 
-    It removes too much rather than too little. An unclosed quote, a SET PASSWORD that cannot be parsed and a comment
-    after the word "password" hide the rest of the string. So does the first non-ASCII character of a statement with a
-    password that was pasted from a web page.
+    This function errs on the side of redacting too much. The rest of the string is redacted after an unclosed quote, a
+    SET PASSWORD that cannot be parsed, or a comment that follows the word "password". If a statement with a password
+    was pasted from a web page, everything from its first non-ASCII character is redacted.
     """
     if type(text) is RedactedText or (text.isascii() and not _CLUES.search(text.lower())):
         return text
@@ -116,7 +116,7 @@ def _secrets_in_any_encoding(text: str, decodings: int) -> list[_Range]:
 
 def _before_decoding(text: str, ranges: list[_Range]) -> list[_Range]:
     """Map ranges of the decoded string to ranges of ``text``."""
-    # From the decoded offset ``starts[i]`` on, the original offset is greater by ``shifts[i]``.
+    # Starting at the decoded offset ``starts[i]``, the original offset is greater by ``shifts[i]``.
     starts, shifts = [0], [0]
     for run in _ESCAPES.finditer(text):
         for offset, character in enumerate(unquote(run[0], errors="surrogateescape"), run.start() - shifts[-1] + 1):

@@ -34,12 +34,12 @@ def unescape(strings: Any) -> Any:
 
 
 def escape_text(text: str) -> str:
-    """Return one string as ``escape`` would."""
+    """Escape a single string, using the same rules as ``escape``."""
     return f"'{text}" if _matches_formula(text) else text
 
 
 def unescape_text(text: str) -> str:
-    """Return one string as ``unescape`` would."""
+    """Unescape a single string, using the same rules as ``unescape``."""
     return text[1:] if text.startswith("'") and _matches_formula(text) else text
 
 
@@ -56,7 +56,7 @@ def _replace_prefix(strings: Any, pattern: str, replacement: str) -> Any:
 
 
 def _may_contain_formula(strings: Any) -> bool:
-    """Check only the first byte of each string, which is much cheaper than the regular expression."""
+    """Return True if any string may be a formula. Checking only first bytes is much cheaper than the regex."""
     if strings.type != pa.string():
         return True
     _, offsets, data = strings.buffers()

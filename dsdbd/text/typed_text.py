@@ -59,7 +59,7 @@ _MARKS = ((codecs.BOM_UTF8, "utf-8"), (codecs.BOM_UTF16_LE, "utf-16-le"), (codec
 
 
 def encoding_of(head: bytes) -> tuple[str, int]:
-    """Return the codec of a text that starts with ``head``, and the length of its byte-order mark."""
+    """Detect the encoding from a file's first bytes (``head``), and return the codec and byte-order mark length."""
     start = head[:2]
     if start.isascii() and b"\0" not in start:  # fast path: this runs for every write
         return "utf-8", 0
@@ -190,7 +190,10 @@ def unquoted(text: str) -> str:
 
 
 def normalize_args(words: Iterable[str]) -> list[str]:
-    """Repair arguments pasted from a web page, which may have a dash before a flag and a no-break space after it."""
+    """Repair command-line arguments pasted from a web page.
+
+    A pasted flag may start with a typographic dash, or be followed by a no-break space.
+    """
     flags = [f"-{word[1:]}" if word[:1] in _DASHES else word for word in words]
     return [part for word in flags for part in (_FLAG_AND_VALUE.findall(word) or [(word,)])[0]]
 
@@ -207,7 +210,7 @@ def visible(text: str) -> str:
 
 
 def visible_in_json(text: str) -> str:
-    """Apply ``visible`` unless ``text`` is ASCII, whose control characters JSON already escapes."""
+    """Apply ``visible`` to non-ASCII text. ASCII text is left unchanged, because JSON escapes control characters."""
     return text if text.isascii() else visible(text)
 
 

@@ -27,7 +27,7 @@ from dsdbd.query.tables.table import NO_SERIES_KEYS, Table, encode_series_keys
 
 TimeRange = tuple[int, int]
 _MAX_COMPILED_SEGMENT_ROWS = 4_096
-"""The maximum average run length for the compiled kernel. NumPy reduces longer runs faster."""
+"""The maximum average number of rows per series run for using the compiled kernel. NumPy is faster on longer runs."""
 
 
 class _Segments(msgspec.Struct, frozen=True):
@@ -92,7 +92,7 @@ def _folded(plan: SelectPlan, rows: ScannedRows, states: AggregateStates) -> Agg
 def _aggregate_compiled(
     plan: SelectPlan, rows: ScannedRows, scanned: TimeRange
 ) -> tuple[AggregateStates | None, list[Table | None]] | None:
-    """Return the result of ``aggregate_rows`` from the compiled kernel; None if it does not support the plan."""
+    """Compute ``aggregate_rows`` with the compiled kernel, or return None if the kernel does not support the plan."""
     if not IS_COMPILED or plan.refs or rows.derived or (plan.timezone and plan.interval_ns):
         return None
     calls, is_point = plan.calls, returns_point(plan)
@@ -115,7 +115,7 @@ def _aggregate_compiled(
         states = _with_values(states)
     if not is_point:
         return states, [None] * len(calls)
-    # The result contains no other column of the point, so its series is not needed.
+    # The result needs no other column from the selected point, so the point's series is not needed.
     time, value = states.columns["0:time"].values, states.columns["0:value"]
     series, point = np.zeros(len(time), dtype=np.int32), {"value": Column(value.type, value.values)}
     return None, [Table(rows.groups, NO_SERIES_KEYS, states.group, states.bucket, time, series, point)]

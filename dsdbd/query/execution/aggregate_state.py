@@ -128,7 +128,10 @@ def _integer_column(values: Any) -> Column:
 
 
 def _replace_missing_by_neutral(values: Any, mask: Bools | None, *, lowest: bool) -> Any:
-    """Replace missing values with the identity element for a maximum (if ``lowest``) or for a minimum."""
+    """Replace missing values with the lowest possible value if ``lowest`` is set, otherwise with the highest.
+
+    The replacement values do not affect a maximum or a minimum, respectively.
+    """
     if mask is None:
         return values
     if values.dtype == np.bool_:

@@ -8,9 +8,15 @@ from dsdbd.model.columns import Int64s
 from dsdbd.query.time_zones import bucket_boundaries, bucket_bounds, uniform_offset
 
 _MIN_ROWS_PER_BUCKET = 16
-"""The minimum average number of rows per bucket for which searching beats dividing every timestamp."""
+"""The minimum average number of rows per bucket at which searching for bucket starts pays off.
+
+With fewer rows per bucket, dividing every timestamp by the interval is faster.
+"""
 _MIN_ROWS = 2_048
-"""The minimum number of rows for a search. For fewer rows, dividing every timestamp is faster."""
+"""The minimum number of rows at which bucket starts are found by searching.
+
+With fewer rows, dividing every timestamp by the interval is faster.
+"""
 _MAX_CORRECTION_ROWS = 2
 """The maximum number of rows by which an estimated position is corrected before using binary search.
 

@@ -1,6 +1,6 @@
-"""Encodes small partial results as plain MessagePack, because Arrow's framing costs more than their data.
+"""Encodes small partial results as plain MessagePack, because Arrow's framing overhead would exceed the payload.
 
-Arrays of numbers are little-endian buffers. ``wire_format`` encodes all other partial results.
+Numeric arrays are stored as little-endian buffers. ``wire_format`` encodes all other partial results.
 """
 
 from __future__ import annotations
@@ -49,7 +49,7 @@ _decoder = msgpack_decoder(tuple[_Part | None, list[_Part | None]])
 
 
 def encode_parts(states: AggregateStates | None, tables: Sequence[Table | None]) -> bytes | None:
-    """Encode states and tables; return None if they have string columns or many groups or series."""
+    """Encode aggregate states and tables, or return None if they have string columns or too many groups or series."""
     parts = [states, *tables]
     if not all(part is None or _fits(part) for part in parts):
         return None
@@ -88,7 +88,7 @@ def _encode(part: AggregateStates | Table) -> _Part:
 
 
 def decode_parts(data: bytes) -> tuple[AggregateStates | None, list[Table | None]]:
-    """Decode states and tables. Raises CorruptData."""
+    """Decode aggregate states and tables. Raises CorruptData if the data is invalid."""
     try:
         first, others = _decoder.decode(memoryview(data)[len(MAGIC) :])
         return None if first is None else _states(first), [None if one is None else _table(one) for one in others]

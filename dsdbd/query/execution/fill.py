@@ -69,7 +69,10 @@ def _expected_buckets(plan: SelectPlan, ranges: Sequence[tuple[int, int]], table
 
 
 def check_filled_rows(plan: SelectPlan, rows: int) -> None:
-    """Reserve memory for the rows after filling. Raises RequestError if there are too many, or Overloaded."""
+    """Reserve memory for the rows that ``fill()`` produces.
+
+    Raises RequestError if there are too many rows, or Overloaded if the memory is not available.
+    """
     if rows > MAX_QUERY_BUCKETS:
         raise RequestError(
             f"the query produces {rows} rows (groups times buckets), but the limit is {MAX_QUERY_BUCKETS}; use a "
@@ -208,7 +211,7 @@ def _lay_out_rows(plan: SelectPlan, ranges: Sequence[tuple[int, int]], table: Ta
 
 
 def carry_forward(column: Column, group: Int32s) -> Column:
-    """Replace missing values by the previous value of the group, if there is one."""
+    """Replace each missing value with the previous value in the same group, if there is one."""
     if column.valid is None:
         return column
     return take_or_missing(column, _last_present(np.where(column.valid, np.arange(len(column)), -1), group))

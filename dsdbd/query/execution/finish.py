@@ -65,7 +65,7 @@ def finish(
 
 
 def _finish_calls_together(plan: SelectPlan, states: AggregateStates) -> tuple[Table, dict[int, Column]] | None:
-    """Compute the final rows of all calls in one pass, or return None if the calls must be finished separately."""
+    """Compute the final rows of all function calls in one pass, or return None if they need separate passes."""
     columns, has_gaps = {}, False
     for call in plan.calls:
         if call.transforms or aggregates.partial_form(plan, call) != "states":

@@ -168,7 +168,7 @@ def _row_limit(
 
 
 def _edge(plan: SelectPlan, fields: int) -> Edge | None:
-    """Return the plan's per-series row limit, assuming that no row is filtered out, or None if there is no limit."""
+    """Return the plan's per-series row limit, assuming that no rows are filtered out, or None if there is no limit."""
     if not plan.calls:
         return Edge(plan.limit + plan.offset, newest=not plan.ascending) if plan.limit else None
     call, *others = plan.calls

@@ -123,7 +123,7 @@ def run_aggregates(
 def run_groups(
     plan: SelectPlan, source: tuple[str, str], readers: Sequence[ShardReader], cancelled: Callable[[], bool]
 ) -> PartialResult:
-    """List the groups of a plan's series in these shards, as states with the number of series in each.
+    """List the GROUP BY groups of a plan in these shards, as aggregate states that count each group's series.
 
     Some groups may have no points in the plan's time range. Raises QueryCancelled.
     """

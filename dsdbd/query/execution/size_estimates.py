@@ -1,4 +1,4 @@
-"""Estimates whether a step of a query is small enough for the event loop. Reading data is limited separately."""
+"""Estimates whether a query step is cheap enough to run on the event loop. Data reads have a separate limit."""
 
 from __future__ import annotations
 

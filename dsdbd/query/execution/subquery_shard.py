@@ -69,10 +69,10 @@ def subquery_shards(
 
 
 def row_ranges(outer: SelectPlan, inner: SelectPlan) -> list[tuple[int, int] | None]:
-    """Return the range of subquery row timestamps that belongs to each time range of the outer statement.
+    """Return the range of subquery row timestamps that corresponds to each time range of the outer statement.
 
-    None stands for all rows. An aggregated row has the start of its bucket as its timestamp, which may precede the
-    outer time range.
+    None means all rows. The timestamp of an aggregated row is the start of its bucket, which may precede the outer time
+    range.
     """
     if not outer.parts:
         return [None]
@@ -160,7 +160,10 @@ class SubqueryShard(msgspec.Struct, frozen=True):
         return self
 
     def series(self, measurement: str, predicate: TagPredicate) -> SeriesSet:
-        """Return the series of a measurement. Tags are filtered as columns, so ``predicate`` matches all or none."""
+        """Return the series of a measurement.
+
+        Tag conditions are applied as row filters, so ``predicate`` must match either all series or none.
+        """
         chosen = self._matching_series(measurement, predicate)
         tags = {}
         for dimension, texts, codes in zip(

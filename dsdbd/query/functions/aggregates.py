@@ -1,10 +1,10 @@
-"""The partial result forms of the aggregates, and the merge and finish steps of aggregates that need points.
+"""Partial result formats for aggregates, and the merge and finish steps for aggregates that need raw points.
 
 A call's partial result has one of four forms:
 
 - ``states``: aggregate states.
-- ``selected_point``: one point per bucket, if the result needs more of the point than its value.
-- ``top_points``: the best points of each bucket (see ``dsdbd.query.functions.selectors``).
+- ``selected_point``: one point per bucket, if the result needs more than the point's value.
+- ``top_points``: the highest-ranked points in each bucket (see ``dsdbd.query.functions.selectors``).
 - ``all_points``: every point, if no fixed-size state is sufficient.
 
 Selection is associative and commutative, so the result does not depend on how rows are split across shards and nodes.
@@ -156,7 +156,7 @@ def selection_criteria(function: str, value: Column, time: Int64s, series: Int32
 
 
 def select_rows(rows: Int64s, run: Int64s, criteria: Sequence[Criterion]) -> tuple[Int64s, Int64s]:
-    """Keep the rows of each run that win every criterion, and return those rows and their runs.
+    """Select the best rows in each run according to the criteria, and return those rows and their runs.
 
     ``run`` holds the run of each entry in ``rows``, in ascending order. A run keeps several rows only if they tie on
     all criteria.
@@ -273,7 +273,7 @@ def _mode(table: Table, _: float) -> Table:
 
 
 def _resolve_mode_ties(starts: Int64s, first_ns: Int64s, last_ns: Int64s, may: Bools) -> Int64s:
-    """Return the winner of each run of tied values. Only entries marked in ``may`` can replace an earlier entry."""
+    """Break ties for the mode in each run of tied values. Only entries marked in ``may`` can replace an earlier one."""
     winners: list[int] = starts.tolist()
     run = np.repeat(np.arange(len(starts)), run_lengths(starts, len(may)))
     # Each step depends on the previous step. The loop is short because few values tie for the highest frequency.

@@ -110,7 +110,7 @@ def _operation(op: str, lhs: Expr, rhs: Expr, lookup: Lookup) -> Vector:
 
 
 def _missing_as_false(result: Vector, op: str, operand: Vector, missing: Vector) -> Vector:
-    """Set ``result`` to ``operand op false`` in the rows in which ``operand`` has a value and ``missing`` does not."""
+    """Set ``result`` to ``operand op false`` in rows where ``operand`` has a value but ``missing`` is null."""
     rows = operand.valid
     if missing.type is not None:
         if missing.valid is None:

@@ -39,7 +39,7 @@ _PRECISION_BITS = 56
 
 
 _Steps = Iterable[tuple[float, float]]
-"""For each step of a fit, the damping factor of the trend and the observed value."""
+"""The trend damping factor and the observed value for each step of a fit."""
 
 
 def forecasts(

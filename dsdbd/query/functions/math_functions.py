@@ -36,7 +36,7 @@ _UNARY: dict[str, Any] = {
 
 
 def result_is_integer(name: str, *, integer_arguments: bool) -> bool:
-    """Return True if the math function returns an integer for the given kind of arguments."""
+    """Return True if the math function returns an integer for the given argument types."""
     return integer_arguments and name in _KEEP_INTEGERS
 
 

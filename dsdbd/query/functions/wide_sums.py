@@ -23,7 +23,7 @@ def may_wrap(values: Int64s, count: int) -> bool:
 
 
 def missing_multiples(wrapped: Int64s, rounded: Any) -> Int64s:
-    """Return how many multiples of 2**64 each wrapped value has lost, given the same results computed as floats."""
+    """Return how many multiples of 2**64 each int64 result lost to overflow, given the same results as floats."""
     multiples: Int64s = np.rint((rounded - wrapped) / _RANGE).astype(np.int64)
     return multiples
 
@@ -34,7 +34,10 @@ def as_floats(wrapped: Int64s, rounded: Any) -> Any:
 
 
 def means(wrapped: Int64s, multiples: Int64s | None, counts: Int64s) -> Any:
-    """Divide wide sums by their positive counts, so that rounding keeps each mean within the range of its inputs."""
+    """Divide overflow-safe integer sums by their positive counts to get means.
+
+    Rounding never moves a mean outside the range of its inputs.
+    """
     found = wrapped / counts
     large = (wrapped >= _MAX_EXACT_FLOAT_INTEGER) | (wrapped <= -_MAX_EXACT_FLOAT_INTEGER)
     if multiples is not None:

@@ -44,10 +44,10 @@ class ArrowDocument:
         return b""
 
     def mark(self) -> None:
-        """Mark the start of a statement's rows as the position that ``back`` rolls back to."""
+        """Save the start of a statement's rows as the rollback position for ``back``."""
 
     def back(self) -> None:
-        """Roll back to the marked position. The caller must discard the output written since the mark."""
+        """Roll back to the position saved by ``mark``. The caller must discard the output written since then."""
         self._writer = self._schema = None
         self._take()
 

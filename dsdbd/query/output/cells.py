@@ -61,7 +61,7 @@ class Cells(Protocol):
         """Return the estimated size in bytes of the widest cell in rows ``start`` to ``stop``."""
 
     def parts(self, start: int, stop: int) -> list[Part]:
-        """Format the cells in rows ``start`` to ``stop`` as fixed-width parts."""
+        """Format the cells in rows ``start`` to ``stop`` as fixed-width columns of the text matrix."""
 
 
 class CellFormatter:
@@ -91,7 +91,7 @@ class CellFormatter:
         return 6 * longest_text(values.dictionary if is_dictionary(self._column) else values) + 8
 
     def parts(self, start: int, stop: int) -> list[Part]:
-        """Format the cells in rows ``start`` to ``stop`` as fixed-width parts."""
+        """Format the cells in rows ``start`` to ``stop`` as fixed-width columns of the text matrix."""
         column, style = self._column, self._style
         if self._list_cells is not None:
             return [self._list_cells[start:stop]]
@@ -123,7 +123,7 @@ class CellFormatter:
 
 
 def float_parts(values: Any, *, exponents: bool = True) -> list[Part]:
-    """Format floats as fixed-width parts, with the same output as ``format_floats``."""
+    """Format floats as fixed-width columns of the text matrix, with the same output as ``format_floats``."""
     parts, others = short_decimal_parts(values)
     if others is None:
         return parts
@@ -142,7 +142,10 @@ def float_parts(values: Any, *, exponents: bool = True) -> list[Part]:
 
 
 def time_parts(times_ns: Int64s, unit_ns: int | None, timezone: str = "") -> list[Part]:
-    """Format timestamps as integers in ``unit_ns`` or, if it is None, as quoted RFC 3339 in ``timezone`` or UTC."""
+    """Format timestamps as integers in units of ``unit_ns``, or as quoted RFC 3339 strings if it is None.
+
+    RFC 3339 strings use ``timezone``, which defaults to UTC.
+    """
     if unit_ns is not None:
         return integer_parts(scaled_times(times_ns, unit_ns))
     if timezone:
@@ -243,7 +246,7 @@ def json_strings(texts: Any) -> Any:
 
 
 def csv_strings(texts: Any) -> Any:
-    """Quote the strings in an Arrow array that CSV requires to be quoted, preserving nulls."""
+    """Apply CSV quoting to the strings in an Arrow array that need it, preserving nulls."""
     odd = pc.fill_null(pc.match_substring_regex(texts, _NEEDS_QUOTES), False)
     if not pc.any(odd).as_py():
         return texts
@@ -265,4 +268,4 @@ SPREADSHEET_CSV = CellStyle(
     strings=lambda texts: csv_strings(escape(texts)),
     lists=lambda texts: _csv_string_list([escape_text(",".join(texts))]),
 )
-"""CSV in which strings that a spreadsheet would evaluate are escaped."""
+"""The CSV style that escapes strings that a spreadsheet would evaluate as formulas."""

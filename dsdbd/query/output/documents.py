@@ -29,7 +29,10 @@ _NEVER_PARTIAL = -(1 << 62)
 
 
 class ResultPart(msgspec.Struct, frozen=True):
-    """A part of a statement's result. If ``continues`` is set, its first series extends the previous part's last."""
+    """A part of a statement's result.
+
+    If ``continues`` is set, its first series continues the last series of the previous part.
+    """
 
     series: Sequence[SeriesRows | SeriesBlock]
     continues: bool = False
@@ -67,10 +70,10 @@ class JsonDocument:
         return f'{opening}{{"statement_id":{statement_id}{message_list}'.encode()
 
     def mark(self) -> None:
-        """Mark the start of a statement's rows as the position that ``back`` rolls back to."""
+        """Save the start of a statement's rows as the rollback position for ``back``."""
 
     def back(self) -> None:
-        """Roll back to the marked position. The caller must discard the output written since the mark."""
+        """Roll back to the position saved by ``mark``. The caller must discard the output written since then."""
         self._series, self._held = False, b""
 
     def part(self, part: ResultPart) -> Iterator[bytes]:
@@ -179,11 +182,11 @@ class CsvDocument:
         return b""
 
     def mark(self) -> None:
-        """Mark the current position as the position that ``back`` rolls back to."""
+        """Save the current position as the rollback position for ``back``."""
         self._marked = copy(self._writer)
 
     def back(self) -> None:
-        """Roll back to the marked position. The caller must discard the output written since the mark."""
+        """Roll back to the position saved by ``mark``. The caller must discard the output written since then."""
         self._writer = self._marked
 
     def part(self, part: ResultPart) -> Iterator[bytes]:

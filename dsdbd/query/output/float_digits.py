@@ -29,9 +29,9 @@ doubled, because values derived from the product have the same error.
 
 
 def shortest_digits(values: Any) -> tuple[Int64s, Int64s, Bools]:
-    """Return the integer part and the 16-digit fraction of each positive float, and a mask of undecided floats.
+    """Return the integer part and 16-digit fraction of each positive float, and a mask of those needing a fallback.
 
-    A float is undecided if it is out of range or needs more precision.
+    A float needs the slower fallback if it is out of range or requires more precision.
     """
     if not _EXTENDED:
         zeros = np.zeros(len(values), dtype=np.int64)

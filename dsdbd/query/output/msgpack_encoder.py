@@ -34,7 +34,10 @@ _PARTIAL = _encode("partial") + _encode(True)
 
 
 def encode_results_msgpack(results: Iterable[StatementResult], *, epoch: str | None = None) -> Iterator[bytes]:
-    """Yield ``{"results": […]}`` in chunks. Timestamps are integers in the unit ``epoch``, or else extensions."""
+    """Yield ``{"results": […]}`` as MessagePack in chunks.
+
+    Timestamps are integers in the unit ``epoch`` if it is set, and MessagePack extension values otherwise.
+    """
     document = MsgpackDocument(epoch=epoch)
     for result in results:
         document.begin(result.statement_id, result.messages)
@@ -50,7 +53,10 @@ def encode_error_msgpack(text: str) -> bytes:
 
 
 class _Series(msgspec.Struct):
-    """The encoded rows of one series. ``head`` is the encoded map up to the rows, and ``pairs`` is its entry count."""
+    """The encoded rows of one series.
+
+    ``head`` is the part of the encoded map that precedes the rows, and ``pairs`` is the number of entries in that map.
+    """
 
     pairs: int
     head: bytes
@@ -87,7 +93,7 @@ class MsgpackDocument:
         return b""
 
     def mark(self) -> None:
-        """Mark the start of a statement's rows as the position that ``back`` rolls back to."""
+        """Save the start of a statement's rows as the rollback position for ``back``."""
 
     def back(self) -> None:
         """Discard the rows buffered since the marked position."""

@@ -31,7 +31,7 @@ _MAX_EXACT_DECIMAL = 1e15
 
 
 def join_rows(parts: Sequence[Part], rows: int) -> bytes:
-    """Concatenate the parts row by row and remove the padding."""
+    """Concatenate the columns of a text matrix row by row, and remove the padding."""
     width = sum(len(part) if isinstance(part, bytes) else part.dtype.itemsize for part in parts)
     buffer = bytearray(rows * width)
     matrix = np.frombuffer(buffer, dtype=np.uint8).reshape(rows, width)
@@ -85,7 +85,7 @@ def overwrite_cells(parts: Sequence[Part], mask: Bools, texts: Sequence[bytes]) 
 
 
 def fixed_width(texts: Any) -> Part:
-    """Convert an Arrow string array without nulls into a part as wide as its longest string."""
+    """Convert an Arrow string array without nulls into a text matrix column as wide as its longest string."""
     rows = len(texts)
     buffers = texts.buffers()
     offsets = np.frombuffer(buffers[1], dtype=np.int32)[texts.offset : texts.offset + rows + 1].astype(np.int64)
@@ -111,7 +111,10 @@ def longest_text(texts: Any) -> int:
 
 @cache
 def _digits() -> Any:
-    """Return three concatenated uint32 tables of 0 to 9999: zero-padded, unpadded with 0 empty, and unpadded."""
+    """Return three concatenated uint32 lookup tables with the digits of 0 to 9999.
+
+    The first is zero-padded, the second is unpadded with an empty entry for 0, and the third is unpadded.
+    """
     padded = _four_digits()
     plain = np.where(np.cumsum(padded != ord("0"), axis=1) > 0, padded, np.uint8(0))
     with_zero = plain.copy()

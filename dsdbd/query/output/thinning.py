@@ -49,7 +49,7 @@ class SeriesDownsampler:
         self._held: list[SeriesBlock] = []
         """The most recent part, which is buffered because its last series may continue."""
         self._is_thinned = False
-        """True if the buffer holds a single series that has already been downsampled per cell."""
+        """# True if the buffer holds a single series that has already been downsampled to time cells."""
 
     def part(self, part: ResultPart) -> list[SeriesRows | SeriesBlock]:
         """Add the next part of the result, and return the downsampled series that are now complete."""
@@ -91,7 +91,7 @@ class SeriesDownsampler:
         return found
 
     def _limit_held(self) -> None:
-        """Downsample a long, incomplete series per cell to bound the size of the buffer."""
+        """Downsample a long, incomplete series to power-of-two time cells, to bound the size of the buffer."""
         rows = self._held[0]
         if len(self._held) > 1 or len(rows.starts) > 1 or len(rows) <= _BUFFERED_ROWS_FACTOR * self._max_rows:
             return
@@ -132,7 +132,7 @@ def _take(rows: SeriesBlock, kept: Bools) -> SeriesBlock:
 
 
 def _rows_to_keep(rows: SeriesBlock, max_rows: int, *, by_cells: bool = False) -> Bools:
-    """Return a mask of the rows to keep when each series is downsampled per bucket, or per cell if ``by_cells``."""
+    """Return a mask of the rows to keep when downsampling each series to buckets (time cells if ``by_cells``)."""
     columns = [column for place, column in enumerate(rows.data) if place != rows.time_column]
     bucket = _bucket_of_rows(rows, _bucket_counts(rows, columns, max_rows), by_cells=by_cells)
     starts = run_starts(bucket)

@@ -12,7 +12,7 @@ from dsdbd.query.logical_plan import SelectPlan
 from dsdbd.query.paging.steps import Emit, Fetch, RowEstimate, Steps
 
 _GROWTH = 4
-"""Factor by which each slice is wider than the previous one."""
+"""The factor by which each time slice is wider than the previous one."""
 
 
 def can_stop_early(plan: SelectPlan) -> bool:
@@ -32,7 +32,7 @@ def can_stop_early(plan: SelectPlan) -> bool:
 
 
 def bucket_slices(plan: SelectPlan, estimate: RowEstimate, *, final: bool = True) -> Steps:
-    """Read slices of whole buckets of one measurement until each call has enough rows for LIMIT and OFFSET."""
+    """Read one measurement in slices of whole time buckets until every call has enough rows for LIMIT and OFFSET."""
     needed = plan.limit + plan.offset
     width_ns = needed * plan.interval_ns
     at = estimate.min_ns if plan.ascending else estimate.max_ns

@@ -11,7 +11,7 @@ from dsdbd.query.logical_plan import SelectPlan
 from dsdbd.query.paging.steps import Emit, Fetch, RowEstimate
 
 MAX_OVERSHOOT = 2
-"""The factor by which a slice may exceed its target row count before it is refetched in smaller slices."""
+"""The factor by which a time slice may exceed its target row count before it is split and fetched again."""
 _MAX_CORRECTION = 8
 """The maximum factor by which a row estimate is corrected after one slice."""
 _SMALLEST_SHARE = 1e-12

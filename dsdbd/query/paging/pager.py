@@ -22,7 +22,7 @@ from dsdbd.query.paging.steps import Emit, Fetch, RowEstimate, Steps
 from dsdbd.query.schema import Schemas
 
 _MAX_SLICES_TO_TRY = 16
-"""The maximum estimated number of slices for which a query with selective filters is first tried as a single fetch."""
+"""The maximum estimated slice count at which a query with selective filters is first attempted in one fetch."""
 
 _MAX_ROWS_FOR_SINGLE_AGGREGATE_FETCH = 16_384
 """The number of rows that can be aggregated in the time that one additional fetch would take."""
@@ -46,7 +46,7 @@ def paginate(plan: SelectPlan, schemas: Schemas, goal_rows: int = 0) -> Steps:
         yield from _single_fetch(plan)
         return
     if plan.calls:
-        # Above this size, the first buckets hold a small fraction of the rows and are found in one or two fetches.
+        # Above this size, the first buckets hold a small fraction of the rows and can be read in one or two fetches.
         goal = min(goal, _MAX_ROWS_FOR_SINGLE_AGGREGATE_FETCH)
     extents = _extents(plan, schemas)
     is_small = sum(one.rows for of_name in extents.values() for one in of_name) <= goal

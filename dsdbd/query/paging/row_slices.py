@@ -5,7 +5,7 @@ from __future__ import annotations
 from dsdbd.query.paging.steps import RowEstimate
 
 _GROWTH = 8
-"""The maximum factor by which a slice grows, and the factor by which it shrinks after having too many rows."""
+"""The maximum factor by which a time slice grows, and the factor by which it shrinks if it has too many rows."""
 
 
 class RowSlices:

@@ -103,7 +103,7 @@ class RowEstimate:
         return self.min_ns if end_row <= 0 else min(max(self._time_of_row(end_row), self.min_ns), from_ns)
 
     def _time_of_row(self, rows: float) -> int:
-        """Return the timestamp preceded by about ``rows`` rows, which must be between 0 and the total."""
+        """Return the estimated timestamp of row number ``rows``, which must be between 0 and the total row count."""
         at = bisect_left(self._total, rows)
         left, right = self._times[at - 1], self._times[at]
         step = self._total[at] - self._total[at - 1]

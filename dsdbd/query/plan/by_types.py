@@ -151,7 +151,7 @@ def _mark_argument(expr: ast.Expr) -> tuple[ast.VarRef, ast.Expr]:
 
 
 class _Level:
-    """The type usage of one nesting level: the top-level statement or one of its subqueries.
+    """The field types used at one nesting level, which is the top-level statement or one of its subqueries.
 
     ``uses`` maps each ambiguous name and type to the aggregates that accept that type ("" for a plain column).
     """
@@ -167,7 +167,7 @@ class _Level:
                 self.uses.setdefault(name, {}).setdefault(kind, set()).add(function)
 
     def kinds(self, schema: MeasurementSchema) -> dict[str, str]:
-        """Return the type with which the statement reads each ambiguous name of one measurement."""
+        """Return the type in which the statement reads each of a measurement's names whose type is ambiguous."""
         whole = self.planner.source_schema
         return {
             name: kind if kind in accepted else whole.fields[name].value
@@ -198,7 +198,10 @@ def _has_other_kind(schema: MeasurementSchema, name: str, kind: str) -> bool:
 
 
 def _classes(levels: Sequence[_Level]) -> list[set[str]]:
-    """Partition the measurement names into type-compatible classes. Raises RequestError if there are too many."""
+    """Partition the measurements into sets with compatible field types.
+
+    Raises RequestError if there are too many sets.
+    """
     # The key of a measurement lists the positions of its schemas in ``sources``.
     sources: list[tuple[int, MeasurementSchema]] = []
     keys: dict[str, tuple[int, ...]] = {}
@@ -220,9 +223,9 @@ def _classes(levels: Sequence[_Level]) -> list[set[str]]:
 
 
 def _signature(levels: Sequence[_Level], found: Sequence[tuple[int, MeasurementSchema]]) -> dict[object, object]:
-    """Return the subquery levels and field types on which all measurements in a class must agree."""
+    """Return the subquery levels and field types that measurements must have in common to share a plan."""
     numbers = sorted({number for number, _ in found})
-    # The column types of different subqueries can differ once each is planned for its class.
+    # Subqueries can have different column types once each is planned for one set of type-compatible measurements.
     signature: dict[object, object] = {"levels": numbers}
     for number in numbers:
         schema = _merged(one for at, one in found if at == number)
@@ -231,7 +234,7 @@ def _signature(levels: Sequence[_Level], found: Sequence[tuple[int, MeasurementS
 
 
 def _matching_class(classes: list[tuple[dict[object, object], set[str]]], signature: dict[object, object]) -> set[str]:
-    """Return the measurement names of the first class that matches a signature, adding a class if none does."""
+    """Return the names in the first set of measurements that matches a type signature, adding a set if none does."""
     for agreed, names in classes:
         if all(agreed.get(key, value) == value for key, value in signature.items()):
             agreed.update(signature)
@@ -250,7 +253,7 @@ def _merged(schemas: Iterable[MeasurementSchema]) -> MeasurementSchema:
 
 
 def _narrowed(resolved: ResolvedSelect, names: Collection[str]) -> ResolvedSelect:
-    """Restrict a resolved statement to one class of measurements, keeping the same columns."""
+    """Restrict a resolved statement to one set of type-compatible measurements, keeping the same columns."""
     inner = tuple(_narrowed(one, names) for one in resolved.inner)
     planner = resolved.planner.narrowed(names, [one.planner.schema() for one in inner])
     if planner.measurements:

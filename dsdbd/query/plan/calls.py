@@ -21,7 +21,7 @@ _FLOAT_TRANSFORMS = INDICATORS | FORECASTS | {"derivative", "non_negative_deriva
 
 
 def add_top_bottom_columns(fields: tuple[ast.Field, ...]) -> tuple[ast.Field, ...]:
-    """Add a column for each tag or field named inside ``top`` and ``bottom``."""
+    """Add a column for each tag or field that is passed as an extra argument to ``top`` or ``bottom``."""
     if not any(type(field.expr) is ast.Call and field.expr.name in TOP_BOTTOM for field in fields):
         return fields
     columns: list[ast.Field] = []
@@ -92,7 +92,7 @@ def check_input_type(call: CallPlan) -> CallPlan:
 
 
 def unsupported_step(call: CallPlan) -> str:
-    """Return the name of the first function of a call that does not accept the type of its values, or ""."""
+    """Return the name of the first function in a call that does not accept its input type, or "" if all do."""
     if call.ref.type in ("unknown", "tag"):
         return ""
     kind = call.ref.field_type

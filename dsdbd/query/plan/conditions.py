@@ -60,7 +60,7 @@ def split_row_condition(condition: ast.Expr | None, schema: MeasurementSchema) -
 
 
 def without_absent_fields(condition: ast.Expr, schema: MeasurementSchema, whole: MeasurementSchema) -> ast.Expr:
-    """Replace with false each comparison of a field that exists in ``whole`` but is absent from ``schema``.
+    """Replace comparisons with false if their field is in the merged schema ``whole`` but not in ``schema``.
 
     The name would otherwise be treated as an empty tag, and ``status != 'ok'`` would match every point of the
     measurement.
@@ -192,7 +192,10 @@ def _row_expr(expr: ast.Expr, schema: MeasurementSchema) -> Expr:
 
 
 def _operand(expr: ast.Expr, other: ast.Expr, schema: MeasurementSchema) -> Expr:
-    """Convert an operand for a row filter. A duration or time literal paired with another type becomes false."""
+    """Convert an operand for a row filter.
+
+    A duration or time literal becomes false if the other operand has a different type.
+    """
     if type(expr) in _WITHOUT_ROW_VALUE and type(other) not in _WITHOUT_ROW_VALUE:
         return Lit(False)
     return _row_expr(expr, schema)

@@ -29,11 +29,11 @@ _MEASUREMENT_NAME = "_name"
 _RESERVED_NAMES = ("_tagkey", "_fieldkey")
 """Lowercase names that have a special meaning in InfluxDB's index and are therefore not tags."""
 _TAG_OPERANDS = (ast.StringLiteral, ast.RegexLiteral, ast.VarRef)
-"""The node types that a tag can be compared with in SELECT."""
+"""The syntax tree node types that a tag can be compared with in a SELECT statement."""
 
 
 class Deletion(NamedTuple):
-    """A delete of one measurement's points in an inclusive time range. A ``predicate`` of None means all series."""
+    """A deletion of one measurement's points in an inclusive time range. A ``predicate`` of None means all series."""
 
     measurement: str
     predicate: TagPredicate | None
@@ -42,7 +42,10 @@ class Deletion(NamedTuple):
 
 
 class ValueDeletion(NamedTuple):
-    """A delete of the points in an inclusive time range that pass a row filter, which must be looked up first."""
+    """A deletion of the points that match a row filter in an inclusive time range.
+
+    The matching points must be looked up before they can be deleted.
+    """
 
     measurement: str
     condition: RowCondition

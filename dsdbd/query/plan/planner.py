@@ -143,9 +143,10 @@ class Planner:
         self._ref_indices: dict[Ref, int] = {}
         self._call_indices: dict[tuple[object, ...], int] = {}
         self.measurements: list[tuple[tuple[str, str], str, MeasurementSchema]] = []
-        """Source, name and schema of every measurement that is read.
+        """The source, name and schema of every measurement that the statement reads.
 
-        Measurements that share their fields and tags have one schema object, whose extents are meaningless.
+        Measurements with the same fields and tags share one schema object, so its size estimates (``extents``) must not
+        be used.
         """
         self.dimensions: list[str] = []
         self.fields: tuple[ast.Field, ...] = ()
@@ -322,7 +323,7 @@ class Planner:
         return tuple(column_name(field) for field in self.fields)
 
     def schema(self) -> dict[str, MeasurementSchema]:
-        """Return the output schema of a subquery. Requires ``resolve_names`` and raises RequestError like ``build``."""
+        """Return the output schema of a subquery. Call ``resolve_names`` first. Raises the same errors as ``build``."""
         fields: dict[str, FieldType] = {}
         tags, untyped = set(), set()
         for name, field in zip(self.output_names(), self.fields, strict=True):
@@ -573,7 +574,7 @@ def _source_plans(
 
 
 def _common_sources(parts: list[PlanPart]) -> list[SourcePlan]:
-    """Return the sources that all time ranges read, without conditions but with every field that a filter needs."""
+    """Return the sources shared by all time ranges, without their conditions but with every field a filter needs."""
     common = []
     for same_source in zip(*[part.sources for part in parts], strict=True):
         measurements = []

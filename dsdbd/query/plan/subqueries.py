@@ -114,7 +114,7 @@ def build_plans(resolved: ResolvedSelect, outer: SelectPlan | None = None) -> Ne
 
 
 def _push_down_limit(plan: SelectPlan, outer: SelectPlan) -> SelectPlan:
-    """Limit a subquery of raw points to the rows of each series that the outer LIMIT can return."""
+    """Push the outer LIMIT down to a raw subquery, so that it reads only the rows of each series that are needed."""
     rows_needed = outer.limit + outer.offset
     if not outer.limit or outer.calls or plan.calls or plan.offset or _is_filtered(outer) or plan.fill == "previous":
         return plan
@@ -130,8 +130,8 @@ def _is_filtered(plan: SelectPlan) -> bool:
 def _prune_columns(plan: SelectPlan, names: tuple[str, ...], outer: SelectPlan) -> tuple[SelectPlan, tuple[str, ...]]:
     """Remove the subquery columns that the outer statement does not read.
 
-    All columns are kept if the existence of a row matters even when it has no values: that is, if the outer statement
-    is a raw query, or if a raw subquery has LIMIT or OFFSET.
+    All columns are kept if rows without values affect the result. This is the case if the outer statement is a raw
+    query, or if a raw subquery has LIMIT or OFFSET.
     """
     if not outer.calls or (not plan.calls and (plan.limit or plan.offset)):
         return plan, names

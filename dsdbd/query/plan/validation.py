@@ -35,7 +35,7 @@ SINGLE_FIELD_CALLS = frozenset({"min", "max", "first", "last"}) | {
     "spread",
 }
 _SINCE_YEAR_ONE_NS = 62_135_596_800 * 1_000_000_000
-"""The nanoseconds from year 1 to the Unix epoch. Go's Time.Truncate counts intervals from year 1."""
+"""The number of nanoseconds from year 1 to the Unix epoch. Go's Time.Truncate counts intervals from year 1."""
 
 
 def group_by_time(dimensions: tuple[ast.Expr, ...], now_ns: int) -> tuple[int, int]:

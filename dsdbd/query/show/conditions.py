@@ -22,7 +22,7 @@ from dsdbd.storage import CatalogReader
 
 _EQUALITIES = ("=", "!=", "=~", "!~")
 KEY, MATCH = "k", "m"
-"""The flags recorded per comparison: the measurement has the tag key, and one of its series matches the value."""
+"""The flags recorded for each comparison: whether the measurement has the tag key, and whether any series matches."""
 
 
 def listing_predicate(condition: ast.Expr | None, measurement: str) -> TagPredicate:
@@ -61,7 +61,10 @@ def series_to_count(
 def matching_tags(
     reader: ShardReader, measurement: str, predicate: TagPredicate, accepts: Callable[[str], bool]
 ) -> Iterable[SeriesSet]:
-    """Return the matching series as possibly overlapping sets, which may omit series keys and unaccepted tags."""
+    """Return the matching series as sets, which may overlap.
+
+    The sets may omit the series keys, and any tags that the caller did not select.
+    """
     if isinstance(reader, CatalogReader):
         return reader.tags(measurement, predicate, accepts)
     return [reader.series(measurement, predicate)]
@@ -76,7 +79,7 @@ def take_series(series: SeriesSet, rows: Any) -> SeriesSet:
 def _rewrite_comparisons(
     expr: ast.Expr, measurement: str, comparison: Callable[[ast.BinaryExpr], ast.Expr]
 ) -> ast.Expr:
-    """Evaluate ``_name``, and let ``comparison`` rewrite each comparison with a name on its left side."""
+    """Evaluate comparisons on ``_name``, and apply ``comparison`` to those with another name on the left side."""
     match expr:
         case ast.ParenExpr(inner):
             return ast.ParenExpr(_rewrite_comparisons(inner, measurement, comparison))

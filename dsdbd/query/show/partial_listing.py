@@ -23,7 +23,7 @@ from dsdbd.system import query_memory
 _MAX_PLAIN_LIST = 4_096
 """The maximum number of strings that are sent as a plain list instead of a compressed Arrow stream."""
 _STRING_BYTES = 64
-"""The estimated memory of a string in a list."""
+"""The estimated memory usage of one string in a list."""
 _SET_BYTES = 32 << 10
 """The fixed cost of merging one measurement's series, expressed as the equivalent number of bytes of strings."""
 _ROWS_PER_BATCH = 1 << 16
@@ -148,7 +148,7 @@ class SeriesListing:
         return dict(sorted(self._sets.items()))
 
     def size_bytes(self) -> int:
-        """Return the approximate memory that merging the series needs."""
+        """Return the approximate amount of memory needed to merge the series."""
         return sum(_SET_BYTES + _STRING_BYTES * len(one) * (1 + len(one.tags)) for one in self._sets.values())
 
     def encode(self) -> bytes:

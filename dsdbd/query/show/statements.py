@@ -109,7 +109,7 @@ def _new_listing(statement: show.SchemaStatement) -> Listing:
 
 
 def are_small_listings(statement: show.SchemaStatement, parts: Sequence[Listing | bytes]) -> bool:
-    """Return True if the listings are small enough for ``show_finish`` to take at most a few milliseconds."""
+    """Return True if the partial SHOW results are small enough for ``show_finish`` to take only a few milliseconds."""
     size_bytes = sum(_EXPANSION * len(part) if isinstance(part, bytes) else part.size_bytes() for part in parts)
     # Cardinality statements and SHOW MEASUREMENTS with a WHERE clause need much more work per measurement.
     has_facts = isinstance(statement, show.ShowMeasurements) and statement.condition is not None
@@ -119,7 +119,7 @@ def are_small_listings(statement: show.SchemaStatement, parts: Sequence[Listing 
 def show_finish(
     statement: show.SchemaStatement, parts: Sequence[Listing | bytes]
 ) -> Iterator[SeriesRows | SeriesBlock]:
-    """Merge the listings from all nodes into the result. Raises CorruptData if a listing does not match."""
+    """Merge the partial SHOW results from all nodes. Raises CorruptData if one does not match the statement."""
     if len(parts) == 1 and not isinstance(parts[0], bytes):
         return _rows(statement, parts[0])
     listing: Any = _new_listing(statement)
@@ -212,7 +212,7 @@ def _groups(
     condition: ast.Expr | None,
     accepts: Callable[[str], bool],
 ) -> Iterator[Groups]:
-    """Yield the listing groups of a measurement in parts, or nothing if no series matches.
+    """Yield a measurement's groups of strings for a SHOW result in batches, or nothing if no series matches.
 
     ``accepts`` selects the tag keys.
     """
@@ -238,7 +238,7 @@ def _groups_of_series(
     condition: ast.Expr | None,
     accepts: Callable[[str], bool],
 ) -> Iterator[Groups]:
-    """Select the matching series of a measurement, and yield their groups."""
+    """Select the matching series of a measurement, and yield their groups of strings for a SHOW result."""
     parts: Iterable[SeriesSet]
     if isinstance(statement, Cardinality):
         of_values = isinstance(statement, show.ShowTagValuesCardinality)

@@ -19,7 +19,7 @@ from dsdbd.query.tables.sorting import merge_sorted_dictionaries, number_distinc
 _KEY_BYTES = 24
 """The bytes per row for the group, bucket, timestamp and series columns."""
 _MAX_KEYS_BUILT_INDIVIDUALLY = 8
-"""The maximum number of series keys to build individually. A bulk call costs as much as about ten keys."""
+"""The maximum number of series keys to build individually. One bulk call costs as much as building about ten keys."""
 NO_SERIES_KEYS = pa.array([b""], pa.binary())
 """The placeholder series keys for tables in which the series of a row is irrelevant."""
 
