@@ -227,7 +227,7 @@ class SelectPlan(msgspec.Struct, frozen=True):
 
     @property
     def grid_ns(self) -> int:
-        """A common divisor of the distances between GROUP BY time buckets, or 0 without GROUP BY time."""
+        """A common divisor of the gaps between time bucket starts, or 0 if there is no GROUP BY time."""
         if not self.timezone or not self.interval_ns:
             return self.interval_ns
         return SECOND_NS if self.interval_ns % SECOND_NS == 0 else 1

@@ -40,4 +40,7 @@ class MultiMeasurementReader(ShardReader, Protocol):
         """Return a (name, summary) pair for each of the given measurements."""
 
     def scan_many(self, request: MultiScanRequest) -> tuple[list[ScanChunk], Mapping[str, ShardReader]]:
-        """Return the rows of the small measurements, and a reader for each measurement that has remaining rows."""
+        """Scan the small measurements together and return their rows.
+
+        Also return a reader for each measurement that has rows left to read.
+        """

@@ -49,7 +49,7 @@ class SeriesDownsampler:
         self._held: list[SeriesBlock] = []
         """The most recent part, which is buffered because its last series may continue."""
         self._is_thinned = False
-        """# True if the buffer holds a single series that has already been downsampled to time cells."""
+        """True if the buffer holds a single series that has already been downsampled to time cells."""
 
     def part(self, part: ResultPart) -> list[SeriesRows | SeriesBlock]:
         """Add the next part of the result, and return the downsampled series that are now complete."""

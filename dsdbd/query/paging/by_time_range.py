@@ -27,7 +27,10 @@ class _SliceWidth(msgspec.Struct):
     dense_rows: int = 0
 
     def slice_end(self, at: int, until: int) -> int:
-        """Shorten the slice from ``at`` to ``until`` (in either direction) to the maximum and return its end."""
+        """Return the end of the slice from ``at`` to ``until``, capped at the maximum duration.
+
+        The slice may run forwards or backwards in time.
+        """
         if self.max_width_ns is None or abs(until - at) < self.max_width_ns:
             return until
         return at + self.max_width_ns - 1 if until > at else at - self.max_width_ns + 1
