@@ -69,7 +69,8 @@ def key_in_shard(key: str, field_type: FieldType, held: Mapping[str, FieldType])
 def add_type(types: dict[str, FieldType], key: str, field_type: FieldType) -> None:
     """Add a storage key from one shard to a map of field types merged across shards.
 
-    If the map already has the key with a different type, the new type is added under a substitute key.
+    If the map already has the key with a different type, the type with higher precedence keeps the key, and the other
+    type is stored under a substitute key.
     """
     known = types.setdefault(key, field_type)
     if known is not field_type:
