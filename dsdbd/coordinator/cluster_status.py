@@ -57,7 +57,7 @@ class ClusterStatus:
         self._activity = activity
 
     def own(self, *, with_activity: bool = False) -> StatusResponse:
-        """Return this node's status, for the node that is collecting the cluster status."""
+        """Return this node's status, to be included in the cluster status that another node is collecting."""
         node = self._node
         raft = node.metadata.raft
         status = None if raft is None else raft.status()
@@ -145,7 +145,7 @@ class ClusterStatus:
             **_progress([response for response in responses if isinstance(response, StatusResponse)]),
             "nodes": sorted(rows.values(), key=lambda row: row["meta_id"] or row["data_id"] or row["query_id"]),
             "failures_tolerated": tolerated,
-            "losses_borne": tolerated,  # the name in 0.2.0
+            "losses_borne": tolerated,  # legacy key name, used by version 0.2.0
             "shards": _shard_summary(shards),
             "moves": _moves(state, rows.values()),
             "handoff_bytes": sum(row["hint_bytes"] or 0 for row in rows.values()),
@@ -246,13 +246,13 @@ def _reachable_node_fields(response: StatusResponse, newest: int, *, is_self: bo
     """Return the status fields of a reachable node. ``newest`` is the highest metadata index in the cluster."""
     return {
         "state": "up",
-        # Version 0.2.0 reports itself as 0.1.0. Unlike the real 0.1.0, it reports whether it encrypts.
+        # Version 0.2.0 identifies itself as 0.1.0, but can be recognized because it also reports its encryption status.
         "version": "0.2.0" if response.version == "0.1.0" and response.encrypts is not None else response.version,
         "applied_index": response.applied_index,
         "lag": newest - response.applied_index,
         "message": "; ".join(response.problems),
         "hint_bytes": response.kept_bytes,
-        "kept_bytes": response.kept_bytes,  # the name in 0.2.0
+        "kept_bytes": response.kept_bytes,  # legacy key name, used by version 0.2.0
         "copied_bytes": response.copied_bytes,
         "encrypts": response.encrypts,
         # The node has just responded, even if the failure detector has not probed it yet.
@@ -283,7 +283,10 @@ def _pause_notice(row: Mapping[str, Any]) -> str:
 
 
 def _progress(responses: Collection[StatusResponse]) -> dict[str, int | None]:
-    """Return the highest Raft term and commit index, or None for each if only non-voters (which report 0) responded."""
+    """Return the highest Raft term and commit index, or None for both if no voter responded.
+
+    Non-voters always report 0.
+    """
     return {
         "term": max((response.term for response in responses), default=0) or None,
         "commit_index": max((response.commit_index for response in responses), default=0) or None,
@@ -310,7 +313,7 @@ def _row(tcp_addr: str) -> dict[str, Any]:
         "version": "",
         "last_contact_s": None,
         "hint_bytes": None,
-        "kept_bytes": None,  # the name in 0.2.0
+        "kept_bytes": None,  # legacy key name, used by version 0.2.0
         "copied_bytes": None,
         "waiting_bytes": None,
         "clock_ahead_s": None,

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from dsdbd.meta.state.meta_state import MetaState
 
 PEER_CHECK_NAMES = frozenset(("peers", "partition", "shards", "authentication", "backup", "machines", "tls"))
-"""The checks that concern other nodes. The cluster status omits them because it detects those problems itself."""
+"""The health checks that concern other nodes. The cluster status omits these because it runs its own."""
 
 
 class ShardCounts(NamedTuple):
@@ -43,7 +43,7 @@ class ShardCounts(NamedTuple):
     unwritable: Sequence[int] = ()
 
     def failures_tolerated(self) -> dict[str, int | None]:
-        """Return how many more data nodes can fail with all shards still readable, and with all still writable.
+        """Return how many more data node failures the cluster can tolerate for reads and for writes.
 
         Both values are None if there are no shards.
         """
@@ -107,7 +107,8 @@ def count_shards(state: MetaState, down: Collection[int], paused: Collection[int
 def _needed(consistency: str | None, owners: int) -> int:
     """Return how many owners must be reachable for a write at the retention policy's default consistency level.
 
-    At quorum with two owners, one is enough, because another node stands in for the unreachable owner.
+    A quorum write to a shard with two owners needs only one, because a hint on a third node counts as the second
+    acknowledgement.
     """
     return {"all": owners, "quorum": owners // 2 + 1 if owners > 2 else 1}.get(consistency or "", 1)
 

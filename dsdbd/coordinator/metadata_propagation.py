@@ -68,5 +68,5 @@ class PropagatedShards:
                 self._shards.update(shards)
 
     def retain(self, live: Collection[int]) -> None:
-        """Forget all shards that are not in ``live``."""
+        """Stop tracking all shards that are not in ``live``."""
         self._shards.intersection_update(live)

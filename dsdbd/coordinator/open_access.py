@@ -44,7 +44,7 @@ def notices(config: Config, state: MetaState) -> Iterator[str]:
     open_to_all = _beyond_loopback(("[http] bind-address", http.bind_address), *further.items())
     where = " and ".join(open_to_all.values())
     if where and is_open:
-        # A cluster file overrides the packaged setting, which uses 127.0.0.1, but never a setting that uses localhost.
+        # The cluster file overrides the packaged default of 127.0.0.1, but never overrides a setting of localhost.
         host = "127.0.0.1" if config.cluster_file is None else "localhost"
         closed = " and ".join(f'{key} = "{host}:{split_address(one)[1]}"' for key, one in open_to_all.items())
         if config.cluster_file is not None:

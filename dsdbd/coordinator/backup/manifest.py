@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from dsdbd.model.digest import Grid
 
     Digests = dict[str, str]
-    """Maps each measurement to the sum of its cell digests, as 16 hexadecimal digits."""
+    """Maps each measurement to a digest of all its points, as 16 hexadecimal digits."""
 
 FORMAT = 1
 """The manifest format version. A manifest with any other version is rejected."""
@@ -112,11 +112,11 @@ class Contents(msgspec.Struct, frozen=True):
     users: list[UserEntry]
     shards: list[ShardEntry]
     max_shard_id: int | None = None
-    """None in the response of a node up to version 0.2.0."""
+    """None if the responding node runs version 0.2.0 or earlier."""
     skipped_shard_ids: list[tuple[int, int]] = []
     """The shard ID ranges that `dsdbd recover` skipped, each with an exclusive end."""
     stored_names: dict[int, tuple[str, str]] = {}
-    """The database and retention policy names on disk, for the shards that UNDROP … AS has renamed."""
+    """The original on-disk database and retention policy names of shards that were renamed by UNDROP … AS."""
 
     def never_knew(self, shard_id: int) -> bool:
         """Return True if the metadata never contained this shard ID, so its absence is not due to a drop."""
@@ -203,7 +203,7 @@ class Manifest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     users: list[UserEntry]
     shards: list[ShardRecord]
     stale: bool = False
-    """True if the metadata was read from one node without checking that a majority has no newer version."""
+    """True if the metadata was read from a single node, without confirming with a majority that it was current."""
     sha256: str = ""
     """The checksum of the manifest file, computed with this field empty. Set by ``encode_manifest``."""
 
@@ -215,7 +215,7 @@ def encode_manifest(manifest: Manifest) -> bytes:
 
 
 def _with_digest(data: bytes, before: str, after: str) -> bytes:
-    """Replace the manifest's checksum, which is the last ``sha256`` key, after the file checksums."""
+    """Replace the manifest's own checksum, which is the last ``sha256`` key and follows the file checksums."""
     begin, _, end = data.rpartition(f'"sha256": "{before}"'.encode())
     return begin + f'"sha256": "{after}"'.encode() + end
 
@@ -325,7 +325,7 @@ def digest_text(total: int) -> str:
 
 
 def grid_digests(grids: Mapping[str, Grid]) -> Digests:
-    """Return each measurement's digest: the sum of its grid cells, which is independent of the grid layout."""
+    """Return each measurement's digest by summing its digest grid. The sum is independent of the grid layout."""
     totals = {name: int(np.add.reduce(grid.cells, dtype=np.uint64)) for name, grid in grids.items()}
     return {name: digest_text(total) for name, total in totals.items() if total}
 

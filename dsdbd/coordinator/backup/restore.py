@@ -109,7 +109,7 @@ class Restore:
         )
 
     async def compare(self, database: str, policy: str, body: bytes) -> Compared:
-        """Count the rows of an encoded batch that are fully or partly missing from the cluster, or deleted.
+        """Count the rows of an encoded batch that the cluster is fully or partly missing, and those it has deleted.
 
         One owner of each shard is queried. Raises RequestError, NotFound or Unavailable.
         """

@@ -43,7 +43,7 @@ class Prepared(msgspec.Struct, frozen=True):
 
 
 class Compared(msgspec.Struct, frozen=True):
-    """The number of backup rows that are missing from the cluster, and the number masked by a newer delete."""
+    """The number of backup rows that are missing from the cluster, and the number masked by a newer tombstone."""
 
     missing: int = 0
     deleted: int = 0

@@ -82,7 +82,7 @@ class BackupSource:
         raise ShardUnavailable(f"shard {shard_id} of {place.database.name} cannot be backed up: {reason}")
 
     async def close_shard(self, owner: int, token: str) -> None:
-        """Release the files of an open shard. An unreachable owner releases them automatically."""
+        """Release the files of a shard opened for backup. If the owner is unreachable, its lease expires instead."""
         if token:
             with contextlib.suppress(DSDBError):
                 address = self._peer(owner).tcp_addr
@@ -134,7 +134,7 @@ class BackupSource:
     # --- requests to the owners
 
     async def _post(self, address: str, path: str, body: bytes) -> bytes:
-        """Send a request to an owner, even if the owner failed recently. ``_in_order`` ranks such owners last."""
+        """Send a request to a shard owner, even if recent requests to that owner have failed."""
         return await self._node.peers.call(address, "POST", path, body, timeout_s=_TIMEOUT_S, last_resort=True)
 
     async def _complete(self, owner: int, shard_id: int) -> None:

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from dsdbd.coordinator.writes.points_writer import PointsWriter
 
 _MAX_REPORTED_RATES = 50
-"""The maximum number of measurements and of writers that a node reports. Rates are summed across nodes."""
+"""The maximum number of top measurements and top writers that a node reports. Rates are summed across nodes."""
 _MAX_RATES_IN_STATISTICS = 10
 """The number of top measurements and writers in the statistics. Each one creates a series in ``_internal``."""
 _RATE = "pointsPerSecond"

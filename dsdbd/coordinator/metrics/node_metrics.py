@@ -148,7 +148,8 @@ class NodeMetrics:
 
     def _raft(self) -> Iterator[StatisticsRow]:
         raft = self._node.metadata.raft
-        # A node that changes its address starts an empty Raft log as a learner, so its indexes would appear to go back.
+        # After an address change, a node rejoins as a learner with an empty Raft log, so its indexes would appear to
+        # decrease.
         if raft is not None and (status := raft.status()).is_voter:
             values = {
                 "appliedIndex": status.applied_index,

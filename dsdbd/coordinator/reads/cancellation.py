@@ -34,7 +34,7 @@ class Cancellation:
         self.points = PointBudget()
         self.fetches = 0
         self.observer: Observer | None = None
-        # A plain flag instead of an Event: threads only read it, and each request costs less.
+        # Use a plain flag instead of an Event: threads only read it, and it is cheaper to create for each request.
         self._set = False
         self._waiting: set[asyncio.Future[Any]] = set()
 

@@ -75,7 +75,7 @@ async def explain(
 ) -> SeriesRows:
     """Return the EXPLAIN output for a SELECT whose sources are fully qualified.
 
-    An INTO clause writes nothing. Raises the same errors as ``SelectExecutor.select``.
+    No points are written, even if there is an INTO clause. Raises the same errors as ``SelectExecutor.select``.
     """
     clock, timer = node.clock, _RequestTimer(node)
     started_s = clock.monotonic_s()
@@ -130,7 +130,7 @@ def _sources(nested: NestedPlan) -> set[tuple[str, str]]:
 
 
 def _shard_lines(node: LocalNode, reads: SelectExecutor, nested: NestedPlan, source: tuple[str, str]) -> list[str]:
-    """Return a line for each shard of a source in the outermost statement's time range, with the node to read."""
+    """Return an EXPLAIN line for each shard in the outermost statement's time range, naming the node to read from."""
     lines = []
     for owner, places in reads.owners(*source, *query.read_range(nested.plan)).items():
         for place in places:

@@ -15,7 +15,10 @@ if TYPE_CHECKING:
 
 
 class _Cursor:
-    """A position in a block's series. ``continues`` is True if the next series started in an earlier part."""
+    """A cursor over the series of a result block.
+
+    ``continues`` is True if the next series is continued from an earlier part of the result.
+    """
 
     def __init__(self, block: SeriesBlock, *, continues: bool) -> None:
         self.block = block
@@ -27,7 +30,7 @@ class _Cursor:
 async def interleave(
     results: Sequence[AsyncGenerator[ResultPart, None]], *, ascending: bool
 ) -> AsyncGenerator[ResultPart, None]:
-    """Yield the series of all results, buffering one part of each. Closes the results."""
+    """Yield the series of all results in measurement order, buffering one part of each. Closes the results."""
     async with contextlib.AsyncExitStack() as stack:
         queues = [(await stack.enter_async_context(contextlib.aclosing(one)), deque[_Cursor]()) for one in results]
         while True:

@@ -30,8 +30,8 @@ _ENTRY_BYTES, _NAME_BYTES, _EXTENT_BYTES = 1_000, 150, 150
 class Prefetched(NamedTuple):
     """The partial results that the owners returned for a speculative plan.
 
-    ``typed`` contains that single plan, which was built from the ``guessed`` schemas. ``points_before`` is the query's
-    point count before these results were read.
+    ``typed`` holds the speculative plan, which was built from the cached schemas in ``guessed``. ``points_before`` is
+    the number of points that the query had read before these results.
     """
 
     guessed: Schemas
@@ -61,7 +61,10 @@ class RecentSchemas:
 
 
 def have_same_columns(first: Schemas, second: Schemas) -> bool:
-    """Return whether schemas of the same sources differ at most in their extents, on which no plan depends."""
+    """Return whether two sets of schemas for the same sources have the same columns.
+
+    The extents of the stored data are ignored, because they do not affect the plan.
+    """
     for source, schemas in first.items():
         others = second[source]
         if schemas.keys() != others.keys():

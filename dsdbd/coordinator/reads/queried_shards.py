@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 Source = tuple[str, str]
 """A database name and a retention policy name."""
 WITH_MIXED_FIELDS = b"mixed_fields"
-"""Argument of a schema request from a coordinator that can decode ``MeasurementSchema.mixed_fields``."""
+"""The schema request argument with which a coordinator signals support for ``MeasurementSchema.mixed_fields``."""
 
 
 class SchemaAndSelect(msgspec.Struct, array_like=True):
@@ -34,7 +34,7 @@ class SchemaAndSelect(msgspec.Struct, array_like=True):
 
 
 class SchemaAndResult(msgspec.Struct, array_like=True):
-    """The response to a ``query`` request. ``partial`` is empty if it has too many rows."""
+    """The response to a ``query`` request. ``partial`` is empty if the partial result exceeds the row limit."""
 
     schema: bytes
     partial: bytes
@@ -85,6 +85,6 @@ def schema_requests(state: MetaState, statement: ast.Select) -> dict[Source, Rea
 
 
 def time_range(parts: Sequence[TimePart]) -> tuple[int, int]:
-    """Return the first and the last timestamp that a statement with these time ranges reads."""
+    """Return the earliest and latest timestamps covered by a statement's time ranges."""
     low, high = parts[0].times.min_ns, parts[-1].times.max_ns
     return MIN_TIME_NS if low is None else low, MAX_TIME_NS if high is None else high

@@ -24,7 +24,10 @@ if TYPE_CHECKING:
 _Result = TypeVar("_Result")
 _Args = ParamSpec("_Args")
 _THREADS_PER_CPU, _MAX_THREADS = 4, 8
-"""The query threads per CPU, and their maximum. Threads outnumber CPUs because queries also wait for disk I/O."""
+"""The number of query threads per CPU, and the overall maximum.
+
+Threads outnumber CPUs because queries also wait for disk I/O.
+"""
 _QUERIES_PER_ITERATION = 4
 
 
@@ -43,10 +46,10 @@ class QueryThreads:
         return asyncio.get_running_loop().run_in_executor(self._threads, self._memory.run, call)
 
     async def step(self, call: Callable[[], _Result], cancelled: Cancellation, *, may_be_small: bool) -> _Result:
-        """Return the result of a call that is safe to repeat. Raises QueryCancelled or the call's own errors.
+        """Run an idempotent step of a query and return its result. Raises QueryCancelled or the step's own errors.
 
-        Switching to a thread costs as much as a small query, so if ``may_be_small`` is true, the call first runs on the
-        event loop. It is restarted in a thread if it needs a file, a contended lock or many values.
+        Switching to a thread costs as much as a small query, so if ``may_be_small`` is true, the step first runs on the
+        event loop. It is restarted in a thread if it needs to read a file, wait for a lock or process many values.
         """
         cancelled.check()
         if may_be_small:
@@ -59,7 +62,7 @@ class QueryThreads:
         return await cancelled.guard(self.run(call))
 
     async def wait_for_turn(self, cancelled: Cancellation) -> None:
-        """Start only a few queries in each iteration of the event loop, so that a flood does not delay writes."""
+        """Limit the queries started per event loop iteration, so that a burst of queries does not delay writes."""
         loop = asyncio.get_running_loop()
         if self._started >= _QUERIES_PER_ITERATION:
             self._waiting.append(turn := loop.create_future())

@@ -18,7 +18,7 @@ _MAX_LISTED_SHARDS = 20
 
 
 class ReadLevel(enum.Enum):
-    """The read consistency level: how many replicas of a shard a result is based on."""
+    """The read consistency level, which determines how many replicas of a shard are consulted."""
 
     ONE = "one"
     """Read one replica. The replica is repaired first only if no replica is known to be up to date."""
@@ -64,21 +64,21 @@ class ReadOptions(msgspec.Struct):
 
     level: ReadLevel = ReadLevel.ONE
     allows_partial: bool = False
-    """Whether shards that no owner can read may be omitted from the result."""
+    """Whether unavailable shards may be omitted from the result."""
     accepts_stale: bool = False
-    """Whether a slow read repair may be skipped. If set, the caller reports ``message`` or tolerates stale data."""
+    """Whether a slow read repair may be skipped. If so, the caller must report ``message`` or accept stale data."""
     missing: dict[int, str] = msgspec.field(default_factory=dict)
     """Maps the ID of each omitted shard to the reason why it was omitted."""
     answer_begun: bool = False
-    """Whether the response has started. Warnings precede the rows, so none can be added."""
+    """Whether the response has started. Warnings are sent before the rows, so no more can be added after that."""
     stores_result: bool = False
-    """Whether the statement writes its result (SELECT INTO). It neither omits shards nor skips a repair."""
+    """Whether the statement is a SELECT INTO, which must never omit shards or skip a read repair."""
     repaired: dict[tuple[int, int], list[ReadRange]] = msgspec.field(default_factory=dict)
-    """The ranges that an owner has fetched from other owners, by (owner, shard id)."""
+    """The ranges that read repair has already covered, keyed by (owner, shard ID)."""
     unverified: str = ""
-    """The reason why a replica that may be missing points was read without a repair; empty if none was."""
+    """The reason why a possibly stale replica was read without read repair; empty if that did not happen."""
     warning: str = ""
-    """Describes the values that the statement omits because of their type; empty if there are none."""
+    """A warning about values that were omitted from the result because of their type; empty if there are none."""
 
     def begin_statement(self, *, stores_result: bool) -> None:
         """Reset the per-statement state, because the next statement reads different shards and time ranges."""
@@ -94,11 +94,11 @@ class ReadOptions(msgspec.Struct):
         return self.allows_partial and not self.stores_result and (not self.answer_begun or shard_id in self.missing)
 
     def may_skip_repair(self) -> bool:
-        """Return whether a slow repair may be skipped."""
+        """Return whether a slow read repair may be skipped."""
         return self.accepts_stale and not self.stores_result and not self.is_too_late_to_warn()
 
     def is_too_late_to_warn(self) -> bool:
-        """Return whether the response has started without the warning about stale replicas."""
+        """Return whether it is too late to warn about stale replicas because the response has already started."""
         return self.answer_begun and not self.unverified
 
     def quorum_text(self, owners: int) -> str:
@@ -111,11 +111,11 @@ class ReadOptions(msgspec.Struct):
         return f"consistency=quorum needs {owners // 2 + 1} of its {owners} owners: "
 
     def needs_repair(self, owner: int, shard_id: int, wanted: ReadRange) -> bool:
-        """Return whether the owner has not yet fetched this range from other owners."""
+        """Return whether the given range still needs read repair on the owner."""
         return not any(done.contains(wanted) for done in self.repaired.get((owner, shard_id), ()))
 
     def note_repaired(self, owner: int, shard_ids: Collection[int], done: ReadRange) -> None:
-        """Record that the owner has fetched a range of these shards from other owners."""
+        """Record that read repair has completed on the owner for a range of the given shards."""
         for shard_id in shard_ids:
             self.repaired.setdefault((owner, shard_id), []).append(done)
 

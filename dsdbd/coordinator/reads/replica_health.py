@@ -67,7 +67,7 @@ class ReplicaHealth:
     def are_read_locally(self, places: Iterable[ShardPlace], *, are_only_here: bool = False) -> bool:
         """Return True if ``is_read_locally`` is true for all the given shards.
 
-        ``are_only_here`` indicates that this node is the only owner of each shard.
+        Set ``are_only_here`` if this node is known to be the only owner of every shard.
         """
         if self._storage.opened is None:
             return False

@@ -92,7 +92,7 @@ class RowReader:
     def aggregate_locally(
         self, plan: SelectPlan, cancelled: Cancellation, shards: Collection[int] = ()
     ) -> PartialResult | None:
-        """Return the result of ``aggregate`` if this node can compute it locally, and None otherwise.
+        """Aggregate like ``aggregate``, using only local shards. Returns None if that is not possible.
 
         This method blocks, and raises the same errors as ``read_locally``.
         """
@@ -110,8 +110,8 @@ class RowReader:
     ) -> PartialResult | None:
         """Return the aggregate states and the row count of each group, read from one owner of each shard.
 
-        Returns None if there are too many groups or an owner's version cannot count rows. The caller must then read
-        the rows.
+        Returns None if there are too many groups, or if an owner runs an older release that cannot count rows. The
+        caller must then read the raw rows instead.
         """
         request = ShardsRequest(_aggregates_request(plan), self._places(plan, shards), plan, plan.min_ns, plan.max_ns)
         responses = await self._scatter.gather(request, cancelled)

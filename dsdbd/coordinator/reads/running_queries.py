@@ -48,7 +48,10 @@ class RunningQuery(msgspec.Struct, eq=False):
     address: str = ""
     """The client's address; empty for a query that this node started."""
     databases: Callable[[], tuple[str, ...] | None] | None = None
-    """Returns ``QueryActivity.databases``. If it is not set, only the query's user and administrators see the query."""
+    """A callable that returns ``QueryActivity.databases``.
+
+    If unset, the query is visible only to its own user and to administrators.
+    """
     ended_by: str = ""
     """The reason why the query was cancelled; empty if it has not been cancelled."""
 
@@ -78,8 +81,8 @@ class RunningQueries:
     ) -> RunningQuery:
         """Register a query. ``most`` is the maximum number of concurrent queries, or 0 for no limit.
 
-        Raises QueryCancelled if that limit is reached. If ``reads_points`` is true, raises Overloaded when the built-in
-        limit is reached.
+        Raises QueryCancelled if that limit is reached. Queries with ``reads_points`` set are also subject to a built-in
+        concurrency limit, and raise Overloaded if it is reached.
         """
         if 0 < most <= len(self._queries):
             self._refused += 1
@@ -128,7 +131,7 @@ class RunningQueries:
         query.stop(reason)
 
     def listed(self, now_s: float, most: int | None = None) -> list[QueryActivity]:
-        """Return the running queries, oldest first, without passwords. ``most`` limits their number."""
+        """Return up to ``most`` running queries, oldest first, with passwords redacted."""
         return [
             QueryActivity(
                 qid=query.qid,

@@ -74,13 +74,16 @@ class WhenBehind(enum.StrEnum):
 
     REFUSE = "others=1"
     READ = "repaired=1"
-    """The coordinator has already had the replica repaired, or will warn its client."""
+    """Serve the read: the coordinator has already repaired the replica, or will warn the client."""
     REPAIR = ""
-    """Coordinators of versions 0.1.0 and 0.2.0 leave the repair to the owner."""
+    """The owner repairs its own replica, as coordinators running version 0.1.0 or 0.2.0 expect."""
 
 
 _UNKNOWN_KIND = "unknown kind of read request"
-"""The error that 0.1.0 returns for ``rows``, and 0.1.0 and 0.2.0 for ``aggregates`` and ``query``."""
+"""The error that older nodes return for an unsupported kind of read request.
+
+Version 0.1.0 does not support ``rows``, and neither 0.1.0 nor 0.2.0 supports ``aggregates`` or ``query``.
+"""
 _REFRESH_TIMEOUT_S = 2.0
 """How long to wait for newer metadata after a node responds that it no longer owns a shard."""
 _REPAIR_TIMEOUT_S = 2.0
@@ -88,9 +91,9 @@ _SKIP_REPAIRS_S = 30.0
 """How long queries skip read repair after a repair has timed out, to avoid adding load to a busy cluster."""
 _SLOW_REPAIR = "the replica comparison is taking too long"
 _MAX_MOVED_SHARD_RETRIES = 5
-"""The maximum number of times a shard is retried on an owner because another shard in the same request had moved.
+"""The maximum number of retries for a shard whose request failed because another shard in it had moved.
 
-Several shards may move in succession.
+Several retries may be needed, because shards can move in succession.
 """
 
 
@@ -143,7 +146,7 @@ class _Failures(msgspec.Struct):
     corrected: Counter[tuple[int, int]] = msgspec.field(default_factory=Counter)
     behind: set[tuple[int, int]] = msgspec.field(default_factory=set)
     overloaded: set[int] = msgspec.field(default_factory=set)
-    """The IDs of shards for which an owner was reachable but overloaded."""
+    """The IDs of shards whose read failed because an owner was overloaded."""
 
     def note(self, owner: int, places: Iterable[ShardPlace], error: Unavailable) -> None:
         """Record that a read of the given shards failed on an owner."""
@@ -353,7 +356,7 @@ class ScatterGather:
             ) from error
 
     async def repair_local_replicas(self, part: ShardsRequest, options: ReadOptions) -> None:
-        """Try to repair local replicas that may be missing points, before another node reads them."""
+        """Try to repair possibly stale local replicas before serving a read from another node."""
         behind = [one for one in part.places if len(one.shard.owners) > 1 and not self._health.is_clean_locally(one)]
         if behind and (own := self._node.data_id) is not None:
             await self._try_repair(own, part, behind, options)

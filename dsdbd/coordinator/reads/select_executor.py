@@ -54,7 +54,7 @@ _MAX_INLINE_MEASUREMENTS = 4
 
 
 class _Select(msgspec.Struct, frozen=True):
-    """A SELECT with its time ranges. If ``is_small``, it may be planned on the event loop and prefetched."""
+    """A SELECT with its time ranges. If ``is_small`` is true, it may be planned on the event loop and prefetched."""
 
     statement: ast.Select
     now_ns: int
@@ -115,8 +115,8 @@ class SelectExecutor:
         typed = query.plan_by_types(parsed.statement, schemas, parsed.now_ns, parsed.times)
         if most := self._node.config.cluster.max_select_buckets:
             limited = [replace(one, plan=limit_buckets(one.plan, most)) for one in typed.plans]
-            # With subqueries, only validate the outer statement against the bucket limit, because subquery rows are
-            # read regardless of it.
+            # With subqueries, apply the GROUP BY time bucket limit only to the outer statement. Subquery rows are read
+            # regardless of that limit.
             typed = typed if query.has_subqueries(parsed.statement) else typed._replace(plans=limited)
         return typed
 
@@ -156,7 +156,7 @@ class SelectExecutor:
     async def fetch(self, step: query.Fetch, cancelled: Cancellation) -> PartialResult | None:
         """Return the merged partial result of all shards, or None if a node exceeded the step's row limit."""
         cancelled.fetches += 1
-        if cancelled.fetches > 1:  # Many small fetches must not block the event loop either.
+        if cancelled.fetches > 1:  # Even small fetches must not block the event loop when there are many of them.
             await self._threads.wait_for_turn(cancelled)
         answers: list[OwnerResponse] = [] if step.onto is None else [step.onto]
         kind, times = "groups" if step.groups else "select", query.read_range(step.plan)
@@ -200,7 +200,7 @@ class SelectExecutor:
         """Respond to another coordinator's request for shards that this node owns. Raises Unavailable."""
         request = decode_request(body, ReadRequest)
         if request.kind == "statement":
-            # An empty response makes a coordinator of version 0.2.0 request the schema and the rows separately.
+            # On an empty response, a coordinator running version 0.2.0 requests the schema and the rows separately.
             return b""
         await reach_index(self._node, request.metadata_index, self._node.config.cluster.shard_mapper_timeout_s / 2)
         places = requested_shards(self._node.metadata.state, request)
@@ -248,7 +248,7 @@ class SelectExecutor:
         return schemas
 
     async def _schemas(self, parsed: _Select, cancelled: Cancellation) -> tuple[Schemas, prefetch.Prefetched | None]:
-        """Return the schemas, and the partial results if the requests to other nodes could include a plan."""
+        """Return the schemas, along with any partial results that were prefetched in the same requests."""
         requests, times = schema_requests(self._node.metadata.state, parsed.statement), time_range(parsed.times)
         found: dict[Source, dict[str, MeasurementSchema]] = {}
         prefetched = None
@@ -283,7 +283,7 @@ class SelectExecutor:
         try:
             typed = self._plan(parsed, guessed)
         except RequestError:
-            return None  # The statement may be valid for the actual schemas.
+            return None  # Planning failed with the cached schemas, but may succeed with the actual schemas.
         step = prefetch.whole_fetch(typed.plans[0].plan, guessed) if len(typed.plans) == 1 else None
         if step is None:
             return None

@@ -50,14 +50,14 @@ class _HeapEntry(NamedTuple):
 class _Slice(msgspec.Struct):
     number: int
     slowest: list[_HeapEntry]
-    """A min-heap by duration, so the fastest recorded query is first."""
+    """A min-heap of queries ordered by duration, with the fastest query at the top."""
 
 
 class SlowQueries:
     """The slow query history of a node. Must be used on the event loop."""
 
     def __init__(self) -> None:
-        # The last hour overlaps one extra slice, because the current slice is incomplete.
+        # Keep one extra slice to cover a full hour, because the current slice is incomplete.
         self._slices: deque[_Slice] = deque(maxlen=_SLICES + 1)
 
     def add(self, query: FinishedQuery, ended: str, now_s: float, now_ns: int) -> None:

@@ -54,7 +54,7 @@ async def alter_measurement(statement: ast.AlterMeasurement, context: StatementC
     for policy in concerned:
         await _register_unused_fields(statement, policy, context)
         await context.services.deleter.delete_older(policy, statement.name, version)
-    # The field types are still needed if clients keep writing the old name, or if UNDROP can restore points under it.
+    # Keep the field types if clients are still writing to the old name, or if UNDROP can restore points under it.
     is_restorable = any(lookups.restorable_policies(context.node.metadata.state, database))
     if not is_restorable and not await _has_points(statement.name, concerned, context):
         await context.node.metadata.propose(DropMeasurementSchema(database, statement.name))

@@ -128,7 +128,7 @@ def _create_database(statement: ast.CreateDatabase, context: StatementContext) -
 
 
 def _level(consistency: str | None, context: StatementContext) -> str | None:
-    """Return ``consistency``, or raise RequestError if first-release nodes, which ignore it, may be running."""
+    """Return ``consistency``, or raise RequestError if any node may be running version 0.1.0, which ignores it."""
     if consistency is not None and context.node.metadata.state.feature_level < 1:
         raise RequestError(
             "CONSISTENCY for a retention policy requires every node in the cluster to run this version; upgrade "

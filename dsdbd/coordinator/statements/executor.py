@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 
 
 POST_ONLY = (*CHANGES, *UNDROPS, ast.DropSeries, ast.DropMeasurement, ast.AlterMeasurement)
-"""Statements that produce a warning to use POST if they are sent with GET. As in InfluxDB 1.x, DELETE does not."""
+"""Statements that trigger a "use POST" warning when sent with GET. As in InfluxDB 1.x, DELETE is not included."""
 Series: TypeAlias = Iterator[SeriesRows | SeriesBlock] | AsyncGenerator[ResultPart, None]
 
 
@@ -160,7 +160,7 @@ def _without_passwords(subscriptions: show_tables.Table) -> show_tables.Table:
 
 
 def _visible_databases(state: MetaState, user: str | None) -> show_tables.Table:
-    """Return the databases that a user may see. Non-administrators see only databases they have a privilege on."""
+    """Return the databases visible to a user. Non-administrators see only those on which they have a privilege."""
     table = show_tables.show_databases(state)
     known = None if user is None else state.users.get(user)
     if known is None or known.admin:

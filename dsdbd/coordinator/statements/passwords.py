@@ -36,7 +36,7 @@ def verify_password(password: str, stored: str) -> bool:
 
 
 def may_be_empty(stored: str) -> bool:
-    """Return True if a hash was created by version 0.1.0, which accepted empty passwords."""
+    """Return True if a hash may be for an empty password, because version 0.1.0 created it and allowed those."""
     parts = stored.split("$")
     return len(parts) == 6 and len(parts[4]) == len(_base64(bytes(_LEGACY_SALT_BYTES)))
 

@@ -148,8 +148,8 @@ class SelectInto(msgspec.Struct, frozen=True):
 def _split_by_field_types(select: ast.Select, schemas: Schemas, now_ns: int) -> list[ast.Select]:
     """Split a statement so that each measurement is copied with its own field types.
 
-    A measurement that cannot be read alone, such as one with a string field under ``mean(value)``, is read together
-    with other measurements. It then contributes the columns that it has, as in a plain SELECT.
+    If the statement is invalid for one measurement by itself, for example ``mean(value)`` on a string field, that
+    measurement is read together with others. It then contributes whichever columns it has, as in a plain SELECT.
     """
 
     def is_valid(statement: ast.Select) -> bool:

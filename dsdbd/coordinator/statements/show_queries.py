@@ -29,9 +29,9 @@ _REQUEST_TIMEOUT_S = 2.0
 
 
 def local_queries(node: LocalNode, queries: RunningQueries, *, checks_databases: bool) -> bytes:
-    """Return the running queries of this node, encoded for another node.
+    """Return the queries running on this node, encoded for the requesting node.
 
-    ``checks_databases`` is False if that node runs version 0.2.0 or earlier, which expects SHOW QUERIES rows.
+    ``checks_databases`` is False if the requesting node runs version 0.2.0 or earlier, which expects SHOW QUERIES rows.
     """
     listed = queries.listed(node.clock.monotonic_s())
     return encode(listed if checks_databases else [row_of(for_older_node(query)) for query in listed])
@@ -99,7 +99,7 @@ def _hosts(state: MetaState) -> dict[str, set[str]]:
 
 
 async def _visible_rows(node: LocalNode, address: str, user: str | None) -> list[Row]:
-    """Return the rows of another node that the user may see. Raises DSDBError and MsgspecError."""
+    """Return the queries on another node that are visible to the user. Raises DSDBError or MsgspecError."""
     answer = await node.peers.call(address, "GET", "/internal/queries?databases=1", timeout_s=_REQUEST_TIMEOUT_S)
     listed = decode_response(answer, list[QueryActivity | Row], address)
     state = node.metadata.state

@@ -101,9 +101,10 @@ def _restored_name(entry: DroppedObject) -> str:
 
 
 async def _register_fields(entry: DroppedObject, back: Undropped, context: StatementContext) -> list[str]:
-    """Register the fields of restored shards in the metadata, which deletes rely on, and return any notes.
+    """Register the fields of restored shards in the metadata, and return any notes for the client.
 
-    The metadata lacks these fields if the retention policy was dropped after the shards were.
+    Deletes rely on this registration. The fields are missing from the metadata if the shards were dropped before their
+    retention policy.
     """
     metadata, name = context.node.metadata, back.policies[0]
     restored = {place.shard.id for place in lookups.shards_of(entry.content)}

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from dsdbd.meta.state import MetaState
 
 _NOT_INFLUXQL = "\n/**/;(private)"
-"""A suffix that is an InfluxQL syntax error after any text, including a text that ends inside a comment."""
+"""A suffix that makes any text invalid InfluxQL, even text that ends inside a comment."""
 
 
 def may_see_query(state: MetaState, user: str | None, query: QueryActivity) -> bool:

@@ -19,11 +19,14 @@ if TYPE_CHECKING:
 
 _POLL_INTERVAL_S = 0.02
 _SERIES_BYTES, _FIELD_BYTES = 600, 2_500
-"""The peak memory for storing a new series and a new field, including their flush and the metadata."""
+"""The peak memory needed to store a new series and a new field, including flushing and metadata."""
 
 
 def check_cardinality(memory: MemoryBudget, points: Sequence[Points]) -> None:
-    """Raise BodyTooLarge if a single write could overrun the series index, which is only checked between writes."""
+    """Raise BodyTooLarge if a single write could exceed the memory limit of the series index.
+
+    The limit is otherwise checked only between writes.
+    """
     series, fields = count_series_and_columns(points)
     share_bytes = memory.limit_bytes(Share.SERIES)
     for count, size_bytes, what in ((series, _SERIES_BYTES, "series"), (fields, _FIELD_BYTES, "fields")):

@@ -51,10 +51,10 @@ def required_acks(level: Consistency | None, owners: int) -> int:
 
 
 def remote_hint_counts(level: Consistency | None, owners: int) -> bool:
-    """Return True if a hint on a node without a replica may count as one unreachable owner's acknowledgement.
+    """Return True if a hint stored on a non-owner may count as an acknowledgement from one unreachable owner.
 
-    With an even number of owners, a majority is one more than is needed to overlap with a quorum read. A shard with two
-    replicas can therefore accept ``quorum`` writes while one replica is down: the points are on two nodes, and a quorum
+    With an even number of owners, half of them are enough to overlap with any quorum read. A shard with two replicas
+    can therefore accept ``quorum`` writes while one replica is down: the points are stored on two nodes, and a quorum
     read finds them.
     """
     return level is Consistency.QUORUM and owners % 2 == 0
@@ -88,7 +88,7 @@ class AckCount(msgspec.Struct):
     unknown: int = 0
     reasons: list[DSDBError] = msgspec.field(default_factory=list)
     older_version_stored: bool = False
-    """True if an owner stored the points before their version was raised."""
+    """True if an owner stored the points before the write was retried with a higher version."""
     remote_hint_counts: bool = False
     """True if a hint on a node without a replica counts as one acknowledgement.
 
@@ -98,7 +98,7 @@ class AckCount(msgspec.Struct):
     """True if a hint is stored on a node that has no replica of the shard."""
 
     def restart(self) -> None:
-        """Reset the acknowledgement count after the version is raised, because each owner must acknowledge again."""
+        """Reset the acknowledgement count when the write is resent to every owner with a higher version."""
         self.older_version_stored = self.older_version_stored or self.confirmed > 0
         self.confirmed = 0
 
@@ -117,7 +117,7 @@ class AckCount(msgspec.Struct):
         self._add_reason(reason)
 
     def _add_reason(self, reason: DSDBError) -> None:
-        # The traceback refers to the batch, which refers to this count. That cycle would keep the batch in memory.
+        # Avoid a reference cycle (traceback, batch, this object) that would keep the batch in memory.
         self.reasons.append(reason.with_traceback(None))
 
     def verdict(self) -> Verdict:
@@ -161,7 +161,7 @@ _NO_RETRY_PHRASES = {
     "user is required to write to database": "writing to the database requires a user",
     "user is not authorized to write to database": "the user may not write to the database",
 }
-"""Maps phrases that stop clients from retrying a write to equivalent phrases that do not.
+"""Maps error phrases that stop clients from retrying a write to harmless synonyms.
 
 Agents and client libraries treat an error that contains one of the keys as a permanent failure or as a success,
 regardless of the HTTP status.
@@ -188,7 +188,7 @@ def client_error(error: BaseException) -> DSDBError:
 
 
 def timeout_message(shard_id: int, timeout_s: float, confirmed: int = 0, required: int = 1) -> str:
-    """Return the error message for a write that too few owners acknowledged before the timeout."""
+    """Return the error message for a write that timed out before enough owners acknowledged it."""
     return (
         f"timeout: {confirmed} of {required} required owners of shard {shard_id} confirmed within {timeout_s:g}s; "
         "the points may have been stored, and it is safe to retry"
@@ -196,7 +196,7 @@ def timeout_message(shard_id: int, timeout_s: float, confirmed: int = 0, require
 
 
 def combined_error(failures: Sequence[DSDBError], shards: int) -> DSDBError:
-    """Return one error for a write to several shards. The outcome is unknown if any shard was or may be stored."""
+    """Combine the errors of a multi-shard write. The outcome is unknown if any shard may have stored points."""
     first = failures[0]
     stored_nothing = len(failures) == shards and all(isinstance(one, Unavailable | RequestError) for one in failures)
     if shards == 1 or stored_nothing:

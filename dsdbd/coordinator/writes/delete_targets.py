@@ -24,9 +24,9 @@ if TYPE_CHECKING:
     from dsdbd.query import Deletion, MeasurementSchema, ValueDeletion
 
 _MAX_SINGLE_POINTS = 10_000
-"""The maximum number of matching points that get one tombstone each.
+"""The maximum number of points that a delete by value masks with individual tombstones.
 
-Beyond it, consecutive points share a tombstone.
+Above this limit, consecutive points share a tombstone.
 """
 _NO_SCHEMA = query.MeasurementSchema({}, frozenset())
 
@@ -112,7 +112,7 @@ class DeleteTargets(NamedTuple):
         await self._scan(policy, schema, wanted, points.add)
         if points.count > _MAX_SINGLE_POINTS:
             points.coalesce()
-            # All fields are read because a node of version 0.2.0 may omit rows that lack the requested fields.
+            # Read all fields, because a node running version 0.2.0 may omit rows that lack the requested fields.
             everything = RowCondition(wanted.condition.predicate, None, tuple(schema.fields))
             between = query.ValueDeletion(wanted.measurement, everything, *points.bounds())
             await self._scan(policy, schema, between, points.add_existing)

@@ -55,11 +55,14 @@ _MAX_CONCURRENT_HINTS = 256
 _MAX_DELETE_THREADS = 4
 """The number of threads that apply a delete. Each shard syncs a separate file, and each thread syncs the WAL once."""
 _MAX_ROUNDS = 3
-"""The maximum number of rounds in which a delete is sent, if shards keep moving to other nodes."""
+"""The maximum number of times that a delete is sent while its shards keep moving to other nodes."""
 _RETRY_DELAY_S = 0.1
-"""The delay before retrying owners that are up but failed. Requests can fail briefly after this node has stalled."""
+"""The delay before retrying a failed request to a reachable owner.
+
+Requests can fail for a short time after this node has stalled.
+"""
 _OBSERVE_TIMEOUT_S = 2.0
-"""The timeout for fetching a node's newest version, and for sending the delete's version to non-owners."""
+"""The timeout for fetching a node's latest write version, and for sending a delete's version to non-owners."""
 
 
 class Deleter:
@@ -112,7 +115,7 @@ class Deleter:
         only = None if policy is None else lookups.policy(state, database, policy).name
         policies = [one for one in lookups.policies_with_dropped(state, owner) if only in (None, one.name)]
         await self._observe_versions()
-        # The version is chosen before the points are looked up, so a point that is written from now on is kept.
+        # Choose the version before looking up the points, so that points written from now on are not deleted.
         version = await self._clock.next_reserved()
         targets = DeleteTargets(self._reader, owner, cancelled or Cancellation())
         try:
@@ -331,7 +334,7 @@ class Deleter:
                 raise result
 
     async def _retry(self, found: DeletionRound) -> None:
-        """Retry failed owners that are up, until each shard has a majority or the shard writer timeout expires."""
+        """Retry the delete on reachable owners until a majority has applied it or the shard writer timeout expires."""
         deadline_s = self._node.clock.monotonic_s() + self._node.config.cluster.shard_writer_timeout_s
         while (again := found.below_majority(self._detector.down())) and self._node.clock.monotonic_s() < deadline_s:
             await asyncio.sleep(_RETRY_DELAY_S)
@@ -442,10 +445,10 @@ class DeletionRound(msgspec.Struct):
         ]
 
     def below_majority(self, down: Collection[int]) -> dict[int, list[int]]:
-        """Return the owners to retry, each with its shards in which only a minority has applied the delete.
+        """Return the owners to retry, each with its shards for which only a minority has applied the delete.
 
-        Shards in which no owner applied the delete are excluded. Owners are excluded if they are down, rejected the
-        request as invalid, or no longer own the shard, in which case newer metadata identifies their successors.
+        Shards for which no owner applied the delete are excluded. So are owners that are down, rejected the request as
+        invalid, or no longer own the shard. In the last case, newer metadata identifies the new owners.
         """
         found: dict[int, list[int]] = {}
         for shard_id, owners in self.owners.items():

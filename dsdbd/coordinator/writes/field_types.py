@@ -68,7 +68,7 @@ class FieldTypes:
         self._type_cache: dict[_TypesKey, tuple[float, dict[str, FieldType]]] = {}
         """Cached field types with their expiry times. The cache is used to accept values, but never to reject them."""
         self._first_writes: dict[asyncio.Future[None], tuple[str, set[str]]] = {}
-        """The unfinished writes that register fields, in order, each with its database and measurements."""
+        """In-flight writes that register new fields, in order, each with its database and measurements."""
 
     def forget(self) -> None:
         """Clear the cached types, because a delete may have removed the last value of a field."""
@@ -125,7 +125,7 @@ class FieldTypes:
         return settled, [DroppedPoints(first, count)] if count else []
 
     async def _wait_for_first_writes(self, database: str, points: Sequence[Points], own: asyncio.Future[None]) -> None:
-        """Wait for earlier writes that add fields to the same measurements, whose types are not in the shards yet."""
+        """Wait for earlier writes that add fields to the same measurements, until the shards know those field types."""
         earlier = list(takewhile(lambda write: write[0] is not own, self._first_writes.items()))
         if earlier:
             sent = await run_or_offload(count_parts(points), _first_types, points)
@@ -221,7 +221,7 @@ class FieldTypes:
         """
         state, names = self._node.metadata.state, {field.measurement for field in sent}
         if state.feature_level < 1:
-            # Nodes that run the first release can read only one type per field.
+            # Nodes running version 0.1.0 can read only one type per field.
             return {name: dict(policy.schema.get(name) or {}) for name in names}
         now_s, cache, shards = monotonic(), self._type_cache, tuple(shard.id for shard in group.shards)
         types: dict[str, dict[str, FieldType]] = {}
@@ -306,7 +306,7 @@ def _changed(known: Mapping[str, FieldType]) -> set[str]:
 
 
 def _contested(part: Points, known: Mapping[str, FieldType], changed: set[str]) -> set[str]:
-    """Return the fields of ``part`` that have several types. ``changed`` lists fields already known to have several."""
+    """Return the fields of ``part`` that have multiple types, including those already listed in ``changed``."""
     return {
         field_of(key)
         for key, column in part.fields.items()
@@ -324,7 +324,10 @@ def _with_keys(part: Points, known: Mapping[str, FieldType]) -> Points:
 
 
 def _copies_with_keys(points: Sequence[Points], policy: RetentionPolicy) -> list[Points]:
-    """Rekey copied rows for this retention policy, whose first field types may differ from the source's."""
+    """Convert the field keys of copied rows for the target retention policy.
+
+    A field's storage key depends on its first registered type, which may differ between the source and the target.
+    """
     tables: list[Points] = []
     for part in points:
         known = policy.schema.get(part.measurement) or {}
@@ -336,7 +339,7 @@ def _copies_with_keys(points: Sequence[Points], policy: RetentionPolicy) -> list
 def split_fields(
     fields: Mapping[str, Mapping[str, FieldType]],
 ) -> Iterator[dict[str, dict[str, FieldType]]]:
-    """Split new fields into groups that each fit in one metadata command, regardless of the characters in names."""
+    """Split new fields into groups that each fit in one metadata command, even if their names need escaping."""
     chunk: dict[str, dict[str, FieldType]] = {}
     size_bytes = 0
     for measurement, types in fields.items():

@@ -29,7 +29,7 @@ class HintWriter:
     def is_durable(self) -> bool:
         """Return True if a local hint may count as an acknowledgement.
 
-        It may not while this node is draining, because the node's disk is about to leave the cluster.
+        Returns False while this node is draining, because its disk is about to leave the cluster.
         """
         return self._handoff.is_open and not self._is_draining()
 
@@ -69,7 +69,7 @@ class HintWriter:
         return True
 
     async def _ensure_remote_hint(self, owner: int, write: ReplicatedBatch) -> bool:
-        """Make sure that a node without a replica has a hint for the owner, and return True on success.
+        """Ensure that a hint for the owner is stored on a node that has no replica, and return True on success.
 
         The local hint is sufficient if this node has no replica. Otherwise the hint is sent to another node.
         """

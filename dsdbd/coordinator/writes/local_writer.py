@@ -21,12 +21,12 @@ if TYPE_CHECKING:
     from dsdbd.storage import ShardKey, Store
 
 SLOW_STORE_S = 1.0
-"""The time to store a batch after which the owner marks its replica as suspect.
+"""How long storing a batch may take before the owner marks its replica as possibly stale.
 
-Queries then use other replicas before the write is acknowledged to any client.
+This diverts queries to other replicas before the write is acknowledged to any client.
 """
 Results = list[BaseException | None]
-"""For each batch, None if the owner has it on stable storage, and otherwise the error."""
+"""The result for each batch: None if the owner stored it durably, or the error otherwise."""
 
 
 class LocalBatch(msgspec.Struct):
@@ -122,7 +122,7 @@ class LocalWriter:
         return error
 
     def _suspect(self, *shard_ids: int) -> None:
-        """Mark replicas as suspect, unless they are the only replica of their shard."""
+        """Mark local replicas as possibly stale, except for shards that have no other replica."""
         for shard_id in shard_ids:
             place = self._node.shards.get(shard_id)
             if place is None or place.shard.owners != (self._node.data_id,):

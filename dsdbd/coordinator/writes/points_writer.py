@@ -57,7 +57,7 @@ Forward = Callable[[str, str, "Sequence[Points]"], None]
 """A callback that receives the database, the retention policy and the points of a stored write."""
 EXPIRED_REASON = "points beyond retention policy"
 _SEPARATE_RETRY_DEADLINE_S = 1.0
-"""The time after which the requests of a failed combined write are no longer retried individually."""
+"""The time limit for retrying requests individually after their combined write has failed."""
 _MAX_INLINE_DECODE_BYTES = 32 << 10
 
 
@@ -172,8 +172,8 @@ class PointsWriter:
     ) -> CombinedWriteOutcome:
         """Store the points of several requests as one write.
 
-        Unless all points are stored, the caller must store each request separately, because an error can concern only
-        some requests. Raises OutcomeUnknown if the write fails too late for that.
+        If any point is not stored, the caller must retry each request separately, because the error may affect only
+        some of them. Raises OutcomeUnknown if there is no time left for those retries.
         """
         began_s, error = time.monotonic(), None
         try:
@@ -385,7 +385,7 @@ class PointsWriter:
         if hint is None:
             results = await self.receive_all([ShardBatch(shard_id, encoded, True)], metadata_index, floor)
             if results[0] is not None:
-                # In a local variable, the error and this frame would form a cycle that keeps the batch in memory.
+                # Storing the error in a local variable would create a reference cycle that keeps the batch in memory.
                 raise cast("BaseException", results.pop())
             return
         await self._catch_up(metadata_index)
@@ -438,7 +438,7 @@ class PointsWriter:
         return place
 
     def _decode_all(self, batches: Sequence[ShardBatch], floor: int) -> list[LocalBatch | DSDBError]:
-        """Check and decode batches, and assign IDs to their new series. Any thread may call this."""
+        """Validate and decode batches, and assign IDs to their new series. Thread-safe."""
         node, store = self._node, self._storage.require()
         decoded: list[LocalBatch | DSDBError] = []
         for one in batches:

@@ -27,14 +27,17 @@ SLICES = 5
 With a shorter window, agents would appear only intermittently.
 """
 _SAMPLING_THRESHOLD_FIELDS = 20_000
-"""The number of fields per slice after which writes are sampled. Counting this many takes a few milliseconds."""
+"""The number of fields per time slice above which only a sample of the writes is counted.
+
+Counting this many fields takes a few milliseconds.
+"""
 _MAX_UNCOUNTED_SAMPLES = 1_024
 """The number of samples from small writes to buffer before counting them. Counting in bulk is much faster."""
 _WEIGHT = 8
 _GOLDEN_RATIO = 0.618033988749895
-"""The step that selects the writes to sample. The fractional parts of its multiples are aperiodic.
+"""The increment used to select writes for sampling. The fractional parts of its multiples never repeat.
 
-Sampling is therefore fair to clients that write in rotation.
+This avoids bias when clients write in a fixed rotation.
 """
 Name = TypeVar("Name", bound="Hashable")
 
@@ -114,7 +117,10 @@ class RecentPoints:
         self._uncounted, self._uncounted_samples = [], 0
 
     def _weight(self, fields: int) -> int:
-        """Return the sampling weight of a write: 1 normally; under load, 8 for one write in eight and otherwise 0."""
+        """Return the sampling weight of a write, which is normally 1.
+
+        Under load, one write in eight has a weight of 8 and the others have a weight of 0.
+        """
         self._counted_fields += fields
         if self._counted_fields <= _SAMPLING_THRESHOLD_FIELDS:
             return 1

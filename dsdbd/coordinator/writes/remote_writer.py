@@ -1,4 +1,4 @@
-"""Sends batches to other owners, and combines the batches that wait for the same owner into one request."""
+"""Sends batches to remote shard owners, combining the batches queued for each owner into one request."""
 
 from __future__ import annotations
 
@@ -33,14 +33,18 @@ empty for a batch that is stored.
 _MAX_REQUEST_BYTES = 4 << 20
 """The maximum size of a request that combines batches. A larger batch is sent in its own request."""
 _MAX_WAIT_S = 0.01
-"""How long batches wait for the previous request at most, so that a distant or slow owner does not limit throughput."""
+"""The maximum time that queued batches wait for the previous request to the same owner.
+
+The limit prevents a distant or slow owner from capping throughput.
+"""
 _encode = msgspec.msgpack.Encoder().encode
 
 
 class ShardBatch(msgspec.Struct, array_like=True, frozen=True, dict=True):
     """An encoded batch for one shard.
 
-    ``check_version``: the owner must reject a version that is far below the newest version it has seen.
+    If ``check_version`` is true, the owner must reject the batch if its version is far below the newest version that
+    the owner has seen.
     """
 
     shard_id: int
@@ -62,7 +66,7 @@ class _Waiting(msgspec.Struct):
 
 
 class _OwnerQueue:
-    """The batches that wait for one owner, and the number of requests that are in flight to it."""
+    """The batches queued for one owner, and the number of in-flight requests to that owner."""
 
     __slots__ = ("in_flight", "size_bytes", "timer", "waiting")
 

@@ -1,7 +1,7 @@
-"""Stores the batches of a write at the owners of their shards: sends them, counts the responses and writes hints.
+"""Replicates the batches of a write: sends them to the shard owners, counts the responses and writes hints.
 
-A single node takes the same path as a cluster. The usual case, in which every owner confirms the first attempt, runs in
-callbacks. Only retries and hints need tasks.
+A single node uses the same code path as a cluster. The common case, in which every owner acknowledges the first
+attempt, runs in callbacks. Only retries and hints need tasks.
 """
 
 from __future__ import annotations
@@ -143,7 +143,7 @@ class ReplicaWriter:
             self._send_to_owners(writes)
             await self._wait(ready, writes, timeout_s)
         if len(writes) < len(parts) or any(write.count.verdict() is not Verdict.STORED for write in writes):
-            # In a local variable, the error and this frame would form a cycle that keeps the batches in memory.
+            # Storing the error in a local variable would create a reference cycle that keeps the batches in memory.
             raise _error_of(parts, writes, timeout_s)
 
     def _start_write(
@@ -156,7 +156,7 @@ class ReplicaWriter:
         count = AckCount(owners, required_acks(consistency, owners), hints_count=hints_count)
         count.remote_hint_counts = remote_hint_counts(consistency, owners)
         decided = asyncio.get_running_loop().create_future()
-        # The metrics that nodes store about themselves are not counted as points of clients.
+        # Self-monitoring metrics are not counted as client writes.
         rows = 0 if key.database == self._node.config.monitor.store_database else count_rows(batch.points)
         write = ReplicatedBatch(
             key, batch, encoded, count, decided, set(shard.owners), is_new, on_decided, rows, takes_hints, owners
@@ -180,7 +180,7 @@ class ReplicaWriter:
             self._send(owner, pairs, partial(self._count_first_results, owner, pairs))
 
     async def _wait(self, ready: asyncio.Future[None], writes: Sequence[ReplicatedBatch], timeout_s: float) -> None:
-        """Wait until all batches are decided, or until the timeout."""
+        """Wait until the outcome of every batch is known, or until the timeout expires."""
         loop, slow_s = asyncio.get_running_loop(), min(_SLOW_OWNER_TIMEOUT_S, timeout_s / 2)
 
         def on_timeout() -> None:

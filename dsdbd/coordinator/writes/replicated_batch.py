@@ -80,7 +80,7 @@ class ReplicatedBatch(msgspec.Struct, eq=False):
         return resend_to
 
     def decide(self) -> None:
-        """Mark the write as decided if its outcome is known and no owner still has to be waited for."""
+        """Complete the write if its outcome is known and there are no more owners to wait for."""
         if not self.waiting_for and self.count.verdict() is not Verdict.PENDING and not self.decided.done():
             self.decided.set_result(None)
             self.on_decided()

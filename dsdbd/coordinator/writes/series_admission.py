@@ -45,10 +45,10 @@ if TYPE_CHECKING:
 _MEASUREMENT_BYTES, _FIELD_BYTES = 300, 100
 """The memory overhead of a measurement and of a field, excluding their names."""
 _MIN_INTERVAL_S, _INTERVAL_FACTOR = 1.0, 50
-"""The minimum interval between recomputations of the schema size, in seconds and as a multiple of their CPU time."""
+"""The minimum interval between schema size computations, in seconds and as a multiple of the last one's CPU time."""
 PATH = "/internal/read/series"
 LIMIT, MEMORY = "series_limit", "memory"
-"""The causes of a rejection, as used in metric labels."""
+"""The reasons for rejecting a new series, as used in metric labels."""
 _SHOWN_KEY_BYTES = 200
 _SCHEMA_FRACTION = 0.5
 """The memory limit for names in the metadata, as a fraction of the series index budget."""
@@ -110,11 +110,10 @@ class SeriesVerdict(msgspec.Struct, frozen=True):
 
 
 class SeriesAdmission:
-    """Both sides of the check: ``filter`` runs on the coordinator, and ``serve`` on an owner.
+    """Enforces the limits on new series. ``filter`` runs on the coordinator, and ``serve`` runs on a shard owner.
 
     Attributes:
-        rejected_points: The points that this coordinator has dropped, by cause.
-
+        rejected_points: The number of points that this coordinator has dropped, by cause.
     """
 
     def __init__(self, node: LocalNode, storage: LocalStore, detector: FailureDetector) -> None:
@@ -176,7 +175,7 @@ class SeriesAdmission:
     async def filter_new_fields(
         self, database: str, policy: RetentionPolicy, points: Sequence[Points]
     ) -> tuple[Sequence[Points], list[DroppedPoints]]:
-        """Drop the points that have a new measurement or field, if the metadata has no memory for more names."""
+        """Drop points with a new measurement or field if the memory limit for names in the metadata is reached."""
         await self._schema.update(self._node.metadata.state)
         max_bytes = self._node.memory.limit_bytes(Share.SERIES, _SCHEMA_FRACTION)
         if self._schema.size_bytes < max_bytes or database == self._node.config.monitor.store_database:
@@ -192,7 +191,7 @@ class SeriesAdmission:
         return remaining, [DroppedPoints(reason, count, MEMORY)] if count else []
 
     def _must_reload(self, policy: RetentionPolicy, points: Sequence[Points]) -> bool:
-        """Return whether the points can belong to a local shard that was unloaded."""
+        """Return whether any of the points may belong to a local shard that has been unloaded from memory."""
         store = self._storage.opened
         if store is None or not store.index.release.releases or not points:
             return False

@@ -68,7 +68,7 @@ def have_first_types(points: Sequence[Points], policy: RetentionPolicy) -> bool:
 
 
 def uncovered_times(points: Sequence[Points], policy: RetentionPolicy, at_most: int) -> list[int]:
-    """Return the first uncovered timestamp in each shard group interval, ascending, up to ``at_most`` of them."""
+    """Return up to ``at_most`` timestamps that need a new shard group, one per interval, in ascending order."""
     if not points:
         return []
     times = times_of(points)

@@ -130,11 +130,11 @@ class LocalExecutor:
 
 
 class _CompletenessCheck:
-    """Rejects the result that is read inside the block if it may be missing rows that another owner has.
+    """A context manager that rejects a read if its result may be missing rows that another owner has.
 
-    Raises NotOwner if a shard was moved away, because its files may have been removed, and ShardUnavailable if files
-    cannot be read or were found to be corrupt. A shard without other owners continues without its corrupt files.
-    Shards that were dropped in the meantime may be missing any rows.
+    Raises NotOwner if a shard has moved to another node, because its files may have been removed. Raises
+    ShardUnavailable if files are unreadable or corrupt, except that corrupt files are skipped for a shard with no other
+    owners. Rows missing from shards that were dropped during the read are not an error.
     """
 
     __slots__ = ("_damages", "_node", "_shards", "_shared", "_store")

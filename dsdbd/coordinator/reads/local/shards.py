@@ -27,7 +27,7 @@ _MAX_CACHED_LOOKUPS = 64
 class FoundShards(NamedTuple):
     """The shards that a query covers, with readers for the shards that contain points.
 
-    ``sole_owner_in`` is a metadata state in which this node is known to be the only owner of each shard.
+    ``sole_owner_in`` caches the metadata state for which this node was found to be the only owner of all these shards.
     """
 
     places: tuple[ShardPlace, ...]
