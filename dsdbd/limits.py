@@ -28,14 +28,14 @@ MAX_HISTOGRAM_BUCKETS = 1_000
 MAX_NEW_KEY_BYTES = 64 << 20
 """Total size of the series keys built for one Prometheus or OpenTelemetry request.
 
-A few bytes in such a request can expand to long labels.
+A small request can expand to many long series keys.
 """
 MAX_STRING_BYTES = 65_536
 """Maximum length of a string field value, as documented for InfluxDB 1.x."""
 MAX_REPORTED_LINES = 20
 """Maximum invalid lines listed in a write error. The remaining lines are only counted, to keep the error readable."""
 MAX_FIELD_SETS_PER_WRITE = 100_000
-"""Maximum distinct field sets, counted per measurement, in one write body. The limit also applies to tag key sets.
+"""Maximum distinct field sets in one write body, counting each measurement separately. Also applies to tag key sets.
 
 Each set may need its own table, which costs much more than a line. A body that exceeds the limit is rejected with 413
 before anything is stored.
@@ -49,7 +49,7 @@ MAX_COMMAND_BYTES = 256 << 10
 MAX_DROPPED_OBJECTS = 1_000
 """Maximum dropped databases, retention policies and shards kept for UNDROP. Above this, the oldest expire early."""
 MAX_DROPPED_OBJECT_ITEMS = 1_000_000
-"""Maximum measurements, fields and shards in all objects kept for UNDROP, which take tens of megabytes.
+"""Maximum total measurements, fields and shards in the objects kept for UNDROP (tens of megabytes of metadata).
 
 Above this, the oldest dropped objects expire early.
 """
@@ -74,13 +74,13 @@ MAX_RAFT_LEARNERS = 32
 Nodes are learners only briefly, while joining or leaving.
 """
 MIN_METADATA_FREE_BYTES = 8 << 20
-"""Free disk space required to create a database, shard group or field. The reserve ensures that drops still work."""
+"""Free disk space required to create a database, shard group or field. The reserve keeps DROP statements working."""
 MIN_RAFT_FREE_BYTES = 1 << 20
 """Free disk space required to append to the Raft log. The reserve ensures that votes and terms can still be written."""
 REQUEST_DEDUPE_ENTRIES = 10_000
 """Number of recent command results kept in the replicated state, so that a retried request is not applied twice."""
 REQUEST_DEDUPE_CHUNK_BYTES = 64 << 10
-"""Size at which a chunk of the request deduplication table is closed.
+"""Maximum size of one chunk of the table that deduplicates retried metadata requests.
 
 The table's 100 chunks take about 7 MB, unless individual results are larger.
 """
@@ -93,11 +93,11 @@ MAX_PAUSE_S = 7 * 86_400.0
 MAX_NAME_BYTES = 255
 """Maximum length of a database or retention policy name, as in InfluxDB 1.x. Directory names have the same limit."""
 MAX_SHARD_GROUPS_PER_WRITE = 1_000
-"""Maximum shard groups that one write request may create. A write whose timestamps need more fails with an error."""
+"""Maximum shard groups that one write request may create. A write that would need more is rejected."""
 RESTORES_PER_NODE = 4
-"""Maximum running shard transfers per eligible node, up to which lost replicas are re-replicated automatically."""
+"""Limit on concurrent shard transfers for automatic re-replication, per data node that is up and not draining."""
 SMALL_RESTORE_BYTES = 16 << 20
-"""Average shard size up to which ten times as many re-replication transfers may run.
+"""If shards average at most this size, ten times as many re-replication transfers may run concurrently.
 
 Thousands of small shards would otherwise take hours.
 """
@@ -112,18 +112,21 @@ MAX_INTERNAL_BYTES_HELD = 512 << 20
 MAX_UNSIGNED_BODY_BYTES = 1 << 20
 """Maximum size of a node-to-node body that is read before its sender is authenticated.
 
-Only nodes of version 0.1.0 need this, because their signature covers the body. Their larger bodies are accepted from
-addresses that have already authenticated.
+This is needed only for version 0.1.0 nodes, whose signature covers the body. Larger bodies are accepted from addresses
+that have already authenticated.
 """
 MAX_UNSIGNED_BYTES_HELD = 16 << 20
 """Total size of the bodies from unauthenticated senders that one node holds in memory."""
 MAX_HANDOFF_BYTES_HELD = 64 << 20
-"""Total size of the hints waiting to be written to their queues. Additional hints are dropped and left to repair."""
+"""Total size of the hints waiting to be queued.
+
+Additional hints are dropped; anti-entropy repair restores the points.
+"""
 MAX_HANDOFF_CORRUPT_BYTES = 64 << 20
 """Total size of the quarantined files kept for inspection in one node's hint queue.
 
-The oldest files are deleted first, and every file is deleted when hints of its age expire. Anti-entropy repair restores
-their points.
+The oldest files are deleted first, and no file is kept beyond the maximum hint age. Anti-entropy repair restores their
+points.
 """
 MAX_FILE_LISTINGS = 64
 """Maximum shards that other nodes may copy from one node concurrently.
@@ -131,18 +134,18 @@ MAX_FILE_LISTINGS = 64
 Their files are kept on disk during the transfer.
 """
 FILE_LISTING_LEASE_S = 180.0
-"""Lease on the files of a shard transfer, renewed by each read. If it expires, the receiver restarts the transfer."""
+"""How long a shard's files are kept for a transfer after each read. If this expires, the transfer restarts."""
 PEER_CONNECT_TIMEOUT_S = 1.0
-"""Timeout for connecting to a peer. After it, the peer is treated as unreachable and the next replica is tried."""
+"""Timeout for connecting to a peer. On timeout, the peer is treated as unreachable and the next replica is tried."""
 MAX_PEER_CONNECTIONS = 32
 """Maximum concurrent requests of one kind (control, read or bulk) to one peer. Additional requests wait."""
 MAX_PEER_REQUESTS_WAITING = 1_000
-"""Maximum requests of one kind that are waiting for a connection to one peer.
+"""Maximum requests of one kind (control, read or bulk) that are waiting for a connection to one peer.
 
 Additional requests fail immediately: a write becomes a hint, and a read is sent to the next replica.
 """
 MAX_INVITATIONS = 100
-"""Maximum open invitations on one node. Each invitation admits one new node and expires after an hour."""
+"""Maximum pending invitations to join the cluster, per node. Each admits one new node and expires after an hour."""
 MAX_PEER_POOLS = 2_000
 """Maximum connection pools on one node. There is one per peer and request kind, so this covers over 300 peers."""
 PREAMBLE_TIMEOUT_S = 60.0
@@ -165,31 +168,31 @@ MAX_REQUEST_PROFILES = 10
 MAX_REQUEST_SENDERS = 10_000
 """Maximum users and addresses that one ``/debug/requests`` call tracks. Additional clients are not counted."""
 MAX_COUNTED_NAMES = 1_000
-"""Maximum measurements, and maximum clients, whose points are counted for ``dsdb top`` and the metrics.
+"""Maximum measurements, and separately clients, whose written points are counted for ``dsdb top`` and metrics.
 
-If there are more, the names with the most points are kept.
+Above this, those with the most points are kept.
 """
 MAX_COUNTED_NAME_CHARS = 200
 """Length to which the names counted for ``dsdb top`` are truncated. A measurement name can be 64 KB long."""
 MAX_LOGINS_WAITING = 2_000
-"""Maximum logins waiting for a password check. All agents log in again after a restart.
+"""Maximum logins waiting for a password check, sized for all clients logging in again after a restart.
 
 One address gets at most half of the free slots, so a client that guesses passwords cannot lock out other clients.
 """
 MAX_PASSWORDS_WAITING = 10
-"""Maximum waiting password checks for one user from one address. More are treated as guesses and rejected with 503."""
+"""Maximum pending password checks per user and address. More suggest password guessing and are rejected with 503."""
 MAX_LOGIN_FORM_BYTES = 4 << 20
-"""Maximum size of a form in which `/query` and `/sql` look for credentials.
+"""Maximum size of a form body that `/query` and `/sql` search for credentials.
 
-This is enough for a percent-encoded ASCII statement of ``MAX_QUERY_CHARS``. A larger form needs credentials in a header
-or in the URL.
+This is enough for a percent-encoded ASCII statement of ``MAX_QUERY_CHARS``. With a larger form, credentials must be
+sent in a header or in the URL.
 """
 MAX_LOGIN_FORM_BYTES_HELD = 32 << 20
 """Total size of the forms over 64 KiB that one node holds for unauthenticated clients. More are rejected with 503."""
 MAX_LOGGED_PATH_CHARS = 800
 """Maximum length of a write or query URL in the access log."""
 MAX_LOGGED_HEADER_CHARS = 150
-"""Maximum length in the access log of other URLs, and of a request's user, referer, user agent and ID.
+"""Maximum length in the access log of the user, referer, user agent, request ID and URL (except writes and queries).
 
 An unauthenticated client must not be able to fill the disk.
 """
@@ -205,7 +208,7 @@ It prevents stack overflows when the syntax tree is traversed.
 MAX_SHOWN_QUERY_CHARS = 4_096
 """Maximum length of a query in SHOW QUERIES and in the slow query log, which may list thousands of queries."""
 MAX_SLOW_QUERIES = 50
-"""Maximum slow queries that a node reports for the last hour, and remembers per ten-minute period."""
+"""Maximum slow queries that a node reports for the last hour, and that it stores per ten-minute period."""
 MAX_EXPRESSION_DEPTH = 200
 """Maximum depth of an expression tree, to prevent stack overflows. Each operator in a chain adds one level."""
 MAX_SELECT_FIELDS = 5_000
@@ -213,7 +216,7 @@ MAX_SELECT_FIELDS = 5_000
 MAX_WILDCARD_TAGS = 3_000
 """Maximum tag keys that the wildcards in one SELECT may expand to.
 
-Each key has a value for every series, so a result with as many series takes seconds and half a gigabyte.
+Every series has a value for each key, so a result with this many keys and series takes seconds and half a gigabyte.
 """
 MAX_TYPE_COMBINATIONS = 32
 """Maximum combinations of field types among the measurements of one SELECT.
@@ -223,9 +226,9 @@ Each combination is read separately and buffers part of the result.
 MAX_REGEX_CHARS = 65_536
 """Maximum length of a regular expression. Dashboards generate alternations of all values of a tag."""
 MAX_REGEX_REPETITIONS = 1_000
-"""Maximum optional parts in a regular expression, counting each repetition.
+"""Maximum total repeat count of the quantifiers in a regular expression.
 
-Compiling this many takes ten milliseconds, and the time grows quadratically.
+Compilation takes ten milliseconds at this limit, and the time grows quadratically.
 """
 MAX_REGEX_BYTES = 1 << 20
 """Maximum memory for a compiled regular expression. RE2 rejects larger expressions."""
@@ -248,7 +251,7 @@ Nested function calls could otherwise make it grow without bound.
 
 # --- queries
 SMALL_QUERY_VALUES = 60_000
-"""Maximum values in an in-memory query that runs on the event loop, not in a thread. This takes under a millisecond."""
+"""Maximum values in an in-memory query that runs on the event loop instead of a thread (under a millisecond)."""
 SMALL_RESPONSE_CELLS = 16_000
 """Maximum values in a response that is encoded and sent on the event loop. This takes one to three milliseconds."""
 MAX_QUERY_BUCKETS = 1_000_000
@@ -262,18 +265,18 @@ MAX_SQL_PUSHDOWN_GROUPS = 4_000_000
 MAX_COLUMN_TEXT_BYTES = 2 << 30
 """Total size of the distinct strings in one column of a query. Arrow uses 32-bit offsets for them."""
 MAX_FORECAST_VALUES = 20_000
-"""Maximum input and forecast values for ``holt_winters`` across all groups. Fitting visits each thousands of times."""
+"""Maximum input and forecast values for ``holt_winters`` across all groups. Fitting makes thousands of passes."""
 SLICE_ROWS = 131_072
-"""Target number of rows in a slice. A large result is read, sent and freed one slice at a time.
+"""Target number of rows per slice. Large results are read, sent and freed in parts called slices.
 
 A node rejects a slice with more than twice as many rows, and the coordinator then requests a shorter slice.
 """
 SLICE_VALUES = 2 << 20
 """Target number of values in one slice of a result. A slice with many columns has fewer rows."""
 MAX_SLICE_BYTES = 64 << 20
-"""Maximum size of one slice of a result, lower under a small memory budget. A larger slice is reread in parts."""
+"""Maximum size of one slice of a result. A small memory budget lowers it. A larger slice is reread in parts."""
 MAX_SLICE_GROUPS = 1_024
-"""Maximum GROUP BY tag groups in one slice request. Each group adds a term to the predicate."""
+"""Maximum GROUP BY tag groups in a request for one slice of a result. Each group adds a term to the predicate."""
 MIN_CURVE_POINTS = 4
 """Minimum rows that ``max_points`` downsamples a series to: the first, last, minimum and maximum."""
 MAX_CURVE_POINTS = 10_000
@@ -281,7 +284,7 @@ MAX_CURVE_POINTS = 10_000
 MAX_CHUNK_ROWS = 1 << 20
 """Maximum rows in a response chunk. A larger ``chunk_size`` is reduced, because each chunk is built in memory."""
 CLIENT_STALL_TIMEOUT_S = 300.0
-"""A client that reads nothing of its response for this long is disconnected, to free the query's memory."""
+"""A client that stops reading its response for this long is disconnected, to free the query's memory."""
 ENCODE_ROWS = 5_000
 """Number of result rows encoded in one batch, so that a large response does not hold the GIL for long."""
 MAX_EXPLAINED_SHARDS = 100
@@ -304,13 +307,13 @@ MAX_RUNNING_QUERIES = 1_000
 Additional queries of stored points are rejected with 503. Administrative statements still run.
 """
 MAX_ASYNC_QUERIES = 100
-"""Maximum concurrent ``async=true`` requests on one node. No client waits for them, so nothing else limits them."""
+"""Maximum concurrent ``async=true`` requests on one node. Clients do not wait for them, so there is no backpressure."""
 
 # --- SQL
 MAX_SQL_CONNECTIONS = 1_000
 """Maximum PostgreSQL sessions on one node. Each session uses memory, and dashboard tools open dozens.
 
-The same number of unauthenticated connections is allowed in addition.
+An equal number of unauthenticated connections is also allowed.
 """
 MAX_SQL_MESSAGE_BYTES = 4 << 20
 """Maximum size of a message from a PostgreSQL client: enough for a statement of ``MAX_QUERY_CHARS``."""
@@ -330,7 +333,7 @@ MAX_SQL_SPOOL_BYTES = 1 << 30
 SQL_WORKER_BUFFER_BYTES = 128 << 20
 """Memory that a SQL worker may use beyond its share of ``max-memory``, for Arrow batches that DuckDB does not track."""
 MAX_SQL_SESSION_BYTES = 8 << 20
-"""Total size of a session's prepared statements, and separately of its parameters.
+"""Total size of a session's prepared statements. The same limit applies separately to its parameters.
 
 Drivers cache hundreds of statements.
 """
@@ -356,12 +359,12 @@ MAX_RESTORE_BYTES_HELD = 256 << 20
 MIN_MEMORY_BYTES = 192 << 20
 """Minimum memory budget of a node. An idle daemon needs about half of it."""
 LATE_BATCH_NS = 3_600 * 10**9
-"""Maximum time that a batch may take from its coordinator to a replica, far above any timeout or clock skew.
+"""Maximum time for a batch to travel from its coordinator to a replica, far above any timeout or clock skew.
 
 A tombstone is kept at least this long, because a batch that is older than the delete may still arrive.
 """
 PURGE_AFTER_NS = 600 * 10**9
-"""Age of a tombstone at which its rows are purged from files that no compaction would rewrite.
+"""Age at which a tombstone's rows are purged from files that compaction would not otherwise rewrite.
 
 Deletes often arrive in bursts, and the delay lets one rewrite handle them all.
 """
@@ -372,7 +375,8 @@ MAX_DELETED_RANGES = 50_000
 MAX_SHARD_TOMBSTONES = 100_000
 """Maximum tombstones in one shard. They are all held in memory, and take about 40 MB at this limit.
 
-A tombstone is kept until no older write can arrive: for an hour or, in a cluster, for the maximum age of hints.
+A tombstone is kept until no older write can arrive: for an hour on a single node, or for the maximum hint age in a
+cluster.
 """
 
 # --- reports

@@ -98,7 +98,7 @@ SECRET_COMMANDS: Mapping[str, Callable[[Post], int]] = {"invite": _invite, "rene
 
 
 def run_node(args: Sequence[str], environ: Mapping[str, str]) -> int:
-    """Run ``dsdb node`` with the given arguments and return the exit status. Raises ShellError."""
+    """Run ``dsdb node`` and return the exit status. Raises ShellError on failure."""
     options = parse_node(args, environ)
     if options.show_help:
         print(USAGE, end="")

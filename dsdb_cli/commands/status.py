@@ -41,7 +41,7 @@ class StatusOptions:
 
 
 def parse_status(args: Sequence[str], environ: Mapping[str, str]) -> StatusOptions:
-    """Parse the arguments of ``dsdb status``. Raises UsageError."""
+    """Parse the arguments of ``dsdb status``. Raises UsageError if they are invalid."""
     parsed = parse_flags(SERVER_FLAGS, args)
     reject_arguments(parsed)
     output_format = text_or_json(parsed, "status")

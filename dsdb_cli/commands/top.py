@@ -47,7 +47,7 @@ class TopOptions:
 
 
 def parse_top(args: Sequence[str], environ: Mapping[str, str]) -> TopOptions:
-    """Parse the arguments of ``dsdb top``. Raises UsageError."""
+    """Parse the arguments of ``dsdb top``. Raises UsageError if they are invalid."""
     parsed = parse_flags(FLAGS, args)
     reject_arguments(parsed)
     output_format = text_or_json(parsed, "top")

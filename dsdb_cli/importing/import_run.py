@@ -31,7 +31,10 @@ def shown_location(location: str) -> str:
 
 
 def import_source(client: Client, location: str, options: SourceOptions, copy: CopyOptions) -> bool:
-    """Import one source and return whether all of it is stored. Raises ShellError if nothing was written."""
+    """Import one source and return True if all of its points were stored.
+
+    Raises ShellError if the import fails before anything is written.
+    """
     name = shown_location(location)
     if name.rstrip("/") == client.endpoint.url:
         raise UsageError(
@@ -111,7 +114,10 @@ class _Run:
         return False
 
     def _verify(self, progress: Progress) -> bool:
-        """Print the final report and return whether the cluster has every accepted point. Raises ShellError."""
+        """Print the final report and return True if the cluster has every accepted point.
+
+        Raises ShellError if verification cannot be completed.
+        """
         if isinstance(self._source, Countable):
             lines, different = compare(self._client, self._source.totals())
             if lines:

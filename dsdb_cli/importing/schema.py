@@ -194,7 +194,7 @@ class ShardDurations:
         yield self._statement(duration_ns)
 
     def restore(self) -> Iterator[Definition]:
-        """Yield the statement that sets the final duration. An interrupted import may also have changed it."""
+        """Yield the statement that restores the final shard duration, even if an earlier run changed it."""
         if self.of_groups:
             yield self._statement(self._policy.shard_duration_ns)
 

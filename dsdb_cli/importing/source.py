@@ -59,7 +59,7 @@ class Points:
     row_numbers: Int64s | None = field(default=None, compare=False, repr=False)
 
     def place(self, newlines: int, index: int) -> str:
-        """Return the location of a point, given the number of newlines and of points before it in the body."""
+        """Return a point's location in the input, given the number of newlines and points before it in the body."""
         if self.row_numbers is not None:
             return f"{self.file}{self.row_numbers[index]}"
         return f"{self.file}:{self.line + newlines}" if self.line else "rejected"

@@ -80,5 +80,5 @@ def _without_boms(chunks: Iterator[bytes]) -> Iterator[bytes]:
 
 
 def open_text(path: Path) -> TextInput:
-    """Open a text file, to be used in a ``with`` block. Raises OSError."""
+    """Open a text file as a context manager. Raises OSError if it cannot be opened."""
     return TextInput(path)

@@ -45,7 +45,7 @@ class ShellOptions:
 
 
 def parse_shell(args: Sequence[str], environ: Mapping[str, str]) -> ShellOptions:
-    """Parse the shell's command line. Raises UsageError."""
+    """Parse the shell's command line. Raises UsageError if it is invalid."""
     parsed = parse_flags(SHELL_FLAGS, args)
     reject_arguments(parsed)
     return ShellOptions(

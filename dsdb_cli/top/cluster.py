@@ -176,7 +176,7 @@ class ClusterSource:
         return False
 
     def kill(self, running: RunningQuery) -> str:
-        """Kill a query and return a message that describes the outcome. Raises ShellError."""
+        """Kill a query and return a message that describes the outcome. Raises ShellError on failure."""
         answer = self._client.query(f'KILL QUERY {running.query.qid} ON "{running.host}"', timeout_s=_TIMEOUT_S)
         error = answer.first_error()
         return f"query {running.query.qid} on {running.host}: {error or 'kill requested'}"

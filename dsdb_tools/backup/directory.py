@@ -57,7 +57,7 @@ class BackupDirectory:
         return self.files.shown(manifest_name(number))
 
     def read(self, number: int) -> Manifest:
-        """Read the manifest of a backup. Raises NotFound or CorruptData."""
+        """Read a backup's manifest. Raises NotFound if it is missing, or CorruptData if it is corrupt."""
         return self._read(manifest_name(number))
 
     def _read(self, name: str) -> Manifest:
@@ -102,7 +102,10 @@ class BackupDirectory:
         self.files.write(manifest_name(number), encode_manifest(manifest))
 
     def ages(self) -> dict[int, BackupAge]:
-        """Return what retention needs to know about each backup. Raises CorruptData."""
+        """Return the properties of each backup that determine its retention.
+
+        Raises CorruptData if a manifest is corrupt.
+        """
         return {number: age_of(self.read(number)) for number in self.numbers()}
 
     @contextlib.contextmanager

@@ -42,7 +42,7 @@ class _Unused(NamedTuple):
     reason: str
     entry: int | None = None
     is_local: bool = False
-    """True if the reason applies only to this node. A shared setting from the cluster file is then not reported."""
+    """True if the reason applies only to this node, so that shared cluster file settings are not reported."""
 
 
 def ineffective_settings(config: Config, given: Mapping[KeyPath, GivenValue]) -> Iterator[ConfigWarning]:

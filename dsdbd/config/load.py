@@ -99,12 +99,12 @@ def load_config(
 
 
 def cluster_file_digest(path: Path) -> str:
-    """Read the cluster file and return its current ``ClusterFile.digest``. Raises ConfigError."""
+    """Reread the cluster file and return its ``ClusterFile.digest``. Raises ConfigError on failure."""
     return _read_cluster_file(path).digest
 
 
 def cluster_file_secret(path: Path) -> str:
-    """Read the cluster file and return its current ``ClusterFile.secret``. Raises ConfigError."""
+    """Reread the cluster file and return its ``ClusterFile.secret``. Raises ConfigError on failure."""
     return _read_cluster_file(path).secret
 
 

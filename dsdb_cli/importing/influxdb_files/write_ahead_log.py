@@ -91,7 +91,7 @@ class WalGroup:
                 self.size_bytes += place.size_bytes
 
     def move_to(self, file: IO[bytes]) -> None:
-        """Spill the values from memory to an empty file. Raises OSError."""
+        """Spill the values from memory to an empty file. Raises OSError if the write fails."""
         file.writelines(self._blocks)
         file.flush()
         self._file, self._blocks = file, []

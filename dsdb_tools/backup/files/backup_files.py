@@ -37,7 +37,7 @@ class BackupFiles(ABC):
 
     @abstractmethod
     def read(self, path: str) -> bytes:
-        """Return the contents of a small file. Raises FileNotFoundError."""
+        """Return the contents of a small file. Raises FileNotFoundError if it does not exist."""
 
     @abstractmethod
     def write(self, path: str, content: bytes) -> None:

@@ -38,7 +38,7 @@ class S3Error(NamedTuple):
 
     @property
     def has_no_reason(self) -> bool:
-        """Whether the response had no body, as after a HEAD, or a body larger than the requested range."""
+        """True if the reason is missing because the body was empty (HEAD) or exceeded the requested range."""
         return not self.message or self.message.startswith(_NO_REASON)
 
     @property

@@ -132,7 +132,7 @@ class TimeColumnFinder:
         return float(patterns.are_dates(cells).mean()) if len(cells) else 0.0
 
     def _has_times(self, position: int) -> bool:
-        """Return whether a column has dates or epoch times. Numbers count only if the name suggests a time."""
+        """Return True if a column contains dates, or contains epoch numbers and is named like a timestamp."""
         if 2 * len(self._sample[position]) < self._rows and position not in named_time_columns(self._names):
             return False
         if self._share(position, NUMBER) <= 0.5:
