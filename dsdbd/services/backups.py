@@ -72,7 +72,7 @@ class Backups:
                 log.warning("backup postponed", reason=error.message)
 
     async def _forget(self) -> None:
-        """Clear this node's last backup record if it no longer takes backups, so that none is reported overdue."""
+        """Clear this node's last backup record if its backups are now disabled, to avoid an overdue warning."""
         last = self._node.metadata.state.backup
         if last is not None and last.node == self._node.uuid:
             await self._node.metadata.propose(RecordBackup(None, last.begun_ns))
@@ -170,7 +170,8 @@ async def _run(args: list[str]) -> tuple[int, str]:
         if process.returncode is None:
             with contextlib.suppress(ProcessLookupError):
                 process.terminate()
-            # The process removes its partial backup. If that takes too long, it finishes unattended.
+            # The process removes its partial backup. If that takes too long, stop waiting and let it finish in the
+            # background.
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(_TERMINATE_TIMEOUT_S):
                     await process.wait()

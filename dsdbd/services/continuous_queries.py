@@ -51,9 +51,9 @@ _BACKOFF = Backoff(1.0, 60.0)
 
 
 class DueQuery(NamedTuple):
-    """A continuous query and its next run, which is due.
+    """A continuous query that is due, with the run to execute.
 
-    ``is_far_from_last_run`` is the result of ``continuous_query_schedule.is_far_from_last_run``.
+    ``is_far_from_last_run`` is True if the gap since the last run suggests an outage or an incorrect clock.
     """
 
     database: str
@@ -175,7 +175,7 @@ class ContinuousQueries(LeaderJob):
             written = await self._select_into(due)
         except DSDBError as error:
             return self._note_failure(due, error.message, again=error.http_status >= 500)
-        except Exception as error:  # one query must not stop the daemon or the other queries
+        except Exception as error:  # a failed query must not stop the daemon or the other queries
             log.exception("internal error in a continuous query", **_log_fields(due))
             return self._note_failure(due, type(error).__name__, again=False)
         took_s = clock.monotonic_s() - begun_s

@@ -87,7 +87,7 @@ def due_run(schedule: Schedule, last_run_ns: int | None, now_ns: int) -> Run | N
     start_ns = _window(next_ns + interval_ns - schedule.lookback_ns - 1, interval_ns, offset_ns, zone)
     if last_run_ns is not None:
         start_ns = min(start_ns, _window(last_run_ns, interval_ns, offset_ns, zone))
-    # If runs are more frequent than windows, the current, incomplete window is also selected.
+    # If the query runs more often than its GROUP BY interval, also select the current, incomplete window.
     end_ns = _window(now_ns + interval_ns - min(run_interval_ns, interval_ns), interval_ns, offset_ns, zone)
     return Run(start_ns, end_ns, _window(now_ns, run_interval_ns, offset_ns, zone))
 

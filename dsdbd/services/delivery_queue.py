@@ -31,7 +31,7 @@ class AcceptedWrite:
     def lines(self) -> list[Any]:
         """Format the points as Arrow arrays of line protocol, each with at most ENCODE_ROWS rows.
 
-        Each array takes a few milliseconds, so call this method from a worker thread.
+        Formatting an array takes a few milliseconds, so call this method from a worker thread.
         """
         return [
             format_lines(part, start, min(start + limits.ENCODE_ROWS, len(part)))

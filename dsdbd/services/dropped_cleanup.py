@@ -25,20 +25,20 @@ log = structlog.get_logger("dropped")
 _INTERVAL_S = 60.0
 _MIN_INTERVAL_S = 0.2
 _MIN_OBSERVED_S = 3600.0
-"""The minimum time for which the leader must have observed a dropped object before trusting its expiry time."""
+"""How long the leader must have known about a dropped object before it trusts the object's expiry time."""
 _LONG_OVERDUE_S = 24 * 3600.0
-"""The time past a dropped object's expiry that indicates a cluster outage or a wrong clock."""
+"""If a dropped object is overdue for purging by this long, a cluster outage or an incorrect clock is assumed."""
 _DISK_CHECK_INTERVAL_S = 1.0
 _MAX_EXPIRED_DISK_SHARE = 0.1
-"""The maximum fraction of the disk that restorable shard groups of short retention policies may occupy."""
+"""The maximum fraction of the disk used by expired but restorable shard groups of short retention policies."""
 
 
 def is_short_lived(entry: DroppedObject) -> bool:
     """Return True for shard groups of a short retention policy that expired during a short outage.
 
-    "Short" means shorter than the period for which the dropped entry is retained. A disk that is sized for such a
-    retention policy has no space for these groups. If a wrong clock expired them, they would soon have expired anyway.
-    Groups that expired because the duration was shortened do not qualify.
+    "Short" means shorter than the period for which dropped data remains restorable. A disk sized for such a retention
+    policy has no room for these groups. Even if an incorrect clock expired them early, they would have expired soon
+    anyway. Returns False for groups that expired because the retention duration was reduced.
     """
     keep_ns = entry.until_ns - entry.dropped_ns
     return entry.kind is DroppedKind.GROUPS and all(
@@ -85,7 +85,7 @@ class DroppedCleanup(LeaderJob):
 
     def __init__(self, node: LocalNode, storage: LocalStore, detector: FailureDetector) -> None:
         self._storage = storage
-        # Check more often if the setting is short, because the administrator then expects a prompt effect.
+        # Check more often if ``keep-dropped`` is short, so that the setting takes effect promptly.
         keep_s = node.config.data.keep_dropped_s
         super().__init__(node, detector, max(_MIN_INTERVAL_S, min(_INTERVAL_S, keep_s / 4)))
         self._ages = DroppedAges()
@@ -120,7 +120,7 @@ class DroppedCleanup(LeaderJob):
             freed = entry if entry is not None and await self._free_for_space(entry, is_full=is_full) else None
 
     async def _oversized(self) -> DroppedObject | None:
-        """Return the oldest short-lived entry if all such entries together take too much of the data disk."""
+        """Return the oldest dropped entry from a short retention policy, if such entries use too much disk space."""
         store, disk = self._storage.opened, self._node.disks.disks.get("data")
         entries = [one for one in self._node.metadata.state.dropped if is_short_lived(one) and self._holds(one)]
         if store is None or disk is None or not entries:

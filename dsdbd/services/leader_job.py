@@ -69,11 +69,17 @@ class LeaderJob:
         await asyncio.sleep(pause_s)
 
     def has_work(self) -> bool:
-        """Return True if the job should run. Frequent jobs override this with a local check to avoid a barrier."""
+        """Return True if the job should run.
+
+        Jobs that run frequently override this method with a local check, to avoid the cost of a Raft barrier.
+        """
         return True
 
     async def run_once(self) -> None:
-        """Do the work that is due. Called only on the leader, after a barrier has brought the metadata up to date."""
+        """Do the work that is due.
+
+        Called only on the leader, after a Raft barrier has brought the metadata up to date.
+        """
         raise NotImplementedError
 
     def agreed_now_ns(self, *, certain: bool = False) -> int:
@@ -109,7 +115,7 @@ class LeaderJob:
             await self._node.metadata.barrier(_BARRIER_TIMEOUT_S)
             await self.run_once()
         except DSDBError as error:
-            # There is no leader or the outcome is unknown. The next leader will find the same work.
+            # There is no leader or the outcome is unknown. The next leader will pick up the work.
             self.counters["errors"] += 1
             log.warning("job postponed", job=self.name, reason=error.message)
             return False

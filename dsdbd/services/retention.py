@@ -1,4 +1,4 @@
-"""Deletes the shard groups whose points are all older than their retention policy allows."""
+"""Deletes shard groups in which all points have outlived the retention period."""
 
 from __future__ import annotations
 
@@ -60,7 +60,7 @@ class Retention(LeaderJob):
         if stood_s < min(CLOCK_SETTLE_S, self._interval_s / 2):
             # A single node's clock may be years ahead until it is synchronized.
             return
-        # Groups that expired before the previous run count as deleted late, and remain restorable.
+        # Groups that had already expired at the previous run are overdue, and remain restorable after deletion.
         for group, command in shard_groups.expired_groups(
             state, now_ns, self._keep_ns, int(min(stood_s, now_s - last_s) * 1e9)
         ):

@@ -134,7 +134,10 @@ class Subscriptions:
         self._threads.shutdown(wait=False, cancel_futures=True)
 
     def _follow(self, state: MetaState) -> None:
-        """Start new subscriptions and stop dropped ones. Unchanged subscriptions keep their queues."""
+        """Start delivery for new subscriptions and stop it for dropped ones.
+
+        Unchanged subscriptions keep their queues.
+        """
         if state.databases is self._databases:
             return
         self._databases = state.databases
@@ -227,7 +230,7 @@ class Subscriptions:
     async def _post(self, destination: _Destination, body: bytes) -> str | None:
         if self._session is None:
             timeout = aiohttp.ClientTimeout(total=self._settings.http_timeout_s)
-            # Loading the certificate authorities takes a tenth of a second.
+            # Loading the CA certificates takes about 100 ms.
             tls = await asyncio.to_thread(_tls, self._settings)
             if self._session is None:
                 connector = aiohttp.TCPConnector(limit=0, ssl=tls)

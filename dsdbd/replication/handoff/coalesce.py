@@ -22,13 +22,13 @@ if TYPE_CHECKING:
     from dsdbd.storage import ShardKey
 
 MAX_MERGED_RECORD_BYTES = 64 << 10
-"""The maximum size of a record that is merged. For larger records, the per-request overhead is negligible."""
+"""The maximum size of a hint that is eligible for merging. For larger hints, per-request overhead is negligible."""
 MAX_CONCURRENT_REQUESTS = 16
 """The maximum number of concurrent hint delivery requests to one owner."""
 
 
 class MergedHints(NamedTuple):
-    """The payload of one request: ``record``, which was merged from the input records at the indexes ``places``."""
+    """A merged hint, sent as one request. ``places`` holds the indexes of the hints merged into ``record``."""
 
     places: tuple[int, ...]
     record: Record

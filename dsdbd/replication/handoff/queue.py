@@ -30,7 +30,7 @@ from dsdbd.system.free_space import Disks
 _CURSOR = "cursor"
 _QUARANTINE_FILE = "aside.wal"
 MAX_QUARANTINE_BYTES = 16 << 20
-"""The size limit for rejected records that are kept for inspection. Beyond it, only the shard is recorded."""
+"""The size limit for rejected hints retained for inspection. Above it, only the hint's shard is recorded."""
 FILE_AGE_S = 3600.0
 """The age at which a queue file is rotated. A file expires as a whole, based on the age of its newest record."""
 

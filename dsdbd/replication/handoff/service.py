@@ -51,11 +51,14 @@ _BARRIER_TIMEOUT_S = 5.0
 _MAX_FAILURES_BEFORE_QUARANTINE = 10
 """The number of consecutive failures after which a rejected hint or an unreadable queue file is quarantined."""
 _TIME_CHECKS, _TIME_CHECK_INTERVAL_S = 100, 0.1
-"""The number and interval of startup checks for an agreed cluster time, after which delivery starts without it."""
+"""The number of startup checks for cluster clock agreement, and the interval between them.
+
+If the clocks still disagree after the last check, hint delivery starts anyway.
+"""
 _POLL_S = 0.5
 """How often a sender that is backing off checks whether the owner is reachable again."""
 _MAX_CONCURRENT = 256
-"""The maximum number of hints in flight to an owner. Sent sequentially, each hint would wait for a WAL sync."""
+"""The maximum number of hints in flight to an owner. Sending them one by one would cost a WAL sync per hint."""
 _COUNTED = ("kept", "delivered", "refused", "dropped", "expired", "lostShards", "bytes", "oldestSeconds", "asideBytes")
 
 
@@ -73,7 +76,7 @@ class _Target(msgspec.Struct):
     read_failures: int = 0
     """The number of consecutive I/O errors while reading the oldest queue file."""
     refusals: int = 0
-    """The number of consecutive rejections of a hint that may be caused by the owner rather than the hint."""
+    """The number of consecutive times that a hint was rejected with an error that may be the owner's fault."""
 
 
 class HintedHandoff:
@@ -201,7 +204,7 @@ class HintedHandoff:
         try:
             durable_files.write_atomic(self._config.dir / _LOST_FILE, msgspec.json.encode(stored))
         except OSError as error:
-            # A crash would now lose the list, but anti-entropy still finds the differences.
+            # The list of lost hints will not survive a crash, but anti-entropy repair still finds the differences.
             log.warning("cannot write the list of lost hints", reason=error.strerror)
 
     def queued_bytes(self, owner: int) -> int:

@@ -1,7 +1,8 @@
-"""Determines which tombstones and digest cells a replica is missing compared with another replica.
+"""Determines which tombstones and rows a replica is missing compared with another replica.
 
-Two replicas of a shard are compared using digests of their values (``model.digest``) and of their tombstones. Each node
-pulls what it is missing, after which the replicas are equal. This module performs no I/O.
+Two replicas of a shard are compared using digests of their values (``model.digest``) and of their tombstones. Values
+are digested in a grid of cells, by time and series. Each node pulls what it is missing, after which the replicas are
+equal. This module performs no I/O.
 """
 
 from __future__ import annotations
@@ -72,7 +73,7 @@ def totals_of(grids: Mapping[str, Grid]) -> dict[str, int]:
 
 
 def differing_cells(own: Grid | None, theirs: Grid) -> npt.NDArray[np.uint16]:
-    """Return the non-empty cells of the remote replica whose digests differ from the local replica."""
+    """Return the non-empty cells of the remote digest grid that differ from the local grid."""
     if own is None:
         return theirs.places
     differ: npt.NDArray[np.bool_] = theirs.sums != own.cells[theirs.places]
@@ -80,10 +81,10 @@ def differing_cells(own: Grid | None, theirs: Grid) -> npt.NDArray[np.uint16]:
 
 
 class PulledCells:
-    """Remembers cells that still differ after a pull, because the local replica has additional values.
+    """Tracks digest grid cells that still differ after a pull because the local replica has additional values.
 
-    Such a cell is not pulled again until it changes in either replica. The cache is bounded, and an evicted cell is
-    pulled once more.
+    Such a cell is not pulled again until it changes in either replica. The cache is bounded, so an evicted cell may be
+    pulled again.
     """
 
     def __init__(self) -> None:
@@ -91,7 +92,7 @@ class PulledCells:
         self._count = 0
 
     def cells_to_pull(self, pair: Pair, measurement: str, own: Grid | None, theirs: Grid) -> npt.NDArray[np.uint16]:
-        """Return the cells that differ, excluding unchanged cells that have already been pulled."""
+        """Return the digest grid cells that differ, excluding those already pulled and unchanged since."""
         places = differing_cells(own, theirs)
         known = self._known.get((*pair, measurement))
         if not known or own is None:
@@ -115,10 +116,10 @@ class PulledCells:
             self._count += len(known)
 
     def forget(self, pair: Pair, measurement: str) -> None:
-        """Discard the remembered cells of a measurement."""
+        """Discard the record of which digest grid cells were pulled for a measurement."""
         self._count -= len(self._known.pop((*pair, measurement), ()))
 
 
 def peers_for_majority(owners: Sequence[int]) -> int:
-    """Return how many other owners one owner needs in order to form a majority."""
+    """Return the number of other owners needed to form a majority together with this node."""
     return len(owners) // 2

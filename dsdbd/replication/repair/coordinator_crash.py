@@ -45,7 +45,10 @@ It allows for the one-second check interval, clock propagation between nodes, an
 _REMEMBERED_S = 120.0
 """How long recent writes are remembered. If a node was unreachable for longer, all replicas are compared."""
 _MAX_FAST_PATH_SHARDS = 1024
-"""The maximum number of shards repaired by this fast path, newest writes first. The rest are marked suspect."""
+"""The maximum number of shards to repair immediately after a coordinator crash, most recently written first.
+
+The remaining shards are scheduled for a full comparison.
+"""
 _MAX_CONCURRENT_PULLS = 4
 _REQUEST_TIMEOUT_S = 2.0
 _METADATA_TIMEOUT_S = 2.0
@@ -86,7 +89,7 @@ class RecentWrites:
 
 
 def nodes_by_shard(found: Mapping[int, Sequence[int]]) -> dict[int, list[int]]:
-    """Invert ``found``, which lists shards by node, into the nodes to pull each shard from, newest writes first."""
+    """Convert ``found`` from shards by node to source nodes by shard, most recently written shard first."""
     ranked: dict[int, list[int]] = {}
     for rank in range(max(map(len, found.values()), default=0)):
         for node_id, shards in found.items():
@@ -135,7 +138,7 @@ class Suspect(Protocol):
 
 
 class CrashedCoordinators:
-    """Pulls the writes that crashed coordinators left unfinished. Use it on the event loop, except where noted."""
+    """Repairs writes that crashed coordinators left incomplete. Must be used on the event loop, except where noted."""
 
     def __init__(
         self, node: LocalNode, detector: FailureDetector, clock: VersionClock, pull: Pull, suspect: Suspect
@@ -261,7 +264,7 @@ class CrashedCoordinators:
         return {owner for owners in shared for owner in owners} - self._detector.down() - {own}
 
     async def _recently_written_shards(self, nodes: Iterable[int], ago_s: float) -> dict[int, Sequence[int]]:
-        """Return the shared shards that each peer wrote recently.
+        """Return, for each peer, the recently written shards that it shares with this node.
 
         If a peer is unreachable, a full comparison with that peer is scheduled instead.
         """

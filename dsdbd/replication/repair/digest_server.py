@@ -1,4 +1,4 @@
-"""The server side of repair: serves digests of local replicas, and the rows of cells that differ."""
+"""The server side of repair, which serves the digests of local replicas and the rows that differ."""
 
 from __future__ import annotations
 
@@ -57,7 +57,7 @@ log = structlog.get_logger("repair")
 _Args = ParamSpec("_Args")
 _Result = TypeVar("_Result")
 _MAX_GRIDS_PER_RESPONSE = 64
-"""The maximum number of measurements per response. Each measurement's grid is at most 8 kB."""
+"""The maximum number of measurements per response. Each measurement's digest grid is at most 8 kB."""
 _KEEPALIVE_INTERVAL_S = 1.0
 _METADATA_TIMEOUT_S = 5.0
 
@@ -80,7 +80,7 @@ class ReplicaTotals(NamedTuple):
 
 
 class _CachedTotals(NamedTuple):
-    """Cached totals for the versions lower than ``below`` (0 for all versions).
+    """A shard's cached total digests, covering write versions lower than ``below`` (0 for all versions).
 
     The entry is valid while the shard's change count for those versions and its tombstone count are unchanged.
     """
@@ -114,7 +114,7 @@ class DigestServer:
         """Per-shard locks, so that concurrent comparisons with several nodes compute the totals only once."""
 
     def run(self, function: Callable[_Args, _Result], *args: _Args.args, **kwargs: _Args.kwargs) -> Future[_Result]:
-        """Run a function in a foreground thread. Raises ShardUnavailable after ``close``."""
+        """Run a function in a thread reserved for foreground requests. Raises ShardUnavailable after ``close``."""
         return self._submit(self._foreground, partial(function, *args, **kwargs))
 
     def _submit(self, threads: ThreadPoolExecutor, work: Callable[[], _Result]) -> Future[_Result]:
@@ -149,7 +149,7 @@ class DigestServer:
             raise ShardUnavailable(f"cannot read the local replica of shard {place.shard.id}: {error}") from error
 
     async def totals(self, place: ShardPlace, below: int) -> ReplicaTotals:
-        """Return the local replica's totals, from the cache if the replica is unchanged. Raises ShardUnavailable.
+        """Return the local replica's total digests, cached while the replica is unchanged. Raises ShardUnavailable.
 
         A cached result has a ``took_s`` of 0, unless it is specific to the version bound ``below``.
         """
@@ -174,7 +174,7 @@ class DigestServer:
             return found
 
     def forget_except(self, shards: Collection[int]) -> None:
-        """Discard the cached totals of all shards that are not in ``shards``."""
+        """Discard the cached digests of all shards that are not in ``shards``."""
         self._cached = {shard_id: cached for shard_id, cached in self._cached.items() if shard_id in shards}
         for shard_id in self._totals_locks.keys() - shards:
             if not self._totals_locks[shard_id].locked():
@@ -209,8 +209,8 @@ class DigestServer:
         )
         grids = [_wire(name, content.grids[name]) for name in names[:_MAX_GRIDS_PER_RESPONSE]]
         if not names and not request.after:
-            # The requester need not pull values that only it has, but they may mean that it is missing a tombstone of
-            # this replica.
+            # If only the requester has some values, there is nothing to pull, but it may be missing one of this
+            # replica's tombstones.
             only_there = [name for name in request.totals if not _has_values(content, name)]
             grids = [WireGrid(min(only_there), b"", b"")] if only_there else []
         same = tombstone_sum(content.tombstones) == request.tombstones

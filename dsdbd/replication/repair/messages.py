@@ -28,7 +28,7 @@ _DigestRequest = TypeVar("_DigestRequest", "SummariesRequest", "DigestsRequest",
 
 
 class SummariesRequest(msgspec.Struct, frozen=True, array_like=True):
-    """A request for the totals of shards.
+    """A request for the total digest of each listed shard.
 
     ``shards`` pairs each shard ID with an exclusive upper bound on versions (0 for no bound). ``data_id`` is the
     requesting node, and ``metadata_index`` is the index of the metadata in which it looked up the shards.
@@ -111,7 +111,10 @@ class DigestsRequest(msgspec.Struct, frozen=True, array_like=True):
 
 
 class WireGrid(msgspec.Struct, frozen=True, array_like=True):
-    """The wire format of a ``Grid``: ``places`` holds little-endian u16 values, and ``sums`` little-endian u64."""
+    """The wire format of a digest ``Grid``.
+
+    ``places`` holds the cell indexes as little-endian u16, and ``sums`` holds their digests as little-endian u64.
+    """
 
     measurement: str
     places: bytes
@@ -155,7 +158,7 @@ FRAME_ALIVE, FRAME_ROWS, FRAME_END, FRAME_ERROR = 0, 1, 2, 3
 
 
 class CompleteRequest(msgspec.Struct, frozen=True, array_like=True):
-    """A request that a node repair its replicas of the given shards and respond when it has finished.
+    """A request for a node to repair its replicas of the given shards and respond when it has finished.
 
     If ``everyone`` is true, the node pulls from all other owners instead of only a majority.
     """
@@ -183,7 +186,7 @@ class RecentWritesResponse(msgspec.Struct, frozen=True, array_like=True):
 
 
 def decode_digest_request(body: bytes, kind: type[_DigestRequest]) -> _DigestRequest:
-    """Decode a request that depends on the digest format. Raises RequestError if it is invalid or mismatched."""
+    """Decode a repair request. Raises RequestError if it is invalid or uses a different digest format."""
     request = decode_request(body, kind)
     if request.format != DIGEST_FORMAT:
         raise RequestError(

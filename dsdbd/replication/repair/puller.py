@@ -59,7 +59,7 @@ _MAX_CONCURRENT_MEASUREMENTS = 8
 _CHUNK_BYTES = 1 << 20
 _MAX_FRAME_BYTES = 64 << 20
 _ROUNDS = 4
-"""The maximum number of comparisons per pull. Newly received tombstones change which rows differ."""
+"""The maximum number of comparisons per pull. Receiving tombstones can change which rows differ."""
 _MAX_OVERLOAD_ATTEMPTS = 20
 _OVERLOAD_RETRY_DELAY_S = 0.5
 
@@ -103,7 +103,7 @@ class Puller:
         return rated
 
     def for_reads(self) -> Puller:
-        """Return a puller for a read that would otherwise fail: it also tries owners that failed recently."""
+        """Return a puller that also tries recently failed owners, as a last resort for a read."""
         puller = copy.copy(self)
         puller._last_resort = True
         return puller
@@ -115,7 +115,7 @@ class Puller:
         locally.
         """
         took_s = 0.0
-        # Writes with versions below this can no longer arrive.
+        # Writes with a lower version can no longer arrive.
         horizon = self._node.clock.now_ns() - self._grace.grace_ns()
         for _ in range(_ROUNDS):
             own = await self._digest_server.content(place, part)
@@ -196,7 +196,7 @@ class Puller:
         replica: Replica,
         progress: RepairProgress,
     ) -> None:
-        """Pull the differing cells of one measurement."""
+        """Pull the rows of one measurement that fall in the differing cells of its digest grid."""
         pair = place.shard.id, from_node
         theirs = _grid(wire.places, wire.sums)
         cells = self._pulled_cells.cells_to_pull(pair, wire.measurement, own.grids.get(wire.measurement), theirs)
@@ -247,7 +247,7 @@ class Puller:
     async def _store_missing_rows(
         self, place: ShardPlace, replica: Replica, body: bytes, progress: RepairProgress
     ) -> None:
-        """Durably store the rows of a frame that the local replica is missing."""
+        """Durably store the received rows that are missing from the local replica."""
         progress.bytes += len(body)
         batch = await self._digest_server.run(_missing_rows, replica, body)
         if batch is not None:
@@ -289,7 +289,7 @@ def _shared_tombstones(own: Sequence[Tombstone], theirs: Sequence[Tombstone], ho
 
 
 def _grid(places: bytes, sums: bytes) -> Grid:
-    """Decode a grid received from another node. Its total is unused and is set to 0."""
+    """Decode a digest grid received from another node. The grid's total is not needed, so it is set to 0."""
     return Grid(np.frombuffer(places, "<u2").astype(np.uint16), np.frombuffer(sums, "<u8").astype(np.uint64), 0)
 
 

@@ -79,7 +79,7 @@ class ReadRepair:
         for shard_id in request.shards:
             place = self._node.shards.get(shard_id)
             if place is None:
-                continue  # dropped
+                continue  # the shard was dropped
             if self._node.data_id not in place.shard.owners:
                 raise self._node.shards.not_owner(shard_id)
             places.append(place)

@@ -26,12 +26,12 @@ comparisons to 1% of one CPU.
 PAIRS_PER_S = 100
 """The maximum rate of routine comparisons. A node with many replica pairs lengthens the interval to meet it."""
 LOW_PRIORITY_INTERVAL_FACTOR = 30
-"""The interval multiplier for shards that change constantly and are not worth frequent comparison."""
+"""The comparison interval multiplier for shards that change too often to be worth comparing frequently."""
 _SOON_COST_SHARE = 10
 _SOON_TURNS = 3
-"""The number of comparisons after a difference that use ``_SOON_COST_SHARE`` instead of ``COST_SHARE``."""
+"""How many comparisons use the shorter delay (``_SOON_COST_SHARE``) after a difference is found."""
 HANDOFF_TURNS = 10
-"""How many comparisons may leave a repair to a peer's hinted handoff while its hint queue is not shrinking."""
+"""The maximum number of times that a repair is deferred to a peer whose hint queue is not shrinking."""
 _MAX_HANDOFF_DEFERRALS = 600
 INITIAL_RETRY_DELAY_S = 1.0
 """The initial delay after a comparison that failed or found pending hints. Failures double it, up to the interval."""
@@ -151,7 +151,7 @@ class RepairSchedule:
         state.is_suspect = True
 
     def suspicions(self, pair: Pair) -> int:
-        """Return how often a pair has been marked as suspect. ``record_result`` uses the count to detect races."""
+        """Return how often a replica pair was marked as suspect. ``record_result`` uses the count to detect races."""
         state = self._states.get(pair)
         return 0 if state is None else state.suspicions
 
@@ -161,7 +161,7 @@ class RepairSchedule:
         return state is None or state.is_suspect
 
     def record_result(self, pair: Pair, result: ComparisonResult, now_s: float) -> None:
-        """Record the result of a comparison. A pair that became suspect during the comparison remains suspect."""
+        """Record the result of a comparison. A replica pair marked as suspect in the meantime remains suspect."""
         state = self._states.get(pair)
         if state is None:
             return

@@ -47,9 +47,9 @@ if TYPE_CHECKING:
 
 log = structlog.get_logger("repair")
 _SETTLE_S = 2.0
-"""The age below which values are excluded from the comparison of an active shard, as they may be in flight."""
+"""The minimum age of values to compare in a shard that is receiving writes. Newer values may be in flight."""
 _MAX_SHARDS_PER_REQUEST = 128
-"""The maximum number of shards whose totals are fetched in one request."""
+"""The maximum number of shards whose digests are fetched in one request."""
 _TIMEOUT_S = 10.0
 """The idle timeout for a peer, which sends keepalives while it computes a response."""
 _MIN_SLEEP_S = 0.05
@@ -58,7 +58,10 @@ _BARRIER_TIMEOUT_S = 5.0
 
 
 class _Comparison(NamedTuple):
-    """A comparison in progress: the part of the shard, and the pair's suspicion count when it started."""
+    """A replica comparison in progress.
+
+    Holds the part of the shard being compared, and how often the replicas had been marked as suspect at the start.
+    """
 
     part: Range
     suspicions: int
@@ -170,7 +173,7 @@ class AntiEntropy:
         """Return the SHOW REPAIRS rows for this node's running and recently finished pulls."""
         return self._recent.rows()
 
-    # --- one pull
+    # --- pulling from one peer
 
     async def _pull(self, puller: Puller, place: ShardPlace, from_node: int, part: Range) -> Pulled:
         progress = RepairProgress.begin(place, from_node, self._node.data_id or 0, self._node.clock.now_ns())
@@ -190,7 +193,7 @@ class AntiEntropy:
             self.counters["bytes"] += progress.bytes
             self.counters["deletions"] += progress.tombstones
 
-    # --- the comparisons
+    # --- comparing replicas
 
     async def run(self) -> None:
         """Compare replicas and repair them; runs until cancelled."""
@@ -304,7 +307,7 @@ class AntiEntropy:
             [(shard_id, comparison.part.below) for shard_id, comparison in comparisons.items()],
         )
         call = self._node.peers.call(peer.tcp_addr, "POST", SUMMARIES_PATH, encode(request), timeout_s=_TIMEOUT_S)
-        # Both nodes compute their totals at the same time.
+        # Both nodes compute their digests concurrently.
         answering = asyncio.ensure_future(call)
         try:
             own_totals = await self._local_totals(node_id, places, comparisons)
@@ -323,7 +326,7 @@ class AntiEntropy:
     async def _local_totals(
         self, node_id: int, places: Sequence[ShardPlace], comparisons: Mapping[int, _Comparison]
     ) -> dict[int, ReplicaTotals]:
-        """Return the totals of the local replicas, skipping any replica that cannot be read."""
+        """Return the total digests of the local replicas, skipping any replica that cannot be read."""
         found = {}
         for place in places:
             try:

@@ -41,7 +41,7 @@ class ShardSync:
 
     async def pull_settled(self, place: ShardPlace, from_node: int) -> int:
         """Pull all rows below a recent version, and return that version. Raises the same errors as ``pull``."""
-        # Versions track the highest version seen, so one fast clock advances the versions of all nodes.
+        # Each node assigns versions above the highest it has seen, so one clock that runs ahead affects all nodes.
         bound = max(self._node.clock.now_ns(), self._clock.last) - _IN_FLIGHT_WINDOW_NS
         await self._pull(place, from_node, Range(below=bound))
         return bound

@@ -32,8 +32,8 @@ class StaleReplicas:
     def clear_index(self) -> int:
         """Return a metadata index at which this node had no stale replicas. The result is cached for one second.
 
-        Returns UNKNOWN if the node has a stale replica or its storage is not open. A replica can become stale later
-        only at a higher metadata index.
+        Returns UNKNOWN if the node has a stale replica or its storage is not open. Any replica that becomes stale
+        afterwards does so at a higher metadata index.
         """
         node, now_s = self._node, self._node.clock.monotonic_s()
         if now_s < self._next_check_s:

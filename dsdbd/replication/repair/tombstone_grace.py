@@ -49,6 +49,6 @@ class TombstoneGrace:
         return max(limits.LATE_BATCH_NS, int(max(others_s, hint_lifetime_s(self._node)) * 1e9))
 
     def machine_grace_ns(self) -> int:
-        """Return the grace period for ages measured with the local clock, extended by how far that clock is ahead."""
+        """Return the grace period plus the amount by which the local clock is ahead, for locally measured ages."""
         agreed_ns = self._detector.agreed_now_ns()
         return NEVER_NS if agreed_ns is None else self.grace_ns() + max(0, self._node.clock.host_ns() - agreed_ns)

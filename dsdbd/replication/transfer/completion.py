@@ -1,4 +1,4 @@
-"""Decides which owners a new replica is copied from and compared with before it is complete. Performs no I/O."""
+"""Chooses the owners that a new replica is copied from and verified against. Performs no I/O."""
 
 from __future__ import annotations
 

@@ -29,10 +29,10 @@ if TYPE_CHECKING:
 _LIST_TIMEOUT_S = 120.0
 """The timeout for listing a shard's files, which is long because the owner first flushes its head."""
 _IDLE_TIMEOUT_S = 30.0
-"""The idle timeout for a file stream. On resume, the owner first rereads the skipped bytes to compute the digest."""
+"""The idle timeout for a file download. When resuming, the sender first rereads the skipped bytes to hash them."""
 _SIZES_TIMEOUT_S = 10.0
 _SYNC_BYTES = 16 << 20
-"""The number of bytes after which a download is synced, so that WAL syncs never wait for much dirty data."""
+"""The number of bytes to download between syncs, so that WAL syncs are not delayed by a large dirty backlog."""
 
 
 @contextlib.asynccontextmanager

@@ -43,7 +43,7 @@ _READERS = 2
 _LISTERS = 2
 """The number of threads that flush a shard's head before it is copied. Reads and writes continue during the flush."""
 _MAX_LISTED_DIGEST_BYTES = 32 << 20
-"""The size limit for row digests in a listing. For the remaining files, the receiver computes the digests."""
+"""The size limit for row digests in a file listing. The receiver computes any digests that do not fit."""
 
 
 class _OpenListing(msgspec.Struct):

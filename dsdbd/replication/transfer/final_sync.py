@@ -28,9 +28,12 @@ if TYPE_CHECKING:
 log = structlog.get_logger("transfer")
 ABSORB_PATH = "/internal/absorb"
 ABSORB_OLDER_PATH = "/internal/absorb-older"
-"""The final sync route for a shard of an outdated data directory (``older_copies``). Added in 0.3.0."""
+"""The endpoint for the final sync of a shard from an outdated data directory (``older_copies``). Added in 0.3.0."""
 _MAX_RESPONSE_DELAY_S = 2.0
-"""The maximum time before responding to a final sync request. The sync continues, and the requester polls again."""
+"""The maximum wait before responding to a final sync request.
+
+If the sync takes longer, it continues in the background and the requester polls again.
+"""
 _REQUEST_TIMEOUT_S = 10.0
 _METADATA_TIMEOUT_S = 5.0
 

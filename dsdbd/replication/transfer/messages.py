@@ -14,7 +14,7 @@ from dsdbd.storage.segment.file_digest import FileDigest, FileSums
 
 
 class WireSums(msgspec.Struct, frozen=True, array_like=True):
-    """The digests that an owner has cached for a file's bytes and for its rows from ``start_ns`` to ``end_ns``.
+    """An owner's cached digests of a file's contents and of its rows from ``start_ns`` to ``end_ns``.
 
     ``places`` and ``sums`` encode a ``Grid`` as little-endian uint16 and uint64 values. ``format`` is
     ``model.digest.DIGEST_FORMAT``.
@@ -87,7 +87,7 @@ def wire_sums(found: FileSums) -> WireSums:
 
 
 def sums_of(entry: FileEntry, file_digest: bytes) -> FileSums | None:
-    """Return the digests that the owner sent for a file, or None if they are invalid or for different contents."""
+    """Return the row digests that the owner sent for a file, or None if they are invalid or do not match the file."""
     known = entry.known
     if known is None or known.format != DIGEST_FORMAT or known.file_digest != file_digest:
         return None

@@ -46,7 +46,7 @@ def trusted_since(node: LocalNode, storage: LocalStore, shard_id: int) -> int:
     """Return the lowest row version to accept from an outdated replica of a shard, or 0 to accept all rows."""
     if shard_id in storage.losses.incomplete:
         return 0
-    # A tombstone is newer than the rows that it hides, and this node keeps it for at least this long.
+    # A tombstone is newer than the rows that it masks, and is retained on this node for at least this long.
     grace_ns = max(LATE_BATCH_NS, int(hint_lifetime_s(node) * 1e9))
     return max(0, node.clock.now_ns() - grace_ns)
 
@@ -112,7 +112,7 @@ class OlderCopies:
             await self._release([shard.shard_id for shard in pulled])
 
     def _is_last_replica(self, place: ShardPlace) -> bool:
-        """Return True if no node that owned the shard at the time of the loss is left in the cluster."""
+        """Return True if all other nodes that owned the shard at the time of the data loss have been removed."""
         state = self._node.metadata.state
         return self._node.data_id in place.shard.owners or not any(
             lookups.data_node(state, owner) for owner in self._losses.older[place.shard.id]

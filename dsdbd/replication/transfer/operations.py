@@ -228,7 +228,7 @@ class ShardOperations:
         if registrations.data is None:
             if request.op != "remove" and not (request.op == "replace" and registrations.left):
                 raise _not_a_data_node(request.node)
-            # No shards remain to be moved. At most, the node still has to be removed as a voter.
+            # There are no shards left to move. The only remaining step, if any, is to remove the node as a voter.
             return move_plans.MovePlan(refusals=refusals)
         data_id = registrations.data.id
         match request.op:
@@ -287,7 +287,7 @@ class ShardOperations:
         return [*([alone] if alone else ()), *votes]
 
     def _leaving(self, request: OperationRequest) -> list[tuple[Node, str]]:
-        """Return the registrations that an operation removes when it completes."""
+        """Return the node's role registrations (data and meta) that an operation removes when it completes."""
         if request.op not in ("remove", "replace"):
             return []
         found = self._registrations(request.node)
@@ -305,7 +305,7 @@ class ShardOperations:
         return size_bytes / ((response.rate_bytes_per_s if response is not None else 0) or _ASSUMED_BYTES_PER_S)
 
     def _registrations(self, number: int) -> Registrations:
-        """Return all registrations of the node that has, or previously had, the given ID. Raises NotFound."""
+        """Return all role registrations of the node with the given current or former ID. Raises NotFound."""
         state = self._node.metadata.state
         everyone: tuple[Node | Tombstone, ...] = (*state.nodes, *state.tombstones)
         uuid = next((one.uuid for one in everyone if one.id == number), None)
@@ -394,7 +394,7 @@ class ShardOperations:
             await metadata.propose(CancelMoves(node_id=data.id))
 
     async def _is_done(self, request: OperationRequest, stored: StoredShards) -> bool:
-        """Return True if an operation's transfers have finished, and if so, remove any node that is to be removed."""
+        """Return True if an operation's transfers have finished, after completing any pending node removal."""
         state = self._node.metadata.state
         incoming = [one for place in lookups.stored_shards(state) for one in place.shard.incoming]
         if request.op == "rebalance":
@@ -422,7 +422,7 @@ class ShardOperations:
         return not (response.kept_bytes or response.sizes.keys() & self._node.shards.all().keys())
 
     async def _remove_registrations(self, request: OperationRequest) -> None:
-        """Remove a node's registrations, data role first, because a node that is only a meta node is still valid."""
+        """Unregister a node's roles, starting with the data role, because a meta-only node is a valid interim state."""
         for node, role in self._leaving(request):
             try:
                 await self._membership.leave(encode(LeaveRequest(node.id, role)), forwarded=False)
@@ -465,7 +465,7 @@ def _serving(state: MetaState, data_id: int) -> MetaState:
 def _plan_add(
     state: MetaState, sizes: dict[int, int], down: frozenset[int], data_id: int, closed: tuple[int, ...]
 ) -> move_plans.MovePlan:
-    """Plan the moves to a new node: first missing replicas that it can host, then its share of the other shards."""
+    """Plan the shard moves to a new node: first any missing replicas it can host, then its share of the rest."""
     missing = move_plans.plan_restore(state, sizes, down, closed=closed)
     wanted = [
         (move, size)

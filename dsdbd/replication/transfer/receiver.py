@@ -85,7 +85,7 @@ class ShardReceiver:
         self._takeover = TakeoverRunner(node, detector, self._sync, takeovers)
         self._changed = asyncio.Event()
         self._peer_back = asyncio.Event()
-        """Set, and then replaced, when a peer becomes reachable again, so that failed transfers are retried."""
+        """An event that is set and replaced whenever a peer becomes reachable again, to retry failed transfers."""
         self._slots = asyncio.Semaphore(self._config.max_shards)
         self._receiving = low_priority_executor(self._config.max_shards, "dsdb-copy")
         self._tasks: dict[int, asyncio.Task[None]] = {}
@@ -249,7 +249,7 @@ class ShardReceiver:
         peer_back, self._peer_back = self._peer_back, asyncio.Event()
         peer_back.set()
         for one in self._running.values():
-            # Also clear the errors of transfers that are comparing. The next comparison reports any error that
+            # Also clear the errors of transfers in the comparison phase. The next comparison reports any error that
             # persists.
             one.error = ""
 
@@ -266,8 +266,8 @@ class ShardReceiver:
         progress.enter(COMPARING, self._now_s())
         await self._compare(place, progress)
         progress.enter("completing", self._now_s())
-        # After a crash before this command, the comparison is repeated. After a later crash, startup removes the
-        # partial files.
+        # A crash before this command repeats the comparison. After a crash following it, startup removes the partial
+        # files.
         await self._node.metadata.propose(CompleteMove(place.shard.id, progress.to_node))
 
     # --- files

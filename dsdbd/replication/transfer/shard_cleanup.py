@@ -146,7 +146,10 @@ class ShardCleanup:
             await self._retry_after(_BACKOFF.pause_s(self._waiting))
 
     def _remove_confirmed(self, store: Store, shard: Shard, changes: int) -> int:
-        """Remove a moved shard, or quarantine it if it has corrupt files that the owner could not pull. Blocks."""
+        """Remove a moved shard, or quarantine it if corrupt files kept the new owner from pulling all rows.
+
+        This method blocks.
+        """
         keeps = self._keeps_all_but(shard, changes)
         if not shard.has_quarantined_files() or keeps(shard.key):
             return store.retain(keeps)
@@ -162,7 +165,10 @@ class ShardCleanup:
         return self._moved
 
     def _keeps_all_but(self, shard: Shard, changes: int) -> Callable[[ShardKey], bool]:
-        """Return a predicate that retains all other shards, and ``shard`` only if it has changed or moved back."""
+        """Return a predicate that selects the shards to retain.
+
+        It selects every shard except ``shard``, which is retained only if it has changed or moved back to this node.
+        """
 
         def keeps(key: ShardKey) -> bool:
             if key.shard_id != shard.shard_id or shard.changes != changes:

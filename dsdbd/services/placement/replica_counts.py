@@ -71,7 +71,10 @@ def has_missing_replicas(state: MetaState, gone: Collection[int], closed: Collec
 
 
 def has_surplus_replicas(state: MetaState, whole: Collection[int]) -> bool:
-    """Return True if a shard has more replicas on the up-to-date nodes in ``whole`` than its replication factor."""
+    """Return True if a shard has more up-to-date replicas than its replication factor requires.
+
+    ``whole`` lists the nodes whose replicas are up to date.
+    """
     return any(
         len(place.shard.owners) > place.policy.replica_n
         and not place.shard.incoming
@@ -107,14 +110,17 @@ def has_zone_imbalance(state: MetaState, down: Collection[int], closed: Collecti
 
 
 def free_transfer_slots(state: MetaState, down: Collection[int], per_node: int = RESTORES_PER_NODE) -> int:
-    """Return how many more transfers may be assigned. The limit lets later assignments adapt to cluster changes."""
+    """Return how many more shard transfers may be scheduled.
+
+    The number is limited so that later transfers can take cluster changes into account.
+    """
     taking = sum(1 for node in state.data_nodes if not node.draining and node.id not in down)
     under_way = sum(len(place.shard.incoming) for place in lookups.stored_shards(state))
     return max(0, taking * per_node - under_way)
 
 
 def transfers_to_assign(sizes: Sequence[int], room: int) -> int:
-    """Return how many planned transfers to assign now: at least ``room``, and more if the shards are small."""
+    """Return how many planned transfers to schedule now: at least ``room``, or more if the shards are small."""
     total, count = 0, 0
     for size_bytes in sizes[: room * _SMALL_FACTOR]:
         total += size_bytes

@@ -28,10 +28,10 @@ _MIN_INTERVAL_S = 0.2
 _MAX_REMOVALS = 100
 """The maximum number of surplus replicas removed per run, so that their nodes can continue to serve requests."""
 _DRAIN_GRACE_S = 30.0
-"""How long this job holds off after a drain starts.
+"""How long automatic re-replication is suspended after a node starts draining.
 
-The drain operation assigns new replicas itself. This job assigns any that remain because the cluster changed in the
-meantime.
+The drain operation assigns new replicas itself. Afterwards, this job assigns any that are still missing because the
+cluster changed in the meantime.
 """
 
 
@@ -49,7 +49,7 @@ class ReplicationFactor(LeaderJob):
         self._storage = storage
         self._repair = repair
         self._grace_s = node.config.cluster.restore_grace_s
-        # Check more often if the grace period is short, because the administrator then expects a prompt effect.
+        # Check more often if the grace period is short, so that the setting takes effect promptly.
         interval_s = _INTERVAL_S if not self._grace_s else max(_MIN_INTERVAL_S, min(_INTERVAL_S, self._grace_s / 4))
         super().__init__(node, detector, interval_s)
         self._cap = node.config.meta.retention_autocreate_max_replicas
@@ -165,7 +165,7 @@ class ReplicationFactor(LeaderJob):
         return frozenset(found)
 
     def _lost_nodes(self) -> frozenset[int]:
-        """Return the data nodes that have been down for longer than ``restore-grace``, unless that is disabled.
+        """Return the data nodes that have been down for longer than ``restore-grace``, if that setting is enabled.
 
         For a paused node, the grace period starts when the pause ends.
         """

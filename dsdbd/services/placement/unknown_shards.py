@@ -48,12 +48,15 @@ class _Rejection(NamedTuple):
     policy: RetentionPolicy
 
     def applies_to(self, policy: RetentionPolicy) -> bool:
-        """Return True if the duration and the field types are unchanged, so that a retry would also fail."""
+        """Return True if the retention duration and field types are unchanged, so a retry would be rejected too."""
         return policy.duration_ns == self.policy.duration_ns and (self.expired or policy.schema is self.policy.schema)
 
 
 class UnknownShards:
-    """Rewrites the points of local shards that a metadata recovery lost. Must be used on the event loop."""
+    """Restores the points of local shards that were lost from the metadata during recovery.
+
+    Must be used on the event loop.
+    """
 
     def __init__(self, node: LocalNode, storage: LocalStore, writer: PointsWriter, deleter: Deleter) -> None:
         self._node = node
@@ -65,7 +68,7 @@ class UnknownShards:
         node.health.register_warnings("recovery", self._problems)
 
     async def run(self) -> None:
-        """Rewrite the points of each lost shard whose retention policy exists, until cancelled."""
+        """Restore the points of each lost shard whose retention policy exists, until cancelled."""
         while True:
             await asyncio.sleep(until_next_period_s(_CHECK_INTERVAL_S))
             for shard in self._found():
