@@ -57,7 +57,7 @@ class ClusterStatus:
         self._activity = activity
 
     def own(self, *, with_activity: bool = False) -> StatusResponse:
-        """Return this node's status, to be included in the cluster status that another node is collecting."""
+        """Return this node's own status, for inclusion in the cluster status."""
         node = self._node
         raft = node.metadata.raft
         status = None if raft is None else raft.status()

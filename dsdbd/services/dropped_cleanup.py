@@ -56,7 +56,7 @@ class DroppedAges:
     def __init__(self) -> None:
         self._seen_s: dict[int, float] = {}
         self._seen_fresh: set[int] = set()
-        """The IDs of objects whose drop this node observed, so that their age is known without the wall clock."""
+        """The IDs of objects that this node saw being dropped, so their age is known without the wall clock."""
         self._begun = False
 
     def due(self, entries: Iterable[DroppedObject], now_ns: int, now_s: float) -> list[int]:

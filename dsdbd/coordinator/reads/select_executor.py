@@ -115,8 +115,8 @@ class SelectExecutor:
         typed = query.plan_by_types(parsed.statement, schemas, parsed.now_ns, parsed.times)
         if most := self._node.config.cluster.max_select_buckets:
             limited = [replace(one, plan=limit_buckets(one.plan, most)) for one in typed.plans]
-            # With subqueries, apply the GROUP BY time bucket limit only to the outer statement. Subquery rows are read
-            # regardless of that limit.
+            # With subqueries, only validate the plan against the GROUP BY time bucket limit instead of restricting it.
+            # Subquery rows are read regardless of the limit.
             typed = typed if query.has_subqueries(parsed.statement) else typed._replace(plans=limited)
         return typed
 

@@ -63,7 +63,7 @@ async def alter_measurement(statement: ast.AlterMeasurement, context: StatementC
 async def _register_unused_fields(
     statement: ast.AlterMeasurement, policy: RetentionPolicy, context: StatementContext
 ) -> None:
-    """Register fields without values under the new name, so that a delete does not mistake them for tags."""
+    """Register empty fields under the new measurement name, so that DELETE does not treat them as tags."""
     metadata, database = context.node.metadata, context.database_or(None)
     fields = {key: kind for key, kind in (policy.schema.get(statement.name) or {}).items() if field_of(key) == key}
     current = lookups.policy(metadata.state, database, policy.name)

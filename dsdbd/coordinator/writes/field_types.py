@@ -176,7 +176,7 @@ class FieldTypes:
         requested: Callable[[Sequence[Points]], dict[str, dict[str, FieldType]]],
         finished: asyncio.Future[None] | None = None,
     ) -> RetentionPolicy:
-        """Register the new fields that ``requested`` finds in the points. Return the updated retention policy."""
+        """Register the new fields that ``requested`` extracts, and return the updated retention policy."""
         commands = await run_or_offload(count_parts(points), lambda: _new_fields(policy, requested(points)))
         if commands and finished is not None:
             self._first_writes[finished] = database, {name for fields in commands for name in fields}

@@ -66,7 +66,7 @@ class ReplicatedBatch(msgspec.Struct, eq=False):
         self.count.confirm()
 
     def may_replace_version(self) -> bool:
-        """Return True if the client is still waiting for the outcome, so no later write depends on the version yet."""
+        """Return True if the batch's version can still change because the client has no response yet."""
         return self.client_waits and not self.decided.done()
 
     def replace_version(self, batch: Batch, encoded: bytes) -> list[int]:

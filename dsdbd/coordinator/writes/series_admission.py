@@ -202,7 +202,7 @@ class SeriesAdmission:
     async def _check_shard(
         self, shard: Shard, series: dict[str, list[bytes]], restricting: AbstractSet[int]
     ) -> tuple[list[bytes], SeriesVerdict | None]:
-        """Return the series that an owner rejects and no owner already has, and the rejecting verdict, if any."""
+        """Return the rejected series that no owner already has, and the rejecting owner's verdict, if any."""
         request = SeriesRequest(shard.id, self._node.metadata.state.index, series)
         # One owner decides first. Otherwise, concurrent writes could fill each owner's quota with different series.
         first, *others = sorted(restricting & set(shard.owners))

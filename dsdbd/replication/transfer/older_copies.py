@@ -112,7 +112,7 @@ class OlderCopies:
             await self._release([shard.shard_id for shard in pulled])
 
     def _is_last_replica(self, place: ShardPlace) -> bool:
-        """Return True if all other nodes that owned the shard at the time of the data loss have been removed."""
+        """Return True if this node owns the shard, or all its owners at the time of the loss were removed."""
         state = self._node.metadata.state
         return self._node.data_id in place.shard.owners or not any(
             lookups.data_node(state, owner) for owner in self._losses.older[place.shard.id]
