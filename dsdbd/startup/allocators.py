@@ -9,11 +9,14 @@ from dsdbd.system.control_group import cpu_count
 from dsdbd.system.memory_budget import MemoryBudget
 
 _SMALL_BUDGET_BYTES = 4 << 30
-"""The memory budget below which the system allocator is used. Arrow's is faster, but retains memory per thread."""
+"""The memory budget below which the system allocator is used.
+
+Arrow's allocator is faster, but retains memory per thread.
+"""
 
 
 def configure(max_memory_bytes: int) -> None:
-    """Prepare the process for running a node. Variables that the operator has set take precedence."""
+    """Prepare the process for running a node. Environment variables set by the operator take precedence."""
     budget_bytes = MemoryBudget(max_memory_bytes).total_bytes
     memory.keep_freed_memory(budget_bytes)
     if budget_bytes < _SMALL_BUDGET_BYTES:

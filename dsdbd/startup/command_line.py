@@ -149,9 +149,9 @@ def parse(argv: Sequence[str]) -> Invocation:
 
 
 def with_discovered_config(invocation: Invocation, environ: MutableMapping[str, str]) -> Invocation:
-    """Return the invocation with the service's file and flags, and add the service's variables to ``environ``.
+    """Apply the packaged service's configuration file and flags to the invocation, and return the result.
 
-    Raises ConfigError.
+    The service's environment variables are added to ``environ``. Raises ConfigError.
     """
     if invocation.command not in (Command.RUN, Command.CONFIG, Command.RECOVER) or invocation.packaged:
         return invocation

@@ -27,7 +27,7 @@ log = structlog.get_logger("membership")
 
 
 async def accept_invitation(config: Config, identity: Identity | None) -> Identity | None:
-    """Store the secret that the invitation grants, and return the identity to continue with.
+    """Store the cluster secret obtained with the invitation, and return the node identity to use from now on.
 
     Raises SecretError or IdentityError.
     """
@@ -85,7 +85,7 @@ async def _fetch_cluster_ids(config: Config, secret: bytes) -> list[str | DSDBEr
 
 
 def _leave_own_cluster(config: Config, identity: Identity, invited_to: str) -> None:
-    """Start afresh if this node only ran alone and has no user data. Otherwise, raise IdentityError."""
+    """Reinitialize this node if it has only run standalone and has no user data, or raise IdentityError."""
     if invited_to and read_alone(identity, config.meta.dir) and reset_if_empty(config):
         return
     raise IdentityError(

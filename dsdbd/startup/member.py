@@ -55,7 +55,7 @@ async def _read_registration(node: LocalNode) -> None:
 
 
 async def check_single_node_join(node: LocalNode) -> None:
-    """Stop a single-node cluster whose join list points to another cluster, which the node was meant to join."""
+    """Abort startup if this node formed a single-node cluster but its join list points to another cluster."""
     # The voters are in the Raft log; the applied metadata may lag behind it until a leader is elected.
     raft = node.metadata.raft
     alone = raft is not None and len(raft.status().voters) <= 1

@@ -86,7 +86,7 @@ def _has_identity(config: Config) -> bool:
 
 
 def _drop_root(invocation: Invocation, config: Config) -> None:
-    """Switch from root to the service account if root has started the packaged service's node manually."""
+    """Switch to the service account if the packaged service's node was started manually as root."""
     is_of_service = config.source is not None and find_service(config.source, {}) is not None
     if invocation.is_config_discovered or (is_of_service and _has_identity(config)):
         become_owner(config.meta.dir / IDENTITY_FILE)

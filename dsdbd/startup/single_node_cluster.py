@@ -31,10 +31,10 @@ log = structlog.get_logger("formation")
 
 
 def adopt_cluster_file(identity: Identity | None, file: ClusterFile, config: Config) -> Identity | None:
-    """Adopt the secret of the cluster file if this node needs it, and return the identity to continue with.
+    """Adopt the cluster file's secret if this node needs it, and return the node identity to use from now on.
 
-    A cluster that was bootstrapped with the file is left unchanged, because it may be waiting for other nodes.
-    Raises IdentityError, SecretError, StorageCorrupt.
+    A cluster that was bootstrapped with the file is left unchanged, because it may be waiting for other nodes. Raises
+    IdentityError, SecretError or StorageCorrupt.
     """
     meta_dir = config.meta.dir
     was_alone = identity is not None and is_new_to_node(file, meta_dir) and read_alone(identity, meta_dir)

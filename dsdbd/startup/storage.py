@@ -96,7 +96,7 @@ async def open_store(services: Services) -> None:
 
 
 def _may_have_lost_types(state: MetaState) -> bool:
-    """Return True if a recovery may have lost field types, and every node can read a field with several types."""
+    """Return True if recovery may have lost field types and all nodes support fields with multiple types."""
     return state.recovered_ns > 0 and state.feature_level >= 1
 
 
@@ -135,7 +135,7 @@ async def monitor_disks(services: Services) -> None:
 
 
 async def _accept_loss(services: Services) -> None:
-    """Give up the replicas that other nodes also own, and record the remaining shards as incomplete."""
+    """Accept the data loss: drop this node's ownership of replicated shards and mark the others incomplete."""
     node, storage = services.node, services.storage
     storage.progress = "dropping the local replicas of shards that other nodes also own"
     lost = await drop_replicas(node)
@@ -145,7 +145,7 @@ async def _accept_loss(services: Services) -> None:
 
 
 async def _finish_accepting_loss(services: Services, store: Store) -> None:
-    """Separate the shards of an older copy before the store is used; retry while a disk is full or fails."""
+    """Set aside shards from an outdated copy of the data directory, retrying while a disk is full or failing."""
     node, marks, storage = services.node, services.marks, services.storage
     while True:
         try:

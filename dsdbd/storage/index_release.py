@@ -19,11 +19,11 @@ _RELEASE_INTERVAL_S = 1.0
 _INACTIVE_AFTER_S = 120.0
 """The time without a write after which a shard is inactive. It exceeds the write interval of most agents."""
 _SUPERSEDED_S = 10.0
-"""The time by which a shard's last write must trail another shard of its retention policy for it to be inactive."""
+"""A shard is inactive if its last write is this much older than that of another shard in its retention policy."""
 _MIN_RESIDENCE_S = 10.0
 """The minimum time that a shard loaded by a query stays loaded, unless the series index exceeds its limit."""
 _MIN_CATALOG_BYTES = 1 << 20
-"""The minimum size of a series catalog that is rebuilt when there is no memory pressure."""
+"""Without memory pressure, series catalogs smaller than this are not rebuilt."""
 _UNUSED_FRACTION, _UNUSED_FRACTION_LOW_MEMORY = 0.5, 0.1
 """The unused fraction of a series catalog that triggers a rebuild, normally and under memory pressure."""
 _SERIES_PER_FIELD = 4
@@ -100,7 +100,7 @@ class IndexRelease:
                     is_settled &= not self._closing.is_set() and self._release_group(group, active)
                 except CompactionStopped:
                     is_settled = False
-                except Exception as error:  # the other catalogs must still be released
+                except Exception as error:  # an error in one catalog must not prevent the others from being released
                     is_settled, failure = False, f"cannot release series index memory: {error}"
             self.failure = failure
             needed_bytes = sum(map(_size_bytes, _by_catalog(list(active))))

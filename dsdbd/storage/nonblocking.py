@@ -10,7 +10,7 @@ from __future__ import annotations
 import threading
 
 _LOCK_WAIT_S = 0.002
-"""The time that the event loop waits for a lock. The holder usually needs only the GIL, which the wait releases."""
+"""How long the event loop waits for a lock. Waiting releases the GIL, which is usually all that the holder needs."""
 
 
 class WouldBlock(Exception):

@@ -18,19 +18,19 @@ class FileProblem(str):
     path: Path
 
     def __new__(cls, message: str, path: Path) -> Self:
-        """Attach the path to the message."""
+        """Create a problem message with an associated path."""
         problem = super().__new__(cls, message)
         problem.path = path
         return problem
 
 
 class Quarantined(FileProblem):
-    """A problem message about a quarantined file. ``shard_id`` is None for a WAL file, which spans shards."""
+    """A problem message about a quarantined file. ``shard_id`` is None for a WAL file, which shards share."""
 
     shard_id: int | None
 
     def __new__(cls, message: str, path: Path, shard_id: int | None = None) -> Self:
-        """Attach the path and the shard to the message."""
+        """Create a problem message with an associated path and shard ID."""
         problem = super().__new__(cls, message, path)
         problem.shard_id = shard_id
         return problem

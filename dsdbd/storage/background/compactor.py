@@ -43,7 +43,7 @@ class Compactor:
         self._closing = threading.Event()
         self._last_s = 0.0
         self.working_bytes = 0
-        """The estimated memory of the running compaction."""
+        """The estimated memory usage of the running compaction."""
 
     def stop(self) -> None:
         """Signal the compaction loop to exit. An interrupted compaction leaves no file behind."""
@@ -73,7 +73,7 @@ class Compactor:
         """Run the compaction loop until ``stop`` is called."""
         idle_round_s = time.monotonic() + _IDLE_ROUND_S
         while not self._closing.is_set():
-            # No variable refers to a shard during the wait: it would keep the series of a removed shard in memory.
+            # Hold no reference to a shard while waiting, which would keep a removed shard's series in memory.
             self._merge_next(max(0.0, idle_round_s - time.monotonic()))
             if time.monotonic() >= idle_round_s:
                 idle_round_s = time.monotonic() + _IDLE_ROUND_S

@@ -44,7 +44,7 @@ SHUTDOWN_FLUSH_THREADS, _BACKGROUND_THREADS = 8, 2
 More background threads would compete with requests for the GIL.
 """
 _MEMORY_PRESSURE_HEAD_DIVISOR = 8
-"""The divisor that lowers the head size limit under memory pressure. A lower limit would only create tiny files."""
+"""The factor by which the head size limit is divided under memory pressure. A larger factor would create tiny files."""
 _IDLE_AFTER_S = 5.0
 _IDLE_FLUSH_THRESHOLD_BYTES = 16 << 20
 """The total head size of idle shards (no write for ``_IDLE_AFTER_S``) above which they are flushed.
@@ -93,7 +93,7 @@ class FlushDeadline:
         self._first_call: tuple[int, float] | None = None
 
     def __call__(self, left: int) -> bool:
-        """Return True if flushing the ``left`` remaining measurements would miss the deadline."""
+        """Return True if flushing the remaining measurements (``left`` is their count) would miss the deadline."""
         now_s = self._now_s()
         if self._first_call is None:
             self._first_call = left, now_s
@@ -159,7 +159,7 @@ class Flusher:
 
     @property
     def working_bytes(self) -> int:
-        """The estimated memory of the running flushes, each of which copies its rows about twice."""
+        """The estimated memory usage of the running flushes, each of which makes about two copies of its rows."""
         return 2 * sum(list(self._flushing_bytes.values()))
 
     def remove(self, shard_id: int) -> None:
@@ -228,8 +228,9 @@ class Flusher:
             if shard.head_bytes > _MAX_CONCURRENT_FLUSH_HEAD_BYTES
         ]
         for directory in {shard.directory.parent for shard in small if shard.head_bytes}:
-            # Create the parent first, or one flush could finish before another has synced their common directory.
-            with contextlib.suppress(OSError):  # each flush retries this and records the failure
+            # Create the parent directory first. Otherwise, one flush could finish before another has synced that
+            # directory.
+            with contextlib.suppress(OSError):  # each flush retries the directory creation and records any failure
                 durable_files.make_dirs(directory)
         with ThreadPoolExecutor(threads, "dsdb-flush") as pool:
             return succeeded + list(pool.map(lambda shard: self.try_flush(shard, make_stop()), small))

@@ -40,7 +40,7 @@ class Warmup:
         data_dir: Path,
         has_room: Callable[[], bool] = lambda: True,
     ) -> None:
-        """``has_room`` returns whether the series index has memory to spare."""
+        """Create the warmup task. ``has_room`` returns True if the series index has spare memory."""
         self._has_room = has_room
         self._shards = shards
         self._cache = cache

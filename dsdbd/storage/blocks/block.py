@@ -13,7 +13,7 @@ from dsdbd.model.columns import Bools, Column, Int64s
 from dsdbd.model.field_type import FieldType
 
 Decoded = tuple[int, Any, Bools | None]
-"""A decoded part of a column: the index of its first row, its values, and its validity mask."""
+"""A decoded chunk of a column: the index of its first row, its values, and its validity mask."""
 
 
 class Runs(msgspec.Struct, frozen=True):
@@ -81,7 +81,7 @@ class Block(Protocol):
         """Return the timestamps of the row ranges, in nanoseconds."""
 
     def narrow(self, start: int, stop: int, min_ns: int, max_ns: int) -> tuple[int, int]:
-        """Narrow a series' row range using only metadata, keeping all rows within the inclusive time range."""
+        """Narrow the row range of a series using only metadata, keeping all rows in the inclusive time range."""
 
     def decoded(self, field: str | None, row: int) -> Decoded | None:
         """Return the cached array of ``field`` (timestamps if None) that contains ``row``, or None if not cached."""

@@ -52,7 +52,7 @@ class Rows(msgspec.Struct, frozen=True):
         return Rows(self.series[start:stop], self.time_ns[start:stop], self.version[start:stop], fields)
 
     def since(self, version: int, coordinator: int = 0) -> Rows:
-        """Return the rows with at least ``version``, restricted to one ``coordinator`` if that is nonzero."""
+        """Return the rows whose version is at least ``version``, filtered by ``coordinator`` if it is nonzero."""
         chosen: Bools = self.version >= version
         if coordinator:
             chosen &= self.version & (NODES - 1) == coordinator & (NODES - 1)
@@ -99,7 +99,7 @@ def concat_fields(
             if (column := fields[key]).type is types[key]:
                 found[key].append((rows, column))
         rows += count
-    # Sparse rows become dense here, which can take far more memory than the parts have.
+    # Sparse rows become dense here, so the result can use far more memory than the inputs.
     query_memory.reserve(8 * (rows * len(types) - sum(len(column) for cells in found.values() for _, column in cells)))
     for key, field_type in types.items():
         yield key, _concat_field(found.pop(key), field_type, rows)

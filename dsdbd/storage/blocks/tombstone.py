@@ -109,7 +109,7 @@ class MeasurementTombstones(tuple[Tombstone, ...]):
         }
 
     def hides(self, other: Tombstone) -> bool:
-        """Return True if these tombstones together delete every row that ``other`` deletes."""
+        """Return True if the tombstones in this collection together delete every row that ``other`` deletes."""
         return any(
             self.hidden[predicate].min_version(other.min_ns, other.max_ns) >= other.version
             for predicate in {None, other.predicate} & self.hidden.keys()
@@ -204,9 +204,9 @@ def add_tombstones(known: Sequence[Tombstone], new: Sequence[Tombstone]) -> tupl
     names = {one.measurement for one in new}
     kept = [one for one in known if one.measurement not in names]
     some = [one for one in (*known, *new) if one.measurement in names]
-    # After sorting, a tombstone can only be covered by an earlier one, and it is enough to check the newest that ends
-    # at least as late. Each list holds (end time, negated version, index in ``kept``), with end times ascending and
-    # versions descending.
+    # After sorting, a tombstone can only be covered by an earlier tombstone, so it is enough to check the newest
+    # tombstone whose end time is not earlier. Each list holds (end time, negated version, index in ``kept``), with end
+    # times ascending and versions descending.
     some.sort(key=lambda one: (one.min_ns, -one.max_ns, -one.version, one.predicate is not None))
     before: dict[tuple[str, TagPredicate | None], list[tuple[int, int, int]]] = {}
     for one in some:
@@ -248,9 +248,9 @@ def without_expired(
 def after_restart(known: Iterable[Tombstone], files: Mapping[str, Iterable[tuple[int, int]]]) -> tuple[Tombstone, ...]:
     """Return the tombstones with their file lists updated to the segments found at startup.
 
-    ``files`` lists the segments of each measurement. A crash can occur after a compaction but before the tombstones
-    that it did not apply reference the new file. A compacted file is therefore assumed to contain the deleted rows of
-    its inputs.
+    ``files`` lists the segments of each measurement. After a compaction, the new file is added to the file lists of the
+    tombstones that were not applied, but a crash can prevent that update. A compacted file is therefore assumed to
+    contain the deleted rows of its inputs.
     """
     return tuple(
         replace(

@@ -97,7 +97,7 @@ class ValueTable(msgspec.Struct, frozen=True, weakref=True):
 
     @property
     def series(self) -> Int64s:
-        """The series ID of each value, within the index of its measurement."""
+        """The series ID of each value. Series IDs are unique only within a measurement."""
         return series_of(self.column)
 
     def string_lengths(self) -> Int64s:

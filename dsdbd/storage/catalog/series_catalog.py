@@ -82,7 +82,7 @@ class CatalogEntry:
 
     @property
     def has_index(self) -> bool:
-        """Whether ``index`` returns without building the index."""
+        """Whether the series index has already been built, so that accessing ``index`` is cheap."""
         return self._index is not None
 
     @property
@@ -251,7 +251,7 @@ class SeriesCatalog:
 
     @property
     def series_count(self) -> int:
-        """The number of series of all measurements."""
+        """The total number of series across all measurements."""
         return sum(map(len, list(self._entries.values())))
 
     @property

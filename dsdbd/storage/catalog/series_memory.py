@@ -12,11 +12,11 @@ from dsdbd.storage.index.accounting import KeyCaches, Meter
 _RELEASE_FRACTION = 0.6
 """The fraction of the series index memory limit above which shards that are not being written are unloaded."""
 FULL_FRACTION = 0.8
-"""The fraction of the memory limit that actively written shards must use for the series index to count as full."""
+"""The series index is considered full when actively written shards use this fraction of its memory limit."""
 _QUERY_LIMIT_FACTOR = 2
-"""The multiple of its memory limit to which queries may grow the series index.
+"""How far queries may grow the series index, as a multiple of its memory limit.
 
-The headroom lets one full shard be read while another is written.
+The headroom allows one full shard to be read while another is being written.
 """
 _USAGE_MAX_AGE_S = 0.02
 
@@ -65,12 +65,12 @@ class SeriesMemory:
         return self.used_bytes() > self.limit_bytes * _RELEASE_FRACTION
 
     def has_spare_capacity(self) -> bool:
-        """Return whether memory can be spent on series that no request needs yet."""
+        """Return True if there is spare memory to index series before any request needs them."""
         return self.used_bytes() < self.limit_bytes * _RELEASE_FRACTION / 2
 
     @property
     def accepts_new_series(self) -> bool:
-        """Whether writes may add series now."""
+        """Whether writes are currently allowed to create new series."""
         return not self.is_full and self.used_bytes() < self.limit_bytes
 
     def check_read_limit(self, shard_id: int) -> None:

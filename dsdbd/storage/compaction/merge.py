@@ -64,7 +64,7 @@ def choose_segments(segments: Sequence[Segment], settings: StoreSettings, *, ful
 
 
 def has_disk_space(directory: Path, size_bytes: int, reserve_bytes: int = 0) -> bool:
-    """Return True if the disk has space for a new file of ``size_bytes``, as much for the WAL, and the reserve.
+    """Return True if free disk space covers twice ``size_bytes`` (new file and WAL) plus the reserve.
 
     Raises OSError.
     """
@@ -157,7 +157,7 @@ class _Source:
         self._next_group = 0
         self.rows: Rows | None = None
         self.refill_rows = max(segment.rows // segment.row_groups // 2, 1)
-        """The number of buffered rows below which the next row group is read."""
+        """The next row group is read when fewer than this many rows are buffered."""
 
     @property
     def more(self) -> bool:
@@ -212,7 +212,7 @@ def _merged_rows(sources: Sequence[_Source], types: Mapping[str, FieldType], thr
         elif bound is None:
             return
         else:
-            # All buffered rows of some source share one key, so read more from that source.
+            # One of the sources has buffered only rows with the same key, so read more from that source.
             for key, source in open_ends:
                 if key == bound:
                     source.read_group()

@@ -56,7 +56,7 @@ class RowDiff:
 
 
 def _local_column(rows: Rows, key: str, field_type: FieldType) -> Column | None:
-    """Return the shard's values of a field and type, which the other replica can store under a different key."""
+    """Return the local values of a field with a given type. The remote replica may use another storage key."""
     column = rows.fields.get(key)
     if column is not None and column.type is field_type:
         return column

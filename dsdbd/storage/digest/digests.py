@@ -18,7 +18,7 @@ from dsdbd.storage.segment.reader import Segment
 
 
 class Digester:
-    """Sums row hashes into digest cells. If ``below`` is set, only rows with lower versions are included."""
+    """Sums row hashes into the cells of a digest grid. If ``below`` is set, only older versions are included."""
 
     def __init__(self, hashes: UInt64s, ranges: TimeRanges, below: int | None) -> None:
         self._hashes = hashes
@@ -64,7 +64,7 @@ def digest(snapshot: MeasurementSnapshot, ranges: TimeRanges, below: int | None)
             portions = (portion for part in scan.select(None, [number]) for portion in scan.portions(part))
             cells += digester.sums(map(scan.reader.rows, portions))
     for window in scan.windows(scan.overlapping()):
-        # Each value was added once per block that contains it. Replace these with the highest version only.
+        # Each value was counted once per block that contains it. Replace the duplicates with the highest version.
         each = [scan.reader.rows(part) for part in window]
         cells -= digester.sums(each)
         if below is not None:
@@ -102,7 +102,7 @@ def _block_cells(snapshot: MeasurementSnapshot, number: int, hashes: UInt64s, ra
     found = known_sums.get(source.block)
     if found is not None and found.made_of == made_of:
         return found.grid.cells
-    # Hash the file first, so that corruption occurring in between is detected when the rows are read.
+    # Hash the file before reading its rows, so that the read detects any corruption that occurs in between.
     file_digest = b"" if hiding else _file_digest(source.block, scan.reader.types)
     cells = Digester(hashes, ranges, None).sums(scan.read_source(number))
     known_sums[source.block] = BlockSums(made_of, Grid.of(scan.series.measurement, cells), file_digest)
@@ -110,7 +110,7 @@ def _block_cells(snapshot: MeasurementSnapshot, number: int, hashes: UInt64s, ra
 
 
 def _file_digest(block: Block, types: Mapping[str, FieldType]) -> bytes:
-    """Return the file hash of a segment whose field types all match ``types``, or b"" for any other block."""
+    """Return the file hash if the block is a segment whose field types match ``types``, otherwise b""."""
     if not isinstance(block, Segment) or any(types.get(key) is not kind for key, kind in block.fields.items()):
         return b""
     return digest_of_file(block.path)

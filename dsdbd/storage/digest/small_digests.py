@@ -1,4 +1,4 @@
-"""Computes the digests of a shard's small measurements in one pass, about 100 times faster than individually."""
+"""Computes the digests of all small measurements in a shard in one pass, which is about 100 times faster."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ class SmallDigests(msgspec.Struct, frozen=True):
     apart: frozenset[str]
 
     def size_bytes(self) -> int:
-        """Return an estimate of the memory of the grids."""
+        """Return the estimated memory usage of the digest grids, in bytes."""
         return _GRID_BYTES * len(self.grids)
 
     def answers(self, changes: int, ranges: TimeRanges, min_ns: int, max_ns: int, below: int | None) -> bool:

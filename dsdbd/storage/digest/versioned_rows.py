@@ -159,7 +159,7 @@ class MeasurementSnapshot(msgspec.Struct, frozen=True):
         return replace(self, scan=replace(scan, reader=reader), deletions=masks)
 
     def sources_since(self, version: int) -> list[int]:
-        """Return the indexes of the blocks that may contain rows with at least ``version``.
+        """Return the indexes of the blocks that may contain rows whose version is at least ``version``.
 
         Raises CorruptBlock or OSError.
         """

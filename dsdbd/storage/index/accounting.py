@@ -9,9 +9,9 @@ _DEFAULT_CACHE_BYTES = 40 << 20
 _CACHE_ENTRY_BYTES = 130
 """Overhead per cache entry: the dictionary slot, the key's object header and the series ID."""
 _CLEAR_AFTER_OVERFLOW_FACTOR = 4
-"""The total size of rejected keys, as a multiple of the size limit, at which full key caches are cleared.
+"""Full key caches are cleared once the keys that did not fit add up to this multiple of the size limit.
 
-Clearing the caches lets new keys replace stale ones.
+Clearing the caches lets new keys replace stale keys.
 """
 
 

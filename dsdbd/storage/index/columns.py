@@ -21,7 +21,7 @@ from dsdbd.storage.index.tag_values import ValueDictionary
 _MAX_KEYS_FOR_PYTHON_SORT = 16
 """The maximum number of series keys to sort directly as Python bytes."""
 _MIN_VECTORIZED_GROUP_SERIES = 32
-"""The minimum average number of series per table for building keys with Arrow.
+"""The minimum average number of series per table at which series keys are built with Arrow.
 
 For smaller tables, keys are built one at a time to avoid Arrow's per-call overhead.
 """

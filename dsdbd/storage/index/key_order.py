@@ -18,7 +18,7 @@ _PACKED_RANK_LIMIT = 1 << 62
 
 
 class TableRows(msgspec.Struct, frozen=True):
-    """The members of a series list that belong to one table: their list ``positions`` and table ``rows``."""
+    """The series of an input list that belong to one table: their list ``positions`` and table ``rows``."""
 
     table: SeriesTable
     positions: Int64s
@@ -56,7 +56,7 @@ def key_order(groups: Sequence[TableRows], count: int) -> Int64s:
 
 
 def _ranks_of_one(group: TableRows, place: int, count: int) -> tuple[Int64s, int]:
-    """Return each series' rank by one tag's value, and the number of ranks, for series of a single table."""
+    """Rank the series of a single table by the value of one tag. Return the ranks and the number of ranks."""
     dictionary = group.table.dictionaries[place]
     codes = group.table.codes[place].view()[group.rows]
     last = place == len(group.table.names) - 1

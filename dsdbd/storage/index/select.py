@@ -15,14 +15,14 @@ _ROWS_PER_CHUNK = 1 << 20
 _MAX_VALUES_MATCHED_SEPARATELY = 8
 """The maximum number of ORed values of one tag to match separately. More values are matched in a single pass."""
 _MAX_ROWS_FOR_SINGLE_PASS = 4_096
-"""The maximum number of series in a table for which one pass for all values is faster than one pass per value."""
+"""The maximum table size, in series, at which matching all tag values in one pass beats one pass per value."""
 _MAX_LITERAL_CHARS = 1_000
-"""The maximum length of a regex that is cached, and matched without RE2 if it is only a list of literals."""
+"""The maximum length of a cached regex. A cached regex that is only a list of literals is matched without RE2."""
 _NO_ROWS: Int64s = np.empty(0, dtype=np.int64)
 
 
 def select_rows(table: SeriesTable, predicate: TagPredicate, count: int, within: Int64s | None = None) -> Int64s | None:
-    """Return the ascending indexes of the matching rows among a table's first ``count``, or None if all match.
+    """Return the ascending indexes of the matches among a table's first ``count`` rows, or None if all match.
 
     If ``within`` is given, only those rows are considered.
     """
@@ -65,7 +65,7 @@ def _order(table: SeriesTable, predicate: TagPredicate) -> int:
     if isinstance(predicate, TagEquals):
         place = table.places.get(predicate.key)
         if place is None or not predicate.value:
-            return -(1 << 40)  # decided without examining any series
+            return -(1 << 40)  # the result is known without examining any series
         return 1 if predicate.negated else -len(table.dictionaries[place])
     if isinstance(predicate, AllOf):
         return min((_order(table, part) for part in predicate.parts), default=0)

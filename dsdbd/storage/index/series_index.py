@@ -201,7 +201,7 @@ class SeriesIndex:
             self._collisions[keys[int(positions[place])]] = first + place
 
     def _intern(self, name: str, values: Any, codes: Int32s) -> Int32s:
-        """Translate codes into ``values`` to this index's codes for a tag, adding only the referenced values."""
+        """Convert codes that index ``values`` to this index's codes for a tag, adding only the referenced values."""
         used: Bools = np.zeros(len(values), dtype=np.bool_)
         used[codes] = True
         mapping = np.full(len(values), -1, dtype=np.int32)
@@ -278,7 +278,7 @@ class SeriesIndex:
         return {name for table_id in used for name in tables[table_id].names}
 
     def tag_key_sets(self, numbers: Numbers) -> tuple[Int32s, list[frozenset[str]]]:
-        """Return each series' index into a list of tag key sets, together with that list."""
+        """Return the position of each series' tag key set in a list of such sets, and the list itself."""
         of_series: Int32s = self._columns.table_of.view()[numbers]
         return of_series, [frozenset(table.names) for table in self._columns.tables]
 
@@ -291,7 +291,7 @@ class SeriesIndex:
                 series_hashes(self.keys.array(fresh[at : at + INDEX_BATCH_SIZE]))
                 for at in range(0, len(fresh), INDEX_BATCH_SIZE)
             ]
-            # Two threads may do this at the same time, with the same result.
+            # This race is harmless: concurrent threads compute the same result.
             self._hashes = hashes = np.concatenate([hashes, *parts])
         return hashes[:count]
 

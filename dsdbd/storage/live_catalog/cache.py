@@ -65,7 +65,7 @@ class LiveCatalogs:
             if shard.changes.reported != shard.state.changes:
                 shard.changes.report()
         series_catalog = shards[0].state.catalog
-        # Read before the contents, so that a concurrent change invalidates them.
+        # Read the schema version before the contents, so that a concurrent change invalidates the contents.
         key, version = tuple([shard.id for shard in shards]), series_catalog.schema_version
         with self._lock:
             previous = self._catalogs.get(key)

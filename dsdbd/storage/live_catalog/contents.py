@@ -79,7 +79,7 @@ def find_contents(shards: Sequence[ShardSchema], names: AbstractSet[str]) -> dic
         one = found[name]
         if len(one.numbers):
             one.tags.update(catalog.entry(name).tag_keys(one.numbers))
-        # A copy, because a slice would keep the series of all other measurements in memory.
+        # Make a copy, because a slice would keep the series of all other measurements in memory.
         contents[name] = MeasurementContents(summarize(one.fields, one.tags, ()), one.numbers.copy(), one.tables)
     return contents
 

@@ -84,7 +84,7 @@ class CatalogReader:
         return contents[name]
 
     def summary(self, measurement: str) -> MeasurementSummary:
-        """Return the fields and tag keys of a measurement, without extents."""
+        """Return the fields and tag keys of a measurement, without time ranges or row counts."""
         summary = self._contents(measurement).summary
         check_may_scan(_STRING_COST * (len(summary.fields) + len(summary.tags)))
         return summary
@@ -110,9 +110,9 @@ class CatalogReader:
         return all(min_ns <= span.start_ns and span.end_ns - 1 <= max_ns for span in self._shards.spans)
 
     def tags(self, measurement: str, predicate: TagPredicate, accepts: Callable[[str], bool]) -> Iterator[SeriesSet]:
-        """Yield the matching series in sets that can overlap, without waiting for the series index to be rebuilt.
+        """Yield the matching series in possibly overlapping sets, without waiting for the index to be rebuilt.
 
-        A set is only guaranteed to have the tags whose keys are accepted, and can lack series keys.
+        Each set is only guaranteed to contain the tags that pass the tag key filter, and may not include series keys.
         """
         pinned: list[tuple[ShardState, Segment]] = []
         try:
@@ -171,7 +171,7 @@ class CatalogReader:
     # --- unfiltered listings
 
     def listed_tag_values(self, names: Iterable[str], accepts: Callable[[str], bool]) -> dict[str, dict[str, Any]]:
-        """Return the values of the accepted tag keys, for the loaded measurements that have all of them cached."""
+        """Return the cached values of the selected tag keys, for loaded measurements with all those keys cached."""
         contents, listed = self._catalog.contents, {}
         for name in names:
             one, values = contents[name], {}
@@ -185,9 +185,10 @@ class CatalogReader:
         return listed
 
     def read_tag_values(self, measurement: str, accepts: Callable[[str], bool]) -> Iterator[dict[str, Any]]:
-        """Yield the values of the accepted tag keys in possibly overlapping parts, and cache small value sets.
+        """Yield the values of the selected tag keys in possibly overlapping chunks, and cache small value sets.
 
-        Within a part, the values of a key are distinct. They are a list, or an Arrow array if there are many.
+        Within a chunk, the values of a key are distinct. They are returned as a list, or as an Arrow array if there are
+        many.
         """
         contents = self._contents(measurement)
         known, tags = contents.tag_values, contents.summary.tags

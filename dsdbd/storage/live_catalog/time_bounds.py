@@ -67,6 +67,6 @@ def _runs(state: ShardState, name: str) -> list[_Runs] | None:
         for head in heads:
             columns, first_ns, last_ns = head.values.column_times()
             for start, stop in field_bounds(columns, fields):
-                # Copies, because the next reader updates the timestamps in place.
+                # Make copies, because the next reader updates the timestamps in place.
                 found.append((series_of(columns[start:stop]), first_ns[start:stop].copy(), last_ns[start:stop].copy()))
         return found

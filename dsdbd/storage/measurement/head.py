@@ -18,9 +18,9 @@ from dsdbd.storage.nonblocking import check_may_scan
 from dsdbd.storage.scan.kernel import IS_COMPILED, compiled_scan
 
 _MAX_BACKLOG_VALUES = 8_192
-"""The maximum number of recent shared head values that a small scan searches in place, in a few microseconds.
+"""The maximum number of recent values in the head's shared store that a small scan searches in place.
 
-If there are more, they are first copied to the measurement's own table.
+Such a search takes a few microseconds. If there are more values, they are first copied to the measurement's own table.
 """
 
 
@@ -108,7 +108,7 @@ class Head:
         return extent
 
     def uncopied(self, measurement: str) -> list[ValueTable]:
-        """Return the shared values added since a measurement's copy was updated, including other measurements."""
+        """Return the shared values of all measurements added since this measurement's copy was last updated."""
         return self.values.newest(self._copies.get(measurement, (None, 0))[1])
 
     def existing_tables(self, measurement: str) -> list[HeadTable]:

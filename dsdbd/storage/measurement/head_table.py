@@ -42,19 +42,20 @@ _MERGE_FAN_IN = 4
 """Number of similarly sized blocks that triggers a merge."""
 _FIRST_TIER_ROWS = 1_024
 MAX_READER_MERGE_ROWS = 65_536
-"""The maximum rows in a block that a reader or digest merges, unless an eighth of the table is larger.
+"""The maximum number of rows in a block merged during a read or digest computation.
 
-The limit is low because a reader has to wait for the merge, and a flush merges all blocks anyway.
+The limit is raised to one eighth of the table if that is larger. It is low because a reader has to wait for the merge,
+and a flush merges all blocks anyway.
 """
 _MAX_NONBLOCKING_SORT_VALUES, _MAX_NONBLOCKING_BLOCKS = 20_000, 16
-"""The maximum numbers of new values and of blocks for sorting on the event loop.
+"""The maximum number of new values, and of existing blocks, for which rows are sorted on the event loop.
 
 Sorting that many values is faster than handing the query to a worker thread. At the block limit, a worker thread takes
 over and merges the blocks.
 """
 _MAX_CELLS_PER_VALUE = 2
 _SPARSITY_CHECK_MIN_CELLS = 1 << 18
-"""The number of cells above which a combined table may have at most ``_MAX_CELLS_PER_VALUE`` cells per value.
+"""Combined tables with more cells than this are limited to ``_MAX_CELLS_PER_VALUE`` cells per stored value.
 
 This prevents rows with very different fields from being combined into a sparse table.
 """
@@ -267,7 +268,7 @@ def _rows_of(parts: Sequence[_SmallPart], types: Mapping[str, FieldType]) -> Row
 
 
 def _range(numbers: Int64s) -> tuple[int, int]:
-    """Return the minimum and maximum. Short arrays use Python, which is ten times faster than NumPy for them."""
+    """Return the minimum and maximum. For short arrays, plain Python is ten times faster than NumPy."""
     if len(numbers) <= _MAX_ROWS_FOR_PYTHON_MINMAX:
         few = numbers.tolist()
         return min(few), max(few)
@@ -290,7 +291,7 @@ def types_of(parts: Sequence[Rows | Points]) -> dict[str, FieldType]:
 
 
 def in_portions(parts: Sequence[Rows]) -> list[Rows]:
-    """Combine consecutive batches into about ``_MAX_ROWS_PER_SORT`` rows each, unless they become too sparse."""
+    """Combine consecutive batches into groups of about ``_MAX_ROWS_PER_SORT`` rows, avoiding sparse groups."""
     portions: list[Rows] = []
     waiting: list[Rows] = []
     types: dict[str, FieldType] = {}

@@ -19,9 +19,9 @@ _PARTS_PER_TIER = 64
 _MAX_LINEAR_SEARCH_VALUES = 16_384
 """The maximum number of unsorted values to search linearly for a reader's fields. More values are sorted first."""
 _MAX_CONCATENATED_VALUES, _MAX_SMALL_PARTS = 2_048, 8
-"""The maximum number of values that a reader concatenates, and the number of small parts above which it does so."""
+"""Limits on concatenation during a read: the maximum number of values, and the small-part count that triggers it."""
 _MAX_RESORTED_PART_VALUES = 262_144
-"""The maximum size of a sorted part that is sorted again with new values. Writes are blocked during the sort."""
+"""The maximum size of a sorted part that may be re-sorted together with new values. The sort blocks writes."""
 
 
 class _Sorted(NamedTuple):

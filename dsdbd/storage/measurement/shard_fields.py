@@ -84,7 +84,7 @@ class ShardFields:
         return others
 
     def refused(self) -> list[int]:
-        """Return the IDs of the fields whose values are ignored because their key may have another type here."""
+        """Return the IDs of the fields to ignore because their key may have a different type in this shard."""
         return [number for number in self._numbers.retyped if not self._known[number // _FIELD_ID_STRIDE]]
 
     def check(self, fields: Int64s) -> None:

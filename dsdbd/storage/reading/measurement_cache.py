@@ -34,7 +34,7 @@ class CachedMeasurement(msgspec.Struct):
     rows: ScanSource | None = None
     size_bytes: int = _ENTRY_BYTES
     is_too_large: bool = False
-    """Whether the rows turned out to be too large to cache, despite the low row count."""
+    """Whether the measurement was too large to cache, despite its low row count."""
 
 
 class MeasurementCache:
@@ -74,7 +74,10 @@ class MeasurementCache:
         return known[2]
 
     def evict_stale(self, catalogs: Mapping[int, SeriesCatalog]) -> None:
-        """Evict data of shards that were removed or changed catalog. ``catalogs`` maps shard IDs to catalogs."""
+        """Evict data for shards that were removed or moved to a new catalog.
+
+        ``catalogs`` maps shard IDs to their current catalogs.
+        """
         self.values.evict_stale(catalogs)
         with self._lock:
             ids = {shard_id: catalog.id for shard_id, catalog in catalogs.items()}

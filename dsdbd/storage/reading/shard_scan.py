@@ -33,7 +33,7 @@ _MIN_SHARDS_FOR_COMBINED_SORT = 4
 _MAX_TABLE_ROWS_FOR_COMBINED_SORT = 1_024
 _UNSORTED_ROW_BYTES = 32
 _MAX_COMPILED_SCAN_VALUES = 600_000
-"""Maximum number of values for the compiled scan. It copies what it reads, whereas the general scan returns views."""
+"""The maximum number of values read by the compiled scan, which copies data. The general scan returns views."""
 SHARD_COST = 400
 """The cost of finding a measurement's rows in one shard, expressed as an equivalent number of values read."""
 _SERIES_PER_VALUE = 2
@@ -187,7 +187,10 @@ def _in_memory(
     join_small: bool,
     with_backlog: bool,
 ) -> tuple[list[HeadTable], list[ValueTable]]:
-    """Return the head tables to read in sorted form and the uncopied values. Append other rows to ``loose``."""
+    """Return the head tables to read as sorted blocks, and the values still in the head's shared store.
+
+    All other in-memory rows are appended to ``loose``.
+    """
     name, min_ns, max_ns = request.measurement, request.min_ns, request.max_ns
     tables: list[HeadTable] = []
     values: list[ValueTable] = []

@@ -27,9 +27,9 @@ from dsdbd.storage.scan.run_selection import MAX_NS, MIN_NS, RunLookup
 
 _SHARD_ID = attrgetter("shard_id")
 _MIN_SHARDS_TO_CACHE = 12
-"""Minimum number of shards for using the caches.
+"""The minimum number of shards that a query must read for the caches to be used.
 
-Fewer shards are read directly, which avoids rebuilding entries for frequently written measurements.
+Smaller sets of shards are read directly, which avoids rebuilding cache entries for frequently written measurements.
 """
 _MAX_CACHED_MEASUREMENT_CELLS = 1 << 18
 _MIN_MEASUREMENTS_TO_JOIN = 16
@@ -265,7 +265,7 @@ class ShardSet:
         entry = self._entry(request.measurement)
         if entry is not None:
             self._joined()
-            # Caching all rows to serve just a few is worthwhile only if it does not evict another measurement.
+            # Caching all rows for a query that needs only a few is worthwhile only if no other measurement is evicted.
             pays_off = request.edge is None or (self._cache is not None and self._cache.has_room())
             if entry.rows is None and not self._is_joining and pays_off:
                 self._cache_rows(entry, request.measurement)
@@ -288,7 +288,7 @@ class ShardSet:
         if known is None:
             return
         left = list(self.spans)
-        # The catalog must know the series that only older shards have, or the scan would stop without them.
+        # The catalog must include series that exist only in older shards, or the scan would stop before finding them.
         for span in left:
             if span.state.has_unnumbered_series(request.measurement):
                 check_may_read()

@@ -19,14 +19,14 @@ from dsdbd.storage.shard.shard import Shard
 from dsdbd.storage.shard.state import ShardState
 
 _MAX_SYNCHRONOUS_JOIN_BYTES = 4 << 20
-"""The maximum size of the shard values that a query combines into a cached table synchronously.
+"""The maximum total size of the values that a query combines into a cached table synchronously.
 
-Combining this much is faster than searching thousands of shards individually.
+Up to this size, combining the values is faster than searching thousands of shards individually.
 """
 _BACKGROUND_JOIN_DELAY_S = 0.05
 """Delay before the background thread starts combining, so that the query that triggered it can finish first."""
 _MERGE_THRESHOLD_TABLES = 4
-"""The number of cached tables needed by one query at which they are merged into a single table."""
+"""If a query needs this many cached tables, they are merged into a single table."""
 
 
 class ShardSpan:
@@ -68,7 +68,7 @@ class JoinedShards:
                 self.apart.setdefault(name, []).append(shard_id)
 
     def only(self, kept: AbstractSet[int]) -> JoinedShards:
-        """Return the table restricted to the shard IDs in ``kept``, omitting any that overlap an excluded shard."""
+        """Return a copy that covers only the shards in ``kept`` that do not overlap an excluded shard in time."""
         others = joined_spans([one.times for shard_id, one in self.shards.items() if shard_id not in kept])
         ends = [end for _, end in others]
         chosen = {}
@@ -160,7 +160,10 @@ class ValueCache:
             self._tables = self._tables[(len(self._tables) + 1) // 2 :]
 
     def evict_stale(self, catalogs: Mapping[int, SeriesCatalog]) -> None:
-        """Evict tables with shards that were removed or changed catalog. ``catalogs`` maps shard IDs to catalogs."""
+        """Evict tables that include a shard that was removed or moved to a new catalog.
+
+        ``catalogs`` maps shard IDs to their current catalogs.
+        """
         with self._lock:
             self._tables = [
                 table
@@ -203,7 +206,10 @@ class ValueCache:
     def _join(
         self, found: list[JoinedShards], missing: Sequence[ShardSpan], *, gently: bool = False
     ) -> tuple[list[JoinedShards], list[ShardSpan]]:
-        """Combine as many missing shards as fit in the cache. If ``gently``, throttle unless a query is waiting."""
+        """Combine as many uncached shards as fit in the cache.
+
+        If ``gently`` is set, the work is throttled unless a query is waiting for it.
+        """
         size_bytes = _joined_bytes(found)
         together = found if len(found) >= _MERGE_THRESHOLD_TABLES else []
         parts = [table.values.table() for table in together]
@@ -216,7 +222,8 @@ class ValueCache:
             size_bytes += _small_bytes(span.state)
             if size_bytes > self._max_bytes:
                 break
-            changes = span.state.changes  # read before the values, so that a concurrent write invalidates them
+            # Read the change counter first, so that a concurrent write invalidates the values
+            changes = span.state.changes
             small = span.state.small_values()
             parts.append(small.values)
             apart = small.apart & span.schema.measurements()

@@ -40,7 +40,7 @@ class Limits(msgspec.Struct, frozen=True):
 
 
 class ScanSource(msgspec.Struct, frozen=True):
-    """A block to scan, with its run lookup and the deletion masks, indexed by series position, that apply."""
+    """A block to scan, with its run lookup and its deletion masks, which are indexed by series position."""
 
     block: Block
     lookup: RunLookup

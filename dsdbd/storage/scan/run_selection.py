@@ -15,7 +15,7 @@ from dsdbd.storage.blocks.row_ranges import expand
 MIN_NS = -(1 << 63)
 MAX_NS = (1 << 63) - 1
 _BINARY_SEARCH_RUNS_PER_SERIES = 8
-"""The number of runs per requested series above which a block is binary-searched instead of checking every run."""
+"""A block with more than this many runs per requested series is binary-searched instead of scanned linearly."""
 _MIN_ROWS_PER_SPLIT = 16_384
 """The minimum average batch size, in rows, for splitting a selection at the boundaries of a block's arrays."""
 _SINGLE_SERIES_POSITION: Int64s = np.zeros(1, dtype=np.int64)
@@ -123,7 +123,7 @@ class RunSelection(msgspec.Struct, frozen=True):
 
 
 def select_runs(source: int, lookup: RunLookup, wanted: WantedSeries, min_ns: int, max_ns: int) -> RunSelection | None:
-    """Select a block's runs of the wanted series that overlap an inclusive time range, or return None."""
+    """Return a block's runs that match the requested series and inclusive time range, or None if none match."""
     if lookup.max_ns < min_ns or lookup.min_ns > max_ns:
         return None
     runs = lookup.runs

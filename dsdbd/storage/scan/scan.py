@@ -44,9 +44,9 @@ At this size, a full read is no slower than locating those rows.
 """
 _EDGE_WINDOW_GROWTH_FACTOR = 16
 _MAX_EDGE_WINDOW_ATTEMPTS = 3
-"""The number of growing time windows to try for the first or last rows of a series before reading all of its rows.
+"""The number of increasingly large time windows to search for the first or last rows of a series.
 
-A window can yield too few rows because of nulls or overwritten values.
+If all attempts fail, the whole series is read. A window can yield too few rows because of nulls or overwritten values.
 """
 
 
@@ -76,7 +76,7 @@ class Scan(msgspec.Struct, frozen=True):
             part = select_runs(number, source.lookup, self.wanted, reader.min_ns, reader.max_ns)
             if part is not None:
                 parts.append(part)
-        # Trimming the runs searches their timestamps. Reading the columns is charged separately below.
+        # Charge the read budget for the timestamp search that trims the runs. Column reads are charged below.
         check_may_scan(sum(part.rows() for part in parts) // _TIMESTAMPS_PER_VALUE_COST)
         if reader.exceeds_times(parts):
             parts = reader.narrow(parts, reader.min_ns, reader.max_ns)
