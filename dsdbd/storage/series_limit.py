@@ -14,7 +14,10 @@ from dsdbd.storage.index.hash_table import INDEX_BATCH_SIZE, HashTable
 from dsdbd.storage.shard.shard import Shard
 
 _RESERVATION_S = 60.0
-"""How long an admitted series counts towards the limit. If it is not stored by then, its write has failed."""
+"""How long a reserved series counts towards the limit.
+
+If it is not stored by then, its write is assumed to have failed.
+"""
 
 
 def _hashes(keys: Iterable[bytes]) -> Int64s:

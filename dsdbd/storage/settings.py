@@ -15,9 +15,9 @@ _BUDGET_PARTS = {
     "head_shard_hard_bytes": (Share.COMPACTION, 2 / 3),
     "merge_memory_bytes": (Share.COMPACTION, 1 / 4),
     "row_group_bytes": (Share.COMPACTION, 1 / 32),
-    # The footer of a segment, which readers hold in memory, grows with the number of its row groups.
+    # A segment's footer, which readers hold in memory, grows with the number of row groups.
     "merge_max_bytes": (Share.COMPACTION, 8),
-    # A value needs about 200 bytes, with its copies and sort keys.
+    # Each value needs about 200 bytes, including its copies and sort keys.
     "portion_values": (Share.COMPACTION, 1 / 400),
     "wal_segment_bytes": (Share.COMPACTION, 1 / 2),
     # The remainder of this share is reserved for the caches of the input protocols.
@@ -97,7 +97,7 @@ class StoreSettings(msgspec.Struct, frozen=True):
     portion_values: int = 1 << 20
 
     def within(self, budget: MemoryBudget) -> StoreSettings:
-        """Return a copy with each size capped at its share of ``budget``, and the series index sized from it."""
+        """Return a copy with each size capped at its share of ``budget``, which also sets the series index limit."""
         limits = {name: budget.limit_bytes(share, fraction) for name, (share, fraction) in _BUDGET_PARTS.items()}
         return replace(
             self,

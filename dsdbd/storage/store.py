@@ -300,7 +300,7 @@ class Store:
         payload = encode_batch(batch) if encoded is None else encoded
         shard = self._shard_for(key)
         if not shard.was_moved:
-            # The WAL thread loads a shard that was unloaded, because the caller can be the event loop.
+            # Unloaded shards are loaded by the WAL thread, because the caller may be the event loop.
             _load(shard)
         pending = PendingRecord(Record(RecordKind.WRITE, key, payload), batch)
         if not self._commits.submit(pending, 0 if is_admitted else self._flusher.head_bytes):
@@ -310,7 +310,7 @@ class Store:
         return pending.done
 
     def open_shards(self, keys: Sequence[ShardKey]) -> dict[ShardKey, Exception]:
-        """Create or load shards, so that ``submit`` reads no file. Return the errors of the shards that failed."""
+        """Create or load shards so that ``submit`` does not read files. Return the errors for shards that failed."""
         failures: dict[ShardKey, Exception] = {}
         for key in keys:
             try:
@@ -342,8 +342,8 @@ class Store:
             for key, tombstones in deletes:
                 self._delete_in_shard(key, tombstones)
                 self.index.release_if_over_limit()
-                # The tombstones are already in the shard's file. This WAL record marks the point after which replay
-                # lets field types change.
+                # The tombstones are already in the shard's file. This WAL record marks the point after which field
+                # types may change during replay.
                 record = Record(RecordKind.DELETE, key, encode_tombstones(tombstones))
                 logged.append(PendingRecord(record, deleted_from=frozenset(one.measurement for one in tombstones)))
         finally:
@@ -497,7 +497,7 @@ class Store:
             self.index.prune_caches(after_drop=True)
             self._flusher.measure()
             self._trim_log()
-            # The newest WAL file may hold most of their rows, so have the flusher rotate it.
+            # The newest WAL file may hold most of the removed shards' rows, so have the flusher rotate it.
             self._trim_wanted = True
             self._flusher.wake()
 
@@ -532,7 +532,7 @@ class Store:
         if time.monotonic() - self._memory_returned_s > _RETURN_MEMORY_S:
             self._memory_returned_s = time.monotonic()
             return_freed_memory()
-        self._memory.release_if_short()  # even if no request is allocating memory
+        self._memory.release_if_short()  # release memory even if no request is allocating any
         try:
             if shards or self._trim_wanted:
                 self._trim_wanted = False
@@ -560,7 +560,8 @@ class Store:
         """Delete the WAL files whose records have all been flushed or belong to removed shards."""
         if not self._is_recovered:
             return
-        # Read this before the heads: a record that is in the WAL but not yet in a head is in this file or a later one.
+        # Read the WAL file number before the heads: a record that is logged but not yet in a head is in this file or a
+        # later one.
         newest = self._log.sequence
         needed = [oldest for shard in self.shards() if (oldest := shard.oldest_wal()) is not None]
         remove_before(self._wal_dir, min([newest, *needed]))
@@ -579,7 +580,7 @@ class Store:
         return [*self._problems.current(), *self.log_problems(), *self._failures()]
 
     def log_problems(self) -> list[str]:
-        """Return the reasons why points cannot currently be stored, or an empty list."""
+        """Return the reasons why points currently cannot be stored, or an empty list if there are none."""
         return [*self._disks.problems(*_DISKS), *self._log.problems()] if self._is_recovered else []
 
     def _failures(self) -> list[str]:

@@ -46,7 +46,7 @@ class StoreIndex:
         self._cache = cache
         self._lock = threading.Lock()
         self._newest: WeakValueDictionary[tuple[str, str], SeriesCatalog] = WeakValueDictionary()
-        """The catalog that new shards of each retention policy join."""
+        """The catalog assigned to new shards, by retention policy."""
 
     def catalog_for(self, key: ShardKey) -> SeriesCatalog:
         """Return the catalog that a new shard should use, creating one if necessary."""
@@ -98,7 +98,8 @@ class StoreIndex:
             self.memory.check_read_limit(shard.shard_id)
             state.number_all_series()
             self.memory.measure()
-        # Update this even if all points are rejected, so that the previously written shard can be unloaded.
+        # Update the last write time even if all points are rejected, so that the previously written shard can be
+        # unloaded.
         shard.written_s = time.monotonic()
         catalogs = {state.catalog}
         if not self.memory.accepts_new_series:

@@ -1,4 +1,4 @@
-"""Switches from root to the account that owns a node's files, so that the service can open every new file."""
+"""Switches from root to the account that owns a node's files, so that new files stay accessible to the service."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ _SERVICE_UMASK = 0o027
 
 
 def become_service_in(directory: str) -> None:
-    """If this process runs as root and the service's account owns ``directory``, continue as that account."""
+    """Switch to the service account if this process runs as root and that account owns ``directory``."""
     try:
         is_of_service = Path(directory).owner() == ACCOUNT
     except (OSError, KeyError):
@@ -22,7 +22,7 @@ def become_service_in(directory: str) -> None:
 
 
 def become_owner(path: Path) -> None:
-    """If this process runs as root, continue as the owner of ``path``, or of its nearest parent that exists."""
+    """If running as root, switch to the user who owns ``path`` or its nearest existing parent."""
     if os.geteuid() != 0:
         return
     path = path.absolute()
@@ -34,7 +34,7 @@ def become_owner(path: Path) -> None:
     except KeyError:
         group, groups = found.st_gid, []
     else:
-        # Other groups of the account, such as ssl-cert, may give access to private keys.
+        # The account's supplementary groups, such as ssl-cert, may grant access to private keys.
         group, groups = account.pw_gid, os.getgrouplist(account.pw_name, account.pw_gid)
         os.environ["HOME"] = account.pw_dir
     os.setgroups([found.st_gid, *groups] if found.st_gid else groups)

@@ -10,7 +10,7 @@ _EARLY_S = 0.01
 
 
 class Clock(Protocol):
-    """Interface of a source of wall-clock and monotonic time."""
+    """A source of wall-clock and monotonic time."""
 
     def now_ns(self) -> int:
         """Return the wall-clock time in nanoseconds since the Unix epoch."""
@@ -25,7 +25,7 @@ class SystemClock:
     """The host's clocks, with an optional correction to the wall clock."""
 
     correction_ns = 0
-    """The offset to the cluster's agreed time if this host's wall clock is wrong, otherwise 0."""
+    """The correction that aligns an inaccurate host clock with the cluster's time, or 0 if none is needed."""
 
     def now_ns(self) -> int:
         """Return the corrected wall-clock time in nanoseconds since the Unix epoch."""

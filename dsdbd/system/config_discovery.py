@@ -51,12 +51,12 @@ class Service:
 
     @property
     def is_hidden(self) -> bool:
-        """Whether the user of this process is not allowed to read the service's files."""
+        """Whether the current user lacks permission to read the service's files."""
         return any(_may_exist(path) and not os.access(path, os.R_OK) for path in (self.config_file, self.settings_file))
 
     @property
     def uses_init_script(self) -> bool:
-        """Whether the init script starts the service. Under systemd, it starts only the additional nodes."""
+        """Whether the service is started by the init script. Under systemd, the script starts only additional nodes."""
         return self.name != "dsdb" or not (self.root / "run/systemd/system").is_dir()
 
 
@@ -71,7 +71,7 @@ class Sources:
 
 
 def config_path(path: Path | None, environ: Mapping[str, str]) -> Path | None:
-    """Return the file that the caller specified: with ``-config``, otherwise in the environment."""
+    """Return the configuration file specified with ``-config`` or, failing that, in the environment."""
     if path is not None:
         return path
     return next((Path(unquoted(environ[name])) for name in PATH_VARIABLES if environ.get(name)), None)
@@ -96,7 +96,7 @@ def find_service(
         return Service(path.stem, root) if is_packaged else None
     if not _may_exist(main.config_file) or any(environ.get(name) for name in _META_DIR_VARIABLES):
         return None
-    # A plain `dsdbd` keeps its data in ~/.dsdb. It must find that data again after the package has been installed.
+    # Run without arguments, `dsdbd` keeps its data in ~/.dsdb, and must still find it after the package is installed.
     has_own_node = bool(environ.get("HOME")) and os.path.exists(f"{environ['HOME']}/.dsdb/meta")  # noqa: PTH110 - never raises
     if for_start:
         return main if _is_administrator() and not has_own_node else None
@@ -113,7 +113,7 @@ def discover(
     service = find_service(path, environ, for_start=for_start, root=root)
     path = config_path(path, environ)
     if started_from := environ.get(FILE_VARIABLE):
-        # The service manager has already applied the file, except for lines that a later line overrides.
+        # The service manager has already applied the settings file, except for lines overridden by later lines.
         try:
             flags = read_service_settings(Path(started_from)).replaced_cluster_flags
         except ConfigError:

@@ -1,6 +1,6 @@
-"""Restrictions that a child process applies to itself: hidden files, a memory ceiling, and exit with its parent.
+"""Sandboxing for child processes: restricted file access, a memory limit, and termination with the parent.
 
-They use Linux interfaces and do nothing on other systems.
+The restrictions use Linux interfaces and have no effect on other systems.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ _READ_RIGHTS = _EXECUTE | _READ_FILE | _READ_DIR
 
 
 def make_expendable(parent_pid: int) -> None:
-    """Exit with the parent process, write no core file, and be the first choice of the kernel's OOM killer."""
+    """Make this process exit with its parent, disable core dumps, and make it the OOM killer's first target."""
     resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
     if sys.platform == "linux":
         _call("prctl", _PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0)
@@ -39,7 +39,7 @@ def make_expendable(parent_pid: int) -> None:
 
 
 def limit_memory_growth(max_bytes: int) -> None:
-    """Make allocations fail when the writable address space has grown by ``max_bytes``."""
+    """Make allocations fail once the writable address space has grown by ``max_bytes``."""
     with contextlib.suppress(OSError, ValueError):
         data_pages = int(Path("/proc/self/statm").read_text().split()[5])
         limit = data_pages * resource.getpagesize() + max_bytes
@@ -47,10 +47,11 @@ def limit_memory_growth(max_bytes: int) -> None:
 
 
 def hide_files(hidden: Sequence[Path], readable: Sequence[Path], writable: Sequence[Path]) -> str:
-    """Deny this thread and its future threads and children all access to the ``hidden`` files and directories.
+    """Block access to the ``hidden`` paths for this thread and any threads or processes that it starts.
 
-    ``readable`` and ``writable`` are exceptions within hidden directories. Return an empty string, or the reason why
-    the kernel cannot do this. The caller also loses access to the memory and the environment of other processes.
+    ``readable`` and ``writable`` are exceptions within hidden directories. The caller also loses access to the memory
+    and environment of other processes. Returns an empty string on success, or the reason why the kernel cannot apply
+    the restriction.
     """
     if sys.platform != "linux":
         return "Landlock requires Linux"
@@ -84,7 +85,7 @@ def _drop_capabilities() -> None:
 
 
 def _everything_except(hidden: set[Path]) -> Iterator[Path]:
-    """Yield the largest directory trees without a hidden path, because Landlock rules can only grant access."""
+    """Yield the largest directory trees that contain no hidden path, since Landlock rules can only grant access."""
     parents = {parent for path in hidden for parent in path.parents}
     for parent in parents:
         if hidden.isdisjoint((parent, *parent.parents)):

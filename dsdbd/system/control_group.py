@@ -18,7 +18,7 @@ _MEMORY_FILES = ("memory.max", "memory.high", "memory.limit_in_bytes")
 
 
 def memory_limit_bytes(membership: Path = _MEMBERSHIP, mount: Path = _MOUNT) -> int | None:
-    """Return the lowest memory limit of the process's group and its ancestors, or None if there is no limit."""
+    """Return the lowest memory limit of the process's cgroup and its ancestors, or None if there is no limit."""
     limits = []
     for directory in _directories("memory", membership, mount):
         for name in _MEMORY_FILES:
@@ -28,7 +28,7 @@ def memory_limit_bytes(membership: Path = _MEMBERSHIP, mount: Path = _MOUNT) -> 
 
 
 def usable_cpus(membership: Path = _MEMBERSHIP, mount: Path = _MOUNT) -> float:
-    """Return the number of CPUs that the process can keep busy. Under a CPU quota, it can be a fraction."""
+    """Return the number of CPUs available to the process, which may be fractional under a CPU quota."""
     cpus = float(len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1)
     for directory in _directories("cpu", membership, mount):
         for names in (("cpu.max",), ("cpu.cfs_quota_us", "cpu.cfs_period_us")):
@@ -40,14 +40,15 @@ def usable_cpus(membership: Path = _MEMBERSHIP, mount: Path = _MOUNT) -> float:
 
 
 def cpu_count() -> int:
-    """Return the number of threads that can compute concurrently. Thread pools are sized by it."""
+    """Return the number of threads that can run in parallel. This value is used to size thread pools."""
     return math.ceil(usable_cpus())
 
 
 def _directories(controller: str, membership: Path, mount: Path) -> Iterator[Path]:
-    """Yield the directories of the process's group and its ancestors, in each hierarchy that can have the controller.
+    """Yield the directories of the process's cgroup and its ancestors, in each hierarchy for the controller.
 
-    A container can have its own group mounted as the root of the hierarchy. The other directories do not exist then.
+    In a container, the process's own cgroup may be mounted as the root of the hierarchy, in which case the other
+    directories do not exist.
     """
     try:
         lines = membership.read_text(errors="surrogateescape").splitlines()

@@ -61,7 +61,7 @@ def _mount_points(fstab: Path) -> Iterator[Path]:
 
 
 def refusal(error: BaseException, directories: Collection[Path]) -> StartError | None:
-    """Translate an error caused by a file in one of the directories into a StartError; None for any other error."""
+    """Convert a file error in one of the node's directories to a StartError. Return None for other errors."""
     cause: BaseException | None = error
     while cause is not None:
         if isinstance(cause, OSError) and cause.errno in _UNUSABLE_ERRNOS:
@@ -88,7 +88,7 @@ def _directory_error(path: Path, own: Path, directories: Iterable[Path], number:
     if closed is not None:
         what_to_do = f"give it access to {closed}"
     elif os.access(own, os.F_OK):
-        # If root once started the daemon manually, every directory may contain files that root owns.
+        # If the daemon was ever started manually as root, any of the directories may contain root-owned files.
         places = " ".join(shlex.quote(str(one)) for one in directories if os.access(one, os.F_OK))
         what_to_do = f"the files may have been created by another account: chown -R {account}: {places}"
     else:

@@ -1,6 +1,6 @@
-"""Crash-safe file operations: atomic replacement, durable directories, removal of directory trees.
+"""Crash-safe file operations: atomic replacement, durable directory creation and removal of directory trees.
 
-After a crash at any point there is either the old file or the new one, never a mixture.
+A crash at any point leaves either the old file or the new file, never a mixture of the two.
 """
 
 from __future__ import annotations
@@ -39,13 +39,13 @@ def replacing(path: Path, *, mode: int = 0o640) -> Iterator[Path]:
             os.fsync(fd)
         finally:
             os.close(fd)
-        # The rename is atomic; the directory fsync after it makes it survive a power cut.
+        # The rename is atomic, and the directory fsync that follows makes it durable across a power failure.
         temporary.rename(path)
     except BaseException as error:
         with contextlib.suppress(OSError):
             temporary.unlink(missing_ok=True)
         if isinstance(error, OSError) and error.errno and error.filename is None:
-            error.filename = str(path)  # the errors of write and fsync do not name a file
+            error.filename = str(path)  # errors from write and fsync do not include the file name
         raise
     fsync_dir(path.parent)
 
@@ -62,7 +62,7 @@ def write_atomic(path: Path, chunks: bytes | Iterable[bytes], *, mode: int = 0o6
 
 
 def make_dirs(path: Path, *, mode: int = 0o750) -> None:
-    """Create ``path`` with its parents; each new directory entry is durable on return."""
+    """Create ``path`` and any missing parents. Each new directory entry is durable on return."""
     missing: list[Path] = []
     current = path
     while not current.exists():

@@ -1,4 +1,4 @@
-"""Tracks a node's free disk space, and the reserve on each file system that points may not use.
+"""Tracks a node's free disk space and keeps a reserve on each file system that writes cannot use.
 
 Statements that free space need some space themselves: a DELETE writes a WAL record and a file, and a DROP writes a Raft
 log entry. Writes are therefore rejected while there is still space for these statements, and a warning is raised well
@@ -21,11 +21,11 @@ FULL_ERRNOS = frozenset({errno.ENOSPC, errno.EDQUOT})
 """The ``errno`` values for a full disk and an exhausted quota."""
 _REFRESH_S = 1.0
 MIN_RESERVE_BYTES = 16 << 20
-"""The minimum reserve, even on a tiny disk, for some WAL records, tombstone files and the Raft log."""
+"""The minimum disk reserve, even on a tiny disk. It leaves room for WAL records, tombstones and the Raft log."""
 _RESERVE_DIVISOR = 20
-"""The divisor of the disk size that caps the reserve, for example at 100 MB on a 2 GB card."""
+"""The reserve is capped at the disk size divided by this value, for example 100 MB on a 2 GB card."""
 _WARNING_DIVISOR = 20
-"""The divisor of the disk size that gives the free space warning threshold, which is at least twice the reserve."""
+"""The free space warning threshold is the disk size divided by this value, but at least twice the reserve."""
 
 
 class Space(NamedTuple):
@@ -36,14 +36,14 @@ class Space(NamedTuple):
 
 
 def reserve_of(total_bytes: int, wanted_bytes: int) -> int:
-    """Return the reserve in bytes: the configured size, reduced on a small disk. This code performs no I/O."""
+    """Return the disk reserve in bytes, which is the configured size, or less on a small disk."""
     if not wanted_bytes:
         return 0
     return max(MIN_RESERVE_BYTES, min(wanted_bytes, total_bytes // _RESERVE_DIVISOR))
 
 
 def warn_below(total_bytes: int, reserve_bytes: int) -> int:
-    """Return the number of free bytes below which the node warns. This code performs no I/O."""
+    """Return the free space, in bytes, below which the node reports a low disk space warning."""
     return max(2 * reserve_bytes, total_bytes // _WARNING_DIVISOR) if reserve_bytes else 0
 
 
@@ -90,7 +90,7 @@ class Disks:
 
     def __init__(self, directories: Mapping[str, Path], reserve_bytes: int) -> None:
         self.disks: dict[str, Disk] = {}
-        """File system of each directory, by name; missing until the disk has responded once."""
+        """The file system of each directory, by name. An entry is added when its disk first responds."""
         self._directories = dict(directories)
         self._reserve_bytes = reserve_bytes
         self._left: dict[str, int] = {}
@@ -110,7 +110,7 @@ class Disks:
                 self._left.update(dict.fromkeys(names, space.free - reserve))
 
     async def watch(self) -> None:
-        """Refresh once a second; runs until cancelled."""
+        """Refresh the cached free space once a second until cancelled."""
         while True:
             await asyncio.to_thread(self.refresh)
             await asyncio.sleep(until_next_period_s(_REFRESH_S))
@@ -128,8 +128,8 @@ class Disks:
         return "; ".join(self.problems(*names)) or f"there is not enough disk space for {_size(size_bytes)} of points"
 
     def _take(self, size_bytes: int, names: tuple[str, ...]) -> bool:
-        # A disk that has not been measured yet rejects nothing. The last write before the limit may use half of the
-        # reserve, so that large writes are not rejected while small ones are accepted.
+        # Writes are never rejected for a disk that has not been measured yet. The last write before the limit may use
+        # half of the reserve, so that large writes are not rejected while small ones are accepted.
         known = [name for name in names if name in self._left]
         if any(self._left[name] < max(0, size_bytes - self.disks[name].reserve // 2) for name in known):
             return False

@@ -11,18 +11,18 @@ from dsdbd.errors import AddressError
 
 IPV4_WILDCARD, IPV6_WILDCARD = "0.0.0.0", "::"  # noqa: S104 - compared, and bound only where no host is configured
 IPV6_ERRORS = (errno.EAFNOSUPPORT, errno.EADDRNOTAVAIL)
-"""The ``errno`` values that a host without IPv6 returns."""
+"""The ``errno`` values returned on a host without IPv6 support."""
 
 
 class ListenAddress(NamedTuple):
-    """A numeric host, or a wildcard, and a port."""
+    """A numeric IP address or wildcard address, and a port."""
 
     host: str
     port: int
 
     @property
     def wildcard(self) -> ListenAddress:
-        """The wildcard address of the same family and port."""
+        """The wildcard address with the same address family and port."""
         return ListenAddress(IPV6_WILDCARD if ":" in self.host else IPV4_WILDCARD, self.port)
 
 
@@ -53,7 +53,8 @@ def listen(address: ListenAddress, kind: socket.SocketKind = socket.SOCK_STREAM)
     family, kind, protocol, _, where = socket.getaddrinfo(*address, type=kind)[0]
     sock = socket.socket(family, kind, protocol)
     try:
-        if kind == socket.SOCK_STREAM:  # with UDP, a second process could bind the port and take all traffic
+        # With UDP, address reuse would let a second process bind the port and take all traffic
+        if kind == socket.SOCK_STREAM:
             sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         if family == socket.AF_INET6:
             # IPv4 uses a separate socket, so that client addresses are not logged in IPv4-mapped form.

@@ -31,7 +31,7 @@ _MAX_TRACEBACK_CHARACTERS = 65_536
 """The maximum length of a traceback that is searched for passwords before it is shortened."""
 
 RECENT = RecentLog(MAX_RECENT_LOG_CHARS)
-"""The most recent log lines as JSON, excluding per-request lines, which would evict all others."""
+"""The most recent log lines as JSON. Per-request lines are excluded because they would evict all other lines."""
 
 _REQUEST_LOGGERS = (("http", "info"), ("query", "info"))
 """The logger names and levels of the lines that are written for every request."""
@@ -45,7 +45,7 @@ LEVELS = {
 }
 """The accepted log level names, mapped to the standard library's levels."""
 _LEVEL_NAMES = {"exception": "error", "warn": "warning"}
-"""The level names for logger methods whose name differs from their level."""
+"""Maps logger method names to level names where the two differ."""
 _FORMATS = ("human", "json")
 _INTERNAL = ("_record", "_from_structlog")
 """The keys of a log event that are internal to structlog."""
@@ -78,7 +78,8 @@ def set_up_logging(environ: Mapping[str, str], stream: TextIO | None = None) -> 
         root.removeHandler(old)
     root.addHandler(handler)
     logging.captureWarnings(True)
-    # The daemon's own events bypass the standard library's log records, which cost more than writing the line.
+    # The daemon's own events bypass the standard library's log records, which cost more to create than the line does to
+    # write.
     structlog.configure(
         processors=[*shared, renderer],
         logger_factory=lambda *names: _Lines(handler, *names),
@@ -97,13 +98,13 @@ def set_level(level: str) -> None:
 
 
 def get_logger(name: str) -> FilteringBoundLogger:
-    """Return the logger for a component of the daemon; its lines carry ``logger=name``."""
+    """Return the logger for a daemon component. Its log lines include ``logger=name``."""
     logger: FilteringBoundLogger = structlog.get_logger(name)
     return logger
 
 
 class _Logger(structlog.make_filtering_bound_logger(logging.DEBUG)):  # type: ignore[misc]  # a class made at run time
-    """The daemon's logger class. ``set_level`` replaces its methods, making those below the level no-ops."""
+    """The daemon's logger class. ``set_level`` replaces the methods for disabled levels with no-ops."""
 
 
 class _LogHandler(logging.StreamHandler[TextIO]):
@@ -119,7 +120,7 @@ class _LogHandler(logging.StreamHandler[TextIO]):
 
 
 class _Lines:
-    """The output of one component's logger, for lines that are already formatted."""
+    """The output sink for a component's logger. It receives log lines that are already formatted."""
 
     def __init__(self, handler: _LogHandler, name: str = "root") -> None:
         self.name = name
@@ -212,7 +213,7 @@ def _clean_value(value: object, *, lines: bool = False) -> object:
 
 
 def _without_middle(traceback: str) -> str:
-    """Shorten a traceback, but keep its end, which has the error."""
+    """Shorten a traceback by removing its middle. The end is kept because it contains the error message."""
     omitted, half = len(traceback) - MAX_TEXT_CHARACTERS, MAX_TEXT_CHARACTERS // 2
     return traceback if omitted <= 0 else f"{traceback[:half]}… ({omitted} more characters) …{traceback[-half:]}"
 

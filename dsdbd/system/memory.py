@@ -16,7 +16,8 @@ _MAX_ARENAS = 4
 def keep_freed_memory(budget_bytes: int) -> None:
     """Make the C library retain some freed memory, in proportion to the memory budget.
 
-    Each write needs a few megabytes. The kernel would take them back, and clear every page again for the next write.
+    Each write needs a few megabytes. Without this setting, the memory would be returned to the kernel, which would zero
+    every page again for the next write.
     """
     retained_bytes = min(budget_bytes // _RETAINED_DIVISOR, _MAX_RETAINED_BYTES)
     _set_allocator_option(_M_TRIM_THRESHOLD, retained_bytes)
@@ -29,15 +30,16 @@ def limit_arenas(cpus: int) -> None:
 
 
 def _set_allocator_option(option: int, value: int) -> None:
-    change = getattr(ctypes.CDLL(None), "mallopt", None)  # some C libraries have none
+    change = getattr(ctypes.CDLL(None), "mallopt", None)  # not available in every C library
     if change is not None:
         change(option, value)
 
 
 def return_freed_memory() -> None:
-    """Return all freed memory to the operating system; call this occasionally, after large queries.
+    """Return all freed memory to the operating system. Call this occasionally, after large queries.
 
-    The C library otherwise never releases free memory between allocations. The call takes less than a millisecond.
+    Otherwise, the C library never releases free memory that lies between live allocations. The call takes less than a
+    millisecond.
     """
     trim = getattr(ctypes.CDLL(None), "malloc_trim", None)
     if trim is not None:
@@ -50,7 +52,7 @@ def physical_memory_bytes() -> int:
 
 
 def private_memory_bytes(pid: int) -> int:
-    """Return the resident memory of a process without mapped files, or 0 if the system does not report it."""
+    """Return a process's resident memory excluding mapped files, or 0 if the system does not report it."""
     try:
         _, resident, shared, *_ = Path(f"/proc/{pid}/statm").read_bytes().split()
     except (OSError, ValueError):

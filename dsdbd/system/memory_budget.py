@@ -22,10 +22,10 @@ from dsdbd.system.memory import physical_memory_bytes, private_memory_bytes, ret
 
 
 class Share(enum.StrEnum):
-    """A part of the budget. The value is the ``share`` label in the metrics."""
+    """A portion of the memory budget. The value is used as the ``share`` label in metrics."""
 
     ROWS = "rows"
-    """Rows that are not flushed yet, and batches that wait for the WAL."""
+    """Unflushed rows, and batches waiting to be written to the WAL."""
     REQUESTS = "requests"
     """Request bodies, and batches in transit to replicas, hint queues and subscribers."""
     COMPACTION = "compaction"
@@ -49,11 +49,11 @@ _PERCENT = {
     Share.SQL: 20,
 }
 PROGRAM_BYTES = 96 << 20
-"""The memory of an idle daemon, including its code. The shares divide the rest."""
+"""The memory used by an idle daemon, including its code. The rest of the budget is divided into shares."""
 _HEADROOM_PERCENT, _MIN_HEADROOM_BYTES = 20, 64 << 20
 """The headroom left for running work, program code and the page cache, as a percentage and a minimum size."""
 _RELEASE_PERCENT = 80
-"""The percentage of the exhaustion threshold above which memory is released."""
+"""Caches and other consumers release memory when usage exceeds this percentage of the exhaustion threshold."""
 _COLLECT_PAUSE_FACTOR = 20
 """The interval between garbage collections under memory pressure, as a multiple of their duration."""
 _MIN_MEASUREMENT_AGE_S, _MAX_MEASUREMENT_AGE_S = 0.005, 0.1
@@ -68,7 +68,7 @@ _WARNING_S = 5.0
 
 
 def available_memory() -> tuple[int, str]:
-    """Return the memory that this process may use, and where that amount comes from."""
+    """Return the amount of memory available to this process, and the source of that limit."""
     physical_bytes, limit_bytes = physical_memory_bytes(), memory_limit_bytes()
     if limit_bytes is not None and limit_bytes < physical_bytes:
         return limit_bytes, "the cgroup limit"
@@ -76,18 +76,17 @@ def available_memory() -> tuple[int, str]:
 
 
 class MemoryBudget:
-    """The memory of one node. Any thread may call its methods.
+    """The memory budget of one node. All methods are thread-safe.
 
     Attributes:
-        total_bytes: The budget for the daemon and its SQL workers together.
-        source: Where ``total_bytes`` comes from, for messages.
-        releases: How often the consumers were asked to release memory.
-        rejections: How many requests were rejected because the budget was exhausted.
-
+        total_bytes: The combined budget for the daemon and its SQL workers.
+        source: A description of where ``total_bytes`` comes from, for use in messages.
+        releases: The number of times that consumers were asked to release memory.
+        rejections: The number of requests rejected because the budget was exhausted.
     """
 
     def __init__(self, configured_bytes: int = 0) -> None:
-        """Use ``configured_bytes``, unless it is 0 or more than the process may use."""
+        """Set the budget to ``configured_bytes``, unless that is 0 or exceeds the memory available to the process."""
         self.total_bytes, self.source = available_memory()
         if 0 < configured_bytes <= self.total_bytes:
             self.total_bytes, self.source = configured_bytes, "[data] max-memory"
@@ -103,36 +102,42 @@ class MemoryBudget:
         self._measured_s = self._released_s = -math.inf
 
     def __str__(self) -> str:
-        """Describe the budget for messages."""
+        """Return a description of the memory budget for use in messages."""
         return f"memory budget of {self.total_bytes >> 20} MiB ({self.source})"
 
     def limit_bytes(self, share: Share, fraction: float = 1.0) -> int:
-        """Return the size of a share, or of a fraction of it."""
+        """Return the size in bytes of a share of the memory budget, or of a fraction of that share."""
         return int((max(self.total_bytes, MIN_MEMORY_BYTES) - PROGRAM_BYTES) * _PERCENT[share] // 100 * fraction)
 
     def track(self, share: Share, used_bytes: Callable[[], int]) -> None:
-        """Count a consumer towards a share. ``used_bytes`` must be fast, and safe to call from any thread."""
+        """Register a memory consumer under a share of the budget. ``used_bytes`` must be fast and thread-safe."""
         self._meters[share].append(used_bytes)
 
     def on_pressure(self, release: Callable[[], None]) -> None:
-        """Call ``release`` when memory is short. It can be called from any thread, and must not block."""
+        """Register ``release`` to be called under memory pressure. It must be thread-safe and must not block."""
         self._releasers.append(release)
 
     def used_bytes(self, share: Share) -> int:
-        """Return the memory that the consumers of a share report."""
+        """Return the total memory usage reported by the consumers of a share, in bytes."""
         return sum(meter() for meter in self._meters[share])
 
     def measured_bytes(self) -> int:
-        """Return the memory of the daemon and its SQL workers that the kernel cannot reclaim."""
+        """Return the non-reclaimable memory used by the daemon and its SQL workers, in bytes."""
         return private_memory_bytes(os.getpid()) + self.used_bytes(Share.SQL)
 
     def has_room(self, size_bytes: int) -> bool:
-        """Return True if ``size_bytes`` may be allocated, releasing memory if needed. Do not hold a lock."""
+        """Return True if ``size_bytes`` can be allocated, releasing memory if needed.
+
+        The caller must not hold a lock.
+        """
         self.release_if_short(size_bytes)
         return self._used_bytes + size_bytes <= self._threshold_bytes
 
     def release_if_short(self, size_bytes: int = 0) -> None:
-        """Release memory if this allocation would bring the node close to its budget. Do not hold a lock."""
+        """Release memory if this allocation would bring the node close to its memory budget.
+
+        The caller must not hold a lock.
+        """
         now_s = time.monotonic()
         release_above_bytes = self._threshold_bytes * _RELEASE_PERCENT // 100 - size_bytes
         safe_s = min((release_above_bytes - self._used_bytes) / _MAX_GROWTH_BYTES_PER_S, _MAX_MEASUREMENT_AGE_S)
@@ -154,7 +159,8 @@ class MemoryBudget:
     def _release(self, goal_bytes: int) -> None:
         started_s = time.monotonic()
         if started_s > self._next_collection_s:
-            # Python schedules collections by object counts, so the traceback of a failed request can hold its body.
+            # Python triggers garbage collection by object count, so a failed request's traceback can keep its body in
+            # memory.
             gc.collect()
             self._next_collection_s = started_s + _COLLECT_PAUSE_FACTOR * (time.monotonic() - started_s)
         return_freed_memory()
@@ -175,7 +181,7 @@ class MemoryBudget:
         return []
 
     def rejection(self, what: str, remedy: str = "send fewer requests concurrently") -> Overloaded:
-        """Count a rejection and return its error; ``what`` describes what happened to the request."""
+        """Count a rejected request and return the error to raise. ``what`` describes what happened to the request."""
         self.rejections += 1
         self._rejected_s = time.monotonic()
         return Overloaded(

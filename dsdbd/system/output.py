@@ -7,7 +7,7 @@ import sys
 
 
 def write_output(text: str) -> None:
-    """Write and flush text; if the reader has closed the pipe, as ``head`` does, discard this and all later output."""
+    """Write and flush text. If the pipe was closed, for example by ``head``, discard this and all later output."""
     try:
         sys.stdout.write(text)
         sys.stdout.flush()

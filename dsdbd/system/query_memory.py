@@ -14,7 +14,7 @@ _Result = TypeVar("_Result")
 _COPIES = 4
 """The memory needed to concatenate, sort and encode intermediate results, as a multiple of their size."""
 _UNCOUNTED_BYTES = 256 << 10
-"""The result size below which no memory is reserved, so small queries and DELETE work on an exhausted budget."""
+"""Results smaller than this need no reservation, so small queries and DELETE work when memory is exhausted."""
 
 
 class QueryMemory:
@@ -26,13 +26,13 @@ class QueryMemory:
     def __init__(self, budget: MemoryBudget) -> None:
         self._budget = budget
         self._reserved_bytes: dict[int, int] = {}
-        # A query may borrow the memory of the shares that can be released on demand.
+        # A query may borrow from the budget shares whose memory can be released on demand.
         self._limit_bytes = sum(map(budget.limit_bytes, (Share.QUERIES, Share.CACHES, Share.SQL)))
         self.slice_bytes = min(MAX_SLICE_BYTES, budget.limit_bytes(Share.QUERIES, 1 / (2 * _COPIES)))
         budget.track(Share.QUERIES, self._total_bytes)
 
     def run(self, function: Callable[[], _Result]) -> _Result:
-        """Call a function that may use ``reserve``."""
+        """Call a function in a context in which it can reserve query memory with ``reserve``."""
         _thread.memory = self
         try:
             return function()
@@ -41,7 +41,11 @@ class QueryMemory:
             self._reserved_bytes.pop(threading.get_ident(), None)
 
     def reserve(self, size_bytes: int) -> None:
-        """Grow the reservation of this thread. Raises RequestError if it can never fit, Overloaded if not now."""
+        """Increase the current thread's memory reservation.
+
+        Raises RequestError if the reservation can never fit in the budget, or Overloaded if memory is temporarily
+        unavailable.
+        """
         thread = threading.get_ident()
         if size_bytes <= self._reserved_bytes.get(thread, 0):
             return
@@ -70,9 +74,9 @@ _thread = _Thread()
 
 
 def reserve(result_bytes: int) -> None:
-    """Reserve the memory for processing intermediate results of this size. Raises RequestError, Overloaded.
+    """Reserve memory to process intermediate results of the given size. Raises RequestError or Overloaded.
 
-    Outside ``QueryMemory.run`` this has no effect: only small queries run there.
+    This has no effect outside ``QueryMemory.run``, where only small queries are executed.
     """
     if result_bytes > _UNCOUNTED_BYTES and _thread.memory is not None:
         _thread.memory.reserve(result_bytes * _COPIES)

@@ -81,9 +81,9 @@ class PidFile:
         self._fd: int | None = None
 
     def __enter__(self) -> Self:
-        """Create and lock the file; parent directories are created.
+        """Create and lock the PID file, creating parent directories as needed.
 
-        Raises StartError when a live process holds it or it cannot be written.
+        Raises StartError if a running process holds the lock or the file cannot be written.
         """
         temporary = self._path.with_name(f".{self._path.name}.{os.getpid()}")
         try:
@@ -110,7 +110,7 @@ class PidFile:
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
     ) -> None:
-        """Remove the file, unless another process replaced it, and release the lock."""
+        """Remove the PID file, unless another process has replaced it, and release the lock."""
         if self._fd is None:
             return
         if _same_file(self._fd, self._path):
@@ -120,7 +120,7 @@ class PidFile:
         self._fd = None
 
     def _publish(self, temporary: Path) -> None:
-        """Rename the locked file to its final name; a file without a lock is replaced."""
+        """Rename the locked temporary file to its final name, replacing any existing PID file that is not locked."""
         while True:
             try:
                 os.link(temporary, self._path)
@@ -133,7 +133,7 @@ class PidFile:
     def _replace_stale(self, temporary: Path) -> bool:
         """Replace an unlocked pid file with ``temporary``; return False if the file was removed concurrently."""
         try:
-            # Opened for reading: that is enough for a lock, and the file may be another user's.
+            # Open read-only, which is enough for locking, because the file may belong to another user.
             old_fd = os.open(self._path, os.O_RDONLY | os.O_CLOEXEC)
         except FileNotFoundError:
             return False

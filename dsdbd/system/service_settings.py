@@ -1,7 +1,8 @@
-"""Reads /etc/default/dsdb, and detects lines that did not reach the daemon.
+"""Reads /etc/default/dsdb and detects settings that were not passed on to the daemon.
 
-The shell and systemd parse the file differently, so an assignment for one may be a command or an ignored line for the
-other. A node that loses its ``-join`` starts its own cluster, and one that loses a setting may accept any client.
+The shell and systemd parse the file differently, so a line that one treats as an assignment may be run as a command or
+ignored by the other. If ``-join`` is lost, the node starts its own cluster; if a setting is lost, the node may accept
+any client.
 """
 
 from __future__ import annotations
@@ -17,7 +18,7 @@ from dsdbd.errors import ConfigError
 from dsdbd.text.typed_text import COMMENT_LINES, TextError, decode_text, plain_text
 
 FILE_VARIABLE = "DSDB_DEFAULTS"
-"""The environment variable with the path of the service's settings file; empty outside a service."""
+"""The environment variable that holds the path of the service's settings file. It is empty outside a service."""
 _OPTIONS = ("INFLUXD_OPTS", "DSDB_OPTS", "DSDBD_OPTS")
 _ASSIGNMENT = re.compile(r"(?:export\s+)?(\w+)\s*=\s*(.*)")
 _QUOTED = re.compile(r"""(["'])(.*?)\1""")
@@ -52,7 +53,7 @@ class ServiceSettings:
 
     @property
     def daemon_variables(self) -> dict[str, str]:
-        """The variables that are settings of the daemon or of its S3 client."""
+        """The environment variables that configure the daemon or its S3 client."""
         return {
             name: value
             for name, value in self.variables.items()
@@ -61,7 +62,7 @@ class ServiceSettings:
 
 
 def read_service_settings(path: Path) -> ServiceSettings:
-    """Read a settings file; a missing file has no settings. Raises ConfigError if the file cannot be read."""
+    """Read a settings file, treating a missing file as empty. Raises ConfigError if the file cannot be read."""
     try:
         lines = decode_text(path.read_bytes(), comments=COMMENT_LINES).splitlines()
     except FileNotFoundError:
@@ -91,7 +92,7 @@ def read_service_settings(path: Path) -> ServiceSettings:
 
 
 def _flags(options: str) -> dict[str, str]:
-    """Return the flags in the value of an options variable, except those whose value only a shell can compute."""
+    """Return the flags in an options variable, omitting those whose value requires shell expansion."""
     return {name: value for name, value in _FLAG_WITH_VALUE.findall(options) if not _SHELL_SYNTAX.search(value)}
 
 
@@ -99,7 +100,7 @@ def _loses_options(earlier: str, later: str) -> bool:
     """Return whether replacing one value of an options variable with another drops a flag that is still needed."""
     flags = _flags(earlier)
     retained = _CLUSTER_FLAGS if "cluster" in flags else ()
-    # A new invitation replaces a used or expired one, together with its -join.
+    # A new invitation replaces a used or expired invitation and the accompanying ``-join`` flag.
     renewed = ("join",) if "invitation" in flags and "join" in _flags(later) else ()
     return earlier != later and not (flags and flags.keys() <= {*retained, *renewed, *_ONE_START_FLAGS})
 

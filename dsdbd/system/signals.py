@@ -1,4 +1,4 @@
-"""Ignores the signals that have no meaning for DSDB but would terminate the process by default."""
+"""Ignores signals that DSDB does not use but that would terminate the process by default."""
 
 from __future__ import annotations
 

@@ -151,7 +151,8 @@ class Scan(msgspec.Struct, frozen=True):
         overlapping = overlapping_series(parts, len(self.series))
         may_merge = overlapping is not None or any(self.reader.sources[part.source].deletions for part in parts)
         if may_merge and sum(part.rows() for part in parts) > limit:
-            # A merge reads all of its blocks in turn, and would decode them repeatedly if they exceeded the cache.
+            # A merge reads its blocks in turn, so blocks that do not fit in the cache together would be decoded
+            # repeatedly.
             for group in self._by_time(parts, max(limit // 2, 1)):
                 yield from self._read_group(group, overlapping_series(group, len(self.series)))
         else:
@@ -258,7 +259,7 @@ class Scan(msgspec.Struct, frozen=True):
         yield batch
 
     def _read_edge(self, parts: list[RunSelection], edge: Edge) -> Iterator[ScanChunk]:
-        """Yield at least the first or last ``edge.count`` rows of each series, reading growing time windows."""
+        """Yield at least the first or last ``edge.count`` rows of each series, using ever larger time windows."""
         pieces = self._edge_of_one_run(parts, edge)
         if pieces is not None:
             yield from pieces

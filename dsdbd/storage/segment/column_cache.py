@@ -13,7 +13,7 @@ from dsdbd.model.columns import Column
 from dsdbd.storage.blocks.rows import column_bytes
 
 _PROBATION_SIZE_DIVISOR = 4
-"""The divisor of the cache size that gives the size limit of the probationary queue, which holds new columns."""
+"""The probationary queue, which holds new columns, is limited to the cache size divided by this value."""
 _file_ids = itertools.count(1)
 
 

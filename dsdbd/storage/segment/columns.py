@@ -87,7 +87,7 @@ class ColumnReader:
         return start, max(stop, start + 1)
 
     def cached(self, name: str, groups: list[int]) -> list[CachedColumn]:
-        """Return the parts of a column for ascending row groups, decoding any that are not cached."""
+        """Return the decoded chunks of a column for the given ascending row groups, decoding any not yet cached."""
         found = self._cache.get(self._id, name, groups)
         missing = [group for group in groups if group not in found]
         if missing:
@@ -157,7 +157,7 @@ class ColumnReader:
             self._load(together, list(missing))
 
     def _load(self, names: list[str], groups: list[int]) -> list[CachedColumn]:
-        """Decode columns of row groups and add them to the cache."""
+        """Decode the given columns and row groups, and add them to the cache."""
         check_may_read()
         parts: list[CachedColumn] = []
         for span in self._spans(groups):
@@ -167,7 +167,7 @@ class ColumnReader:
         return parts
 
     def decode(self, names: list[str], groups: list[int]) -> dict[str, Column]:
-        """Decode columns of consecutive row groups, bypassing the cache. Timestamps are in nanoseconds."""
+        """Decode columns from consecutive row groups, bypassing the cache. Timestamps are in nanoseconds."""
         reader = open_reader(self._path, self._cache, self._id)
         stored = [*names, NANOS] if self._nanos and TIME in names else names
         table = reader.read_row_groups(groups, columns=stored, use_threads=len(names) > 1)

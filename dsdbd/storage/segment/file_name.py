@@ -1,4 +1,4 @@
-"""Segment file names. A flushed segment has a new number, and a compacted one has the number range of its inputs."""
+"""Segment file naming. A flushed segment gets a new number; a compacted segment gets its inputs' number range."""
 
 from __future__ import annotations
 
@@ -23,9 +23,9 @@ def parse_segment_name(name: str) -> tuple[int, int] | None:
 
 
 def superseded(ranges: Iterable[tuple[int, int]]) -> set[tuple[int, int]]:
-    """Return the number ranges that lie within another range.
+    """Return the segment number ranges that are contained in another range.
 
-    Such files were replaced by a compaction, but a crash prevented their removal.
+    The corresponding files were replaced by a compaction, but a crash prevented their removal.
     """
     ordered = sorted(set(ranges), key=lambda item: (item[0], -item[1]))
     inside: set[tuple[int, int]] = set()

@@ -32,7 +32,7 @@ FORMAT = 3
 FIRST_FORMAT = 2
 """The only segment format that the first DSDB release can read.
 
-It is written as long as nodes that run that release may receive the files.
+Segments are written in this format as long as they may be sent to nodes running that release.
 """
 METADATA_KEY = b"dsdb"
 TIME = "time"
@@ -198,7 +198,7 @@ def decode_some_tags(encoded: bytes, keys: Collection[str]) -> tuple[int, dict[s
     schema = pa.ipc.open_stream(encoded).schema
     tags = {at: name.removeprefix(_TAG) for at, name in enumerate(schema.names) if name.startswith(_TAG)}
     wanted = [at for at, key in tags.items() if key in keys]
-    # Arrow decodes the dictionaries even of excluded columns, so those are replaced with empty dictionaries.
+    # Arrow decodes dictionaries even for excluded columns, so replace those with empty dictionaries.
     empty = pa.BufferOutputStream()
     with pa.ipc.new_stream(empty, schema) as writer:
         writer.write_batch(pa.RecordBatch.from_pylist([], schema))

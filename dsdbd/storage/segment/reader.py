@@ -41,7 +41,7 @@ from dsdbd.storage.segment.format import (
 _ALLOCATION_SIZE_PATTERN = re.compile(r"\bsize (\d+)")
 """Extracts the requested allocation size from Arrow's out-of-memory message."""
 _MAX_PLAUSIBLE_ALLOCATION_BYTES = 1 << 30
-"""The largest plausible allocation when reading a segment, in addition to four times the segment's decoded size.
+"""The largest plausible allocation when reading a segment is this value plus four times its decoded size.
 
 A larger allocation indicates a corrupt length field.
 """

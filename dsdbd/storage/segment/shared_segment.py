@@ -283,7 +283,7 @@ class SharedSegment:
             range_start, end = max(start, low), min(stop, int(group_starts[group + 1]))
             arrays = [array[range_start - low : end - low] for array in (times, versions, words)]
             if 2 * (end - range_start) < len(times):
-                # A view would keep the whole row group in memory, for each shard of a query.
+                # Make a copy: a view would keep a whole row group in memory for every shard in the query.
                 arrays = [array.copy() for array in arrays]
             parts.append(ValueTable(self._column_of(range_start, end), arrays[0], arrays[1], arrays[2], texts))
         return concat_values(parts)
@@ -311,7 +311,7 @@ class SharedSegment:
         return np.repeat(self.columns[first:last], counts)
 
     def _groups(self, first: int, last: int, *, keep: bool) -> Iterator[Sequence[Any]]:
-        """Yield the timestamp, version, value and string arrays of each row group from ``first`` up to ``last``."""
+        """Yield the timestamp, version, value and string arrays for each row group from ``first`` to ``last``."""
         wanted = list(range(first, last))
         cached = [self._cache.get(self._id, name, wanted) for name in _CACHED_ARRAY_NAMES]
         missing = [group for group in wanted if any(group not in found for found in cached)]

@@ -44,7 +44,7 @@ _ENCODINGS = {
     FieldType.BOOLEAN: ("PLAIN",),
     FieldType.STRING: (_DICTIONARY,),
 }
-"""Candidate encodings by type. The first is the fast default; the most compact depends on the values."""
+"""Candidate encodings by type. The first is the fast default; which is most compact depends on the values."""
 _ENCODING_SAMPLE_ROWS = 16_384
 COMPRESSION: dict[str, Any] = {"version": "2.6", "compression": "zstd", "write_page_checksum": True}
 

@@ -1,4 +1,4 @@
-"""A shard's directory on disk: loads segments at startup, writes new segments and quarantines corrupt ones."""
+"""Manages a shard's directory: loads segments at startup, writes new segments and quarantines corrupt ones."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ It is derived from the empty measurement name, which also identifies shared segm
 """
 TOMBSTONES_FILE = "tombstones.json"
 _FREE_SPACE_PER_FILE_SIZE = 8
-"""The free space, as a multiple of a new segment's size, that must remain for the segment to use the disk reserve."""
+"""A new segment may use the disk reserve only if the remaining free space is at least this multiple of its size."""
 
 
 class ShardInfo(msgspec.Struct):
@@ -286,14 +286,14 @@ class ShardDirectory:
 
     @property
     def max_shared_values(self) -> int:
-        """The maximum number of values for a measurement to be stored in a shared segment.
+        """The maximum number of values that a measurement can have and still be stored in a shared segment.
 
-        The limit is 0 while nodes that cannot read shared segments may receive the files.
+        The limit is 0 while files may be sent to nodes that cannot read shared segments.
         """
         return self._resources.settings.shared_values if self._resources.file_format() > FIRST_FORMAT else 0
 
     def write_shared(self, portions: Iterable[ValueTable], low: int, high: int) -> SharedSegment:
-        """Durably write a shared segment that supersedes those numbered from ``low``.
+        """Durably write a shared segment that replaces the shared segments numbered ``low`` and higher.
 
         ``portions`` must yield the values in file order. Raises OSError, and propagates any exception from
         ``portions``.
@@ -352,7 +352,8 @@ class ShardDirectory:
         """Move a corrupt file to the adjacent ``corrupt/`` directory and report the problem."""
         quarantine_path = path.parent / CORRUPT_DIR / path.name
         try:
-            # Do this first: the WAL may still hold rows of the file, so the next startup must replay it in full.
+            # Invalidate the checkpoint first: the WAL may still hold the file's rows, so the next startup must replay
+            # it in full.
             remove_checkpoint(self.path)
             durable_files.make_dirs(quarantine_path.parent)
             path.rename(quarantine_path)

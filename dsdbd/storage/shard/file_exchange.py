@@ -121,14 +121,15 @@ class FileExchange:
                     # All rows of the file are deleted, so its field types must not be registered either.
                     path.unlink(missing_ok=True)
                     return
-                # Do this before the move: a crash in between only leaves a stale file number, which startup drops.
+                # Update the tombstones before the move: a crash in between only leaves a stale file number, which
+                # startup drops.
                 state.tombstones.add_file(arrived)
             state.directory.create()
             durable_files.make_dirs(known.directory)
             _sync(path)
             segment = self._move_in(path, known.directory / segment_name(number, number), number, state.directory.open)
             with state.lock:
-                # Look it up again: a concurrent delete may have replaced the measurement object.
+                # Look up the measurement again: a concurrent delete may have replaced the object.
                 known = state.measurement(measurement)
                 known.add(segment)
                 state.is_numbered = False
@@ -181,7 +182,7 @@ def _check_file(path: Path, measurement: str, ranges: TimeRanges, sums: FileSums
         tags = segment.read_tags()
         if sums is not None:
             return BlockSums((ranges, ()), sums.grid, sums.file_digest)
-        # Hash the file first, so that corruption occurring in between is detected when the rows are read.
+        # Hash the file before reading its rows, so that the read detects any corruption that occurs in between.
         file_digest = digest_of_file(path)
         runs = len(segment.run_starts)
         hashes = hashes_of_columns(measurement, tags, runs)

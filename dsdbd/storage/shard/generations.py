@@ -64,7 +64,7 @@ class Generations:
             self._protected[retired] = frozenset(file.path for file in (*contents.segments, *contents.shared))
 
     def remove(self, paths: Iterable[Path] = ()) -> None:
-        """Delete replaced files, deferring to a later call any file that a retired state may still read."""
+        """Delete replaced files. Files that a retired shard state may still read are left for a later call."""
         with self._lock:
             replaced, self._replaced = [*self._replaced, *paths], []
             for path in replaced:

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 
 def link_shard_files(directory: Path, segments: Iterable[tuple[str, Path]], encoded_tombstones: bytes) -> None:
-    """Link each segment, given as measurement and path, into ``directory``, and apply the tombstones to all of them.
+    """Link segments, given as (measurement, path) pairs, into ``directory`` and apply the tombstones to them.
 
     The links are renumbered, because files from different nodes may have the same number. Raises CorruptData or
     OSError.

@@ -32,7 +32,7 @@ from dsdbd.storage.shard.shard import Shard
 from dsdbd.storage.shard.state import ShardState
 
 _MIN_MEASUREMENTS_FOR_BULK_DIGEST = 32
-"""Minimum number of requested measurements for computing the digests of all small measurements in one pass."""
+"""If at least this many measurements are requested, all small measurements are digested in one pass."""
 
 
 @contextlib.contextmanager
@@ -106,7 +106,7 @@ def find_series(measurement: Measurement, keys: Sequence[bytes]) -> Int64s:
 
 
 class Replica:
-    """A shard viewed as a replica, with the half-open time range ``start_ns`` to ``end_ns`` of its shard group.
+    """The replication interface of a shard whose group covers ``start_ns`` to ``end_ns`` (exclusive).
 
     ``on_new_file`` is called with the shard after a file has been imported. All methods are thread-safe and blocking.
     """

@@ -25,14 +25,13 @@ class _HeadSchema(msgspec.Struct):
 
 
 class SchemaChanges:
-    """Reports the schema changes of one shard to its series catalog. Readers call it, so writes pay nothing for it.
+    """Reports a shard's schema changes to its series catalog. Only readers call it, so writes have no overhead.
 
     If all changes since the last report are writes to the same head, only the measurements that gained a series or a
     field are reported. Otherwise, for example after a delete or a flush, all changed measurements are reported.
 
     Attributes:
         reported: The value of ``ShardState.changes`` at the last report.
-
     """
 
     def __init__(self, state: ShardState) -> None:
@@ -60,7 +59,7 @@ class SchemaChanges:
             self.reported, self._other_changes = state.changes, other_changes
 
     def _grown(self, head: Head, seen: _HeadSchema, written: Int64s) -> Int64s:
-        """Return the written measurements that may have gained a series or a field."""
+        """Return the recently written measurements that may have gained a series or a field."""
         state, numbers = self._state, self._state.catalog.fields
         columns = head.values.columns()
         grown: list[int] = []

@@ -178,8 +178,8 @@ class Shard:
     ) -> None:
         """Insert a batch that has been written to the WAL, making its rows visible to queries.
 
-        ``wal_sequence`` is the number of the WAL file that holds the batch, and ``wal_end`` is an offset in that file
-        before which no later record starts. ``fields`` is the result of ``check_types``.
+        ``wal_sequence`` is the number of the WAL file that holds the batch, and ``wal_end`` is a lower bound on the
+        offsets of all later records in that file. ``fields`` is the result of ``check_types``.
         """
         state = self.state
         with state.lock:
@@ -338,7 +338,7 @@ class Shard:
                 state.update_meter()
 
     def newest_segment_s(self) -> float:
-        """Return the Unix time of the newest segment, or infinity if there are no segments or any unflushed rows."""
+        """Return the newest segment's Unix time, or infinity if the shard has unflushed rows or no segments."""
         state = self.state
         with state.lock:
             if state.heads():
@@ -380,7 +380,7 @@ class Shard:
         return self.state.changes
 
     def changes_below(self, version: int) -> int:
-        """Return a change counter that may ignore writes with ``version`` or higher. Version 0 counts all changes."""
+        """Return a change counter that may ignore writes at or above ``version``; 0 counts all changes."""
         state = self.state
         with state.lock:
             if not version:
@@ -434,5 +434,5 @@ def _unserved_files(state: ShardState, name: str) -> set[tuple[int, int]]:
 
 
 def _may_have_older_rows(batch: Batch) -> bool:
-    """Return True if rows may have lower versions than their batch, as rows sent by another replica can."""
+    """Return True if rows may have a lower version than their batch, which happens with rows from a replica."""
     return type(batch.points) is not Samples and any(points.versions is not None for points in batch.points)

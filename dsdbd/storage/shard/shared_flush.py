@@ -32,7 +32,7 @@ _MAX_SHARED_VALUES_PER_FLUSH = 16_384
 A larger measurement gets a dedicated segment, whose wide layout is faster to write.
 """
 _MAX_DEDICATED_FILE_COLUMNS = 1_000
-"""The maximum number of tag keys, or of fields in a measurement with few rows, for a dedicated segment.
+"""The maximum number of tag keys (or fields, if the measurement has few rows) in a dedicated segment.
 
 A wider measurement remains in a shared segment, because writing a column for each tag key or field would be many times
 slower.
@@ -47,7 +47,7 @@ Shared segments and their caches are sized by value count, which long strings wo
 _KEY_COPIES, _KEY_OVERHEAD_BYTES = 4, 200
 """The memory needed to write a shared segment: the number of copies of each series key, and the overhead per series."""
 _MIN_SERIES_TO_MOVE = 64
-"""The minimum number of series for moving a measurement to a dedicated segment to save memory.
+"""The minimum number of series that a measurement must have to be moved to a dedicated segment to save memory.
 
 With fewer series, the open file would use more memory than the move saves.
 """
@@ -228,10 +228,11 @@ class SharedFlusher:
         self._write(self._state.shared, ValueTable.empty())
 
     def _files_to_merge(self, values: int, moved: Sequence[int]) -> Sequence[SharedSegment]:
-        """Return the newest shared segments that should be compacted together with ``values`` new values.
+        """Return the newest shared segments that should be compacted together with the values being flushed.
 
-        Going back from the newest, a segment is included while it is no larger than all newer data combined. Segments
-        with ``moved`` fields are also included, within the size limit. The result is ordered oldest first.
+        ``values`` is the number of values being flushed. Going back from the newest, a segment is included while it is
+        no larger than all newer data combined. Segments with ``moved`` fields are also included, within the size limit.
+        The result is ordered oldest first.
         """
         files, first, total = self._state.shared, len(self._state.shared), 0
         for at in reversed(range(len(files))):

@@ -41,11 +41,11 @@ from dsdbd.storage.shard.tombstones import ShardTombstones
 
 _T = TypeVar("_T")
 _MAX_SMALL_MEASUREMENT_DENSE_VALUES = 4_096
-"""The maximum number of values in a measurement's dense in-memory rows for it to count as a small measurement."""
+"""A measurement counts as small if its dense in-memory rows hold at most this many values."""
 _UNCHANGED = -1
 """The change counter value of a measurement that exists but has not changed since the shard was loaded."""
 _YIELD_SLEEP_S, _MAX_YIELDS_PER_SEGMENT = 0.01, 50
-"""The length of a pause, and the maximum pauses per segment, when background indexing yields to SHOW statements."""
+"""The pause length and the maximum number of pauses per segment when background indexing yields to SHOW."""
 _MEASUREMENT_BYTES, _SEGMENT_BYTES, _RUN_BYTES, _COLUMN_BYTES = 1_500, 4_000, 56, 48
 """Memory used per measurement, per open segment, per series in a segment, and per column of a shared segment."""
 
@@ -117,7 +117,7 @@ class ShardState:
         self.shard_id = key.shard_id
         self.catalog = catalog
         self.settings = resources.settings
-        # Without a reference cycle, the catalog is freed as soon as the last reader is done.
+        # Avoid a reference cycle, so that the catalog is freed as soon as the last reader finishes.
         this = weakref.proxy(self)
         self.directory = ShardDirectory(key, path, resources, lambda problem: this.report_corruption(problem), catalog)
         self.tombstones = ShardTombstones(self.directory, key.shard_id)
@@ -139,7 +139,7 @@ class ShardState:
         self._is_retired = False
         self._is_index_awaited = False
         self._successor: ShardState | None = None
-        """Set only if this state was retired before its files were loaded."""
+        """The inherited files and tombstones. Set only if this state was retired before its files were loaded."""
         self.log_id = log_id
         self.head_bytes = 0
         self.changes = 0
@@ -269,7 +269,7 @@ class ShardState:
         self.tombstones.inherit(contents.tombstones)
 
     def current_contents(self) -> ShardContents:
-        """Return this state's files and tombstones, on behalf of a retired state that was never loaded.
+        """Return this state's files and tombstones for use by a retired state that was never loaded.
 
         The caller must hold ``files_lock``.
         """
@@ -315,7 +315,7 @@ class ShardState:
         return found
 
     def find(self, name: str) -> Measurement | None:
-        """Return a measurement with its series registered, or None if it never had rows here. Requires ``lock``."""
+        """Return a measurement with its series registered, or None if the shard never had it. Requires ``lock``."""
         entry = self.catalog.find(name)
         if name not in self.made and (entry is None or not self._changed[entry.number_of_measurement]):
             return None
@@ -561,7 +561,8 @@ class ShardState:
 
     def _unlink_unused(self, segment: Segment | SharedSegment) -> None:
         if segment.obsolete and segment.pins == 0:
-            # A crash before this leaves a file whose number range lies within another's. The next load removes it.
+            # A crash before the deletion leaves a file whose number range lies within another file's. The next load
+            # removes it.
             segment.close()
             self.generations.remove([segment.path])
 

@@ -128,7 +128,10 @@ class ShardTombstones:
             self._store(after)
 
     def add_file(self, segment: Segment) -> None:
-        """Add a segment that is about to be imported to the tombstones that overlap it. Raises OSError."""
+        """Record a segment that is about to be imported in the file lists of overlapping tombstones.
+
+        Raises OSError.
+        """
         after = tuple(
             replace(tombstone, files=tombstone.files | {(segment.low, segment.high)})
             if _overlap(tombstone, segment)
@@ -139,7 +142,10 @@ class ShardTombstones:
             self._store(after)
 
     def add_shared(self, shared: Sequence[SharedRows]) -> None:
-        """Add a shared segment that is about to be imported to the tombstones that overlap its rows. Raises OSError."""
+        """Record a shared segment that is about to be imported in the file lists of overlapping tombstones.
+
+        Raises OSError.
+        """
         after = tuple(
             replace(one, files=one.files | {SHARED_NUMBERS}) if any(_overlap(one, rows) for rows in shared) else one
             for one in self.all
@@ -154,7 +160,10 @@ class ShardTombstones:
             self._store(after)
 
     def replace_files(self, applied: Sequence[Tombstone], merged: Sequence[Segment], result: Segment) -> None:
-        """Update the tombstones' file lists after a compaction that used only ``applied``. Raises OSError."""
+        """Update the tombstones' file lists after a compaction that applied only the tombstones in ``applied``.
+
+        Raises OSError.
+        """
         if self.all is not applied:
             files = frozenset((segment.low, segment.high) for segment in merged)
             self._store(after_merge(self.all, applied, files, (result.low, result.high)))
@@ -190,7 +199,7 @@ class ShardTombstones:
         self.newest_erased = max(erased.values(), default=MIN_NS)
 
     def without_erased(self, points: Points, version: int) -> Points | None:
-        """Return the points that survive any delete of their entire measurement, or None if none survive.
+        """Return the points that are not hidden by a delete of their entire measurement, or None if none remain.
 
         ``version`` applies if the points do not carry per-row versions. Fields that occur only in deleted rows are
         omitted, so that their types are not registered.

@@ -35,7 +35,7 @@ class RecordKind(enum.IntEnum):
     """The type of a WAL record."""
 
     WRITE = 1
-    """The payload is an encoded batch of the shard."""
+    """The payload is an encoded batch of points for the shard."""
     DROP = 2
     """The shard was removed, so its earlier records must be ignored."""
     DELETE = 3

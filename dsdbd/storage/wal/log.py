@@ -265,13 +265,13 @@ def _cut_torn_end(path: Path, torn_at: int, size: int, report: Callable[[str], N
 
 
 def _link_or_copy(path: Path, quarantine_path: Path, data: bytes) -> None:
-    """Preserve a corrupt file as ``quarantine_path``, preferably by hard link, in case more of it is readable later."""
+    """Keep a corrupt file at ``quarantine_path``, preferably as a hard link, for later recovery attempts."""
     quarantine_path.unlink(missing_ok=True)
     try:
         os.link(path, quarantine_path)
         durable_files.fsync_dir(quarantine_path.parent)
     except OSError:
-        # Not every file system has hard links.
+        # Not every file system supports hard links.
         durable_files.write_atomic(quarantine_path, data)
 
 

@@ -27,12 +27,12 @@ if TYPE_CHECKING:
 
 P = TypeVar("P", bound=asyncio.BaseProtocol)
 PREAMBLE_BYTES = 13
-"""Length of every preamble."""
+"""The length in bytes of a connection preamble."""
 HANDSHAKE_TIMEOUT_S = 10.0
 
 
 class Purpose(enum.Enum):
-    """The protocol of a connection, with its plain and encrypted preambles; plain HTTP has no preamble."""
+    """A connection's protocol, with its plaintext and TLS preambles. Plain HTTP has no preamble."""
 
     HTTP = (b"", b"DSDB-NODE/2\r\n")
     RAFT = (b"DSDB-RAFT/1\r\n", b"DSDB-RAFT/2\r\n")
@@ -46,9 +46,9 @@ async def dial(
     security: LinkSecurity,
     timeout_s: float,
 ) -> P:
-    """Connect to a node, trying each address of its host name in turn within a total of ``timeout_s``.
+    """Connect to a node, trying each of its resolved addresses in turn within an overall ``timeout_s``.
 
-    Raises OSError, or SecretRejected if the peer's certificate is not a cluster member's.
+    Raises OSError, or SecretRejected if the peer's certificate does not belong to a cluster member.
     """
     found = _numeric(host, port)
     if not found:

@@ -14,11 +14,11 @@ if TYPE_CHECKING:
     from dsdbd.system.tls.node_certificates import CertificateFiles, NodeContexts
 
 _PLAIN_FOR_S = 30.0
-"""How long to use plain connections to a node that lacks encryption support before trying TLS again."""
+"""How long to use plaintext connections to a node that lacks encryption support before trying TLS again."""
 
 
 class Mode(enum.StrEnum):
-    """A node's encryption mode for outgoing connections. Incoming connections may be plain or encrypted."""
+    """A node's encryption mode for outgoing connections. Incoming connections may be plaintext or encrypted."""
 
     AUTO = "auto"
     """Encrypt unless the node is on loopback or the peer does not support encryption."""
@@ -27,10 +27,10 @@ class Mode(enum.StrEnum):
 
 
 class LinkSecurity:
-    """The secrets and encryption settings of one node, shared between threads.
+    """The cluster secrets and encryption settings of one node, shared between threads.
 
-    The node authenticates with the first of ``secrets`` and accepts all of them. There are several only during a
-    renewal.
+    The node authenticates with the first entry in ``secrets`` and accepts any of them from peers. There is more than
+    one secret only during secret rotation.
     """
 
     def __init__(
@@ -67,11 +67,11 @@ class LinkSecurity:
 
     @property
     def has_certificate_files(self) -> bool:
-        """Whether the certificates are the administrator's, so that a TLS failure is unrelated to the secret."""
+        """Whether the administrator supplied the certificates, in which case TLS errors are unrelated to the secret."""
         return self._files is not None
 
     def follow(self, feature_level: int) -> None:
-        """Disable the fallback to plain connections once the feature level shows that all nodes support TLS."""
+        """Disable the plaintext fallback once the cluster's feature level shows that all nodes support TLS."""
         if feature_level >= 2:
             self._never_plain = True
 
@@ -107,7 +107,7 @@ class LinkSecurity:
         return self.is_wanted and (self._never_plain or self._plain_until_s.get(address, 0.0) <= time.monotonic())
 
     def may_repeat_plain(self, address: str) -> bool:
-        """Record that a peer seems to lack encryption support; return True if a plain retry is allowed."""
+        """Record that a peer appears not to support encryption. Return True if a plaintext retry is allowed."""
         if self._never_plain:
             return False
         self._plain_until_s[address] = time.monotonic() + _PLAIN_FOR_S

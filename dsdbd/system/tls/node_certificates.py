@@ -107,11 +107,11 @@ def digest_of(certificate: bytes) -> str:
 
 @lru_cache(maxsize=16)
 def _authority_key(secret: bytes) -> Ed25519PrivateKey:
-    """Derive the key. The result is cached, because a secret renewal rebuilds the contexts at every step."""
-    # Loaded here, because a node on loopback needs no certificate.
+    """Derive the certificate authority's key. It is cached, because secret rotation rebuilds contexts repeatedly."""
+    # Imported lazily, because a node that listens only on loopback needs no certificate.
     from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
-    # Any client can see the public key and use it to test guessed secrets, so derivation must be expensive.
+    # Any client can see the public key and use it to test guesses of the secret, so key derivation must be expensive.
     seed = hashlib.scrypt(secret, salt=b"dsdb-authority-1", n=1 << 13, r=8, p=1, dklen=32)
     return Ed25519PrivateKey.from_private_bytes(seed)
 
@@ -179,7 +179,7 @@ def _der(certificate: Certificate) -> bytes:
 
 @contextlib.contextmanager
 def _as_file(content: bytes) -> Iterator[str]:
-    """Yield a temporary path with ``content``, because OpenSSL loads private keys only from files."""
+    """Yield the path of a temporary file containing ``content``; OpenSSL loads private keys only from files."""
     if hasattr(os, "memfd_create"):
         descriptor = os.memfd_create("certificate")
         try:

@@ -32,7 +32,7 @@ def server_tls(certificate: Path, key: Path | None) -> ssl.SSLContext:
 
 def valid_until_s(pem: Path) -> int:
     """Return the expiry of the first certificate in a PEM file, in Unix seconds. Raises OSError, ValueError."""
-    # Loaded when it is needed, because most nodes have no certificate.
+    # Imported lazily, because most nodes have no certificate.
     from cryptography import x509
 
     return int(x509.load_pem_x509_certificate(pem.read_bytes()).not_valid_after_utc.timestamp())
