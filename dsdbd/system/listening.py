@@ -53,7 +53,7 @@ def listen(address: ListenAddress, kind: socket.SocketKind = socket.SOCK_STREAM)
     family, kind, protocol, _, where = socket.getaddrinfo(*address, type=kind)[0]
     sock = socket.socket(family, kind, protocol)
     try:
-        # With UDP, address reuse would let a second process bind the port and take all traffic
+        # Reuse addresses only for TCP. With UDP, a second process could bind the port and take all traffic.
         if kind == socket.SOCK_STREAM:
             sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         if family == socket.AF_INET6:

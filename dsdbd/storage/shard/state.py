@@ -139,7 +139,7 @@ class ShardState:
         self._is_retired = False
         self._is_index_awaited = False
         self._successor: ShardState | None = None
-        """The inherited files and tombstones. Set only if this state was retired before its files were loaded."""
+        """The state that replaced this one. Set only if this state was retired before its files were loaded."""
         self.log_id = log_id
         self.head_bytes = 0
         self.changes = 0
