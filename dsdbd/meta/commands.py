@@ -51,7 +51,7 @@ class PolicySpec(msgspec.Struct, frozen=True, array_like=True):
     """The WITH clause of CREATE DATABASE, which describes the first retention policy.
 
     Omitted options are None. Durations are in nanoseconds, and 0 means infinite. In all commands, ``consistency`` is a
-    consistency level or "" for none, and is always None before feature level 1.
+    consistency level, or "" if no level is set. It is always None below feature level 1.
     """
 
     name: str | None = None
@@ -69,7 +69,7 @@ class InitCluster(_Command, frozen=True):
 
 
 class RaiseFeatureLevel(_Command, frozen=True):
-    """Apply later commands by the rules of this feature level (``state.FEATURE_LEVEL``).
+    """Raise the feature level (``state.FEATURE_LEVEL``), which selects the rules for applying later commands.
 
     The command is proposed only once every node supports the level, because version 0.1.0 cannot decode it. The level
     is never lowered.
@@ -369,7 +369,7 @@ class RevokePrivilege(_DatabasePrivilege, frozen=True):
 
 
 class SetAdminPrivilege(_Command, frozen=True):
-    """Make a user an administrator, or an ordinary user."""
+    """Grant or revoke a user's administrator privilege."""
 
     user: str
     admin: bool
@@ -398,7 +398,7 @@ class DropContinuousQuery(_NamedInDatabase, frozen=True):
 
 
 class ContinuousQueryRun(msgspec.Struct, frozen=True, array_like=True):
-    """End of the last interval that a continuous query has computed."""
+    """The end of the last interval that a continuous query has computed."""
 
     database: str
     name: str

@@ -1,4 +1,4 @@
-"""The envelope in which commands are proposed, as MessagePack."""
+"""The MessagePack envelope that wraps each proposed metadata command."""
 
 from __future__ import annotations
 

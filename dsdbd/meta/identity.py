@@ -22,9 +22,9 @@ if TYPE_CHECKING:
 
 FILE_NAME = "node.json"
 FORMAT = 2
-"""The identity format of a node that may have segments in format 3; format 1 is otherwise identical.
+"""The identity file format for a node that may have format 3 segments. It is otherwise identical to format 1.
 
-Version 0.1.0 would quarantine such segments as corrupt, so this value prevents it from starting.
+Version 0.1.0 would quarantine such segments as corrupt, so this value prevents that version from starting.
 """
 MOVE_ASIDE = (
     "move its meta, data, wal and hh directories elsewhere (do not delete them: they may hold the only copy of "
@@ -32,7 +32,10 @@ MOVE_ASIDE = (
 )
 """The advice on what to do with the directories of a host that will rejoin as a new node."""
 _WRITING = threading.Lock()
-"""Serializes writes of the identity file, which share one temporary file and continue after task cancellation."""
+"""A lock that serializes writes to the identity file.
+
+All writes use the same temporary file, and a write continues even if its task is cancelled.
+"""
 
 
 class Phase(enum.Enum):

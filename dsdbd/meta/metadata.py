@@ -1,8 +1,8 @@
 """Access to the replicated metadata: the newest state that this node has applied, and proposals that change it.
 
-The rest of the daemon uses ``Metadata`` only. Its backend is the node's own Raft member (``raft_backend``) or, on a
-node without a vote, a follower of the meta nodes (``dsdbd.cluster.metadata_follower``). A node that loses its vote
-changes backends without a restart.
+The rest of the daemon uses only ``Metadata``. Its backend is the local Raft node (``raft_backend``) or, on a non-voter,
+a follower of the meta nodes (``dsdbd.cluster.metadata_follower``). A node that stops being a voter switches backends
+without a restart.
 """
 
 from __future__ import annotations
@@ -82,7 +82,7 @@ class Metadata:
         self._stopping = False
 
     def on_change(self, listener: Callable[[MetaState], None]) -> None:
-        """Call ``listener`` on the event loop after changes; several changes may cause one call."""
+        """Register ``listener`` to be called on the event loop after metadata changes; calls may be coalesced."""
         self._listeners.append(listener)
 
     def publish(self, state: MetaState) -> None:

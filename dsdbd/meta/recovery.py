@@ -32,9 +32,10 @@ if TYPE_CHECKING:
 _SKIPPED_SHARDS = 1_000_000
 _SHARD_ID_EPOCH_NS = 1_767_225_600 * 10**9
 _NS_PER_SHARD_ID = 10**7
-"""The time per shard ID. After a recovery, IDs continue from at least the number of these intervals since 2026.
+"""The interval used to derive a lower bound for shard IDs from the time of a metadata recovery.
 
-A recovery therefore also skips the IDs assigned after an earlier recovery that the surviving node never learned of.
+After a recovery, shard IDs start at no less than the number of these intervals since 2026. A recovery therefore also
+skips the IDs assigned after an earlier recovery that the surviving node never learned of.
 """
 _SKIPPED_NODES = 16
 """The number of node IDs that a recovery skips. It is small because write versions hold only ten bits of the ID."""
@@ -53,7 +54,7 @@ class Witness(msgspec.Struct, frozen=True):
 
 
 class Survey(msgspec.Struct, frozen=True):
-    """The input to a recovery decision: a stopped node's own state and the responses of its peers by address.
+    """The input to a recovery decision: a stopped node's own state and its peers' responses, keyed by address.
 
     ``own_voters`` is empty if the node is not a voter.
     """
@@ -78,7 +79,7 @@ class Survey(msgspec.Struct, frozen=True):
 
 
 def refusal(survey: Survey) -> str:
-    """Return the reason why this node must not be recovered, or "" if recovery is appropriate."""
+    """Return the reason why a metadata recovery must not run on this node, or "" if recovery is appropriate."""
     newest = max(survey.answers, key=lambda address: survey.answers[address].recovered_ns, default="")
     if newest and survey.answers[newest].recovered_ns > survey.state.recovered_ns:
         return f"{newest} has already been recovered: start this node, and it will join automatically"
@@ -144,7 +145,7 @@ def recovered(survey: Survey, now_ns: int) -> MetaState:
 
 
 def is_given_up(state: MetaState, shard_id: int) -> bool:
-    """Return True if a shard ID is in a range skipped by a recovery, so only lost voters can have created it."""
+    """Return True if a shard ID is in a range that a recovery skipped, and so was assigned by the lost voters."""
     return any(one.first_shard <= shard_id < one.end_shard for one in state.recoveries)
 
 

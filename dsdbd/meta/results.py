@@ -85,7 +85,7 @@ class Result(msgspec.Struct, frozen=True, array_like=True):
 
     @property
     def ok(self) -> bool:
-        """Whether the command was applied."""
+        """Whether the command succeeded."""
         return self.error is None
 
 

@@ -27,7 +27,10 @@ class StoredMetadata(NamedTuple):
 
 
 def read_metadata(meta_dir: Path) -> StoredMetadata:
-    """Return the latest metadata in a directory, or an empty state if none. Raises CorruptData, OSError."""
+    """Return the latest metadata in a directory, or an empty state if there is none.
+
+    Raises CorruptData or OSError.
+    """
     stored = read_stored(meta_dir / "raft")
     if stored is None:
         return StoredMetadata(read_cache(meta_dir / CACHE_NAME) or MetaState(), frozenset())

@@ -27,7 +27,7 @@ SAME_EVENT_NS = 3600 * 10**9
 
 
 def is_retained(state: MetaState, keep_ns: int) -> bool:
-    """Return True if a dropped object is retained for UNDROP, which needs ``keep_ns`` and feature level 1."""
+    """Return True if a dropped object is retained for UNDROP, which requires ``keep_ns`` and feature level 1."""
     return keep_ns > 0 and state.feature_level >= 1
 
 
@@ -97,7 +97,7 @@ def without_owner(state: MetaState, node_id: int) -> MetaState:
 
 
 def without_privileges(state: MetaState, user: str) -> MetaState:
-    """Remove a dropped user's privileges from dropped databases, so a new user of that name cannot get them."""
+    """Remove a dropped user's privileges on dropped databases, so a new user of that name cannot inherit them."""
     if not any(user in entry.privileges for entry in state.dropped):
         return state
     dropped = tuple(

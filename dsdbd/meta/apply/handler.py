@@ -1,4 +1,4 @@
-"""Shared code for command handlers: the context, and lookups and checks that reject a command."""
+"""Shared code for command handlers: the handler context, and lookups and checks that can reject a command."""
 
 from __future__ import annotations
 
@@ -60,7 +60,7 @@ def change_shard(state: MetaState, shard_id: int, change: Callable[[Shard], Shar
 
 
 def check_name(name: str) -> None:
-    """Reject a database or retention policy name that InfluxDB 1.x rejects, which prevents path traversal."""
+    """Reject a database or retention policy name that is invalid in InfluxDB 1.x. This prevents path traversal."""
     if name in ("", ".", "..") or not name.isprintable() or "/" in name or "\\" in name:
         raise refusal("name_invalid")
     if len(name.encode()) > MAX_NAME_BYTES:

@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 
 
 def begin_moves(state: MetaState, command: BeginMoves, context: Context) -> Applied:
-    """Assign each shard transfer to its receiving node, or reject the whole command."""
+    """Record each shard transfer as pending. If any transfer cannot start, reject the whole command."""
     if len(command.moves) > MAX_MOVES_PER_COMMAND:
         raise too_many_moves(MAX_MOVES_PER_COMMAND)
     moves: dict[int, list[ShardMove]] = {}
@@ -53,7 +53,7 @@ def begin_moves(state: MetaState, command: BeginMoves, context: Context) -> Appl
 
 
 def complete_move(state: MetaState, command: CompleteMove, _context: Context) -> Applied:
-    """Make a receiving node an owner, in place of the owner that it replaces."""
+    """Complete a shard transfer by making the receiving node an owner and removing any owner that it replaces."""
 
     def complete(shard: Shard) -> Shard:
         if command.node_id in shard.owners:
@@ -66,7 +66,7 @@ def complete_move(state: MetaState, command: CompleteMove, _context: Context) ->
 
 
 def cancel_moves(state: MetaState, command: CancelMoves, _context: Context) -> Applied:
-    """Cancel the matching transfers. The owners are unchanged, because only a completed transfer replaces one."""
+    """Cancel the matching shard transfers. Shard owners are unaffected, because they change only on completion."""
 
     def matches(shard: Shard, copy: IncomingCopy) -> bool:
         wanted = (command.node_id, command.shard_id, command.replaces)

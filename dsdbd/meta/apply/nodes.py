@@ -82,7 +82,7 @@ def update_data_node(state: MetaState, command: UpdateDataNode, _context: Contex
 
 
 def drop_meta_node(state: MetaState, command: DropMetaNode, context: Context) -> Applied:
-    """Remove a meta node unless it is the last."""
+    """Remove a meta node, unless it is the only remaining meta node."""
     node = next((node for node in state.meta_nodes if node.id == command.id), None)
     if node is None:
         raise refusal("node_not_found")
@@ -121,7 +121,11 @@ def drop_data_node(state: MetaState, command: DropDataNode, context: Context) ->
 
 
 def set_draining(state: MetaState, command: SetDraining, context: Context) -> Applied:
-    """Start or stop draining a data node, and cancel the shard transfers in the opposite direction."""
+    """Start or stop draining a data node.
+
+    Starting cancels the shard transfers to the node, and stopping cancels the transfers that would replace its
+    replicas.
+    """
     if not any(node.id == command.node_id for node in state.data_nodes):
         raise refusal("node_not_found")
     if command.draining and all(node.draining or node.id == command.node_id for node in state.data_nodes):
@@ -259,7 +263,7 @@ def _reject_removed(state: MetaState, role: Role, uuid: str) -> None:
             # Both roles share one identity, so the directory must be kept while the node has the other role.
             other = Role.DATA if role is Role.META else Role.META
             held = [f"run {other.drop_statement(node.id)}, " for node in _nodes(state, other) if node.uuid == uuid]
-            # Results are replicated: at the feature level of the first release they must have its exact text.
+            # Results are replicated, so at feature level 0 the message must match version 0.1.0 exactly.
             aside = "empty its metadata and data directories"
             if state.feature_level:
                 aside = "move its meta, data, wal and hh directories to another place"

@@ -43,7 +43,7 @@ def create_shard_groups(state: MetaState, command: CreateShardGroups, _context: 
         raise refusal("time_out_of_range")
     covering: dict[int, ShardGroup] = {}
     groups: Sequence[ShardGroup] = policy.shard_groups
-    changed: list[ShardGroup] | None = None  # A copy of the groups, made when the first group is added.
+    changed: list[ShardGroup] | None = None  # The list of shard groups is copied only when the first group is added.
     most = len(groups) + MAX_SHARD_GROUPS_PER_WRITE
     for time_ns in sorted(set(command.times_ns)):
         group = lookups.group_at(groups, time_ns)

@@ -54,7 +54,7 @@ def undrop(state: MetaState, command: Undrop, _context: Context) -> Applied:
 
 
 def _with_owners(content: Database, node_ids: Sequence[int]) -> tuple[Database, tuple[int, ...]]:
-    """Assign an owner to every ownerless shard; return the content and the IDs of those now empty shards."""
+    """Assign an owner to every ownerless shard; return the updated object and the IDs of those (empty) shards."""
     lost: list[int] = []
 
     def with_owner(shard: Shard, group: ShardGroup) -> Shard:
@@ -101,9 +101,9 @@ def _restore_database(
 
 
 def _merge_databases(old: Database, live: Database) -> tuple[Database, Database]:
-    """Merge a live database into a restored one; return the merged database and the leftover part.
+    """Merge a live database into a restored database; return the result and the part that could not be merged.
 
-    The leftover part holds the live retention policies that also exist in the restored database and have new points.
+    That part consists of the live retention policies that also exist in the restored database and have new points.
     """
     policies = dict(old.policies)
     for name, policy in live.policies.items():
@@ -142,7 +142,10 @@ def _restore_policy(
 def _restore_groups(
     state: MetaState, database: Database, policy: RetentionPolicy, position: int, command: Undrop
 ) -> tuple[MetaState, Undropped]:
-    """Restore shard groups or a shard to their retention policy, or to a new infinite one if a name is given."""
+    """Restore shard groups or a shard to the original retention policy.
+
+    If a new name is given, restore them to a new retention policy with an infinite duration instead.
+    """
     live = database.policies.get(policy.name)
     free_id = state.max_shard_group_id + 1
     first = policy.shard_groups[0]
@@ -181,7 +184,7 @@ def _restore_groups(
 
 
 def _free_policy_name(database: Database, command: Undrop, name: str) -> str:
-    """Return the retention policy name for points written since the drop; raise Refusal if it is not free."""
+    """Return the name of the retention policy for points written since the drop; raise Refusal if it is taken."""
     if not command.beside or command.beside in database.policies:
         raise name_taken("retention policy", name)
     check_name(command.beside)

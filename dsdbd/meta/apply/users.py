@@ -54,7 +54,10 @@ def drop_user(state: MetaState, command: DropUser, _context: Context) -> Applied
 
 
 def set_privilege(state: MetaState, command: SetPrivilege, _context: Context) -> Applied:
-    """Replace the privilege on one database: GRANT WRITE after GRANT ALL leaves WRITE, as in InfluxDB 1.x."""
+    """Replace a user's privilege on a database.
+
+    As in InfluxDB 1.x, GRANT WRITE after GRANT ALL leaves only WRITE.
+    """
     user = _need_user(state, command.user)
     require_database(state, command.database)
     return _with_privilege(state, user, command.database, command.privilege), None

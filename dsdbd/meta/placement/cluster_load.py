@@ -24,7 +24,7 @@ MEASURES = (BYTES, COPIES)
 
 
 class PlannedShard:
-    """A shard during planning: its current and future owners, and its size.
+    """A shard as seen by the move planner: its current and future owners, and its size.
 
     For a dropped shard, only the last replica is moved, and only when its node leaves the cluster.
     """

@@ -28,15 +28,15 @@ if TYPE_CHECKING:
     from dsdbd.meta.state.lookups import ShardPlace
 
 TOLERANCE = 0.05
-"""The deviation from the target load (5%) within which a node counts as balanced. Further moves gain too little."""
+"""The deviation from the target load (5%) within which a node is balanced. Closer balancing is not worthwhile."""
 _MIN_GAIN = 1e-9
-"""The minimum gain of a move, which stops rounding errors from moving a replica back and forth."""
+"""The minimum improvement in balance for a move, so that rounding errors cannot move a replica back and forth."""
 
 
 class MovePlan(NamedTuple):
-    """The shard transfers and removals to carry out.
+    """The shard transfers and replica removals to carry out.
 
-    A rejected plan has none, unless the planner documents otherwise.
+    A rejected plan is empty, unless the planning function documents otherwise.
     """
 
     moves: tuple[ShardMove, ...] = ()
@@ -54,7 +54,7 @@ class MovePlan(NamedTuple):
         return sum(self.sizes)
 
     def first(self, count: int) -> MovePlan:
-        """Return the plan limited to its first ``count`` moves; a later plan picks up the rest."""
+        """Return the plan truncated to its first ``count`` moves; a later plan covers the remaining moves."""
         return self._replace(moves=self.moves[:count], sizes=self.sizes[:count])
 
     def commands(self) -> Iterator[BeginMoves]:
@@ -66,15 +66,14 @@ class MovePlan(NamedTuple):
 def safe_removals(
     removals: Sequence[tuple[int, int]], planned: MetaState, find: Callable[[int], ShardPlace | None]
 ) -> Iterator[tuple[int, int]]:
-    """Yield the removals of a plan, except for shards that have lost an owner which the plan meant to keep.
+    """Yield the replica removals in a plan, skipping shards that have since lost an owner that was to be kept.
 
-    Each removal is checked when it is requested, because another plan can remove replicas concurrently.
+    Each removal is checked just before it is yielded, because another plan can remove replicas concurrently.
 
     Args:
         removals: The shard ID and the owner of each replica to remove.
         planned: The metadata on which the plan is based.
-        find: Finds a shard in the current metadata.
-
+        find: A function that looks up a shard in the current metadata.
     """
     kept = {place.shard.id: set(place.shard.owners) for place in lookups.stored_shards(planned)} if removals else {}
     for shard_id, owner in removals:
@@ -88,7 +87,7 @@ def safe_removals(
 def plan_add(
     state: MetaState, sizes: Mapping[int, int], down: Collection[int], node_id: int, *, closed: Collection[int] = ()
 ) -> MovePlan:
-    """Plan moving replicas from the most loaded nodes to a new node until it has its share.
+    """Plan moves from the most loaded nodes to a new node until the new node has its share of the load.
 
     In all planners, ``sizes`` maps shard IDs to replica sizes in bytes, ``down`` holds the unreachable data nodes, and
     ``closed`` holds the nodes that are paused or full.
@@ -109,7 +108,7 @@ def plan_add(
 def plan_drain(
     state: MetaState, sizes: Mapping[int, int], down: Collection[int], node_id: int, *, closed: Collection[int] = ()
 ) -> MovePlan:
-    """Plan moving all replicas off a node so that it can be removed, even if it is not marked as draining."""
+    """Plan moves that take all replicas off a node so that it can be removed. The node need not be draining."""
     cluster = ClusterLoad(state, sizes, down, closed)
     if node_id not in cluster.nodes:
         return MovePlan(refusals=(_unknown(node_id),))
@@ -126,7 +125,7 @@ def plan_replace(
     *,
     closed: Collection[int] = (),
 ) -> MovePlan:
-    """Plan moving all replicas from ``old``, which may be down, to ``new``.
+    """Plan the transfer of all replicas from the node ``old``, which may be down, to the node ``new``.
 
     Shards that ``new`` already has go to other nodes.
     """
@@ -143,7 +142,7 @@ def plan_replace(
 def plan_rebalance(
     state: MetaState, sizes: Mapping[int, int], down: Collection[int], *, closed: Collection[int] = ()
 ) -> MovePlan:
-    """Plan spreading replicas across zones and then balancing the load to within ``TOLERANCE``."""
+    """Plan moves that spread replicas across zones and then balance the load to within ``TOLERANCE``."""
     cluster = ClusterLoad(state, sizes, down, closed)
     _spread(cluster, cluster.receivers)
     while any(_balance(cluster, measure) for measure in MEASURES):
@@ -154,7 +153,7 @@ def plan_rebalance(
 def plan_spread(
     state: MetaState, sizes: Mapping[int, int], down: Collection[int], *, closed: Collection[int] = ()
 ) -> MovePlan:
-    """Plan moving replicas that share a zone unnecessarily to other zones."""
+    """Plan moves that separate replicas of a shard that are unnecessarily in the same zone."""
     cluster = ClusterLoad(state, sizes, down, closed)
     _spread(cluster, cluster.receivers)
     return _plan(cluster)
@@ -168,12 +167,12 @@ def plan_restore(
     *,
     closed: Collection[int] = (),
 ) -> MovePlan:
-    """Plan restoring every shard to its replication factor, on nodes that remain in the cluster.
+    """Plan transfers that restore every shard's replication factor, using only nodes that remain in the cluster.
 
-    Draining owners and owners in ``gone`` (down so long that they are not expected back) are replaced. If a shard has
-    surplus replicas, draining owners lose theirs. If too few nodes can receive replicas, as many as possible are
-    planned. ``refusals`` lists the shards that are skipped because all their owners are down; all other shards are
-    planned.
+    Draining owners and owners in ``gone`` (down for so long that they are not expected to return) are replaced. If a
+    shard has surplus replicas, the replicas on draining owners are removed. If too few nodes can receive replicas, as
+    many transfers as possible are planned. ``refusals`` lists the shards that are skipped because all their owners are
+    down; all other shards are planned.
     """
     cluster = ClusterLoad(state, sizes, {*down, *gone}, closed)
     leaving = cluster.draining | (cluster.nodes & {*gone})
@@ -202,7 +201,7 @@ def plan_restore(
 
 
 def plan_surplus(state: MetaState, sizes: Mapping[int, int], whole: Collection[int]) -> MovePlan:
-    """Plan removing surplus replicas, first from shared zones and then from the most loaded nodes.
+    """Plan the removal of surplus replicas, first from zones with several replicas, then from the fullest nodes.
 
     ``whole`` holds the data nodes that are reachable, consistent with the other owners and not draining. The
     replication factor is always met by these nodes alone, and an unreachable node keeps its replicas until it returns.
@@ -227,7 +226,7 @@ def _plan(cluster: ClusterLoad, refusals: Iterable[str] = ()) -> MovePlan:
 
 
 def _move_all_copies(cluster: ClusterLoad, node_id: int, preferred: Collection[int], receivers: list[int]) -> MovePlan:
-    """Plan moving all replicas of a node to ``receivers``, favouring ``preferred`` nodes if zones allow."""
+    """Plan the transfer of a node's replicas to ``receivers``, favouring ``preferred`` nodes if zones allow."""
     lost: list[int] = []
     unplaced: dict[str, list[int]] = {}
     for shard in largest_first(cluster.copies_on[node_id].values()):
@@ -251,7 +250,7 @@ def _move_all_copies(cluster: ClusterLoad, node_id: int, preferred: Collection[i
 
 
 def _no_receiver(cluster: ClusterLoad, policy: str, shard_ids: list[int], receivers: list[int], donor: int) -> str:
-    """Return a message that explains why no node can receive some of the donor's shards, and what to do."""
+    """Return a message that explains why no node can receive some of the source node's shards, and what to do."""
     listed = shard_list(sorted(shard_ids))
     copies = max(cluster.shards[shard_id].copies for shard_id in shard_ids)
     if len(receivers) >= copies:
@@ -291,11 +290,14 @@ def _spread(cluster: ClusterLoad, receivers: list[int]) -> None:
 
 
 def _balance(cluster: ClusterLoad, measure: int) -> bool:
-    """Move replicas until one measure is balanced or no move helps; return True if any replica was moved."""
+    """Move replicas until one load measure (bytes or replica count) is balanced or cannot be improved.
+
+    Returns True if any replica was moved.
+    """
     target = cluster.target[measure]
     moved = False
     useless: set[tuple[int, int]] = set()
-    """The donor and receiver pairs for which no move helps until the load on either node changes."""
+    """The (source, target) node pairs for which no move improves the balance until either node's load changes."""
     while True:
         excess = {node_id: cluster.excess(measure, node_id) for node_id in cluster.serving}
         uneven = {node_id for node_id, load in excess.items() if abs(load) > TOLERANCE * target[node_id]}
@@ -316,7 +318,7 @@ def _balance(cluster: ClusterLoad, measure: int) -> bool:
 
 
 def _move_best_copy(cluster: ClusterLoad, measure: int, donor: int, receiver: int) -> bool:
-    """Move the replica that best balances the donor and the receiver; return False if no move helps."""
+    """Move the replica that best balances the source and target nodes; return False if no move improves balance."""
     fitting = min(cluster.excess(measure, donor), -cluster.excess(measure, receiver))
     apart_bytes, apart_copies = (cluster.excess(one, donor) - cluster.excess(one, receiver) for one in MEASURES)
     mean_bytes, mean_copies = cluster.mean

@@ -24,9 +24,10 @@ def group_seed(database: str, policy: str, start_ns: int, group_duration_ns: int
 def eligible_nodes(
     node_ids: Sequence[int], avoid: Collection[int], draining: Collection[int], replica_n: int, seed: int
 ) -> tuple[int, ...]:
-    """Return the nodes for a new shard group, using draining or avoided nodes only to fill missing replicas.
+    """Return the candidate owners for a new shard group.
 
-    Draining nodes are preferred to avoided nodes, because they accept writes. ``seed`` rotates the choice.
+    Draining or avoided nodes are included only if there are too few other nodes for the replication factor. Draining
+    nodes are preferred to avoided nodes, because they accept writes. ``seed`` rotates the choice.
     """
     stay = tuple(node_id for node_id in node_ids if node_id not in avoid and node_id not in draining)
     missing = min(replica_n, len(node_ids)) - len(stay)
@@ -67,7 +68,7 @@ def plan_group(
 
 
 def _shuffle_key(shuffle: int, node_id: int) -> bytes:
-    """Return a pseudo-random sort key for a node that is identical on all hosts, so they agree on owners."""
+    """Return a pseudo-random sort key for a node. All hosts compute the same key, so they choose the same owners."""
     return hashlib.blake2b(f"{shuffle} {node_id}".encode(), digest_size=8).digest()
 
 

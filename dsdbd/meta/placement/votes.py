@@ -1,8 +1,8 @@
 """Chooses which meta nodes are Raft voters. This module performs no I/O.
 
-With one or two meta nodes all vote, with three or four there are three voters, and with more there are five. Three
-voters tolerate one failure and five tolerate two; more would only slow down changes. Voters are spread across zones,
-and a voter that stays down is replaced by a live node.
+In a cluster with one or two meta nodes, all of them are voters. A cluster with three or four has three voters, and a
+larger cluster has five. Three voters tolerate one failure and five tolerate two; more would only slow down changes.
+Voters are spread across zones, and a voter that stays down is replaced by a live node.
 """
 
 from __future__ import annotations

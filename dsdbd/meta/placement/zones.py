@@ -62,11 +62,11 @@ def _copies_by_zone(sizes: Mapping[str, int], copies: int, shards: int) -> Itera
         everywhere, rest = everywhere + 1, rest - len(taking)
         taking = [zone for zone in taking if sizes[zone] > everywhere]
     always = {zone: min(size, everywhere) for zone, size in sizes.items()}
-    # The replicas that each zone is still owed, multiplied by the number of nodes. Integer arithmetic ensures that
-    # every host computes the same owners.
+    # The number of replicas still to be assigned to each zone, multiplied by the number of nodes. Integer arithmetic
+    # ensures that every host computes the same owners.
     owed = {zone: shards * (copies * sizes[zone] - always[zone] * nodes) for zone in taking}
     for left in range(shards, 0, -1):
-        # A zone that is owed a replica of every remaining shard must not be skipped.
+        # Do not skip a zone that needs a replica of every remaining shard to reach its share.
         taking.sort(key=lambda zone: (owed[zone] < left * nodes, -owed[zone] / sizes[zone]))
         chosen = taking[:rest]
         for zone in chosen:

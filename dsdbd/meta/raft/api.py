@@ -66,7 +66,7 @@ class RaftTimings(msgspec.Struct, frozen=True):
 
 
 class PeerStatus(msgspec.Struct, frozen=True):
-    """State of another voter, as known to this node."""
+    """The state of another voter, as known to this node."""
 
     address: str
     connected: bool
@@ -77,7 +77,7 @@ class PeerStatus(msgspec.Struct, frozen=True):
 
 
 class RaftStatus(msgspec.Struct, frozen=True):
-    """State of a node and its view of the cluster; the fields may be one tick apart."""
+    """The state of a Raft node and its view of the cluster. The fields may come from consecutive ticks."""
 
     self_address: str
     role: Role
@@ -96,9 +96,9 @@ class RaftStatus(msgspec.Struct, frozen=True):
     journal_bytes: int
     fsyncs: int
     tick_lag_max_s: float
-    """Longest delay of the Raft thread's timer in the last 10 to 20 seconds."""
+    """The longest delay of the Raft thread's timer in the last 10 to 20 seconds."""
     snapshot_index: int
-    """Log index of the stored snapshot; 0 when there is none."""
+    """The log index of the stored snapshot, or 0 if there is no snapshot."""
 
 
 class NotCommitted(Exception):

@@ -108,7 +108,7 @@ class RaftCore(library.SyncObj):  # type: ignore[misc]  # the library is untyped
     # --- commands
 
     def submit(self, command: bytes, callback: Callback) -> None:
-        """Queue a command. An empty command is a barrier, which returns its u64 index and is not applied."""
+        """Queue a command. An empty command is a barrier: it is not applied, and its result is its u64 log index."""
         if self.is_leader and not self.disk_space.admits(command):
             callback(None, DISK_FULL)
             return
@@ -125,7 +125,7 @@ class RaftCore(library.SyncObj):  # type: ignore[misc]  # the library is untyped
             del waiting[request_id]
 
     def not_sent(self, request_id: int) -> None:
-        """Fail a forwarded command that never left this node."""
+        """Fail a command that could not be forwarded to the leader."""
         callback = self._SyncObj__commandsWaitingReply.pop(request_id, None)
         if callback is not None:
             callback(None, FAIL_REASON.MISSING_LEADER)
@@ -202,9 +202,9 @@ class RaftCore(library.SyncObj):  # type: ignore[misc]  # the library is untyped
             super()._SyncObj__updateClusterConfiguration(nodes)
 
     def _SyncObj__changeCluster(self, request: list[Any]) -> bool:  # noqa: N802
-        """Allow one membership change at a time, because two could create disjoint majorities.
+        """Allow only one membership change at a time, because concurrent changes could create disjoint majorities.
 
-        The library has such a check, but it is never reached.
+        pysyncobj has such a check, but it is unreachable code.
         """
         if any(parse_change(entry.command) for entry in self.journal.after(self.raftCommitIndex)):
             return False
@@ -451,7 +451,8 @@ class RaftCore(library.SyncObj):  # type: ignore[misc]  # the library is untyped
         try:
             self._checkCommandsToApply()
         except OSError as error:
-            # The earlier entries are intact. Keep sending heartbeats, so that a full disk does not cost the leadership.
+            # The earlier entries are intact. Keep sending heartbeats, so that a full disk does not cause a loss of
+            # leadership.
             self.storage_failed(error)
             if self.fatal is not None:
                 raise RaftStopped from error
@@ -472,14 +473,17 @@ class RaftCore(library.SyncObj):  # type: ignore[misc]  # the library is untyped
             self.announce_commit_at_s = monotonic_s() + ANNOUNCE_COMMIT_S
 
     def _bound_journal(self) -> None:
-        """Also compact the journal by size, because five thousand large commands could exceed a gigabyte."""
+        """Compact the journal when it exceeds a size limit, because 5,000 large commands could exceed a gigabyte."""
         if self.journal.compactions != self._compactions:
             self._compactions, self._compacted_bytes = self.journal.compactions, self.journal.size_bytes
         elif self.journal.size_bytes - self._compacted_bytes > library.JOURNAL_GROWTH_BYTES:
             self.forceLogCompaction()
 
     def _SyncObj__deleteEntriesTo(self, index: int) -> None:  # noqa: N802
-        """Remove the entries that a snapshot covers; on a full disk they are kept, which is harmless."""
+        """Remove the log entries that a snapshot covers.
+
+        If the disk is full, the entries are kept, which is harmless.
+        """
         try:
             super()._SyncObj__deleteEntriesTo(index)
         except OSError as error:
@@ -547,7 +551,7 @@ class RaftCore(library.SyncObj):  # type: ignore[misc]  # the library is untyped
         return self._SyncObj__raftLeader is not None and self._leader_alive()
 
     def vote_is_certain(self) -> bool:
-        """Return True if this node is a voter through a committed entry, which cannot be rolled back."""
+        """Return True if the log entry that made this node a voter is committed and so cannot be rolled back."""
         own = Change("add", self.self_address)
         return self.is_voter and not any(
             parse_change(e.command) == own for e in self.journal.after(self.raftCommitIndex)
@@ -567,7 +571,7 @@ class RaftCore(library.SyncObj):  # type: ignore[misc]  # the library is untyped
         return self.voters_at(self.raftCommitIndex)
 
     def is_isolated(self) -> bool:
-        """Return True if no leader has made contact for so long that peers may not know about this node."""
+        """Return True if no leader has contacted this node for so long that its peers may not know about it."""
         since_s = max(self._leader_contact_s, self._started_s)
         return not self.is_leader and monotonic_s() - since_s > self.timings.dead_after_s
 
@@ -576,7 +580,10 @@ class RaftCore(library.SyncObj):  # type: ignore[misc]  # the library is untyped
         return self._SyncObj__raftMatchIndex.get(node) if self.is_leader else None
 
     def lag_of(self, node: Node) -> int | None:
-        """Return how many entries ``node`` is behind, or None if this node is not leader or has no acknowledgement."""
+        """Return how many log entries ``node`` is behind the leader.
+
+        Returns None if this node is not the leader or has not received an acknowledgement from ``node``.
+        """
         held = self.match_index(node)
         return None if held is None or held <= _INITIAL_INDEX else max(0, self.journal.last.log_index - held)
 

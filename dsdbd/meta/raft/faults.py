@@ -9,7 +9,7 @@ from dsdbd.errors import DSDBError, StorageCorrupt, StorageFailed, StorageFull
 from dsdbd.system.free_space import FULL_ERRNOS
 
 DISK_FULL: Final = 100
-"""A failure code in addition to the library's codes: the leader has no disk space for another entry."""
+"""An additional pysyncobj failure code, which means that the leader has no disk space for another log entry."""
 
 
 class RaftStopped(Exception):

@@ -123,7 +123,7 @@ def _install() -> None:
         setattr(_pickle, name, function)
     _pickle.pickle = _Forbidden()
     _journal.dumps, _journal.loads = _dumps, codec.decode
-    # The configuration has a journal object, instead of a path, in journalFile.
+    # The journalFile setting holds a journal object instead of a path.
     _syncobj.createJournal = lambda journal: journal
     _syncobj.createPoller = lambda _kind: _NoPoller()
 

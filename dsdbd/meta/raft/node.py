@@ -33,7 +33,7 @@ _MAX_REMEMBERED: Final = 256
 _T = TypeVar("_T")
 
 CAUGHT_UP_ENTRIES: Final = 16
-"""The maximum number of entries by which a learner may lag when promoted, so that it cannot delay commits long."""
+"""The maximum number of entries by which a learner may lag when promoted, so that commits are not stalled."""
 _POLL_S: Final = 0.02
 _CERTAIN: Final = frozenset(
     (
@@ -49,7 +49,7 @@ _CERTAIN: Final = frozenset(
 
 
 class ReportLimiter:
-    """Allows each distinct report once a minute, and limits the number of distinct reports."""
+    """A rate limiter that allows each distinct report once a minute and caps the number of distinct reports."""
 
     def __init__(self) -> None:
         self._reported_s: dict[Hashable, float] = {}
@@ -70,9 +70,9 @@ class ReportLimiter:
 
 
 class ReplyQueue:
-    """Collects the results of one tick, and wakes each event loop once for all of them.
+    """Collects the results of one Raft tick and delivers them with a single wake-up per event loop.
 
-    They are sent after the tick, when the node's status (its applied index) agrees with them.
+    Results are delivered after the tick, when the applied index in the node's status is consistent with them.
     """
 
     def __init__(self) -> None:
@@ -178,8 +178,8 @@ class RaftNode:
     async def start(self) -> None:
         """Load and apply the log on disk, then accept connections.
 
-        Raises StorageCorrupt or StorageFull when journal or snapshot cannot be used, IdentityError when another process
-        uses the directory.
+        Raises StorageCorrupt or StorageFull if the journal or snapshot cannot be used, and IdentityError if another
+        process is using the directory.
         """
         self._lock.acquire()
         try:
@@ -230,7 +230,10 @@ class RaftNode:
         return Credentials(self.self_address, self._cluster_id, self._security.secret, self._security.secrets[1:])
 
     def _first_members(self) -> tuple[str, ...]:
-        """Return the voters for a new journal; a snapshot without a journal is an error, as the votes are lost."""
+        """Return the initial voters for a new journal.
+
+        A snapshot without a journal is an error, because the record of this node's votes has been lost.
+        """
         snapshot = self._data_dir / "raft.snap"
         if snapshot.exists() and not (self._data_dir / "raft.journal").exists():
             raise CorruptData(f"{snapshot} exists, but the Raft journal in the same directory is missing")
@@ -241,7 +244,7 @@ class RaftNode:
         self._core.abstains = False
 
     async def stop(self) -> None:
-        """Close links, files and thread; idempotent. Waiting callers get NotCommitted."""
+        """Close all connections and files and stop the thread; idempotent. Waiting callers receive NotCommitted."""
         if not self._thread.running:
             return
         await self._on_raft_thread_async(self._shut_down)
@@ -274,7 +277,7 @@ class RaftNode:
         self._fail_pending()
         self._on_fatal(self._core.fatal)
 
-    # --- crossing threads
+    # --- cross-thread calls
 
     async def _on_raft_thread(self, function: Callable[[], _T]) -> _T:
         async def call() -> _T:
@@ -335,10 +338,10 @@ class RaftNode:
     # --- commands
 
     async def propose(self, command: bytes, timeout_s: float) -> bytes:
-        """Commit ``command``, here or through the leader, and return the result of the state machine.
+        """Commit ``command``, forwarding it to the leader if necessary, and return the state machine's result.
 
-        When it returns, this node's own state machine has applied the command. Raises NotCommitted, BodyTooLarge,
-        ValueError for the empty command, or MetaRejected when the state machine raised.
+        When this method returns, the local state machine has applied the command. Raises NotCommitted, BodyTooLarge,
+        ValueError if the command is empty, or MetaRejected if the state machine raised an exception.
         """
         if not command:
             raise ValueError("the empty command is reserved for barriers")
@@ -356,7 +359,8 @@ class RaftNode:
     async def barrier(self, timeout_s: float) -> int:
         """Commit an empty entry, which the state machine never sees, and return its log index.
 
-        Every command that any node acknowledged before the call is applied here on return. Raises NotCommitted.
+        When this method returns, every command that any node acknowledged before the call has been applied on this
+        node. Raises NotCommitted.
         """
         answer = await self._commit(lambda done: self._core.submit(b"", done), timeout_s)
         return int.from_bytes(answer, "little")
@@ -364,7 +368,7 @@ class RaftNode:
     # --- members
 
     def reach(self, address: str) -> None:
-        """Connect to a learner or a leader that this node's configuration may not contain. Any thread may call it."""
+        """Connect to a learner or leader that may be missing from this node's Raft configuration. Thread-safe."""
 
         def dial() -> None:
             if self._running:
@@ -373,9 +377,9 @@ class RaftNode:
         self._thread.call_soon(dial)
 
     async def prepare_learner(self, address: str, timeout_s: float) -> tuple[str, ...]:
-        """Return the voters with which a node at ``address`` starts as a learner. Raises NotCommitted.
+        """Return the initial voter list for a new learner at ``address``. Raises NotCommitted.
 
-        The barrier commits a pending change first, such as the removal of an earlier node at that address.
+        A barrier first commits any pending membership change, such as the removal of an earlier node at that address.
         """
         await self.barrier(timeout_s)
         voters: tuple[str, ...] = await self._commit(
@@ -442,13 +446,13 @@ class RaftNode:
             await asyncio.sleep(_POLL_S)
 
     def _has_voters_for_another(self) -> bool:
-        """Return True if a majority is connected to elect a new leader; often False during a cluster shutdown."""
+        """Return True if enough voters are connected to elect a new leader. This is often False during a shutdown."""
         voters = self._core.voters
         connected = sum(TCPNode(voter) in self._transport.links for voter in voters if voter != self.self_address)
         return connected > 0 and 2 * (1 + connected) > len(voters)
 
     def learner_lag(self, address: str) -> int | None:
-        """Return how many entries a learner is behind, or None unless this node is the leader replicating to it."""
+        """Return how many entries a learner is behind, or None if this node is not replicating to it as the leader."""
         return self._transport.learner_lag(address)
 
     # --- status

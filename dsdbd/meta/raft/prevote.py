@@ -12,7 +12,7 @@ from enum import Enum
 
 
 class Step(Enum):
-    """Next step of a node whose election timer has fired."""
+    """The next step for a node whose election timer has fired."""
 
     WAIT = "wait"
     ASK = "ask"

@@ -13,7 +13,7 @@ _RESOLVER_THREADS: Final = 2
 
 
 class LoopThread:
-    """An event loop on a dedicated thread, which other busy loops can delay only through the GIL."""
+    """An event loop on a dedicated thread, so that other busy loops can delay it only by holding the GIL."""
 
     def __init__(self, name: str) -> None:
         self._name = name
@@ -67,11 +67,11 @@ class LoopThread:
         try:
             self._loop.call_soon_threadsafe(self._run_calls)
         except RuntimeError:
-            # The loop was closed since the check: the node has stopped.
+            # The loop was closed after the check above, so the node has stopped.
             return
 
     def _run_calls(self) -> None:
-        # Reset first: a call that is added from now on either is run below or wakes the loop again.
+        # Reset first, so that any call queued after this point either runs below or wakes the loop again.
         self._woken = False
         while self._calls:
             self._calls.popleft()()

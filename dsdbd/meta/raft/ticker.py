@@ -35,7 +35,7 @@ class Ticker:
 
     @property
     def lag_max_s(self) -> float:
-        """Longest delay of the periodic tick in the last one to two windows."""
+        """The longest delay of the periodic tick in the current and previous measurement windows."""
         return max(self._lag_s, self._previous_lag_s)
 
     def start(self) -> None:
@@ -95,7 +95,7 @@ class Ticker:
         self._after_tick()
 
     def _schedule_announcement(self) -> None:
-        """Tick when a new commit index must be sent to the followers, unless an earlier tick has sent it."""
+        """Schedule a tick to send a new commit index to the followers, unless an earlier tick sends it first."""
         due_s = self._core.announce_commit_at_s
         if self._announcement is None and due_s < inf:
             delay_s = max(0.0, due_s - monotonic_s())

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 def declared(state: MetaState, uuid: str, *, enabled: bool) -> Authentication:
     """Return the authentication state after a node has reported its ``[http] auth-enabled`` setting.
 
-    Authentication becomes required once all nodes have it enabled, so no client is newly rejected at that moment. From
+    Authentication becomes required once all nodes have it enabled, so the transition does not lock out any client. From
     then on it also applies to nodes that join or restart with a different configuration.
     """
     before, members = state.authentication, _members(state).keys()

@@ -12,7 +12,7 @@ if TYPE_CHECKING:
 
 _HOUR_NS = 3_600 * 10**9
 _RETRY_INTERVAL_DIVISOR = 4
-"""The divisor of the backup interval that gives the retry delay after a failure, which is at most half an hour."""
+"""The retry delay after a failed backup is the backup interval divided by this value, up to half an hour."""
 _OVERDUE_INTERVALS = 2
 """The number of backup intervals without a successful backup after which a backup is overdue."""
 

@@ -76,7 +76,7 @@ def without_moves(shard: Shard) -> Shard:
 
 def _change_database(database: Database, wanted: Callable[[int], bool], change: Change) -> Database:
     for policy in database.policies.values():
-        groups: list[ShardGroup] | None = None  # A copy of the groups, made when the first group changes.
+        groups: list[ShardGroup] | None = None  # The list of shard groups is copied only when the first group changes.
         for position, group in enumerate(policy.shard_groups):
             new = _change_group(group, wanted, change)
             if new is not group:

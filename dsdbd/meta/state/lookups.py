@@ -147,9 +147,10 @@ def stored_shards(state: MetaState) -> Iterator[ShardPlace]:
 
 
 def restorable_policies(state: MetaState, database_name: str) -> Iterator[RetentionPolicy]:
-    """Yield the dropped shards that UNDROP can restore into a database, as one retention policy for each drop.
+    """Yield the dropped shards that UNDROP can restore into a database, as one retention policy per drop.
 
-    Shards that have lost all of their owners are omitted. Only a retention policy that was dropped whole has a schema.
+    Shards that have lost all of their owners are omitted. Field types are included only if the entire retention policy
+    was dropped.
     """
     for entry in state.dropped:
         if entry.kind is not DroppedKind.DATABASE and entry.content.name == database_name:
@@ -162,7 +163,7 @@ def restorable_policies(state: MetaState, database_name: str) -> Iterator[Retent
 
 
 def policies_with_dropped(state: MetaState, owner: Database) -> list[RetentionPolicy]:
-    """Return everything that a delete covers: the retention policies of a database, then its restorable shards."""
+    """Return the retention policies that a delete applies to: a database's live ones, then its restorable drops."""
     return [*owner.policies.values(), *restorable_policies(state, owner.name)]
 
 

@@ -26,9 +26,12 @@ Every node applies the log independently, so any new command, and any change to 
 ``MetaState.feature_level``. Otherwise the replicas of the metadata diverge.
 """
 ROLE_SWITCHED_OFF = "[meta] enabled = false"
-"""The removal reason of a node that disabled a role itself. From feature level 2, it may register again."""
+"""The removal reason recorded when a node disables one of its own roles.
+
+From feature level 2, such a node may register in that role again.
+"""
 AUTOGEN = "autogen"
-"""Name of the retention policy that is created with a database."""
+"""The name of the retention policy that is created automatically with a database."""
 AUTOGEN_ALIAS = "default"
 """An alias of ``autogen``, accepted unless a retention policy actually has this name."""
 INTERNAL_DATABASE = "_internal"
@@ -39,7 +42,7 @@ FieldTypes = dict[str, FieldType]
 
 
 class Privilege(enum.IntEnum):
-    """Privilege of a user on one database; the bits are read = 1 and write = 2."""
+    """A user's privilege on one database, as a bit mask (read = 1, write = 2)."""
 
     NONE = 0
     READ = 1
@@ -88,7 +91,7 @@ class DataNode(msgspec.Struct, frozen=True, array_like=True, gc=False):
     http_addr: str
     tcp_addr: str
     draining: bool = False
-    """Whether the node's shards are being moved away. It gets new shards only if other nodes are too few."""
+    """Whether the node is being drained. It receives new shards only if there are too few other nodes."""
     zone: str = ""
     paused_until_ns: int = 0
     leaves: bool = False
@@ -122,10 +125,11 @@ class Tombstone(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
 
 class IncomingCopy(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """A pending shard transfer to a data node, which receives writes but serves no reads and is not in quorums.
+    """A pending shard transfer to a data node.
 
-    ``replaces`` is the owner that loses the shard when the transfer completes, or 0 for an additional replica.
-    ``begun_ns`` is the time at which the transfer was assigned.
+    The target node receives the shard's writes, but serves no reads and does not count towards quorums. ``replaces`` is
+    the owner that loses the shard when the transfer completes, or 0 for an additional replica. ``begun_ns`` is the time
+    at which the transfer was assigned.
     """
 
     node: int
@@ -194,7 +198,7 @@ class RetentionPolicy(msgspec.Struct, frozen=True, array_like=True):
     replica_auto: bool = False
     """Whether the replication factor is automatic, so that RaiseReplication raises it as data nodes join."""
     stored_as: tuple[str, str] | None = None
-    """The database and retention policy names in shard paths if UNDROP … AS renamed them, otherwise None."""
+    """The original database and retention policy names, still used in shard paths after UNDROP … AS, or None."""
     shortened: ShortenedDuration | None = None
     consistency: str | None = None
     """The default write consistency level (``coordinator.writes.consistency``); None means all live owners."""
@@ -206,8 +210,10 @@ class ContinuousQuery(msgspec.Struct, frozen=True, array_like=True, gc=False):
     name: str
     query: str
     last_run_ns: int | None = None
-    """End of the last interval that was computed (``dsdbd.services.continuous_query_schedule``); None before the first
-    run."""
+    """The end of the last computed interval, or None before the first run.
+
+    See ``dsdbd.services.continuous_query_schedule``.
+    """
 
 
 class Database(msgspec.Struct, frozen=True, array_like=True):
@@ -221,7 +227,7 @@ class Database(msgspec.Struct, frozen=True, array_like=True):
 
 
 class DroppedKind(enum.Enum):
-    """Kind of a dropped object."""
+    """The kind of a dropped object."""
 
     DATABASE = "database"
     POLICY = "retention policy"
@@ -242,14 +248,14 @@ class DroppedObject(msgspec.Struct, frozen=True, array_like=True):
     dropped_ns: int
     until_ns: int
     privileges: dict[str, Privilege] = {}
-    """Privileges on a dropped database, by user."""
+    """The privileges on a dropped database, keyed by user name."""
     position: int = -1
     items: int = 0
     """The number of measurements, fields and shards in the object, used to limit the size of the metadata."""
 
 
 class User(msgspec.Struct, frozen=True, array_like=True):
-    """A user; ``hash`` is opaque to the state machine, ``privileges`` keeps the order in which they were set."""
+    """A user account. ``hash`` is opaque to the state machine, and ``privileges`` is in insertion order."""
 
     name: str
     hash: str
@@ -286,7 +292,7 @@ class BackupRun(msgspec.Struct, frozen=True, array_like=True):
     node: str
     """The UUID of the node that ran the backup."""
     destination: str
-    """The directory or bucket, in the form shown in messages."""
+    """The backup's destination directory or bucket, formatted for display."""
     interval_ns: int
     begun_ns: int
     ended_ns: int = 0
@@ -318,12 +324,12 @@ class RecentResults(msgspec.Struct, frozen=True, array_like=True):
 
 
 class MetaState(msgspec.Struct, frozen=True, array_like=True):
-    """The root of the metadata. Lists of nodes are sorted by id, databases and users by creation."""
+    """The root of the metadata. Nodes are sorted by ID, and databases and users are in order of creation."""
 
     cluster_id: str = ""
     """The cluster ID: 32 hex digits that InitCluster sets once, or "" before that."""
     index: int = 0
-    """Raft index of the last applied entry, whether it changed anything or not."""
+    """The Raft index of the last applied entry, even if that entry changed nothing."""
     max_node_id: int = 0
     """The highest ID assigned to any node; IDs are never reused."""
     max_shard_group_id: int = 0

@@ -18,7 +18,7 @@ class DirectoryLock:
         self._descriptor = -1
 
     def acquire(self) -> None:
-        """Create the directory if need be and lock it; raises IdentityError when another process holds the lock."""
+        """Create the directory if necessary and lock it. Raises IdentityError if another process holds the lock."""
         durable_files.make_dirs(self._path.parent)
         descriptor = os.open(self._path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o640)
         try:

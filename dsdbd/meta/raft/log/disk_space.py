@@ -17,7 +17,7 @@ BALLAST_BYTES: Final = 4 << 20
 
 
 class BallastFile:
-    """A file that reserves disk space, and is deleted when something else has completely filled the disk."""
+    """A file that reserves disk space and is deleted to free that space when the disk is full."""
 
     def __init__(self, path: Path) -> None:
         self._path = path

@@ -100,11 +100,11 @@ class Journal:
         self._unsynced = False
         self.synced_bytes = self.size_bytes
 
-    # --- for the rest of this package
+    # --- methods used within this package
 
     @property
     def has_unsynced(self) -> bool:
-        """Whether appended records are not durable yet."""
+        """Whether any appended records have not been synced to disk yet."""
         return self._unsynced
 
     @property
@@ -220,11 +220,11 @@ class Journal:
         self._commit_index = index
 
     def getRaftCommitIndex(self) -> int:  # noqa: N802  the library's name
-        """Return the stored commit index, never beyond the log."""
+        """Return the stored commit index, capped at the index of the last log entry."""
         return min(self._commit_index, self._entries[-1].log_index) if self._entries else 1
 
     def onOneSecondTimer(self) -> None:  # noqa: N802  the library's name
-        """Write the commit index if it changed. It is optional, and needs no sync of its own."""
+        """Write the commit index if it has changed. The record is not synced, because losing it is harmless."""
         if self._commit_index != self._commit_written:
             unsynced = self._unsynced
             self._append(RecordType.COMMIT, records.count_payload(self._commit_index))

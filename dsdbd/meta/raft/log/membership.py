@@ -39,7 +39,7 @@ def parse_change(command: bytes) -> Change | None:
 
 
 def check_address(address: object) -> tuple[str, int]:
-    """Split ``host:port`` or ``[v6]:port``; raises ValueError for anything else."""
+    """Split ``host:port`` or ``[v6]:port`` into host and port. Raises ValueError for any other format."""
     if not isinstance(address, str) or not 0 < len(address.encode()) <= MAX_ADDRESS_BYTES or not address.isprintable():
         raise ValueError("a Raft address must be a short printable host:port")
     host, colon, port = address.rpartition(":")
@@ -75,9 +75,9 @@ class Recovery(msgspec.Struct, frozen=True):
 
     members: frozenset[str]
     drop_entries: int
-    """Number of entries at the head of the journal that the snapshot includes."""
+    """The number of entries at the start of the journal that the snapshot already covers."""
     removal_index: int | None
-    """Index of the entry that removed this node, if no later one added it again."""
+    """The index of the log entry that removed this node, unless a later entry added the node again."""
 
 
 def recover(

@@ -37,7 +37,7 @@ class StoredLog(NamedTuple):
 
 @contextlib.contextmanager
 def locked(data_dir: Path) -> Iterator[None]:
-    """Lock the directory. Raises IdentityError when another process uses it."""
+    """Lock the Raft directory. Raises IdentityError if another process is using it."""
     lock = DirectoryLock(data_dir / "raft.lock")
     lock.acquire()
     try:

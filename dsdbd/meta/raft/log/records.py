@@ -1,16 +1,17 @@
-"""The format of the Raft journal: records with checksums, and how to read them after a crash.
+"""The on-disk format of the Raft journal (checksummed records), and its recovery after a crash.
 
 ::
 
     file   = "DSDBRAFT" | u32 salt | record …
     record = u32 payload size | u32 CRC-32 | u64 synced | u8 type | payload        (little endian)
 
-The CRC is seeded with the salt and covers the record's own offset, ``synced``, type and payload. So a record at another
-offset, or inside another record's payload, is not valid.
+The CRC is seeded with the salt and covers the record's own offset, ``synced``, type and payload. A record is therefore
+invalid at any other offset, including inside another record's payload.
 
-``synced`` is the size of the file that was known to be on stable storage when the record was written. It distinguishes
-a torn tail from corruption: pages that were never synced may reach the disk in any order, so an unreadable record
-before readable ones is an ordinary power cut, unless one of those has a ``synced`` beyond it.
+``synced`` is the file size that was known to be on stable storage when the record was written. It distinguishes a torn
+tail from corruption. Unsynced pages may reach the disk in any order, so a power failure can leave an unreadable record
+followed by readable records. The file is corrupt only if the ``synced`` value of a later record shows that the
+unreadable record had been synced.
 """
 
 from __future__ import annotations
@@ -40,7 +41,7 @@ MAX_PAYLOAD_BYTES: Final = limits.MAX_COMMAND_BYTES + (64 << 10)
 
 
 class RecordType(IntEnum):
-    """Type of a record, which defines its payload."""
+    """The type of a journal record, which determines the format of its payload."""
 
     ENTRY = 1
     """Appends an entry to the log. The payload is a u64 index, a u64 term and the command."""
@@ -60,7 +61,7 @@ _TYPES: Final = frozenset(RecordType)
 
 
 class LogEntry(NamedTuple):
-    """A log entry; the library expects this order of fields."""
+    """A Raft log entry, with its fields in the order that pysyncobj expects."""
 
     command: bytes
     log_index: int
@@ -114,7 +115,7 @@ class JournalContent(msgspec.Struct):
     """The size of the valid part of the file; anything after it is a torn tail that must be truncated."""
 
     def apply(self, record: Record) -> None:
-        """Apply one record; raises CorruptData for an entry that does not follow the last one."""
+        """Apply one journal record. Raises CorruptData if a log entry does not directly follow the previous entry."""
         payload = record.payload
         match record.kind:
             case RecordType.ENTRY:
@@ -135,9 +136,9 @@ class JournalContent(msgspec.Struct):
 
 
 def replay(data: bytes) -> JournalContent:
-    """Read a whole journal file.
+    """Replay all records in a journal file.
 
-    Raises CorruptData when the file is not a journal or a record is unreadable although it had been synced.
+    Raises CorruptData if the file is not a journal, or if a record that had been synced is unreadable.
     """
     if len(data) < FILE_HEADER_BYTES or data[: len(MAGIC)] != MAGIC:
         raise CorruptData("the file does not start with a Raft journal header")

@@ -33,7 +33,7 @@ RETRY_AFTER_FAILURE_S: Final = 30.0
 
 
 class SnapshotHeader(NamedTuple):
-    """Position of a snapshot in the log: its last entry, the entry before that, and the voters."""
+    """The position of a snapshot in the log: its last entry, the preceding entry, and the voters at that point."""
 
     entry: LogEntry
     previous: LogEntry
@@ -48,7 +48,7 @@ def encode_snapshot(header: SnapshotHeader, state: bytes) -> bytes:
 
 
 def decode_snapshot(data: bytes) -> tuple[SnapshotHeader, bytes]:
-    """Return header and state; raises CorruptData for a wrong checksum or a size over the limit."""
+    """Return a snapshot's header and state. Raises CorruptData for a checksum mismatch or an oversized snapshot."""
     if len(data) < _PREFIX.size:
         raise CorruptData("the file is shorter than its header")
     magic, crc, head_bytes = _PREFIX.unpack_from(data)

@@ -1,4 +1,4 @@
-"""TCP connections to peers: they run the handshake, and then carry authenticated messages."""
+"""TCP connections between Raft peers, which perform a handshake and then carry authenticated messages."""
 
 from __future__ import annotations
 

@@ -22,7 +22,10 @@ log = structlog.get_logger("raft")
 RETRY_S: Final = 0.5
 """The delay between attempts to connect to a peer, which bounds the time to reconnect after it returns."""
 DIAL_TIMEOUT_S: Final = 1.5
-"""The connection timeout. The kernel retransmits a SYN after one and three seconds; redialing sooner is faster."""
+"""The connection timeout.
+
+The kernel retransmits a SYN only after one and three seconds, so starting a new connection attempt is faster.
+"""
 KEEP_ALIVE_S: Final = 1.0
 
 

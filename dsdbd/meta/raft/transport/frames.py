@@ -1,12 +1,12 @@
-"""Frames of a Raft connection: length-prefixed, and authenticated after the handshake.
+"""The length-prefixed frames of a Raft connection, which are authenticated after the handshake.
 
 ::
 
     frame = u32 size | body                    (little endian)
     body  = 16-byte tag | MessagePack payload  after the handshake
 
-The tag is HMAC-SHA-256 over (u64 sequence number, payload), cut to 16 bytes, with one key per direction: a frame that
-was changed, repeated, dropped, reordered or reflected is noticed.
+The tag is HMAC-SHA-256 over (u64 sequence number, payload), truncated to 16 bytes, with one key per direction. The
+receiver therefore detects frames that were modified, replayed, dropped, reordered or reflected.
 """
 
 from __future__ import annotations
@@ -66,7 +66,7 @@ class FrameAuthenticator:
         return self._tag(payload) + payload
 
     def unwrap(self, body: bytes) -> bytes:
-        """Return the payload of the next received body; raises ValueError when its tag is wrong."""
+        """Verify the next received frame body and return its payload. Raises ValueError if the tag is invalid."""
         tag, payload = body[:TAG_BYTES], body[TAG_BYTES:]
         if not hmac.compare_digest(tag, self._tag(payload)):
             raise ValueError("frame authentication failed: a frame was modified, replayed or lost in transit")

@@ -137,7 +137,7 @@ def _decode(body: bytes) -> Hello | Challenge | Proof | Refusal:
 
 
 def _explain(kind: RefusalKind, ours: Credentials, peer: str, their_cluster: str, stands_at: str | None = None) -> str:
-    """Return the operator's message for a rejected handshake; it names both nodes but never the secret."""
+    """Return the error message for a rejected handshake. It names both nodes but never includes the secret."""
     match kind:
         case "cluster" if their_cluster.split(",")[0] == ours.cluster_id.split(",")[0]:
             return (
@@ -182,7 +182,7 @@ class Dialer:
         self.hello = _encode(Hello(VERSION, ours.cluster_id, ours.address, target, role, nonce))
 
     def stretch_secret(self) -> None:
-        """Derive the key now, in parallel with the acceptor deriving its own."""
+        """Derive the key from the cluster secret now, while the accepting node is doing the same."""
         derive_key(self._ours.secret, self._ours.cluster_id)
 
     def receive(self, body: bytes) -> tuple[bytes, Session]:

@@ -1,13 +1,15 @@
-"""Assigns authenticated links to peers, and passes messages between them and the library. No I/O, no own clock.
+"""Assigns authenticated links to Raft peers, and passes messages between the links and pysyncobj.
+
+This module performs no I/O and has no clock of its own.
 
 A peer is a *voter* (in this node's configuration), a *learner* (it is joining, or was just removed) or *provisional*:
-an authenticated node that claims to be a voter, but is not in this node's possibly stale configuration. Messages of a
-provisional peer are accepted, because it may be the leader that sends the newer configuration; only a leader can answer
-"not a member".
+an authenticated node that claims to be a voter, but is not in this node's possibly stale configuration. Messages from a
+provisional peer are accepted, because it may be the leader that sends the newer configuration; only a leader can
+respond "not a member".
 
-There is one link per pair of voters: normally the larger address dials. A node dials only the voters of its own
-configuration, so a learner and a leader that was added after the learner last heard from the cluster would never find
-each other. ``reach`` connects them.
+There is one link per pair of voters, normally opened by the node with the higher address. A node dials only the voters
+in its own configuration, so a learner would never find a leader that was added after the learner last heard from the
+cluster. ``reach`` connects the two nodes in that case.
 """
 
 from __future__ import annotations
@@ -67,7 +69,7 @@ class PeerTransport(Transport):  # type: ignore[misc]  # the library is untyped
         self._reach_until_s: dict[str, float] = {}
 
     def attach(self, core: Any, others: list[Node]) -> None:
-        """Give the transport its core and the other voters, as recovered from disk."""
+        """Attach the Raft core to the transport, and set the other voters as recovered from disk."""
         self.core = core
         self.nodes = set(others)
 
@@ -101,7 +103,7 @@ class PeerTransport(Transport):  # type: ignore[misc]  # the library is untyped
         return voters
 
     def learner_lag(self, address: str) -> int | None:
-        """Return how many entries a learner is behind, or None unless this node is the leader replicating to it."""
+        """Return how many entries a learner is behind, or None if this node is not replicating to it as the leader."""
         learner = self.learners.get(address)
         lag: int | None = None if learner is None else self.core.lag_of(learner)
         return lag
@@ -110,7 +112,7 @@ class PeerTransport(Transport):  # type: ignore[misc]  # the library is untyped
 
     @property
     def ready(self) -> bool:
-        """Always True, because the dial loop opens the links independently."""
+        """Always True, because the dial loop opens connections independently of pysyncobj."""
         return True
 
     def addNode(self, node: Node) -> None:  # noqa: N802  the library's name
@@ -219,13 +221,14 @@ class PeerTransport(Transport):  # type: ignore[misc]  # the library is untyped
         except RaftStopped:
             link.close()
         if message["type"] not in _HEARTBEAT or before != self.core.progress(node):
-            # A heartbeat that changes nothing causes no tick: an idle node stays idle.
+            # A heartbeat that changes nothing does not trigger a tick, so that an idle node stays idle.
             self.on_activity()
 
     def dismiss_provisional(self) -> None:
-        """Close the links to provisional peers after becoming leader, so that they redial and get "not a member".
+        """After becoming leader, close the links to peers that are not in the Raft configuration.
 
-        A leader sends such peers nothing else, so they would otherwise wait on an idle link forever.
+        These provisional peers then reconnect and are told "not a member". A leader sends them nothing else, so they
+        would otherwise wait on an idle link forever.
         """
         for link, node in list(self._node_of.items()):
             if isinstance(node, TCPNode) and node not in self.nodes:
