@@ -46,7 +46,7 @@ class Grant(msgspec.Struct, frozen=True):
 
     secrets: tuple[bytes, ...]
     cluster_id: str = ""
-    """The list of secrets; empty if the member runs version 0.2.0, which sends only a single secret."""
+    """The cluster ID; empty if the member runs version 0.2.0, which sends only its secret."""
 
     def encode(self) -> bytes:
         """Encode the grant as the response body for a node that sent ``?grant=1``."""

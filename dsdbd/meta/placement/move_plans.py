@@ -201,7 +201,7 @@ def plan_restore(
 
 
 def plan_surplus(state: MetaState, sizes: Mapping[int, int], whole: Collection[int]) -> MovePlan:
-    """Plan the removal of surplus replicas, first from zones with several replicas, then from the fullest nodes.
+    """Plan the removal of surplus replicas, first from zones with several, then from the most loaded nodes.
 
     ``whole`` holds the data nodes that are reachable, consistent with the other owners and not draining. The
     replication factor is always met by these nodes alone, and an unreachable node keeps its replicas until it returns.

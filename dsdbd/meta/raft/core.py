@@ -68,7 +68,7 @@ class RaftCore(library.SyncObj):  # type: ignore[misc]  # the library is untyped
         self.journal = journal
         self.fatal: DSDBError | None = None
         self.abstains = False
-        """Whether the node withholds its vote, because with a stale directory it could vote twice or wrongly."""
+        """Whether the node abstains from elections, because a stale directory could make it vote twice or wrongly."""
         self.on_role: Callable[[int, int], None] | None = None
         self._network: Any = transport
         self.disk_space = disk_space
@@ -466,7 +466,7 @@ class RaftCore(library.SyncObj):  # type: ignore[misc]  # the library is untyped
         super()._SyncObj__sendAppendEntries()
 
     def _announce_commit(self) -> None:
-        """Send the commit index to followers: immediately if a proposer is waiting on one, otherwise shortly."""
+        """Send the commit index to followers: immediately if a proposer is waiting, otherwise after a delay."""
         if self._forwarded_index > self._announced_commit:
             self._SyncObj__sendAppendEntries()
         elif self.announce_commit_at_s == NEVER_S:

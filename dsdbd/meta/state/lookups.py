@@ -163,7 +163,10 @@ def restorable_policies(state: MetaState, database_name: str) -> Iterator[Retent
 
 
 def policies_with_dropped(state: MetaState, owner: Database) -> list[RetentionPolicy]:
-    """Return the retention policies that a delete applies to: a database's live ones, then its restorable drops."""
+    """Return a database's live retention policies, followed by its dropped shards that UNDROP can restore.
+
+    The dropped shards are grouped into retention policies. A delete applies to the whole result.
+    """
     return [*owner.policies.values(), *restorable_policies(state, owner.name)]
 
 

@@ -109,7 +109,7 @@ class Journal:
 
     @property
     def last(self) -> LogEntry:
-        """The newest entry, or a dummy with index 0 if the log is empty, as after a failed snapshot."""
+        """The newest log entry, or a dummy entry with index 0 if the log is empty, as after a failed snapshot."""
         return self._entries[-1] if self._entries else _BEFORE_THE_FIRST
 
     def at(self, index: int) -> LogEntry | None:
