@@ -19,7 +19,7 @@ _PARTS_PER_TIER = 64
 _MAX_LINEAR_SEARCH_VALUES = 16_384
 """The maximum number of unsorted values to search linearly for a reader's fields. More values are sorted first."""
 _MAX_CONCATENATED_VALUES, _MAX_SMALL_PARTS = 2_048, 8
-"""Limits on concatenation during a read: the maximum number of values, and the small-part count that triggers it."""
+"""The maximum number of values that a read concatenates, and the number of small parts allowed before it does."""
 _MAX_RESORTED_PART_VALUES = 262_144
 """The maximum size of a sorted part that may be re-sorted together with new values. The sort blocks writes."""
 

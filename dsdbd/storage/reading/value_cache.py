@@ -222,7 +222,7 @@ class ValueCache:
             size_bytes += _small_bytes(span.state)
             if size_bytes > self._max_bytes:
                 break
-            # Read the change counter first, so that a concurrent write invalidates the values
+            # Read the change counter first, so that a concurrent write invalidates the values.
             changes = span.state.changes
             small = span.state.small_values()
             parts.append(small.values)
