@@ -78,7 +78,7 @@ class Keyring:
 
     @contextlib.contextmanager
     def coordinating(self) -> Iterator[None]:
-        """Return a context that rejects SURVEY steps, so that client retries cannot keep superseding a renewal."""
+        """Reject SURVEY steps within the block, so that client retries cannot keep superseding a renewal."""
         self._coordinating += 1
         try:
             yield
