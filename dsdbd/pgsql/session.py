@@ -43,7 +43,7 @@ if TYPE_CHECKING:
 log = structlog.get_logger("pgsql")
 _Result = TypeVar("_Result")
 _INLINE_CHARS = 2_000
-"""The maximum combined length of statements and parameters to parse on the event loop (about 2 ms)."""
+"""The maximum length of a statement or parameter list that is parsed on the event loop (about 2 ms)."""
 _LARGE_CHARS = 64 << 10
 _LARGE_PARSER = ThreadPoolExecutor(1, thread_name_prefix="dsdb-pgsql")
 """A dedicated thread for parsing large input, which can take seconds and must not block the node's shared threads."""

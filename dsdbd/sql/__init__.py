@@ -1,7 +1,9 @@
-"""SQL queries on the cluster's data. DuckDB runs each statement in a worker process, and the daemon scans.
+"""SQL queries on the cluster's data.
 
-``engine`` is the entry point, and ``execution`` is the daemon's side: privileges, scans and the worker processes.
-``worker`` is the code that runs in a worker process; it uses ``statements``, ``tables`` and ``catalog``. ``protocol``
-defines the messages between the two sides. The daemon neither loads DuckDB nor parses SQL. Nothing here depends on HTTP
-or on the PostgreSQL protocol.
+DuckDB runs each statement in a worker process, and the daemon performs the table scans.
+
+``engine`` is the entry point. ``execution`` runs in the daemon, and handles privileges, scans and worker processes.
+``worker`` runs in a worker process, and uses ``statements``, ``tables`` and ``catalog``. ``protocol`` defines the
+messages between the daemon and its workers. The daemon neither loads DuckDB nor parses SQL. This package does not
+depend on HTTP or on the PostgreSQL protocol.
 """

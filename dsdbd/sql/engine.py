@@ -40,7 +40,10 @@ over the slot.
 
 
 class SqlEngine:
-    """The SQL engine of a node. Each running statement has its own worker process; further statements wait."""
+    """A node's SQL engine.
+
+    Each running statement has its own worker process. Additional statements wait until a worker is available.
+    """
 
     def __init__(self, services: Services) -> None:
         self._node = node = services.node
@@ -55,9 +58,9 @@ class SqlEngine:
     async def run(
         self, text: str, session: SqlSession, parameters: Sequence[object] | Mapping[str, object] = ()
     ) -> SqlResult:
-        """Run a statement; its rows are computed while they are read.
+        """Run a statement, computing its rows lazily as they are read.
 
-        Raises SqlError, QueryCancelled, Forbidden, NotFound, Unavailable.
+        Raises SqlError, QueryCancelled, Forbidden, NotFound or Unavailable.
         """
         try:
             command = protocol.Run(text, self._client(session), encode_value(parameters))
@@ -77,7 +80,10 @@ class SqlEngine:
         return SqlResult(schema, _batches(first_batches, execution), end, warning)
 
     async def describe(self, text: str, session: SqlSession) -> Description:
-        """Return the parameter types and result columns of a statement without running it. Raises like ``run``."""
+        """Return the parameter types and result columns of a statement without running it.
+
+        Raises the same errors as ``run``.
+        """
         command = protocol.Describe(text, self._client(session))
         with contextlib.ExitStack() as stack:
             execution = await self._start_execution(text, session, stack)
@@ -90,7 +96,7 @@ class SqlEngine:
         self._pool.close()
 
     def _client(self, session: SqlSession) -> protocol.Client:
-        """Return what a worker needs to know about a session. Raises NotFound if its database does not exist."""
+        """Return the session state that a worker needs. Raises NotFound if the database does not exist."""
         owner = lookups.database(self._node.metadata.state, session.database) if session.database else None
         view = (
             session_view(session, (), "") if owner is None else session_view(session, owner.policies, owner.default_rp)
@@ -106,7 +112,7 @@ class SqlEngine:
         )
 
     async def _start_execution(self, text: str, session: SqlSession, stack: contextlib.ExitStack) -> Execution:
-        """Wait for a worker and return the statement's execution. Closing ``stack`` stops the statement."""
+        """Wait for a worker and return an ``Execution`` for the statement. Closing ``stack`` stops it."""
         config = self._node.config
         if not config.sql.enabled:
             raise RequestError("SQL is disabled on this node: [sql] enabled is false")

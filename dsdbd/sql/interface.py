@@ -14,7 +14,7 @@ Dialect: TypeAlias = Literal["duckdb", "postgresql"]
 
 
 class SqlError(RequestError):
-    """An error from a statement that DuckDB rejects or that fails while it runs.
+    """Raised if DuckDB rejects a statement or the statement fails during execution.
 
     ``kind`` is DuckDB's error type, such as ``Parser``, ``Binder``, ``Catalog`` or ``Conversion``, or one of ``Crash``,
     ``Too Large`` and ``Too Deep``. ``position`` is the 1-based character position of the error, or 0 if it is unknown.
@@ -63,7 +63,10 @@ class SqlSession(msgspec.Struct, frozen=True, kw_only=True):
     parameter_types: tuple[str, ...] = ()
     """The PostgreSQL type that the client declared for each parameter of the statement, or an empty string."""
     transaction_start_us: int = 0
-    """The start of the transaction block, which is ``now()`` in the postgresql dialect; 0 outside of a block."""
+    """The start time of the transaction block, or 0 outside a transaction block.
+
+    In the postgresql dialect, ``now()`` returns this time.
+    """
     process_id: int = 0
     """The ID with which a PostgreSQL client cancels its statements; 0 for other clients."""
 

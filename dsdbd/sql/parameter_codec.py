@@ -57,6 +57,6 @@ def encode_value(value: object) -> Any:
 
 
 def decode_value(encoded: Any) -> Any:
-    """Return the value that ``encode_value`` encoded."""
+    """Decode a value that was encoded by ``encode_value``."""
     tag, payload = encoded
     return _DECODERS[tag](payload)

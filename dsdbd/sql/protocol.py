@@ -21,7 +21,7 @@ from dsdbd.sql.interface import Description, Dialect
 from dsdbd.sql.literals.timestamps import Context
 
 CHUNK_BYTES = 4 << 20
-"""The usual maximum size of the rows in one message. It bounds the daemon's memory for each statement."""
+"""The target maximum size of the rows in one message, which bounds the daemon's memory use per statement."""
 _HEADER = struct.Struct("<QQ")
 
 
@@ -38,7 +38,7 @@ class InstanceLimits(msgspec.Struct, frozen=True):
 
 
 class FunctionsSource(msgspec.Struct, frozen=True):
-    """One version of ``[sql] functions-file``. ``problem`` is set if the file could not be read."""
+    """One version of the contents of ``[sql] functions-file``. ``problem`` is set if it could not be read."""
 
     path: str
     code: bytes
@@ -240,7 +240,7 @@ class Channel:
         data = bytearray(size)
         left = memoryview(data)
         while left:
-            # One system call for the whole buffer, because each call has to reacquire the interpreter lock.
+            # Use one system call for the whole buffer, because each call has to reacquire the GIL.
             count = self._link.recv_into(left, 0, socket.MSG_WAITALL)
             if not count:
                 raise EOFError
@@ -281,7 +281,7 @@ def batch_bytes(batch: Any) -> int:
 
 
 def split_batch(batch: Any) -> Iterator[Any]:
-    """Yield slices of a batch that have at most ``CHUNK_BYTES`` or a single row."""
+    """Split a batch into slices that are at most ``CHUNK_BYTES`` in size or contain a single row."""
     if batch.num_rows <= 1 or batch_bytes(batch) <= CHUNK_BYTES:
         yield batch
     else:

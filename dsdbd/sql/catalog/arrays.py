@@ -27,7 +27,7 @@ _ARRAY_TYPE = re.compile(
     r"(?:: :|(?P<as>as)) (?:pg_catalog \. )?\w+ (?:precision |varying )?(?:\( \d+ (?:, \d+ )?\) )?"
     r"(?:with(?:out)? time zone )?(?:\[ (?:\d+ )?\]|array\b)"
 )
-"""Matches a cast to an array type, in text that has a space after each token."""
+"""Matches a cast to an array type. The input must have a space after each token."""
 _NUMBER = re.compile(r"[+-]?\d++(?:\.\d++)?")
 _MEMBERSHIP = {("=", "any"): "IN", ("=", "some"): "IN", ("<>", "all"): "NOT IN", ("!=", "all"): "NOT IN"}
 
@@ -63,10 +63,10 @@ def _edit(found: list[Token], index: int) -> tuple[int, int, str] | None:
     length = 2 if before[-4] in ("<", ">", "!") else 1
     membership = _MEMBERSHIP.get(("".join(before[-2 - length : -2]), before[-2]))
     if membership and elements:
-        # DuckDB gives the strings after IN the type of the left operand, as PostgreSQL does with the array.
+        # DuckDB casts the strings in an IN list to the type of the left operand, as PostgreSQL does with the array.
         listed = ", ".join("NULL" if one is None else string_literal(one) for one in elements)
         return found[index - 2 - length].start, found[index + 1].end, f"{membership} ({listed})"
-    # Other operators need a typed array. If the left operand has another type, DuckDB asks for a cast.
+    # Other operators need a typed array. If the left operand has a different type, DuckDB requires an explicit cast.
     is_comparison = before[-3] in ("<", ">", "=")
     if is_comparison and all(one is None or _NUMBER.fullmatch(one) for one in elements):
         return literal.start, literal.end, f"ARRAY[{', '.join(one or 'NULL' for one in elements)}]"
@@ -116,7 +116,7 @@ def _element(parts: deque[re.Match[str]], depth: int) -> str | Array | None:
 
 
 def _shape(element: str | Array | None) -> tuple[int, ...]:
-    """Return the length of each dimension. Raises ValueError if the subarrays differ."""
+    """Return the length of each dimension. Raises ValueError if the subarrays have different shapes."""
     if not isinstance(element, list):
         return ()
     (inner,) = set(map(_shape, element)) or {()}

@@ -109,11 +109,11 @@ class _AllColumns:
         self.numbers = pa.array(numpy.concatenate([numpy.arange(1, count + 1) for count in counts]))
 
     def of_relations(self, values: Sequence[object]) -> Any:
-        """Expand one value per relation into one value per column."""
+        """Expand per-relation values into per-column values by repeating each for its relation's columns."""
         return pa.array(values).take(self._relations)
 
     def of_types(self, value: Callable[[PostgresType], object]) -> Any:
-        """Return an array with the result of ``value`` for the type of each column."""
+        """Return an array with the result of calling ``value`` on each column's type."""
         return pa.array([value(kind) for kind in self._types.values()]).take(self._kinds)
 
 

@@ -93,4 +93,7 @@ FIXED: dict[str, Callable[[], Columns]] = {
         (name, one.oid) for one in postgres_types().values() for name in {one.name, one.title, f"pg_catalog.{one.name}"}
     ),
 }
-"""The builder function for each fixed relation. Relations not here or in ``contents.SESSION_RELATIONS`` are empty."""
+"""The builder function for each session-independent catalog relation.
+
+Relations that are listed neither here nor in ``contents.SESSION_RELATIONS`` are empty.
+"""

@@ -31,7 +31,7 @@ class Fragment(msgspec.Struct):
 
 
 class Bracket(msgspec.Struct):
-    """An open bracket: its index in the output, the word before it, and the indexes of its commas."""
+    """An open bracket, with its index in the output, the preceding word, and the indexes of its commas."""
 
     place: int
     word: str
@@ -71,7 +71,10 @@ class Fragments:
         return self._all[-1].start if self._all else 0
 
     def write(self, token: Token, text: str | None = None, start: int | None = None) -> None:
-        """Append a token, or ``text`` instead of it. ``start`` is the index where its expression starts."""
+        """Append a token to the output, or ``text`` in its place.
+
+        ``start`` is the index at which the token's expression starts.
+        """
         place = len(self._all) if start is None else start
         self._all.append(Fragment(token.space, token.text if text is None else text, place))
 

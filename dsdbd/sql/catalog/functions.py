@@ -23,7 +23,7 @@ def lookup(relation: str, key: str) -> str:
 
 
 def lookup_each(relation: str, keys: str) -> str:
-    """Return an expression with the value of each key in an array. An unknown key is left as it is."""
+    """Return an expression that maps each key in an array to its value. Unknown keys are left unchanged."""
     return (
         f"CASE WHEN {keys} IS NOT NULL THEN ARRAY(SELECT coalesce(lookup_value, lookup_item) "  # noqa: S608
         f"FROM unnest(CAST({keys} AS VARCHAR[])) WITH ORDINALITY lookup_items(lookup_item, lookup_index) "
@@ -98,7 +98,10 @@ FUNCTIONS: dict[str, str] = {
 
 
 def call(name: str, arguments: list[str]) -> str:
-    """Return the expression that replaces a call of one of FUNCTIONS. Raises IndexError for too few arguments."""
+    """Return the DuckDB expression for a call to a function in ``FUNCTIONS``.
+
+    Raises IndexError if the call has too few arguments.
+    """
     text = FUNCTIONS[name].format(*arguments, all=", ".join(arguments))
     # Placeholders in unused arguments must remain in the statement, because the client still binds them.
     unused = [f"({argument}) IS NULL" for argument in arguments if "$" in argument and argument not in text]
@@ -106,7 +109,10 @@ def call(name: str, arguments: list[str]) -> str:
 
 
 def formatted(arguments: list[str]) -> str:
-    """Translate a call such as ``format('%I.%s', a, b)`` to ``concat``, because DuckDB uses other specifiers."""
+    """Translate a call such as ``format('%I.%s', a, b)`` to ``concat``.
+
+    DuckDB's own ``format`` function uses different format specifiers.
+    """
     if not arguments or not arguments[0].startswith("'") or "%" not in arguments[0]:
         return f"format({', '.join(arguments)})"
     texts = re.split(r"%([sIL%])", arguments[0][1:-1])

@@ -47,7 +47,7 @@ def string_literal(text: str) -> str:
 
 
 def display_name(schema: str, name: str, *, is_visible: bool) -> str:
-    """Return the name of a table as PostgreSQL writes it: without the schema if the search path finds the table."""
+    """Return a table name as PostgreSQL displays it, omitting the schema if it is on the search path."""
     return quoted(name) if is_visible else f"{quoted(schema)}.{quoted(name)}"
 
 

@@ -25,7 +25,7 @@ SESSION_FUNCTIONS = (
 
 
 def session_call(name: str, arguments: list[str], database: str, view: SessionView) -> str:
-    """Return the expression for a call of one of SESSION_FUNCTIONS. Raises SqlError."""
+    """Return the DuckDB expression for a call to a function in ``SESSION_FUNCTIONS``. Raises SqlError."""
     match name, arguments:
         case "current_database", []:
             return string_literal(database)

@@ -62,7 +62,7 @@ _DURATION = re.compile(r"(\d{1,15}(?:\.\d{0,15})?)\s*+(us|ms|s|min|h|d|)")
 
 
 def canonical_name(name: str) -> str:
-    """Return the name of a setting as PostgreSQL spells it. Setting names are case-insensitive."""
+    """Return PostgreSQL's canonical spelling of a setting name. Setting names are case-insensitive."""
     return _NAMES.get(name.lower(), name.lower())
 
 

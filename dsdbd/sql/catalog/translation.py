@@ -166,7 +166,7 @@ class _Translator:
             self._output.replace(self._output.operand, f"{self._output.text_from(self._output.operand)}::BLOB")
 
     def _keyword(self, word: str, token: Token) -> bool:
-        """Translate ``word`` if it is a keyword that needs special handling, and return True if it was written."""
+        """Translate ``word`` if it is a keyword that needs special handling. Return True if it was handled."""
         following = self._peek()
         if word == "operator" and following.text == "(":  # OPERATOR(pg_catalog.~)
             while self._peek(1).text not in (")", ""):
@@ -265,7 +265,7 @@ class _Translator:
         elif bracket.word in ("any", "all", "some"):
             column, *_, parameter, _ = output.last(6)
             if len(output) - bracket.place == 3 and parameter.startswith("$"):
-                # PostgreSQL infers the type of such a parameter from the column on the left.
+                # PostgreSQL infers this parameter's type from the column on the left of the operator.
                 kind = TYPES.get(column_types().get(column.strip('"'), ""), "VARCHAR")
                 output.replace(bracket.place, f"({parameter}::{kind}[])")
 
@@ -336,7 +336,10 @@ class _Translator:
         return column_types().get(operand.rpartition(".")[2]) == "regproc"
 
     def _oid_alias_cast(self, kind: str, operand: str) -> str:
-        """Return a cast to an OID alias type such as ``regclass``: a string becomes an OID, and an OID a name."""
+        """Translate a cast to an OID alias type such as ``regclass``.
+
+        A string is converted to an OID, and an OID is converted to a name.
+        """
         names, oids = OID_ALIAS_TYPES[kind]
         following = self._next_type()
         if operand.startswith(("'", "$")):

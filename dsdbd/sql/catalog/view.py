@@ -1,4 +1,4 @@
-"""The search path and the settings of a session, as the catalogs show them."""
+"""A session's search path and settings, as exposed through the PostgreSQL catalogs."""
 
 from __future__ import annotations
 
@@ -17,9 +17,10 @@ _BUILT_IN = (PUBLIC, PG_CATALOG, INFORMATION_SCHEMA, "system")
 
 
 class SessionView(msgspec.Struct, frozen=True):
-    """The session state that the catalogs show.
+    """The session state that is exposed through the PostgreSQL catalogs.
 
-    ``schemas`` lists the existing schemas of the search path, in order. ``settings`` holds the value of every setting.
+    ``schemas`` lists the schemas in the search path that exist, in order. ``settings`` holds the value of every
+    setting.
     """
 
     schemas: tuple[str, ...] = (PUBLIC,)
@@ -28,7 +29,7 @@ class SessionView(msgspec.Struct, frozen=True):
 
     @property
     def searched(self) -> tuple[str, ...]:
-        """The schemas of the search path plus ``pg_catalog``, which is always searched."""
+        """The schemas in the search path, plus ``pg_catalog``, which is always searched."""
         return self.schemas if PG_CATALOG in self.schemas else (PG_CATALOG, *self.schemas)
 
 
@@ -36,7 +37,7 @@ DEFAULT_VIEW = SessionView()
 
 
 def session_view(session: SqlSession, policies: Collection[str], default_policy: str) -> SessionView:
-    """Return the view of a session, given the retention policies of its database."""
+    """Build the ``SessionView`` for a session, given the retention policies of its database."""
     # The catalogs list the default retention policy as "public", unless another retention policy has that name.
     alias = default_policy if PUBLIC in policies and default_policy else PUBLIC
     known = {name: name for name in (*_BUILT_IN, *policies)}

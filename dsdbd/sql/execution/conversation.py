@@ -64,7 +64,7 @@ class Conversation:
             self._worker.send(*response)
 
     def cancel(self) -> None:
-        """Interrupt the read that a thread may be waiting for. Call it on the event loop."""
+        """Interrupt any read that a thread is blocked on. Must be called on the event loop."""
         self.reads.cancel()
 
     def close(self) -> None:
@@ -88,7 +88,11 @@ class Conversation:
         raise ValueError(f"unexpected {type(request).__name__} message from an SQL worker")
 
     def _open_scan(self, plan: SelectPlan) -> Generator[protocol.Frame, None, None]:
-        """Start a scan. Many can be open: DuckDB interleaves the branches of UNION ALL and abandons scans at LIMIT."""
+        """Start a scan.
+
+        Many scans can be open at once, because DuckDB interleaves the branches of UNION ALL and abandons a scan when it
+        reaches a LIMIT.
+        """
         if len(self._scans) < _MAX_FAST_SCANS:
             return _chunks(self.reads.read(plan), protocol.CHUNK_BYTES)
         if len(self._scans) < MAX_SQL_OPEN_SCANS:

@@ -1,4 +1,7 @@
-"""Runs one statement on one worker, enforces its memory limit and frees the slot of a paused client."""
+"""Runs one statement on a worker and enforces its memory limit.
+
+If the client stops reading, the remaining rows are spooled so that the execution slot can be freed.
+"""
 
 from __future__ import annotations
 
@@ -25,9 +28,9 @@ log = structlog.get_logger("sql")
 _Result = TypeVar("_Result")
 _CHECK_INTERVAL_S = 0.02
 _SMALL_STATEMENT_BYTES = 24 << 20
-"""The memory growth above which a statement is cancelled when the node's memory budget is exhausted.
+"""The minimum memory growth for a statement to be cancelled when the node's memory budget is exhausted.
 
-Cancelling a smaller statement would free too little memory.
+Cancelling a statement that uses less would free too little memory.
 """
 _SPOOL_AFTER_S = 1.0
 _CANCEL_AFTER_S = 5.0
@@ -38,7 +41,7 @@ _PAUSED = (
 
 
 class Execution:
-    """A running SQL statement. Use it only on the event loop.
+    """A running SQL statement. Must be used on the event loop.
 
     ``spools`` contains the result spools of all statements, which share one size limit.
     """
@@ -75,11 +78,11 @@ class Execution:
         return frame
 
     def start_result(self) -> str:
-        """Return the warning that precedes the first rows; see ``Reads.start_result``."""
+        """Return the warning to send before the first rows; see ``Reads.start_result``."""
         return self._conversation.reads.start_result()
 
     async def next_payload(self) -> Any:
-        """Return the next rows as an Arrow IPC stream, or None after the last rows. Raises DSDBError."""
+        """Return the next rows as an Arrow IPC stream, or None if there are no more rows. Raises DSDBError."""
         self._paused_since_s = None
         if self._work is not None:
             await self._wait(self._work)
@@ -96,7 +99,7 @@ class Execution:
         return payload
 
     def close(self) -> None:
-        """Free the slot immediately, and the remaining resources as soon as no thread uses them."""
+        """Free the execution slot immediately, and the other resources once no thread is using them."""
         if self._has_worker or self._spool:
             self._cancelled.cancel("the client disconnected")
         self._free_worker()

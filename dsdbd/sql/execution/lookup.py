@@ -31,9 +31,9 @@ class TableLookup:
         self._system = system
 
     def find(self, path: Sequence[str]) -> FoundTable | None:
-        """Return the table with this name and allow the statement to scan it.
+        """Look up a table by name and authorize the statement to scan it.
 
-        Raises SqlError, Forbidden, NotFound, Unavailable.
+        Raises SqlError, Forbidden, NotFound or Unavailable.
         """
         *qualifier, name = path
         for location in locations_of(self._state, self._session, qualifier):

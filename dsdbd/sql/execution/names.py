@@ -87,7 +87,10 @@ def _database(state: MetaState, session: SqlSession, written: str) -> str:
 
 
 def _in_schema(state: MetaState, database: str, schema: str) -> list[TableLocation]:
-    """Return the locations that a schema name refers to: two if a retention policy is called ``system``."""
+    """Return the locations that a schema name refers to.
+
+    The name ``system`` refers to two locations if a retention policy also has that name.
+    """
     locations = [TableLocation(database, "")] if schema.lower() == SYSTEM_SCHEMA else []
     owner = state.databases.get(database)
     if owner is not None:

@@ -24,7 +24,10 @@ _SMALL_SLICE_VALUES = 16_384
 
 
 class Reads:
-    """Performs the reads of one statement. Create it on the event loop, but call its blocking methods in a thread."""
+    """Performs the reads for one statement.
+
+    Create the object on the event loop, but call its blocking methods from a thread.
+    """
 
     def __init__(self, rows: RowReader, shards: Collection[int]) -> None:
         self._rows = rows
@@ -45,14 +48,14 @@ class Reads:
         return self._options.message()
 
     def cancel(self) -> None:
-        """Stop all current and future reads. Call it on the event loop."""
+        """Cancel all current and future reads. Must be called on the event loop."""
         with self._lock:
             self._is_cancelled = True
             for cancellation in self._cancellations:
                 cancellation.cancel()
 
     def _cancellation(self) -> Cancellation:
-        """Return a new cancellation token for one read, so that a failed or abandoned read cancels only itself."""
+        """Return a new cancellation token for one read, so that cancelling it does not affect other reads."""
         with self._lock:
             if self._is_cancelled:
                 raise QueryCancelled("query interrupted")
@@ -66,7 +69,7 @@ class Reads:
     def schemas(
         self, database: str, policy: str, names: Sequence[str], patterns: Sequence[str] = ()
     ) -> dict[str, MeasurementSchema]:
-        """Return the fields and tags of the measurements that match these names or RE2 patterns.
+        """Return the fields and tags of the measurements that match the given names or RE2 patterns.
 
         Raises NotFound or ShardUnavailable.
         """
@@ -80,7 +83,7 @@ class Reads:
         self._extents[database, policy, name] = extents
 
     def read(self, plan: SelectPlan) -> Generator[Any, None, None]:
-        """Yield the rows of a plan as record batches."""
+        """Execute a query plan and yield its rows as record batches."""
         extents, cancelled = self._check_allowed(plan), self._cancellation()
         local = self._rows.read_locally(plan, cancelled, self._shards)
         yield from (
@@ -88,14 +91,14 @@ class Reads:
         )
 
     def read_in_small_slices(self, plan: SelectPlan) -> Generator[Any, None, None]:
-        """Yield the same rows as ``read``. This is slower, but holds little memory while it is suspended."""
+        """Yield the same rows as ``read``, more slowly but using little memory while suspended."""
         slices = self._rows.read(
             plan, self._check_allowed(plan), self._cancellation(), self._shards, _SMALL_SLICE_VALUES
         )
         yield from self._from_slices(slices)
 
     def aggregate(self, plan: SelectPlan) -> PartialResult | None:
-        """Return the partial result of a plan with aggregates, or None if the owners cannot compute it."""
+        """Return the partial aggregates for a query plan, or None if the shard owners cannot compute them."""
         self._check_allowed(plan)
         cancelled = self._cancellation()
         found = self._rows.aggregate_locally(plan, cancelled, self._shards)
@@ -112,7 +115,7 @@ class Reads:
         return self._extents[names[0]]
 
     def _from_slices(self, slices: AsyncGenerator[list[Any], None]) -> Iterator[Any]:
-        """Yield the batches of each slice while the next slice is being read."""
+        """Yield the record batches for each slice of a scan, while prefetching the next slice."""
 
         async def next_slice() -> list[Any] | None:
             return await anext(slices, None)

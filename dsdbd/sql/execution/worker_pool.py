@@ -23,7 +23,10 @@ if TYPE_CHECKING:
     from dsdbd.coordinator.reads.cancellation import Cancellation
 
 IDLE_TIMEOUT_S = 90.0
-"""How long an idle worker is kept. Starting one takes about 0.5 s, so this exceeds typical dashboard refreshes."""
+"""How long an idle worker is kept alive.
+
+Starting a worker takes about 0.5 s, so this timeout is longer than typical dashboard refresh intervals.
+"""
 
 
 class Slots:
@@ -36,7 +39,7 @@ class Slots:
 
     @property
     def has_waiting(self) -> bool:
-        """Whether any statement is waiting."""
+        """Whether any statement is waiting for an execution slot."""
         return bool(self._queues)
 
     async def acquire(self, client: Hashable, cancelled: Cancellation) -> None:
@@ -59,7 +62,7 @@ class Slots:
             raise
 
     def release(self) -> None:
-        """Pass a slot to the next client, or free it."""
+        """Hand an execution slot to the next waiting client, or free it if no client is waiting."""
         while self._queues:
             client = next(iter(self._queues))
             queue = self._queues.pop(client)
@@ -91,7 +94,7 @@ class Lease(msgspec.Struct, frozen=True):
         return self.pool.slots.has_waiting
 
     def release(self) -> None:
-        """Return the worker for reuse."""
+        """Return the worker to the pool for reuse."""
         self.pool.release(self.worker, self.owner)
 
     def discard(self, in_use: asyncio.Future[Any] | None) -> None:
@@ -100,7 +103,7 @@ class Lease(msgspec.Struct, frozen=True):
 
 
 class WorkerPool:
-    """Starts workers on demand and stops them after an idle timeout. Use it only on the event loop."""
+    """Starts workers on demand and stops them after an idle timeout. Must be used on the event loop."""
 
     def __init__(
         self, config: Callable[[], Config], budget: MemoryBudget, idle_timeout_s: float = IDLE_TIMEOUT_S
@@ -136,7 +139,7 @@ class WorkerPool:
             raise Unavailable(f"an SQL worker process cannot be started: {error}") from error
 
     def release(self, worker: WorkerProcess, owner: object) -> None:
-        """Free the slot of a worker that has completed its statement."""
+        """Free the execution slot of a worker that has completed its statement."""
         # Memory that the allocators retain would count against the limit of the next statement.
         if self._is_closed or worker.grown_bytes() > SQL_WORKER_BUFFER_BYTES // 2:
             self.discard(worker)
@@ -145,7 +148,7 @@ class WorkerPool:
         self.slots.release()
 
     def discard(self, worker: WorkerProcess, in_use: asyncio.Future[Any] | None = None) -> None:
-        """Kill a worker and free its slot. ``in_use`` completes when no thread uses the worker any longer."""
+        """Kill a worker and free its execution slot. ``in_use`` completes once no thread is using the worker."""
         self._retire(worker, in_use)
         if not self._idle and not self._is_closed and self.budget.has_room(2 * WORKER_BYTES):
             with contextlib.suppress(OSError):  # the next statement tries again and reports the error

@@ -67,7 +67,7 @@ class WorkerProcess:
         return self._process.poll() is None
 
     def wait_until_ready(self) -> None:
-        """Complete the startup of a new worker. Blocks; raises SqlError."""
+        """Block until a new worker has finished starting. Raises SqlError."""
         if self._idle_bytes is None:
             self._link.settimeout(_STARTUP_TIMEOUT_S)
             self.send(self.setup)
@@ -78,14 +78,14 @@ class WorkerProcess:
             self._on_start(ready)
 
     def send(self, message: protocol.Message, payload: Any = b"") -> None:
-        """Send a message. Blocks; raises SqlError if the worker has exited."""
+        """Send a message to the worker. This call blocks, and raises SqlError if the worker has exited."""
         try:
             self._channel.send(message, payload)
         except OSError as error:
             raise self._crash(error) from error
 
     def receive(self) -> protocol.Frame:
-        """Return the next message. Blocks; raises SqlError if the worker has exited."""
+        """Block until the worker's next message arrives, and return it. Raises SqlError if the worker has exited."""
         try:
             return self._channel.receive()
         except (OSError, EOFError, msgspec.MsgspecError) as error:
@@ -96,7 +96,7 @@ class WorkerProcess:
         return private_memory_bytes(self._process.pid)
 
     def grown_bytes(self) -> int:
-        """Return the memory that the process has allocated since its startup."""
+        """Return the amount of memory that the process has allocated since startup."""
         return 0 if self._idle_bytes is None else self.used_bytes() - self._idle_bytes
 
     def exceeds_memory_limit(self) -> bool:
@@ -104,16 +104,19 @@ class WorkerProcess:
         return self.grown_bytes() > self.setup.limits.memory_bytes + SQL_WORKER_BUFFER_BYTES
 
     def kill(self) -> None:
-        """Kill the process, which also wakes a thread that waits for it."""
+        """Kill the process, which also wakes any thread that is waiting for it."""
         if self._process.returncode is None:
             with contextlib.suppress(OSError):
-                # The whole group, because a user-defined function may have started processes.
+                # Kill the whole process group, because a user-defined function may have started child processes.
                 os.killpg(self._process.pid, signal.SIGKILL)
         with contextlib.suppress(OSError):
             self._link.shutdown(socket.SHUT_RDWR)
 
     def clean_up(self) -> None:
-        """Wait for the killed process and remove its files. Blocks; no other thread may still use the worker."""
+        """Block until the killed process has exited, and remove its files.
+
+        No other thread may be using the worker.
+        """
         self._process.wait()
         self._link.close()
         shutil.rmtree(self.setup.temp_dir, ignore_errors=True)

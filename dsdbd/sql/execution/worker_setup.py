@@ -69,7 +69,7 @@ class WorkerSetups:
             self._loaded_functions = newest
             return
         if newest is self._functions and newest != self._loaded_functions and not newest.problem:
-            # Further workers skip this version, because it may crash them.
+            # New workers skip this version of the file, because it may crash them.
             problem = ready.functions_problem.removeprefix(f"{newest.path}: ")
             self._functions = FunctionsSource(newest.path, b"", problem)
             self._logged.add(self._functions)
@@ -79,12 +79,12 @@ class WorkerSetups:
 
 
 def temp_root(config: Config) -> Path:
-    """Return the directory for the temporary files of SQL. It is in the data directory, which has the most space."""
+    """Return the directory for temporary SQL files, inside the data directory, which has the most space."""
     return (config.data.dir if config.data.enabled else config.meta.dir).absolute() / ".sql-temp"
 
 
 def hidden_paths(config: Config) -> list[Path]:
-    """Return the configuration files and every file or directory in the configuration, except the functions file."""
+    """Return the configuration files and all paths that they refer to, except ``[sql] functions-file``."""
     paths = {*_paths_in(config), *(Path(os.environ[name]) for name in _FILE_VARIABLES if os.environ.get(name))}
     if config.source is not None and (service := find_service(config.source, {})):
         paths.add(service.settings_file)
@@ -109,7 +109,10 @@ def _read_functions(path: Path | None) -> FunctionsSource | None:
 
 
 def slot_count(config: Config, budget: MemoryBudget) -> int:
-    """Return how many statements run concurrently: ``max-concurrent-queries``, or fewer if memory is short."""
+    """Return the number of statements that can run at once.
+
+    This is ``max-concurrent-queries``, or fewer if there is not enough memory.
+    """
     fitting = budget.limit_bytes(Share.SQL) // (WORKER_BYTES + _MIN_STATEMENT_BYTES)
     return max(min(config.sql.max_concurrent_queries, fitting), 1)
 

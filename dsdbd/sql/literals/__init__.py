@@ -1,1 +1,1 @@
-"""PostgreSQL's input syntax for dates, times and intervals, of which DuckDB accepts only a part."""
+"""PostgreSQL's input syntax for dates, times and intervals, which DuckDB only partly supports."""

@@ -10,7 +10,7 @@ _ESCAPE = re.compile(r"\\(.)", re.S)
 
 
 def array_items(text: str) -> Iterator[str | None]:
-    """Yield the elements of an array with one dimension, such as ``{1,NULL,"a b"}``. Raises ValueError."""
+    """Yield the elements of a one-dimensional array literal, such as ``{1,NULL,"a b"}``. Raises ValueError."""
     if not text.startswith("{"):
         raise ValueError(text)
     if text[1:].strip() == "}":

@@ -96,7 +96,8 @@ def _parse_fields(text: str) -> Interval:
     is_negated = fields[-1]["ago"] is not None
     total = Interval()
     seen: list[str] = []
-    # From right to left: a number without a unit means seconds at the end, and days before the hours.
+    # Parse from right to left. A number without a unit is in seconds if it comes last, and in days if it precedes the
+    # hours.
     implied = "" if is_negated else "second"
     for field in reversed(fields[:-1] if is_negated else fields):
         value, units = _field_value(field, implied)
@@ -111,7 +112,7 @@ def _parse_fields(text: str) -> Interval:
 
 
 def _field_value(field: re.Match[str], implied_unit: str) -> tuple[Interval, list[str]]:
-    """Return the value of one field and the units that it specifies."""
+    """Return the value of one field of an interval literal, and the units that the field specifies."""
     sign = -1 if field["sign"] == "-" else 1
     unit = UNITS.get(field["unit"] or implied_unit)
     if field["number"] and unit:
@@ -125,7 +126,7 @@ def _field_value(field: re.Match[str], implied_unit: str) -> tuple[Interval, lis
 
 
 def clock_microseconds(text: str) -> int:
-    """Return the microseconds of ``h:m``, ``h:m:s``, ``h:m:s.f`` or ``m:s.f``. Raises OverflowError."""
+    """Convert ``h:m``, ``h:m:s``, ``h:m:s.f`` or ``m:s.f`` to microseconds. Raises OverflowError."""
     whole, point, fraction = text.partition(".")
     parts = [int(part) for part in whole.split(":")]
     hours, minutes, seconds = parts if len(parts) == 3 else (0, *parts) if point else (*parts, 0)

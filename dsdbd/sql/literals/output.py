@@ -24,7 +24,7 @@ def interval_text(months: int, days: int, time_us: int) -> str:
 
 
 def float_text(value: float) -> str:
-    """Return the shortest string that round-trips to ``value``, with an exponent from 1e15 upward."""
+    """Return the shortest string that round-trips to ``value``, using scientific notation from 1e15 up."""
     if not math.isfinite(value):
         return "NaN" if math.isnan(value) else "Infinity" if value > 0 else "-Infinity"
     text = repr(value)

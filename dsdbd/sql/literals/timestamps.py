@@ -279,7 +279,7 @@ class _Fields:
 
 
 def _days_since_epoch(year: int, month: int, day: int) -> int:
-    """Return the days since 1970 of a date whose year is astronomical: 0 is 1 BC. Raises OverflowError."""
+    """Convert a date to days since 1970. Year 0 means 1 BC. Raises OverflowError."""
     cycles, rest = divmod(year - 1, _CYCLE_YEARS)
     try:
         return cycles * _CYCLE_DAYS + (date(rest + 1, month, day) - _EPOCH.date()).days

@@ -11,7 +11,7 @@ from dsdbd.sql.literals.intervals import DAY_US, SECOND_US, Interval, parse_inte
 from dsdbd.sql.literals.timestamps import Context, date_text, parse_date, parse_time, parse_timestamp
 
 TEMPORAL_TYPES = frozenset(("date", "interval", "time", "timestamp", "timestamptz"))
-"""The types that ``parse_temporal`` reads. PostgreSQL and DuckDB both know them by these names."""
+"""The types that ``parse_temporal`` can parse. These names are valid in both PostgreSQL and DuckDB."""
 MAX_LITERAL_CHARS = 256
 """The maximum length of a date, time or interval literal. PostgreSQL also rejects longer literals."""
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
@@ -36,7 +36,7 @@ Temporal: TypeAlias = TypedText | date | time | timedelta
 
 
 def parse_temporal(text: str, type_name: str, context: Context) -> Temporal:
-    """Return the value that PostgreSQL reads from a literal of one of the ``TEMPORAL_TYPES``.
+    """Parse a literal of one of the ``TEMPORAL_TYPES`` as PostgreSQL does.
 
     Raises ValueError for invalid syntax and OverflowError for a value that is out of range.
     """
@@ -55,7 +55,7 @@ def parse_temporal(text: str, type_name: str, context: Context) -> Temporal:
 
 
 def duckdb_text(value: Temporal) -> str:
-    """Return a literal, without quotes, from which DuckDB reads exactly this value."""
+    """Return an unquoted literal that DuckDB parses as exactly the given value."""
     if isinstance(value, timedelta):
         return f"{value.days} days {value.seconds * SECOND_US + value.microseconds} microseconds"
     return str(value)
@@ -73,21 +73,21 @@ def interval_value(interval: Interval) -> timedelta | TypedText:
 
 
 def time_value(time_us: int) -> time | TypedText:
-    """Return the time of day for microseconds since midnight. Raises OverflowError."""
+    """Convert microseconds since midnight to a time of day. Raises OverflowError."""
     if not 0 <= time_us <= DAY_US:
         raise OverflowError("time out of range")
     return TypedText("time", "24:00:00") if time_us == DAY_US else (_EPOCH + timedelta(microseconds=time_us)).time()
 
 
 def date_value(days: int) -> date | TypedText:
-    """Return the date for days since 1970. Raises OverflowError."""
+    """Convert days since 1970 to a date. Raises OverflowError."""
     if not _MIN_DAYS <= days <= _MAX_DATE_DAYS:
         raise OverflowError("date out of range")
     return _EPOCH.date() + timedelta(days=days) if days in _PYTHON_DAYS else TypedText("date", date_text(days))
 
 
 def timestamp_value(epoch_us: int, *, with_zone: bool) -> datetime | TypedText:
-    """Return the timestamp for microseconds since 1970. Raises OverflowError."""
+    """Convert microseconds since 1970 to a timestamp. Raises OverflowError."""
     days, time_us = divmod(epoch_us, DAY_US)
     if days in _PYTHON_DAYS:
         return (_EPOCH + timedelta(microseconds=epoch_us)).replace(tzinfo=UTC if with_zone else None)

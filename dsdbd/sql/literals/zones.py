@@ -13,9 +13,10 @@ _MAX_OFFSET_HOURS = 15
 
 
 def literal_offset_s(zone: str, local: datetime) -> int:
-    """Return the UTC offset of a local time in the zone of a literal, which is given in lowercase.
+    """Return the UTC offset of a local time, given the lowercased time zone from a timestamp literal.
 
-    An abbreviation takes precedence over a name: ``CET`` is +01 even in summer. Raises ValueError or OverflowError.
+    An abbreviation takes precedence over a zone name, so ``CET`` is +01 even in summer. Raises ValueError or
+    OverflowError.
     """
     meaning = _abbreviations().get(zone)
     if meaning is None:
@@ -45,7 +46,10 @@ def zone_offset_s(name: str, local: datetime) -> int:
 
 
 def named_zone(name: str) -> ZoneInfo:
-    """Look up a time zone by name, ignoring case. Raises ValueError, even for names that DuckDB accepts."""
+    """Look up a time zone by name, ignoring case.
+
+    Raises ValueError for an unknown name, even if DuckDB would accept it.
+    """
     try:
         return ZoneInfo(name)
     except (KeyError, OSError, ValueError):

@@ -149,7 +149,7 @@ def _cells_of(array: Any, form: RowLayout) -> Cells:
             texts = pc.if_else(pc.equal(days, number), word, texts)
         return CellFormatter(Column.from_arrow(texts), form.cells)
     if types.is_time(kind):
-        # Arrow writes all digits of the fraction.
+        # Arrow prints all fractional digits, including trailing zeros.
         texts = pc.utf8_rtrim(pc.utf8_rtrim(array.cast(pa.string()), characters="0"), characters=".")
         return CellFormatter(Column.from_arrow(texts), form.cells)
     texts = pa.array(_json_texts(array), pa.string())
@@ -210,7 +210,7 @@ class _Times:
 
 
 def _json_texts(array: Any) -> Iterator[str | None]:
-    """Yield the JSON of each value. This is the slow path for nested values, bytes and intervals.
+    """Yield each value encoded as JSON. This is the slow path for nested values, bytes and intervals.
 
     Bytes are written as base64, and intervals as ISO 8601 durations.
     """

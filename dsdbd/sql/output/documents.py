@@ -41,7 +41,7 @@ class TableDocument:
         return b""
 
     def failure(self, error: Mapping[str, object]) -> bytes:  # noqa: ARG002
-        """Return the bytes that report an error after some rows were sent, or none if the format cannot."""
+        """Return the bytes that report a mid-stream error, or empty bytes if the format cannot represent errors."""
         return b""
 
 
@@ -120,7 +120,7 @@ class CsvTable(_TextTable):
 
 
 class SpreadsheetTable(CsvTable):
-    """CSV in which strings that a spreadsheet would evaluate are escaped."""
+    """Writes CSV, escaping strings that a spreadsheet would evaluate as formulas."""
 
     _style = SPREADSHEET_CSV
 
@@ -158,7 +158,7 @@ class _Sink(io.RawIOBase):
         return self._size
 
     def take(self) -> bytes:
-        """Return and discard the bytes written since the last call."""
+        """Return the bytes written since the last call, and clear the buffer."""
         parts, self._parts = self._parts, []
         return b"".join(parts)
 

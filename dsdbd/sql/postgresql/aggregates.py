@@ -50,14 +50,17 @@ AGGREGATES = frozenset(
 
 
 class Call(msgspec.Struct, frozen=True):
-    """The clauses of an aggregate call. ``order`` is an ORDER BY clause; ``suffix`` has the FILTER and OVER clauses."""
+    """The clauses of an aggregate call.
+
+    ``order`` is the ORDER BY clause, and ``suffix`` holds the FILTER and OVER clauses.
+    """
 
     is_distinct: bool
     order: str
     suffix: str
 
     def of(self, function: str, *arguments: object) -> str:
-        """Return the SQL for a call of a DuckDB aggregate with these DISTINCT, ORDER BY, FILTER and OVER clauses."""
+        """Return the SQL that calls a DuckDB aggregate with this call's DISTINCT, ORDER BY, FILTER and OVER."""
         listed = ", ".join(map(format, arguments))
         return f"{function}({'DISTINCT ' * self.is_distinct}{listed}{self.order}){self.suffix}"
 
@@ -181,7 +184,10 @@ def ordered_set(name: str, arguments: Sequence[Expr], value: Expr, call: Call, *
 
 
 def _percentile(name: str, fraction: Expr, kind: Type) -> str:
-    """Return SQL that computes a percentile as PostgreSQL does, from a DuckDB list ``sorted`` with NULLs last."""
+    """Return SQL that computes a percentile as PostgreSQL does.
+
+    ``sorted`` is a DuckDB list that is sorted with NULLs last.
+    """
     if fraction.literal is not None and not 0 <= float(fraction.literal) <= 1:
         raise bad_argument(f"percentile value {fraction.literal} is not between 0 and 1")
     if name == "percentile_disc":

@@ -77,7 +77,7 @@ def _numeric_series(*arguments: Expr) -> Expr:
 
 
 def _sets() -> Signatures:
-    """Return the signature table of the set-returning functions, which are implemented as returning arrays."""
+    """Return the signature table for set-returning functions, which are implemented by returning arrays."""
     table = Signatures()
     zero_step = bad_argument("step size cannot equal zero")
     step = f"CASE WHEN {{2}} = 0 THEN {fail(zero_step, 'BIGINT')} ELSE {{2}} END"
@@ -96,7 +96,7 @@ SETS = _sets()
 
 
 def function_name(fields: Node) -> str:
-    """Return the name of the function that a ``FuncCall`` calls."""
+    """Return the function name from a ``FuncCall`` node."""
     *schema, name = names(fields["funcname"])
     if schema == ["information_schema"]:
         raise CatalogStatement(f"the function {name}")
@@ -106,7 +106,7 @@ def function_name(fields: Node) -> str:
 
 
 def rows_of(expressions: ExpressionTranslator, fields: Node) -> Expr | None:
-    """Return the rows of a set-returning function as an array, or None if the call is of another kind of function."""
+    """Return the rows of a set-returning function as an array, or None for any other function."""
     name = function_name(fields)
     if name != "unnest" and name not in SETS.overloads:
         return None
@@ -203,7 +203,10 @@ def _aggregate(expressions: ExpressionTranslator, name: str, fields: Node) -> Ex
 
 
 def _row_marker(expressions: ExpressionTranslator, nodes: Sequence[Node]) -> Expr | None:
-    """For the argument ``measurement.*``, return the time column, which is NULL only if an outer join has no row."""
+    """Return the time column as a stand-in for a ``measurement.*`` argument, or None for other arguments.
+
+    The time column is NULL only if an outer join found no matching row.
+    """
     path = names(nodes[0].get("ColumnRef", {}).get("fields", ())) if len(nodes) == 1 else ()
     if len(path) < 2 or path[-1]:
         return None
@@ -227,7 +230,7 @@ def _guarded(argument: Expr, condition: Expr) -> Expr:
 
 
 def sort_term(expr: Expr) -> str:
-    """Return a term for ORDER BY, GROUP BY and the like, where DuckDB would read a bare constant as a position."""
+    """Return a term for a clause such as ORDER BY, in which DuckDB treats a bare constant as a position."""
     expr = casts.resolved(expr)
     key = casts.sort_key(expr)
     return (

@@ -45,7 +45,7 @@ def string(value: str) -> Expr:
 
 
 def now() -> Expr:
-    """Return the start of the transaction."""
+    """Return an expression for the start time of the transaction."""
     start_us = values.CONTEXT.get().transaction_start_us
     start = datetime(1970, 1, 1, tzinfo=UTC) + timedelta(microseconds=start_us)
     return Expr(f"CAST('{start}' AS TIMESTAMPTZ)" if start_us else "now()", Type("timestamptz"))
@@ -58,7 +58,7 @@ def today(days_later: int = 0) -> Expr:
 
 
 def constant(text: str, target: Type) -> Expr:
-    """Return the constant that PostgreSQL reads from a string."""
+    """Parse a string into a typed constant as PostgreSQL does."""
     if target.is_array:
         try:
             items = list(array_items(text.strip()))
@@ -83,7 +83,7 @@ def constant(text: str, target: Type) -> Expr:
 
 
 def array(items: Sequence[Expr], element: Type | None = None) -> Expr:
-    """Return an array of expressions, which are cast to ``element`` or else to their common type."""
+    """Return an array of expressions, cast to ``element`` if it is given and otherwise to their common type."""
     converted = unify(items if element is None else [cast(item, element) for item in items])
     kind = (converted[0].type if converted else element or TEXT).array
     return Expr(f"CAST([{', '.join(item.sql for item in converted)}] AS {kind.duckdb})", kind, items=tuple(converted))
@@ -126,7 +126,10 @@ def _is_null(expr: Expr) -> bool:
 
 
 def represent(expr: Expr, target: Type) -> Expr:
-    """Change the representation of a numeric; a smaller fixed scale rounds half away from zero."""
+    """Convert a ``numeric`` value to another DuckDB representation.
+
+    Converting to a smaller fixed scale rounds half away from zero.
+    """
     if expr.type == target:
         return expr
     if target == NUMERIC and expr.literal is not None:
@@ -136,7 +139,7 @@ def represent(expr: Expr, target: Type) -> Expr:
 
 
 def digits(expr: Expr) -> str:
-    """Return a numeric as a decimal string, which may have an exponent."""
+    """Return SQL for a ``numeric`` value as a decimal string, which may have an exponent."""
     return expr.as_digits or represent(expr, NUMERIC).sql
 
 
@@ -150,7 +153,7 @@ def sort_key(expr: Expr) -> str:
 
 
 def needs_key(expr: Expr) -> bool:
-    """Return whether DuckDB cannot compare the values of an expression directly."""
+    """Return True if an expression needs a sort key because DuckDB cannot compare its values directly."""
     return expr.type.element == NUMERIC
 
 
@@ -170,7 +173,7 @@ def exportable(expr: Expr) -> Expr:
 
 
 def resolved(expr: Expr) -> Expr:
-    """Treat a string constant, NULL or parameter whose context does not determine a type as text."""
+    """Default to type text for a string constant, NULL or parameter whose type is still unknown."""
     return cast(expr, TEXT) if expr.type == UNKNOWN else expr
 
 
@@ -230,7 +233,7 @@ def _from_digits(sql: str) -> Expr:
 def _to_numeric(expr: Expr) -> Expr:
     if expr.type.name in INTEGERS:
         return Expr(f"CAST({expr} AS DECIMAL(38,0))", Type("numeric", 0), as_double=f"CAST({expr} AS DOUBLE)")
-    # PostgreSQL keeps the digits that the floating-point type guarantees.
+    # PostgreSQL keeps only as many digits as the floating-point type is guaranteed to preserve.
     return _from_digits(f"printf('%.{15 if expr.type == FLOAT8 else 6}g', {expr})")
 
 
@@ -273,7 +276,10 @@ def to_text(expr: Expr) -> str:
 
 
 def output_text(expr: Expr) -> str:
-    """Return an expression for a value as PostgreSQL prints it, which differs from a cast for booleans."""
+    """Return an expression that formats a value as PostgreSQL prints it.
+
+    For booleans, this differs from a cast to text.
+    """
     return f"left(CAST({expr} AS VARCHAR), 1)" if expr.type.name == "bool" else to_text(resolved(expr))
 
 
@@ -285,7 +291,7 @@ def with_modifiers(expr: Expr, modifiers: Sequence[int]) -> Expr:
     if name in ("timestamp", "timestamptz", "time") and modifiers[0] >= 6:
         return expr
     if name in ("timestamp", "timestamptz"):
-        # PostgreSQL rounds half away from its epoch, the year 2000.
+        # PostgreSQL rounds ties away from its epoch, the year 2000.
         unit, epoch = 10 ** (6 - modifiers[0]), 946_684_800_000_000
         half = f"CASE WHEN epoch_us({{0}}) < {epoch} THEN -{unit // 2} ELSE {unit // 2} END"
         make = "make_timestamp" if name == "timestamp" else "make_timestamptz"

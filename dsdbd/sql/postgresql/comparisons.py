@@ -26,7 +26,7 @@ OPERATORS = frozenset(("=", "<>", "<", "<=", ">", ">=", "IS DISTINCT FROM", "IS 
 
 
 def operand_type(left: Expr, right: Expr) -> Type:
-    """Return the type in which PostgreSQL compares two values."""
+    """Return the type to which PostgreSQL converts two values in order to compare them."""
     kind = casts.common_type([left, right])
     is_mixed = UNKNOWN not in (left.type, right.type) and left.type != right.type
     return FLOAT8 if kind.name == "float4" and is_mixed else kind
@@ -88,7 +88,7 @@ def contained(value: Expr, items: Sequence[Expr], kind: Type | None = None, *, n
 
 
 def quantified(operator: str, quantifier: str, value: Expr, values: Expr) -> Expr:
-    """Translate a comparison with ANY or ALL elements of an array that is not a constructor."""
+    """Translate an ANY or ALL comparison against an array that is not an ``ARRAY[…]`` constructor."""
     kind = operand_type(value, Expr("", values.type.element))
     value, values = casts.cast(value, kind), casts.cast(values, kind.array)
     if casts.needs_key(value) or casts.needs_key(values):
@@ -116,7 +116,7 @@ def overlap(operator: str, left: Expr, right: Expr) -> Expr:
 
 
 def null_if(left: Expr, right: Expr) -> Expr:
-    """Translate NULLIF, whose result has the type of the left operand of the chosen ``=`` operator."""
+    """Translate NULLIF. The result type is the left operand type of the resolved ``=`` operator."""
     kind = operand_type(left, right)
     if not any(left.type.name in family and kind.name in family for family in (INTEGERS, FLOATS, DATETIMES)):
         left = casts.cast(left, TEXT if kind.name == "varchar" else kind)

@@ -165,12 +165,12 @@ def _shift(operator: str, moment: Expr, interval: Expr) -> Expr:
 
 
 def _in_local_time(moment: str, change: str = "") -> str:
-    """Change the local time of a timestamptz. In an hour that occurs twice, the result is the second occurrence."""
+    """Adjust a timestamptz in local time. An ambiguous local time resolves to its second occurrence."""
     return f"CAST(CAST({moment} AS TIMESTAMP) {change} AS TIMESTAMPTZ)"
 
 
 def series(start: Expr, stop: Expr, step: Expr) -> Expr:
-    """Return the rows of ``generate_series`` of timestamps as an array."""
+    """Return the rows of a timestamp ``generate_series`` call as an array."""
     failure = fail(bad_argument("step size cannot equal zero"), "INTERVAL")
     template = f"generate_series({{0}}, {{1}}, CASE WHEN {{2}} = to_days(0) THEN {failure} ELSE {{2}} END)"
     has_clock = step.literal is not None and parse_interval(step.literal).microseconds
@@ -187,7 +187,10 @@ def series(start: Expr, stop: Expr, step: Expr) -> Expr:
 
 
 def _distinguished(interval: Expr, moment: Expr) -> str:
-    """Return SQL for an interval that DuckDB cannot confuse with an equal one, such as '1 month' and '30 days'."""
+    """Return SQL for an interval that DuckDB keeps distinct from other intervals that compare as equal.
+
+    For example, '1 month' and '30 days' compare as equal.
+    """
     if interval.literal is None or '"#t' not in moment.sql:  # a constant expression is evaluated on its own
         return interval.sql
     months, days, time_us = parse_interval(interval.literal)
@@ -219,7 +222,7 @@ def _unit(argument: Expr) -> str:
 
 
 def field_name(name: str) -> str:
-    """Return the usual spelling of a field of ``date_part``."""
+    """Return the canonical spelling of a ``date_part`` field name."""
     return _UNITS.get(name.lower(), name.lower())
 
 
@@ -267,7 +270,7 @@ def _unit_argument(unit: Expr) -> Expr:
 
 
 def truncation_unit(name: str) -> str:
-    """Return DuckDB's name for a unit of ``date_trunc``."""
+    """Return DuckDB's name for a ``date_trunc`` unit."""
     unit = _UNITS.get(name.lower())
     if unit not in _TRUNCATED:
         raise unsupported(f"date_trunc() with the unit '{name}'")
@@ -314,7 +317,7 @@ def _date_part(unit: Expr, value: Expr) -> Expr:
 
 
 def zone_name(name: str) -> str:
-    """Return the name of a time zone if PostgreSQL and DuckDB agree on its meaning."""
+    """Return a time zone name, provided that PostgreSQL and DuckDB interpret it in the same way."""
     if not _ZONE.fullmatch(name):
         raise unsupported(f"the time zone '{name}'", "Use a name such as 'Europe/Berlin' or 'UTC', or an interval.")
     return name

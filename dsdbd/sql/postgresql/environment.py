@@ -18,9 +18,9 @@ _WORK_PER_CHAR, _BASE_WORK = 400, 4_000_000
 
 
 class Table(msgspec.Struct, frozen=True):
-    """A table: the names and Arrow types of its columns, and the schemas that may qualify its name.
+    """A table's column names and Arrow types, and the schemas that may qualify its name.
 
-    ``hidden`` has the columns that ``*`` does not include.
+    ``hidden`` lists the columns that ``*`` does not include.
     """
 
     columns: Mapping[str, Any]
@@ -31,11 +31,11 @@ class Table(msgspec.Struct, frozen=True):
 FindTable: TypeAlias = Callable[[tuple[str, ...]], Table]
 """A callback that looks up a table by its possibly qualified name, and raises SqlError if it does not exist."""
 UserFunctions: TypeAlias = Mapping[str, tuple[Sequence[str], str]]
-"""The DuckDB types of the parameters and of the result of each user-defined function."""
+"""The DuckDB parameter types and result type of each user-defined function."""
 
 
 class CatalogStatement(Exception):
-    """The statement uses a relation, type or function that only ``sql/catalog`` implements."""
+    """Raised if a statement uses a relation, type or function that only ``sql/catalog`` implements."""
 
 
 class Environment:
@@ -82,7 +82,7 @@ class Environment:
         return f'"#t{next(self._numbers)}"'
 
     def charge(self, chars: int) -> None:
-        """Account for generated text. The limit keeps the cost of a translation linear in the statement's size."""
+        """Count generated SQL against the size limit, which keeps translation cost linear in statement size."""
         self._work_left -= chars
         if self._work_left < 0:
             raise too_complex()

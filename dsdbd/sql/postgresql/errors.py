@@ -11,7 +11,7 @@ _MARKED = re.compile(r"<postgresql ([\w ]{1,20})>([^<]*+)</postgresql>")
 
 
 def unsupported(construct: str, advice: str = "") -> SqlError:
-    """Return the error for a construct that the dialect cannot translate with the same result as PostgreSQL."""
+    """Return the error for a construct that cannot be translated without deviating from PostgreSQL."""
     message = f"the postgresql dialect does not support {construct}\n" + f"{advice} {SWITCH_DIALECT}".lstrip()
     return SqlError(message, "Not implemented")
 
@@ -37,7 +37,7 @@ def division_by_zero() -> SqlError:
 
 
 def marked(error: SqlError) -> str:
-    """Return an error as a string that ``runtime_error`` can find inside a DuckDB error message."""
+    """Encode an error as a string that ``runtime_error`` can extract from a DuckDB error message."""
     return f"<postgresql {error.kind}>{error.message.replace('<', '‹')}</postgresql>"
 
 
@@ -51,7 +51,7 @@ def fail(error: SqlError, duckdb_type: str) -> str:
 
 
 def runtime_error(message: str) -> SqlError | None:
-    """Return the dialect's error that a DuckDB error message contains, if any."""
+    """Extract the postgresql dialect error embedded in a DuckDB error message, if there is one."""
     found = _MARKED.search(message.partition("\n\nLINE ")[0])
     if found and message.startswith(("Conversion Error: Could not convert string '<", "Invalid Input Error: Python")):
         return SqlError(found[2], found[1])

@@ -209,7 +209,7 @@ class Expressions:
         )
 
     def _row(self, node: Node) -> list[Expr]:
-        """Translate a row constructor; any other expression is a row with one entry."""
+        """Translate a row constructor. Any other expression is treated as a single-column row."""
         return self.translate_all(node["RowExpr"].get("args", ()) if "RowExpr" in node else [node])
 
     def _operator(self, fields: Node) -> Expr:

@@ -142,9 +142,10 @@ def _numeric_operator(operator: str, left: Expr, right: Expr) -> Expr:
 
 
 def _quotient(left: Expr, right: Expr) -> Expr:
-    """Divide numerics, with a fast form for ``floor(x / constant)``, which is how clients compute buckets.
+    """Divide ``numeric`` values, with a fast path for ``floor(x / constant)``.
 
-    A quotient of integers below 1e15 is never so close to an integer that rounding it changes the floor.
+    Clients use that form to compute buckets. The fast path is exact, because a quotient of integers below 1e15 is never
+    close enough to an integer for rounding to change its floor.
     """
     quotient = compute("/", left, right)
     if left.type.scale is None or right.type.scale is None or not 0 < float(right.literal or 0) < 10**8:

@@ -19,7 +19,7 @@ _COMPLEMENT = str.maketrans("0123456789", "9876543210")
 
 
 def read(text: str) -> Decimal:
-    """Return the value of a decimal string, which may have an exponent."""
+    """Parse a decimal string, which may have an exponent."""
     value = Decimal(text)
     if not value.is_finite():
         raise unsupported("NaN and infinity as numeric values", "Use float8.")
@@ -29,7 +29,7 @@ def read(text: str) -> Decimal:
 
 
 def write(value: Decimal) -> str:
-    """Return a value as PostgreSQL prints it."""
+    """Format a ``numeric`` value as PostgreSQL prints it."""
     return format(value if value else value.copy_abs(), "f")
 
 
@@ -66,7 +66,7 @@ def _divide(left: Decimal, right: Decimal) -> Decimal:
 
 
 def _context(digits: int) -> decimal.Context:
-    """Return a context for irrational results that have this many digits after rounding."""
+    """Return a decimal context for computing an irrational result that is rounded to the given digits."""
     return decimal.Context(prec=max(digits, 1) + 25)
 
 
@@ -91,7 +91,10 @@ def _logarithm_weight(value: Decimal) -> int:
 
 
 def _inexact(function: Callable[[decimal.Context], Decimal], weight: int, *operands: Decimal) -> Decimal:
-    """Return an irrational result whose decimal exponent is about ``weight``, at PostgreSQL's scale."""
+    """Return an irrational result at the scale that PostgreSQL uses.
+
+    ``weight`` is an estimate of the result's decimal exponent.
+    """
     scale = max(_SIGNIFICANT_DIGITS - weight, *map(_scale, operands))
     if scale + max(weight, 0) > MAX_DIGITS:
         raise out_of_range(f"numeric value has more than {MAX_DIGITS} digits")
@@ -153,7 +156,7 @@ def compute(operation: str, left: str, right: str) -> str:
 
 
 def aggregate(function: str, texts: Sequence[str | None]) -> str | None:
-    """Return the extreme, sum, average, variance or standard deviation of the values that are not NULL."""
+    """Return the minimum, maximum, sum, average, variance or standard deviation of the non-NULL values."""
     values = [read(text) for text in texts if text is not None]
     count = Decimal(len(values))
     if count <= function.endswith("_samp"):
@@ -184,7 +187,7 @@ def series(*texts: str) -> list[str]:
 
 
 def size_text(text: str) -> str:
-    """Return a number of bytes as ``pg_size_pretty`` does."""
+    """Format a size in bytes as ``pg_size_pretty`` does."""
     size = read(text)
     if size.copy_abs() < 10 * 1024:
         return f"{write(size)} bytes"

@@ -46,7 +46,7 @@ def too_complex() -> SqlError:
 
 
 def _depth(text: str) -> int:
-    """Return an upper bound of the number of nested operators in a statement."""
+    """Return an upper bound on the operator nesting depth of a statement."""
     # Each open bracket tracks the operator count of its current list item, the depth of that item's deepest operand,
     # and the depth of its deepest item.
     levels = [[0, 0, 0]]
@@ -77,7 +77,7 @@ def truncated(name: str) -> str:
 
 
 def long_names(text: str) -> dict[str, set[str]]:
-    """Return the identifiers of a statement that the parser may have truncated, by their truncated form."""
+    """Return the identifiers that the parser may have truncated, keyed by their truncated form."""
     found: dict[str, set[str]] = {}
     for token in tokens(text, 0, len(text)):
         if token.kind in (Kind.WORD, Kind.NAME) and may_be_truncated(token.value):
@@ -97,7 +97,7 @@ def unwrap(node: Node) -> tuple[str, Node]:
 
 
 def names(nodes: Sequence[Node]) -> list[str]:
-    """Return the parts of a qualified name; ``*`` is an empty string."""
+    """Return the parts of a qualified name, with ``*`` represented as an empty string."""
     return [node["String"]["sval"] if "String" in node else "" for node in nodes]
 
 

@@ -120,7 +120,10 @@ def _set_operation(environment: Environment, node: Node, operands: Sequence[Quer
 
 
 class _Target(msgspec.Struct):
-    """A result column. ``node`` is None for a column of ``*``; ``expr`` is None until the node is translated."""
+    """A result column.
+
+    ``node`` is None for a column that comes from expanding ``*``. ``expr`` is None until the node has been translated.
+    """
 
     name: str
     node: Node | None

@@ -1,6 +1,7 @@
 """The DuckDB settings and functions that translated statements need.
 
-The functions implement, row by row, what DuckDB cannot compute as PostgreSQL does.
+The functions run row by row, and implement operations for which DuckDB's result differs from PostgreSQL's or is
+unavailable.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The names that are visible in a part of a statement, and the names that PostgreSQL gives to result columns."""
+"""Name resolution scopes, and PostgreSQL's rules for naming result columns."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ class Column(msgspec.Struct, frozen=True):
 
 
 class Query(msgspec.Struct, frozen=True):
-    """A translated query. The expressions of its columns are only valid inside the query."""
+    """A translated query. Its column expressions are valid only inside the query."""
 
     sql: str
     columns: list[Column]
@@ -45,7 +45,7 @@ class Namespace:
             self._by_name[truncated(column.name)].append(column)
 
     def find(self, name: str) -> Column | None:
-        """Return the column with exactly this name. Raises SqlError if there are several."""
+        """Return the column whose name matches exactly. Raises SqlError if the name is ambiguous."""
         found = self._by_name.get(truncated(name), ())
         if len(found) > 1:
             raise invalid(f'Ambiguous reference to column "{name}"')
@@ -88,7 +88,7 @@ class Scope:
         return expr if key is None or self.aggregate_depth or key.type != expr.type else key
 
     def relation(self, qualifier: Sequence[str]) -> Namespace:
-        """Return the columns of the FROM item with this name."""
+        """Return the columns of the named FROM item."""
         key = tuple(qualifier)
         scope = next((scope for scope in self.levels() if key in scope.relations), None)
         if scope is None:

@@ -1,4 +1,4 @@
-"""Tables of overloaded functions and operators, and PostgreSQL's rules for choosing among the overloads."""
+"""Tables of overloaded functions and operators, and PostgreSQL's overload resolution rules."""
 
 from __future__ import annotations
 
@@ -55,7 +55,7 @@ class Signatures:
                 self.overloads.setdefault(name, []).append(Overload(tuple(parameters.replace(",", " ").split()), build))
 
     def call(self, name: str, arguments: Sequence[Expr], *, is_operator: bool = False) -> Expr:
-        """Translate a call. Raises SqlError if no overload fits, or if several do."""
+        """Translate a function call. Raises SqlError if no overload matches or the call is ambiguous."""
         given = [argument.type.name for argument in arguments]
         found = _choose(self.overloads.get(name, ()), given, is_operator)
         if found is None:
@@ -68,7 +68,7 @@ def _template(template: str, result: Type) -> Builder:
 
 
 def rejected(construct: str, advice: str = "") -> Builder:
-    """Return a builder for an overload that PostgreSQL has and the dialect does not support."""
+    """Return a builder that rejects an overload which exists in PostgreSQL but is not supported."""
 
     def reject(*_: Expr) -> Expr:
         raise unsupported(construct, advice)

@@ -24,7 +24,7 @@ _COLUMN_WORK = 50
 
 
 class Source(msgspec.Struct, frozen=True):
-    """A translated FROM item, with its relations by qualifier and the columns that need no qualifier."""
+    """A translated FROM item, with its relations keyed by qualifier and its unqualified columns."""
 
     sql: str
     relations: list[tuple[tuple[str, ...], Namespace]]

@@ -1,4 +1,4 @@
-"""String functions, pattern matching, and the functions of one-dimensional arrays."""
+"""String functions, pattern matching, and functions on one-dimensional arrays."""
 
 from __future__ import annotations
 
@@ -32,7 +32,8 @@ def define_strings(table: Signatures) -> None:
     define("octet_length(text) int4", "CAST(strlen({0}) AS INTEGER)")
     define("bit_length(text) int4", "CAST(bit_length({0}) AS INTEGER)")
     define("lower(text) text", "lower({0})")
-    # DuckDB converts ß to its capital form and PostgreSQL does not, so a noncharacter stands in for it.
+    # DuckDB converts ß to its capital form but PostgreSQL does not, so ß is temporarily replaced with a Unicode
+    # noncharacter.
     define("upper(text) text", "replace(upper(replace({0}, 'ß', chr(1114111))), chr(1114111), 'ß')")
     define("initcap(text) text", "postgres_initcap({0})")
     define("reverse(text) text", "array_to_string(list_reverse(string_split({0}, '')), '')")

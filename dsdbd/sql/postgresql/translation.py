@@ -41,7 +41,7 @@ class Translation(msgspec.Struct, frozen=True):
 
 
 def converted(batch: Any, schema: Any) -> Any:
-    """Cast a batch from DuckDB to ``Translation.schema``, because DuckDB loses the type of a constant NULL."""
+    """Cast a DuckDB batch to ``Translation.schema``, because DuckDB does not preserve the type of a NULL."""
     columns = [
         pa.nulls(len(column), kind) if column.null_count == len(column) else column.cast(kind)
         for column, kind in zip(batch.columns, schema.types, strict=True)

@@ -40,10 +40,13 @@ _BY_DUCKDB |= {"INT": "int4", "REAL": "float4", "TIMESTAMP WITH TIME ZONE": "tim
 
 
 class Type(msgspec.Struct, frozen=True):
-    """A PostgreSQL type. The name of an array type ends with ``[]``; ``other`` is a type that is only passed through.
+    """A PostgreSQL type.
 
-    Every ``numeric`` value has its own scale in PostgreSQL. If all values of an expression have the same ``scale``, it
-    is a DECIMAL in DuckDB. Otherwise the scale is None and the values are strings, which ``numeric.py`` computes with.
+    The name of an array type ends with ``[]``. The name ``other`` denotes a type whose values are only passed through.
+
+    In PostgreSQL, every ``numeric`` value has its own scale. If all values of an expression have the same ``scale``,
+    the expression is a DECIMAL in DuckDB. Otherwise the scale is None, the values are strings, and ``numeric.py``
+    performs the arithmetic.
     """
 
     name: str
@@ -61,7 +64,7 @@ class Type(msgspec.Struct, frozen=True):
 
     @property
     def array(self) -> Type:
-        """The array type with this element type."""
+        """The array type whose elements are of this type."""
         if self.is_array:
             raise unsupported("multidimensional arrays")
         return Type(f"{self.name}[]", self.scale)
@@ -92,7 +95,7 @@ INT4, INT8, FLOAT8, INTERVAL = Type("int4"), Type("int8"), Type("float8"), Type(
 
 
 def from_arrow(arrow: Any) -> Type:
-    """Return the type of a column."""
+    """Return the PostgreSQL type for an Arrow column type."""
     if pa.types.is_dictionary(arrow):
         return from_arrow(arrow.value_type)
     if pa.types.is_list(arrow):
@@ -104,7 +107,7 @@ def from_arrow(arrow: Any) -> Type:
 
 
 def from_duckdb(name: str) -> Type:
-    """Return the type of a parameter or result of a user-defined function."""
+    """Return the PostgreSQL type for the DuckDB type of a user-defined function's parameter or result."""
     element = _BY_DUCKDB.get(name.upper().removesuffix("[]"))
     return Type("other") if element is None else Type(element + "[]" * name.endswith("[]"))
 

@@ -1,4 +1,4 @@
-"""Reads values from strings as PostgreSQL does, and returns them in a form that DuckDB reads exactly."""
+"""Parses literals as PostgreSQL does, and converts them to a form that DuckDB parses without loss."""
 
 from __future__ import annotations
 
@@ -78,7 +78,7 @@ def interval_literal(interval: Interval) -> str:
 
 
 def stride(interval: Interval) -> Interval:
-    """Return the stride of ``date_bin``, whose days always have 24 hours."""
+    """Return the stride for ``date_bin``, in which a day is always 24 hours."""
     time_us = interval.days * DAY_US + interval.microseconds
     if interval.months or time_us <= 0:
         raise bad_argument("the stride of date_bin() must be greater than zero and cannot contain months or years")

@@ -44,15 +44,15 @@ _AGGREGATES = {
     "max": ("max", "(max({high}))"),
     "mean": ("mean", _AVERAGE),
     "min": ("min", "(min({low}))"),
-    "sum": ("mean", "(sum({sum}))"),  # only the state of a mean reports an integer overflow
+    "sum": ("mean", "(sum({sum}))"),  # use the mean's state, because only that state reports integer overflow
 }
-"""For each SQL aggregate, the function that the shard owners run and the expression that merges its states."""
+"""Maps each SQL aggregate to the function that shard owners run and the expression that merges results."""
 STATES = {"count": ("n",), "max": ("high",), "mean": ("sum", "n"), "min": ("low",)}
 _NUMBER_TYPES = (FieldType.FLOAT.value, FieldType.INTEGER.value)
 
 
 class PushedCall(msgspec.Struct, frozen=True):
-    """An aggregate of a field; ``function`` is its name in a query plan."""
+    """An aggregate call on a field that is pushed down. ``function`` is its name in the query plan."""
 
     function: str
     column: Column
@@ -200,7 +200,10 @@ class _Rewriter:
         raise _Unsupported
 
     def _visit(self, expressions: Iterable[Node | None], clause: str) -> None:
-        """Check the expressions of a clause: ``select``, ``where``, ``group``, or ``result`` for later clauses."""
+        """Check the expressions in a clause.
+
+        The clause is ``select``, ``where`` or ``group``, or ``result`` for any clause after GROUP BY.
+        """
         left = [one for one in expressions if one]
         while left:
             node = left.pop()
@@ -213,7 +216,10 @@ class _Rewriter:
                 left += operands
 
     def _reference(self, node: Node, clause: str) -> None:
-        """Check a column reference. ``parts`` has the same column, so DuckDB resolves the name as before."""
+        """Check a column reference.
+
+        The partial aggregate table has the same column, so DuckDB resolves the name as it did before the rewrite.
+        """
         select, column = self._select, self._select.column(node)
         if column is None:
             if select.is_whole_row(node) or not (select.is_alias(node) or select.is_clock(node)):
@@ -274,7 +280,7 @@ class _Rewriter:
     def _replace(self, node: Node, text: str) -> None:
         if not node["query_location_length"]:
             raise _Unsupported  # the parser generated the node
-        # By position, because the parser copies the operand of CASE x WHEN … into every comparison.
+        # Key by position, because the parser copies the operand of CASE x WHEN … into every comparison.
         self._edits[node["query_location"]] = Edit(node["query_location"], node["query_location_length"], text)
 
 

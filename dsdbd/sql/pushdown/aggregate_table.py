@@ -48,7 +48,7 @@ def _columns(parts: PartialAggregates) -> dict[str, _PartColumn]:
 
 
 def view_columns(parts: PartialAggregates) -> dict[str, str]:
-    """Return the column names that a rewritten statement uses, by their names in the Arrow schema."""
+    """Return the column names that a rewritten statement uses, keyed by their names in the Arrow schema."""
     return {key: column.name for key, column in _columns(parts).items()}
 
 
@@ -77,7 +77,7 @@ class AggregateTable(ScannedDataset):
         super().__init__(pa.schema(types), on_failure)
 
     def batches(self, names: list[str], expression: Any) -> Iterator[Any]:
-        """Yield the given columns of the partial results of the points that pass a filter."""
+        """Yield the requested columns of the partial aggregates, computed over the points that match a filter."""
         found = scan_filter(expression, {key: column.source.role for key, column in self._columns.items()})
         if found.min_ns > found.max_ns:
             return

@@ -101,7 +101,7 @@ class TableSelect:
         return TableSelect(node, tables[table["query_location"]])
 
     def column(self, node: Node) -> Column | None:
-        """Return the table's column that an expression names, or None. The name may also be an alias."""
+        """Return the table column that an expression refers to, or None. The name may also match an alias."""
         if node["class"] != "COLUMN_REF":
             return None
         *qualifier, name = map(folded, node["column_names"])
@@ -110,7 +110,7 @@ class TableSelect:
         return self._columns.get(name)
 
     def is_alias(self, node: Node) -> bool:
-        """Return True if an expression names an alias of the select list. The name may also be a column."""
+        """Return True if an expression refers to a select-list alias. The name may also match a column."""
         return self._bare_name(node) in self.aliases
 
     def is_clock(self, node: Node) -> bool:
@@ -118,7 +118,7 @@ class TableSelect:
         return self._bare_name(node) in _CLOCK_KEYWORDS and self.column(node) is None and not self.is_alias(node)
 
     def is_whole_row(self, node: Node) -> bool:
-        """Return True for the table's name, which DuckDB may read as a struct of all columns."""
+        """Return True if an expression is the table's name, which DuckDB may treat as a struct of all columns."""
         return self._bare_name(node) == folded(self.path[-1]) and self.column(node) is None
 
     @staticmethod

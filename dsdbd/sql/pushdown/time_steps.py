@@ -1,9 +1,9 @@
-"""Recognizes time steps: expressions of ``time`` that are constant within fixed buckets, such as ``time::date``.
+"""Recognizes time steps: expressions on ``time`` that are constant within fixed buckets.
 
-Clients write them in many ways: Grafana as ``floor(extract(epoch from time)/300)*300``, Metabase as
-``CAST(time AS date)``. A step truncates a *moment*, which is ``time`` after a few casts, time zone conversions and
-constant shifts. These only move a timestamp, so they map buckets to buckets if the bucket length divides every
-distance.
+An example is ``time::date``. Clients write such expressions in many ways: Grafana uses ``floor(extract(epoch from
+time)/300)*300``, and Metabase uses ``CAST(time AS date)``. A step truncates a *moment*, which is ``time`` after any
+casts, time zone conversions and constant shifts. These operations only shift a timestamp, so they map buckets to
+buckets provided that every shift is a multiple of the bucket length.
 
 This module performs no I/O.
 """
@@ -22,9 +22,9 @@ from dsdbd.sql.statements.statement import folded
 
 _DAY_S = 86_400
 _ZONE_STEP_S = 900
-"""The step, in seconds, to which all current UTC offsets and their transitions are aligned.
+"""The granularity, in seconds, to which all current UTC offsets and their transitions are aligned.
 
-Some historical ones are not.
+Some historical offsets and transitions are not aligned.
 """
 _MAX_CONVERSIONS = 4
 _MAX_SHIFT_S = 31 * _DAY_S
@@ -144,7 +144,10 @@ def _step_of(moment: Node, seconds: int, *zones: str) -> TimeStep | None:
 
 
 def _cast_type(node: Node) -> str:
-    """Return the lowercase target type of a cast, or an empty string for other expressions and types with arguments."""
+    """Return the lowercase target type of a cast.
+
+    Return an empty string if the expression is not a cast or the type has arguments.
+    """
     match node:
         case {"class": "CAST", "type_expr": {"type_name": str(name)} as target} if not target.get("children"):
             return folded(name)
@@ -156,7 +159,7 @@ def _part(node: Node) -> str:
 
 
 def _interval(node: Node) -> tuple[int, str]:
-    """Return the absolute number and the unit of a constant interval; the number is 0 for other expressions."""
+    """Return the magnitude and unit of a constant interval. The magnitude is 0 for any other expression."""
     text = literal(node["child"] if _cast_type(node) == "interval" else node, "STRING")
     match plain_call(node):
         case str(name), [number] if name.startswith("to_"):
@@ -171,13 +174,16 @@ def _interval(node: Node) -> tuple[int, str]:
 
 
 def _width_s(node: Node) -> int:
-    """Return a number of seconds that divides the length of every bucket of this width, or 0."""
+    """Return a duration in seconds that evenly divides every bucket of the given width, or 0 if unknown."""
     number, unit = _interval(node)
     return _DAY_S if number and unit in _CALENDAR_UNITS else number * _FIXED_UNITS_S.get(unit, 0)
 
 
 def _shift_s(node: Node) -> int:
-    """Return the absolute length of a short constant interval, or 0. A bare string could have another type."""
+    """Return the absolute length in seconds of a short constant interval, or 0 for any other expression.
+
+    A bare string also returns 0, because it might not be an interval.
+    """
     number, unit = _interval(node)
     seconds = number * _FIXED_UNITS_S.get(unit, 0)
     return seconds if seconds <= _MAX_SHIFT_S and node["class"] != "CONSTANT" else 0

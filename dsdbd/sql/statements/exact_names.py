@@ -17,7 +17,10 @@ from dsdbd.sql.statements.tokens import Kind
 def rename_identifiers(
     source: Source, new_names: Mapping[str, str], table_edits: Collection[Edit]
 ) -> tuple[list[Edit], dict[str, str]]:
-    """Return the edits, and the subset of ``new_names`` that the statement uses. Table names are left unchanged."""
+    """Return the edits that rename identifiers, and the subset of ``new_names`` that the statement uses.
+
+    Table names are left unchanged.
+    """
     edits, used = [], {}
     table_ends = {edit.start + edit.length for edit in table_edits}
     for token, following in itertools.pairwise([*source.tokens(), None]):

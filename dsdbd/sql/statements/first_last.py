@@ -1,6 +1,6 @@
-"""Orders the aggregates ``first`` and ``last`` by time. In DuckDB they return an arbitrary row.
+"""Makes the ``first`` and ``last`` aggregates order their input by time.
 
-This module performs no I/O.
+In DuckDB, these aggregates otherwise return an arbitrary row. This module performs no I/O.
 """
 
 from __future__ import annotations
@@ -63,7 +63,7 @@ def order_by_time(statement: Statement, source: Source, time_columns: Mapping[in
 
 
 def restore_name(name: str) -> str:
-    """Return the name that DuckDB derives from an expression, without the edits of ``order_by_time``."""
+    """Return DuckDB's generated name for an expression, with the ``order_by_time`` rewrites undone."""
     for written, ordered in ORDERED.items():
         name = name.replace(f"{ordered}(", f'"{written}"(')
     return _ADDED_ORDER.sub("", name)

@@ -46,7 +46,7 @@ _BOOLEAN: Node = {"class": "TYPE", "type": "TYPE", "type_name": "BOOLEAN", "qual
 
 
 class Use(msgspec.Struct, kw_only=True):
-    """One or more occurrences of a parameter in equal expressions."""
+    """One or more occurrences of a statement parameter in identical expressions."""
 
     parameter: str
     offset: int
@@ -57,14 +57,14 @@ class Use(msgspec.Struct, kw_only=True):
     reached: str = ""
     """The marker that the binder resolves just before this use. It is empty if the use is not in an expression."""
     peer: str = ""
-    """The marker that has the type of the other operand of ``operator``."""
+    """The probe marker whose resolved type is the type of the other operand of ``operator``."""
     operator: str = ""
     is_beside_time: bool = False
     """Whether the other operand is the time column, the current time or a rounded time."""
     is_list: bool = False
     """Whether the parameter is a list, in which case its marker has the element type."""
     table_function: int = 0
-    """Identifies the table function of which this use is an argument; 0 for none."""
+    """Identifies the table function that takes this parameter as an argument, or 0 if there is none."""
 
 
 def parameter_names(tree: object) -> list[str]:
@@ -107,7 +107,7 @@ class Probe:
         _reference_unused_tables(self.tree["statements"][0], locations)
 
     def _add(self, location: _NodeLocation, *, is_result: bool) -> None:
-        """Replace one occurrence of a parameter."""
+        """Replace one occurrence of a parameter with a probe marker."""
         node, parent = location.node, location.parent
         if is_result or parent.get("type") in ("OPERATOR_IS_NULL", "OPERATOR_IS_NOT_NULL"):
             _replace(node, _NULL)  # any type is accepted here
@@ -180,7 +180,7 @@ class _NodeLocation(NamedTuple):
     parent: Node
     """The expression that has the node as an operand, or an empty dict if there is none."""
     position: tuple[object, ...]
-    """The keys that lead from the parent, or else from the container, to the node."""
+    """The keys that lead to the node from its parent expression, or from its container if it has no parent."""
     query: int
     """The ID of the innermost enclosing query. Within one query, equal expressions have equal types."""
     depth: int
@@ -239,7 +239,10 @@ def _reference_unused_tables(statement: Node, locations: list[_NodeLocation]) ->
 
 
 def _counterparts(node: Node) -> Iterator[tuple[Node, Node, bool]]:
-    """Yield an expression, a parameter that must match it, and whether the parameter is a list of such values."""
+    """Yield (expression, parameter, is_list) for each parameter whose type must match an expression.
+
+    ``is_list`` is true if the parameter is a list of values of the expression's type.
+    """
     rows: list[list[Node]] = []
     match node:
         case {"subquery_type": "ANY", "subquery": {"node": {"select_list": [call], "from_table": {"type": "EMPTY"}}}}:

@@ -26,12 +26,12 @@ class Source:
         self._ascii = self._data.translate(_TO_ASCII).decode()
 
     def tokens(self, start: int = 0) -> Iterator[Token]:
-        """Yield the tokens from an offset. Use ``name`` for the exact value of an identifier."""
+        """Yield the tokens starting at a byte offset. Use ``name`` to get the exact value of an identifier."""
         with contextlib.suppress(Unterminated):
             yield from tokens(self._ascii, start, len(self._ascii))
 
     def name(self, token: Token) -> str:
-        """Return an identifier as it is spelled, without quotes."""
+        """Return an identifier with its original spelling, without quotes."""
         text = self._data[token.start : token.end].decode()
         return text[1:-1].replace(text[0] * 2, text[0]) if token.kind in (Kind.NAME, Kind.STRING) else text
 

@@ -39,7 +39,7 @@ class Statement(msgspec.Struct, frozen=True):
     """The column references with more than two parts."""
     tree: Any
     typed_nodes: Sequence[dict[str, Any]]
-    """The expressions, table references and queries of the tree, so that readers need not traverse it again."""
+    """The expressions, table references and queries in the tree, cached to avoid traversing it again."""
     cte_lookalikes: tuple[TableName, ...] = ()
     """The references that match a common table expression only if case is ignored."""
 
@@ -101,7 +101,7 @@ def _references(tree: object) -> Iterator[tuple[TableName, tuple[str, ...] | Non
 
 
 def folded(name: str) -> str:
-    """Return a name as DuckDB compares it: only the case of ASCII letters is ignored."""
+    """Normalize a name for comparison as DuckDB does, by folding the case of ASCII letters only."""
     return name.lower() if name.isascii() else name.encode().lower().decode()
 
 

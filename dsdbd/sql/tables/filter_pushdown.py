@@ -31,9 +31,10 @@ _TOKEN = re.compile(r"^(call|field_ref|literal|options|end): '([^']*)'$")
 
 
 class TableColumn(msgspec.Struct, frozen=True):
-    """The role of a table column: ``time``, ``time_ns``, ``tag``, ``field``, or ``typed`` (one type of a field).
+    """The role of a table column: ``time``, ``time_ns``, ``tag``, ``field`` or ``typed``.
 
-    ``key`` is the tag or field key, and ``type`` is the Arrow type of a field.
+    A ``typed`` column, such as ``v::string``, holds the values of one type from a field that is stored with several
+    types. ``key`` is the tag or field key, and ``type`` is the Arrow type of a field.
     """
 
     role: str
@@ -172,7 +173,7 @@ def _on_time(tree: Any, columns: Mapping[str, TableColumn]) -> ScanFilter | None
     if found is None or found[0].role not in ("time", "time_ns") or found[1] == "!=":
         return None
     column, operator, value = found
-    # Stored timestamps have nanosecond precision, so one microsecond covers 1,000 of them.
+    # Stored timestamps have nanosecond precision, so each microsecond spans 1,000 possible timestamps.
     unit = MICROSECOND_NS if column.role == "time" else 1
     if column.role == "time" and (not pa.types.is_timestamp(value.type) or value.type.unit != "us"):
         return None

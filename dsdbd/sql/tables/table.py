@@ -24,7 +24,7 @@ ReadRows: TypeAlias = Callable[[SelectPlan], Iterator[Any]]
 
 
 class Column(msgspec.Struct, frozen=True):
-    """A table column with its user-visible name, role and type. The Arrow schema names it by its position."""
+    """A table column with its user-visible name, role and type. Its Arrow name is derived from its position."""
 
     name: str
     role: TableColumn
@@ -44,9 +44,9 @@ def columns_of(
 ) -> tuple[Column, ...]:
     """Return the columns of a measurement: time, tags, then fields.
 
-    Names that differ only in case get a numeric suffix. ``wanted`` has the lowercase column names in the statement;
-    some columns exist only if they are referenced. ``renamed`` has the identifiers that were replaced in the statement,
-    and the columns are renamed to match.
+    Names that differ only in case get a numeric suffix. ``wanted`` holds the lowercase column names in the statement;
+    some columns exist only if they are referenced. ``renamed`` holds the identifiers that were replaced in the
+    statement, and the columns are renamed to match.
     """
     fields, tags = schema.fields, sorted(schema.tags - schema.fields.keys())
     found = [Column("time", TableColumn("time"), TIMESTAMP, None)]
@@ -73,9 +73,9 @@ def _typed_columns(schema: MeasurementSchema, wanted: Collection[str]) -> Iterat
 
 
 def omitted_columns(columns: Sequence[Column], used: Collection[str]) -> list[str]:
-    """Return the per-type columns, such as ``v::string``, that a statement omits although it uses their field.
+    """Return the per-type columns, such as ``v::string``, that a statement omits when it reads their field.
 
-    ``used`` has the lowercase column names that the statement references.
+    ``used`` holds the lowercase column names that the statement references.
     """
     fields = {one.role.key for one in columns if one.role.role == "field" and one.name.lower() in used}
     typed = (one for one in columns if one.role.role == "typed" and one.role.key in fields)

@@ -18,7 +18,7 @@ from dsdbd.version import VERSION
 
 
 def main() -> None:
-    """Confine the process, then serve statements until the daemon closes the socket."""
+    """Sandbox the process, then serve statements until the daemon closes the socket."""
     ignore_meaningless_signals(and_hangup=True)
     if sys.argv[1] != VERSION:
         sys.exit(f"DSDB {VERSION} is installed, but the daemon is version {sys.argv[1]}; restart the daemon")
@@ -27,7 +27,7 @@ def main() -> None:
     with contextlib.suppress(OSError):  # on a full disk, only the statements that need temporary files fail
         Path(temp_dir).mkdir(mode=0o700, parents=True)
     code = [Path(sys.prefix), Path(confinement.__file__).parents[1]]
-    # Before the imports, because the restriction does not apply to threads that are already running.
+    # Do this before the imports, because the restriction does not apply to threads that are already running.
     sandbox_problem = confinement.hide_files([Path(path) for path in hidden], readable=code, writable=[Path(temp_dir)])
     gc.disable()
     from dsdbd.sql.worker.server import serve

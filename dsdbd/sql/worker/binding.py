@@ -1,4 +1,4 @@
-"""Binds a statement: translates it, looks up its tables, and rewrites their names to views of the DuckDB instance."""
+"""Binds a statement: translates it, looks up its tables, and replaces table names with DuckDB views."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ class Binder:
         self._client = client
 
     def bind(self, text: str, parameters: Parameters = ()) -> BoundStatement:
-        """Return the statement with views for its tables, and with casts that are wide enough for the parameters."""
+        """Return the statement with its tables replaced by views and its casts widened to fit the parameters."""
         guess = _FIRST_TABLE.search(text, 0, _MAX_GUESSED_CHARS)
         self._daemon.prefetch_tables([(guess[1],)] if guess and self._instance.has_view(guess[1]) else [])
         explain, query = split_explain(text)
@@ -116,9 +116,9 @@ class Binder:
     def _with_exact_values(
         self, bound: BoundStatement, parameters: Parameters
     ) -> tuple[BoundStatement, dict[str, str]]:
-        """Rewrite literals that DuckDB would reject and casts that would round.
+        """Rewrite literals that DuckDB would reject, and casts that would lose precision.
 
-        Return the rebound statement, and the replacement for each original spelling.
+        Return the rebound statement and a mapping from each original text to its replacement.
         """
         edits = literal_edits(bound, self._instance, self._client.literal_context)
         if self._client.dialect == "duckdb":
@@ -206,7 +206,10 @@ def _precise_time(columns: Sequence[Column]) -> str:
 
 
 def _qualified_column_edits(statement: Statement, source: Source, views: Mapping[tuple[str, ...], str]) -> list[Edit]:
-    """Return the edits for references such as ``public.cpu.time``, whose table is now in another schema."""
+    """Return the edits for column references such as ``public.cpu.time``.
+
+    These references must be rewritten because the view that replaces the table is in a different schema.
+    """
     similar = {tuple(map(folded, path)): view for path, view in views.items()}
     homonyms = Counter(folded(view.partition(".")[2]) for view in set(views.values()))
     edits = []
@@ -221,6 +224,9 @@ def _qualified_column_edits(statement: Statement, source: Source, views: Mapping
 
 
 def _qualified_columns(statement: Statement, source: Source) -> Iterator[TableName]:
-    """Yield every occurrence of a qualified column. The tree has only the first of equal GROUP BY expressions."""
+    """Yield every occurrence of a qualified column reference.
+
+    The syntax tree alone is not enough, because it keeps only the first of several identical GROUP BY expressions.
+    """
     known = {tuple(map(folded, column.path)) for column in statement.qualified_columns}
     return (name for name in source.dotted_names() if tuple(map(folded, name.path)) in known) if known else iter(())

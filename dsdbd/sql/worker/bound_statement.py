@@ -39,7 +39,7 @@ class BoundStatement(msgspec.Struct, kw_only=True):
     written: str
     """The query after all translations. The offsets of ``statement`` and ``edits`` refer to this text."""
     is_translated: bool
-    """Whether ``written`` differs from the client's text, so that error positions do not apply."""
+    """Whether ``written`` differs from the client's text, in which case error positions are not valid."""
     statement: Statement
     relations: Mapping[str, Any]
     """The relations of PostgreSQL's catalogs that the statement references, by name."""
@@ -69,7 +69,7 @@ class BoundStatement(msgspec.Struct, kw_only=True):
         return self.explain + self.query
 
     def warning(self) -> str:
-        """Return a warning if the statement reads a field without the columns for its other types."""
+        """Return a warning if the statement reads a mixed-type field but not the columns for its other types."""
         used = self.statement.columns
         for table in self.tables:
             if table.schema.mixed_fields and (omitted := omitted_columns(table.columns, used)):
@@ -80,11 +80,11 @@ class BoundStatement(msgspec.Struct, kw_only=True):
         return ""
 
     def shown_column(self, name: str) -> str:
-        """Return the name that a result column would have without the edits."""
+        """Return the name that a result column would have had if the statement had not been rewritten."""
         return self.shown(restore_name(name) if self.order_edits else name)
 
     def shown(self, text: str) -> str:
-        """Return a column name or an error message without the names that binding has introduced."""
+        """Remove the internal names introduced during binding from a column name or error message."""
         for written, name in self.renamed.items():
             text = re.sub(rf"(?<!\w){re.escape(name)}(?!\w)", written.replace("\\", r"\\"), text)
         return _VIEW_SCHEMA.sub("", text) if SCHEMA_PREFIX in text else text

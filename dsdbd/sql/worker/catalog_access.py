@@ -1,4 +1,4 @@
-"""Fills the relations of PostgreSQL's catalogs with the objects that the daemon lists for the user."""
+"""Populates the PostgreSQL catalog relations with the objects that the daemon lists for the user."""
 
 from __future__ import annotations
 

@@ -36,7 +36,7 @@ class DaemonLink:
         self.limit: LimitPushdown | None = None
         """The row limit to push down if the statement reads a single table, or None."""
         self.failure: Exception | None = None
-        """The first exception of a scan. DuckDB reports it only as a string."""
+        """The first exception raised by a scan. It is saved because DuckDB reports it only as a string."""
 
     def begin_statement(self) -> None:
         """Reset the per-statement state and start accepting requests."""
@@ -50,7 +50,7 @@ class DaemonLink:
             self._receive_awaited()
 
     def prefetch_tables(self, paths: Sequence[tuple[str, ...]]) -> None:
-        """Let the daemon look up tables while the worker parses. A failure is ignored until the table is needed."""
+        """Ask the daemon to look up tables while the worker parses. Errors are ignored until a table is needed."""
         if paths:
             with self._lock:
                 self._awaited = list(paths)
@@ -70,7 +70,7 @@ class DaemonLink:
         return self._request(protocol.ListCatalog(with_tables), protocol.Catalog)[0]
 
     def read_rows(self, plan: SelectPlan) -> Iterator[Any]:
-        """Yield the rows of a plan as record batches."""
+        """Execute a query plan and yield its rows as record batches."""
         scan = next(self._scans)
         request: protocol.Request = protocol.OpenScan(scan, encode_plan(self.limit.apply(plan) if self.limit else plan))
         while True:
@@ -82,7 +82,7 @@ class DaemonLink:
             request = protocol.ContinueScan(scan)
 
     def read_aggregates(self, plan: SelectPlan) -> PartialResult | None:
-        """Return the partial result of a plan, or None if the owners cannot compute it."""
+        """Return the partial aggregates for a query plan, or None if the shard owners cannot compute them."""
         payload = self._request(protocol.ReadAggregates(encode_plan(plan)), protocol.Aggregates)[1]
         return decode_partial(plan, bytes(payload)) if len(payload) else None
 

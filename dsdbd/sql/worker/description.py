@@ -94,7 +94,10 @@ def _type(name: str) -> _Type:
 
 
 def _columns(bound: BoundStatement, instance: Instance, types: dict[str, _Type]) -> Any:
-    """Return the result schema. DuckDB types integers by magnitude, so assume BIGINT parameters if possible."""
+    """Return the result schema, assuming BIGINT parameters where possible.
+
+    DuckDB would otherwise choose an integer's type based on its magnitude.
+    """
     samples = {name: kind.sample for name, kind in types.items()}
     large = {name: duckdb.Value(1, duckdb.sqltypes.BIGINT) for name, kind in types.items() if kind.arrow == pa.int64()}
     try:

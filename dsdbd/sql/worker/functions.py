@@ -1,4 +1,4 @@
-"""User-defined SQL functions: the functions of a Python file, which take and return whole Arrow columns."""
+"""User-defined SQL functions, which are loaded from a Python file and operate on whole Arrow columns."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ class Functions(msgspec.Struct, frozen=True):
 
 
 class _Loader(importlib.abc.SourceLoader):
-    """Loads the version of the file that the daemon has read."""
+    """Loads the functions file from the source code that the daemon has read."""
 
     def __init__(self, source: FunctionsSource) -> None:
         self._source = source
@@ -51,7 +51,7 @@ class _Loader(importlib.abc.SourceLoader):
 
 
 def load_functions(versions: Sequence[FunctionsSource]) -> Functions:
-    """Return the fully annotated functions of the first version of the file that loads."""
+    """Return the fully annotated functions from the first version of the file that loads successfully."""
     problem = ""
     for source in versions:
         try:

@@ -86,7 +86,7 @@ class Instance:
         return self.unparse(tree).removeprefix("SELECT ")
 
     def set_time_zone(self, name: str) -> None:
-        """Set the time zone of the following statements. Raises SqlError."""
+        """Set the time zone for subsequent statements. Raises SqlError."""
         if name != self.time_zone:
             with sql_error(""):
                 self._connection.execute(f"SET TimeZone = {string_literal(name)}")
@@ -112,7 +112,7 @@ class Instance:
         return f"{schema}.{quoted(name)}"
 
     def has_view(self, name: str) -> bool:
-        """Return whether a recent statement has read a table of this name."""
+        """Return True if a view is cached for the named table, because a recent statement has read it."""
         return any(key[0] == name for key in reversed(self._views))
 
     def drop_old_views(self) -> None:
@@ -131,18 +131,18 @@ class Instance:
         self._connection.unregister(name)
 
     def run(self, text: str, parameters: Parameters, batch_rows: int) -> Any:
-        """Return an Arrow reader that computes the rows of a statement while they are read. Raises DuckDB's errors."""
+        """Return an Arrow reader that computes a statement's rows lazily. Raises DuckDB's errors."""
         statement = self._read_only_statement(text)
         try:
             relation = self._connection.sql(statement, params=parameters or None)
         except (duckdb.BinderException, duckdb.CatalogException):
-            # This raises the same error with its position in the statement.
+            # This raises the same error again, but includes its position in the statement.
             self._connection.execute(statement, parameters or None)
             raise
         return relation.to_arrow_reader(batch_rows)
 
     def run_small(self, text: str, parameters: Parameters, batch_rows: int) -> Any:
-        """Run a statement as ``run`` does, with a faster start but one extra copy of the rows."""
+        """Run a statement like ``run``, but start faster at the cost of one extra copy of the rows."""
         return self._connection.execute(self._read_only_statement(text), parameters or None).to_arrow_reader(batch_rows)
 
     def column_names(self, text: str, parameters: Parameters) -> list[str]:
@@ -168,7 +168,7 @@ class Instance:
         return {name: str(kind) for name, kind in parameters if str(kind) not in ("UNKNOWN", "INVALID", '"NULL"')}
 
     def unparse(self, tree: object) -> str:
-        """Return the text of a syntax tree. Raises DuckDB's errors."""
+        """Convert a syntax tree back to SQL text. Raises DuckDB's errors."""
         found = self._parser.execute("SELECT json_deserialize_sql(?)", [msgspec.json.encode(tree).decode()]).fetchall()
         return str(found[0][0])
 

@@ -1,4 +1,4 @@
-"""Infers the types of a statement's parameters with DuckDB's binder, which never runs the statement."""
+"""Infers a statement's parameter types with DuckDB's binder, without running the statement."""
 
 from __future__ import annotations
 
@@ -141,9 +141,9 @@ class _Search:
             return self._instance.parameter_types(text.replace(_sample(TEXT), f"CAST('{SAMPLE_UNIT}' AS {TEXT})"))
 
     def _continue(self) -> bool:
-        """Bind again, and return True if more markers were resolved.
+        """Bind the probe statement again, and return True if more parameter markers were resolved.
 
-        Binding again gets past functions that need a constant, such as ``range($1::int)``.
+        Rebinding lets the binder get past functions that need a constant, such as ``range($1::int)``.
         """
         count = len(self._resolved)
         self._resolved |= self._bind({})
@@ -189,7 +189,7 @@ class _Search:
         return False
 
     def _candidates(self, use: Use) -> list[str]:
-        """Return the types to try for a use, in the order of preference."""
+        """Return the candidate types for one use of a parameter, in order of preference."""
         elsewhere = self._by_parameter().get(use.parameter)
         preferred = [] if elsewhere is None else [elsewhere]
         peer = self._resolved.get(use.peer)
@@ -214,7 +214,7 @@ class _Search:
         integers = {marker: f"${marker}" for marker, kind in self._resolved.items() if kind in _INTEGERS}
         if not integers:
             return
-        # This fails if the statement passes such a value to a function of integers.
+        # This fails if the statement passes the widened value to a function that accepts only integers.
         resolved = _attempt(self._bind, {FRACTION: "0.5", **integers}) or {}
         for marker, use in self._uses.items():
             kind = resolved.get(marker) or resolved.get(use.peer, "")
@@ -244,7 +244,10 @@ def _common(types: Sequence[str]) -> str:
 
 
 def _sample(kind: str) -> str:
-    """Return a constant of a type. Some functions reject NULL, or return NULL without a type."""
+    """Return a sample constant of the given type.
+
+    NULL is avoided where possible, because some functions reject it or return an untyped NULL.
+    """
     values = dict.fromkeys(NUMBERS, "1") | {"DECIMAL": "0", TEXT: "''", "BOOLEAN": "TRUE", "INTERVAL": "'1 day'"}
     value = values.get(base_type(kind), "NULL")
     return f"CAST({value} AS {kind})"

@@ -76,7 +76,7 @@ def wider_casts(bound: BoundStatement, parameters: Parameters) -> dict[Edit, str
 
 
 def _decimal_type(numbers: list[Decimal]) -> str:
-    """Return a type that holds the numbers, or an empty string if DuckDB's default decimal type does."""
+    """Return a decimal type wide enough for the numbers, or an empty string if DuckDB's default suffices."""
     whole, scale = _digits([_DEFAULT_DECIMAL, *numbers])
     if (whole, scale) == _digits([_DEFAULT_DECIMAL]):
         return ""
@@ -106,7 +106,7 @@ def _fitted(value: object) -> object:
     if math.isinf(nearest) or (value and not nearest):
         raise SqlError(f"the parameter {value:.3e} is out of range for double precision", "Out of Range")
     if len(value.as_tuple().digits) > _DOUBLE_DIGITS and not nearest.is_integer() and value == Decimal(nearest):
-        # asyncpg sends the float 0.9 with all 53 digits of its binary value.
+        # asyncpg sends a float such as 0.9 as the exact 53-digit decimal expansion of its binary value.
         value = Decimal(repr(nearest))
     return value if sum(_digits([value])) <= _MAX_DIGITS else nearest
 

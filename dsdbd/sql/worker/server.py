@@ -45,7 +45,7 @@ def serve(link: socket.socket, sandbox_problem: str) -> None:
 
 
 class _Server:
-    """Owns the DuckDB instance, which serves a single user."""
+    """The worker's statement server, which owns a DuckDB instance that serves one user at a time."""
 
     def __init__(self, daemon: DaemonLink, setup: protocol.Setup) -> None:
         self._daemon = daemon

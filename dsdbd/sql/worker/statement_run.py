@@ -31,14 +31,14 @@ if TYPE_CHECKING:
     from dsdbd.sql.worker.instance import Instance, Parameters
 
 BATCH_ROWS = 2_048
-"""The number of rows per batch. It is small because rows can be wide and DuckDB has no byte limit."""
+"""The number of rows per batch. It is small because rows can be wide and DuckDB cannot limit batch bytes."""
 _CHUNK_ROWS = 65_536
 _DUCKDB_ERRORS = (duckdb.Error, OSError, ValueError, pa.ArrowException)
 """The exceptions that a DuckDB query can raise, including those into which Arrow's reader converts DuckDB errors."""
 
 
 def pushed_down(bound: BoundStatement, instance: Instance, daemon: DaemonLink) -> str | None:
-    """Return an equivalent statement over tables of partial aggregates, or None if no SELECT qualifies."""
+    """Rewrite a statement to read from partial aggregate tables, or return None if no SELECT qualifies."""
     tables = {one.name.start: one for one in bound.tables}
     if not bound.statement.functions.isdisjoint(function.name.lower() for function in instance.functions.found):
         return None  # a user-defined function can have the name of a built-in function
@@ -87,7 +87,7 @@ class StatementRun:
         return Description(found.parameters, self._with_names(found.schema, found.schema.names))
 
     def send_rows(self, text: str, parameters: Parameters) -> protocol.Frame:
-        """Run a statement and send its rows, except for the last message, which is returned."""
+        """Run a statement and send its rows. The last message is returned instead of being sent."""
         with self._translating_errors():
             bound = self._bind(text, parameters)
             values = duckdb_values(parameters, bound, self._instance, self._client.literal_context)

@@ -44,7 +44,7 @@ def is_unusual_temporal(text: str, context: Context) -> bool:
 
 
 def literal_edits(bound: BoundStatement, instance: Instance, context: Context) -> dict[Edit, str]:
-    """Return the edits of ``bound.written`` that make DuckDB accept its literals, with the text that each replaces."""
+    """Return the edits that make DuckDB accept the literals in ``bound.written``, with the original texts."""
     strings, casts = _strings(bound.statement)
     unusual = {text for text in set(map(_text, strings)) if not _COMMON_INTERVAL.fullmatch(text)}
     unusual = {text for text in unusual if is_unusual_temporal(text, context)}
@@ -74,9 +74,9 @@ def literal_edits(bound: BoundStatement, instance: Instance, context: Context) -
 
 
 def _strings(statement: Statement) -> tuple[list[Any], dict[int, Any]]:
-    """Return the string constants that DuckDB may cast, and each explicit cast by the ID of its operand.
+    """Return the string constants that DuckDB may cast, and the explicit casts keyed by operand ID.
 
-    A string that is a whole column of SELECT or VALUES remains a string, even in a UNION with timestamps.
+    A string that forms an entire SELECT or VALUES column remains a string, even in a UNION with timestamps.
     """
     strings, casts = [], {}
     for node in statement.typed_nodes:

@@ -25,7 +25,7 @@ _MACROS = (
 
 def add_formatting_functions(connection: Any) -> None:
     """Define ``to_char``, ``to_timestamp`` and ``to_date``."""
-    # Without parameter types, the function receives the value with its own type.
+    # If no parameter types are declared, DuckDB passes the value to the function in its original type.
     connection.create_function("dsdb_to_char", _to_char, None, "VARCHAR", type="arrow", null_handling="special")
     connection.create_function("dsdb_parse_timestamp", _parse_timestamps, ["VARCHAR"] * 2, "VARCHAR", type="arrow")
     for macro in _MACROS:

@@ -80,7 +80,7 @@ class _NumberFormat:
         return before + digits + after
 
     def _rounded(self, value: float | Decimal, significant: int) -> tuple[bool, str, str]:
-        """Return whether a number is negative, and its digits before and after the point."""
+        """Return whether a number is negative, and its digits before and after the decimal point."""
         if not significant:
             rounded = Decimal(value).quantize(Decimal(1).scaleb(-self._scale), context=_EXACT)
             text = f"{rounded if rounded else rounded.copy_abs():f}"
@@ -92,7 +92,7 @@ class _NumberFormat:
         return text.startswith("-"), whole, fraction
 
     def _signs(self, *, is_negative: bool) -> tuple[str, str]:
-        """Return the signs that are adjacent to the first and the last digit."""
+        """Return the sign characters to print before the first digit and after the last digit."""
         if self._sign == "S":
             sign = "-" if is_negative else "+"
             return ("", sign) if self._is_sign_last else (sign, "")
@@ -103,7 +103,7 @@ class _NumberFormat:
         return "-" if is_negative else self._fill, ""
 
     def _whole_text(self, whole: str, sign: str) -> str:
-        """Return the part before the point, with padding, the sign and group separators."""
+        """Format the integer part of a number, including padding, the sign and group separators."""
         texts, position = [], len(whole) - self._width
         for part in self._digits:
             if part.pattern in ("9", "0"):
@@ -118,7 +118,7 @@ class _NumberFormat:
         return "".join(texts) + ("" if whole else sign)
 
     def _fixed_text(self, part: Part, ordinal: str, *, is_negative: bool) -> str:
-        """Return the text of a part outside the digits."""
+        """Return the output for a format element that precedes or follows the digits."""
         if part.pattern == "TH":
             return ordinal and ordinal_suffix(ordinal, part.text)
         if is_negative:
@@ -127,5 +127,5 @@ class _NumberFormat:
 
 
 def _is_digit(part: Part) -> bool:
-    """Return whether a part is a digit or the decimal point."""
+    """Return True if a format element is a digit placeholder or the decimal point."""
     return _LETTERS[part.pattern] in "9."

@@ -28,7 +28,7 @@ _NUMBERS = {
     "FF3": ("microsecond", 3),
     "TZM": ("zone minute", 2),
 }
-"""The field and the number of digits of each numeric pattern."""
+"""Maps each numeric format pattern to its date/time field and number of digits."""
 _NAMES = {
     "MONTH": ("month", MONTHS),
     "MON": ("month", tuple(name[:3] for name in MONTHS)),

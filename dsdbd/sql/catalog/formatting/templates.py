@@ -24,7 +24,7 @@ _MAX_FORMAT_CHARS = 1_000
 
 
 class FormatError(ValueError):
-    """A format that is invalid or not implemented, or a value that does not fit its format."""
+    """Raised if a format is invalid or not implemented, or if a value does not match its format."""
 
 
 class Part(NamedTuple):
@@ -52,7 +52,7 @@ _NUMBER_PART = re.compile(rf"(?P<pattern>{_alternatives(_NUMBER_PATTERNS)})|{_LI
 
 @functools.lru_cache(64)
 def parts_of(template: str, *, is_number: bool = False) -> tuple[Part, ...]:
-    """Return the parts of a date/time format, or of a number format. Raises FormatError."""
+    """Split a date/time or number format into patterns and literal characters. Raises FormatError."""
     if len(template) > _MAX_FORMAT_CHARS:
         raise FormatError(f"a format is limited to {_MAX_FORMAT_CHARS} characters")
     parts = []
@@ -72,6 +72,6 @@ def unsupported(part: Part, context: str) -> FormatError:
 
 
 def ordinal_suffix(digits: str, spelling: str) -> str:
-    """Return ``st``, ``nd``, ``rd`` or ``th`` for a number, in the case of ``spelling``."""
+    """Return ``st``, ``nd``, ``rd`` or ``th`` for a number, matching the letter case of ``spelling``."""
     suffix = "th" if digits[-2:-1] == "1" else {"1": "st", "2": "nd", "3": "rd"}.get(digits[-1], "th")
     return suffix.upper() if spelling.isupper() else suffix

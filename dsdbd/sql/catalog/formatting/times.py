@@ -84,7 +84,7 @@ def _calendar(local_us: Any) -> _Fields:
 
 
 def _zones_at(times_s: Any, name: str) -> tuple[list[tuple[int, str]], Any]:
-    """Return the distinct (offset, abbreviation) pairs of a time zone, and the index of the pair for each time."""
+    """Return a time zone's distinct (offset, abbreviation) pairs, and the pair index for each timestamp."""
     zone = ZoneInfo(name)
     found: dict[tuple[int, str], int] = {}
 
@@ -104,7 +104,7 @@ def _zones_at(times_s: Any, name: str) -> tuple[list[tuple[int, str]], Any]:
 
 
 def _fields_of(values: Any) -> tuple[_Fields, Any]:
-    """Return the fields of a column without nulls, and a mask of its infinite values."""
+    """Return the date/time fields of a null-free column, and a mask of its infinite values."""
     kind = values.type
     if pa.types.is_time(kind):
         time_us = values.cast(pa.time64("us"), safe=False).view(pa.int64()).to_numpy()
@@ -206,7 +206,7 @@ def _is_zone(part: Part) -> bool:
 
 
 def _texts(part: Part, fields: _Fields) -> Any:
-    """Return the text of one pattern for each value."""
+    """Format one pattern for each value in the column."""
     if fields.days is None and part.pattern not in _NUMBERS and part.pattern not in _NAMES:
         raise unsupported(part, "for intervals and times of day")
     if _is_zone(part):
