@@ -91,34 +91,9 @@ class ClusterStatus:
         responses = await asyncio.gather(
             *(self._fetch_status(uuid, row["tcp_addr"], with_activity) for uuid, row in rows.items())
         )
-        silent: list[str] = []
-        problems: list[str] = []
-        notes: list[str] = [*recovery.notices(state, now_ns), *nodes_without_zone(state)]
-        unreached: list[tuple[str, str]] = []
         leader_addr = node.metadata.leader()
-        newest = max(
-            [response.applied_index for response in responses if isinstance(response, StatusResponse)], default=0
-        )
-        contacts = {address: round(age_s, 1) for address, age_s in self._detector.response_ages_s().items()}
-        for (uuid, row), response in zip(rows.items(), responses, strict=True):
-            row["is_leader"] = row["tcp_addr"] == leader_addr and "meta" in row["roles"]
-            if with_activity:
-                row["activity"] = response.activity if isinstance(response, StatusResponse) else None
-            if isinstance(response, StatusResponse):
-                row.update(_reachable_node_fields(response, newest, is_self=uuid == node.uuid))
-                problems += [f"{row['tcp_addr']}: {problem}" for problem in response.problems]
-                notes += [f"{row['tcp_addr']}: {notice}" for notice in response.notices]
-                unreached += [(row["tcp_addr"], address) for address in response.silent]
-            else:
-                row.update(state="down", message=response, last_contact_s=contacts.get(row["tcp_addr"]))
-                if not row["paused_s"]:
-                    silent.append(_unreachable_message(row, response))
-        notes += [_pause_notice(row) for row in rows.values() if row["paused_s"]]
-        _set_waiting(
-            rows.values(), [response.kept_for for response in responses if isinstance(response, StatusResponse)]
-        )
-        set_clocks(rows.values(), self._detector.clocks_ahead_s())
-        problems += _broken_links(unreached, rows.values())
+        silent, problems, notes = self._fill_rows(rows, responses, leader_addr, with_activity=with_activity)
+        notes = [*recovery.notices(state, now_ns), *nodes_without_zone(state), *notes]
         problems += [check.message for check in node.health.failed() if not rows]
         down = {row["data_id"] for row in rows.values() if row["state"] == "down" and row["data_id"] is not None}
         shards = count_shards(state, down, {row["data_id"] for row in rows.values() if row["paused_s"]})
@@ -151,6 +126,44 @@ class ClusterStatus:
             "handoff_bytes": sum(row["hint_bytes"] or 0 for row in rows.values()),
             "backup": None if (last := backups.last_backup(state, now_ns)) is None else last._asdict(),
         }
+
+    def _fill_rows(
+        self,
+        rows: dict[str, dict[str, Any]],
+        responses: list[StatusResponse | str],
+        leader_addr: str | None,
+        *,
+        with_activity: bool,
+    ) -> tuple[list[str], list[str], list[str]]:
+        """Add each node's response to its row. Return the messages about unreachable nodes, problems and notices."""
+        silent: list[str] = []
+        problems: list[str] = []
+        notes: list[str] = []
+        unreached: list[tuple[str, str]] = []
+        newest = max(
+            [response.applied_index for response in responses if isinstance(response, StatusResponse)], default=0
+        )
+        contacts = {address: round(age_s, 1) for address, age_s in self._detector.response_ages_s().items()}
+        for (uuid, row), response in zip(rows.items(), responses, strict=True):
+            row["is_leader"] = row["tcp_addr"] == leader_addr and "meta" in row["roles"]
+            if with_activity:
+                row["activity"] = response.activity if isinstance(response, StatusResponse) else None
+            if isinstance(response, StatusResponse):
+                row.update(_reachable_node_fields(response, newest, is_self=uuid == self._node.uuid))
+                problems += [f"{row['tcp_addr']}: {problem}" for problem in response.problems]
+                notes += [f"{row['tcp_addr']}: {notice}" for notice in response.notices]
+                unreached += [(row["tcp_addr"], address) for address in response.silent]
+            else:
+                row.update(state="down", message=response, last_contact_s=contacts.get(row["tcp_addr"]))
+                if not row["paused_s"]:
+                    silent.append(_unreachable_message(row, response))
+        notes += [_pause_notice(row) for row in rows.values() if row["paused_s"]]
+        _set_waiting(
+            rows.values(), [response.kept_for for response in responses if isinstance(response, StatusResponse)]
+        )
+        set_clocks(rows.values(), self._detector.clocks_ahead_s())
+        problems += _broken_links(unreached, rows.values())
+        return silent, problems, notes
 
     async def _fetch_status(self, uuid: str, address: str, with_activity: bool) -> StatusResponse | str:
         if uuid == self._node.uuid:

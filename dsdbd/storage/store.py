@@ -59,6 +59,24 @@ class Store:
 
     ``shard_lookups`` is a cache for the code that resolves a query's shards. The store resets it whenever a shard is
     added, removed or unloaded.
+
+    The callbacks may be called from any thread.
+
+    Args:
+        data_dir: The directory that holds the shards.
+        wal_dir: The directory that holds the WAL.
+        settings: The size limits and intervals, or None for the defaults.
+        on_fatal: Called once if the WAL fails and the process must exit.
+        on_problem: Called with each new problem message.
+        on_damaged: Called with the ID of a shard that lost rows to a corrupt file.
+        late_ns: Returns how long after its version a batch may still arrive.
+        settled: Maps a shard ID to the version up to which all replicas have the same writes. Newer tombstones are
+            kept. None if there are no other replicas.
+        disks: Tracks the free space of the ``data`` and ``wal`` disks. If None, the store creates a tracker.
+        file_format: Returns the format for new segments, which is an older one while older nodes may receive them.
+        memory: The memory budget to which the store reports its usage.
+        accepts_any_type: If it returns True, a field with a conflicting type is stored under a different key
+            instead of being rejected.
     """
 
     def __init__(
@@ -77,26 +95,7 @@ class Store:
         memory: MemoryBudget | None = None,
         accepts_any_type: Callable[[], bool] = lambda: False,
     ) -> None:
-        """Create the store. No file is accessed until ``open`` is called.
-
-        The callbacks may be called from any thread.
-
-        Args:
-            data_dir: The directory that holds the shards.
-            wal_dir: The directory that holds the WAL.
-            settings: The size limits and intervals, or None for the defaults.
-            on_fatal: Called once if the WAL fails and the process must exit.
-            on_problem: Called with each new problem message.
-            on_damaged: Called with the ID of a shard that lost rows to a corrupt file.
-            late_ns: Returns how long after its version a batch may still arrive.
-            settled: Maps a shard ID to the version up to which all replicas have the same writes. Newer tombstones are
-                kept. None if there are no other replicas.
-            disks: Tracks the free space of the ``data`` and ``wal`` disks. If None, the store creates a tracker.
-            file_format: Returns the format for new segments, which is an older one while older nodes may receive them.
-            memory: The memory budget to which the store reports its usage.
-            accepts_any_type: If it returns True, a field with a conflicting type is stored under a different key
-                instead of being rejected.
-        """
+        """Create the store. No file is accessed until ``open`` is called."""
         self._data_dir = data_dir
         self._wal_dir = wal_dir
         self._settings = settings = settings or StoreSettings()
