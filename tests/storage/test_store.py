@@ -345,7 +345,7 @@ def test_corruption_found_during_a_scan_fails_only_that_scan(tmp_path: Path) -> 
     of_a = TagEquals("host", "a")
     pieces = whole(shard).scan(ScanRequest(measurement="m", predicate=of_a, min_ns=MIN_NS, max_ns=MAX_NS, fields=["f"]))
     assert len(next(pieces)) >= 100_000
-    with pytest.raises(ShardUnavailable, match="retry the request"):
+    with pytest.raises(ShardUnavailable, match="detected while reading shard 1; retry the query"):
         list(pieces)
     assert scan(shard) == [(series_of("b"), 1, {"f": 1.0})]
     assert len(store.problems()) == 1 and (path.parent / "corrupt" / path.name).exists()

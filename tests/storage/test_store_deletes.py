@@ -107,7 +107,7 @@ def test_failed_delete_does_not_undo_earlier_shards(tmp_path: Path) -> None:
     broken = store.shard(2)
     (broken.directory / "tombstones.json.tmp").mkdir()
     before = store.stats()["groups"]
-    with pytest.raises(ShardUnavailable, match="shard 2 cannot delete"):
+    with pytest.raises(ShardUnavailable, match="cannot store the delete in shard 2"):
         store.delete_all([(key, [Tombstone("m", None, MIN_NS, MAX_NS, 5)]) for key in keys])
     assert store.stats()["groups"] - before == 1, "the record of the first is in the log"
     assert [len(scan(store.shard(number))) for number in (1, 2, 3)] == [0, 1, 1]
