@@ -79,7 +79,7 @@ def open_source(found: Input, options: SourceOptions) -> LineFile:
 
 @dataclass(slots=True)
 class _ReadPosition:
-    """The read position in a line protocol file, and the context set by the headings up to that position."""
+    """A position in a line protocol file, with the section, database and retention policy in effect there."""
 
     offset: int = 0
     line: int = 1

@@ -30,8 +30,8 @@ def outdated(backups: Mapping[int, BackupAge], keep: int, every_ns: int = 0) -> 
     """Return the numbers of the backups to remove, keeping the newest ``keep`` backups.
 
     Only backups with the same scope as the newest backup are considered. At most one backup per ``every_ns`` interval
-    counts towards ``keep``; the others are removed once they are older than twice ``every_ns``. A partial backup does
-    not count, because it cannot replace an older backup.
+    counts towards ``keep``; the others are removed once they are older than twice ``every_ns``. A backup from which
+    ``-since`` omitted files does not count, because it cannot replace an older backup.
     """
     if not backups:
         return []

@@ -168,7 +168,7 @@ class Aggregates(_Message, frozen=True):
 
 
 class RequestFailed(_Message, frozen=True):
-    """The response to a request that failed. The daemon retains the error for the client."""
+    """Tells a worker that its request failed. The daemon keeps the error and reports it to the SQL client."""
 
 
 class Rows(_Message, frozen=True):

@@ -14,7 +14,7 @@ _MAX_NAMED = 10
 
 
 def missing_shards(path: Path, metadata: Metadata, found: Collection[int], *, is_complete: bool) -> Iterator[Remark]:
-    """Yield a warning for each retention policy that has shards with no files.
+    """Yield a note or a problem report for each retention policy that has shards with no files.
 
     InfluxDB creates the next shard group in advance, but does not create its files until the first write. The newest
     shards of a retention policy may therefore have no files without being missing.

@@ -32,10 +32,10 @@ _NOT_FOUND = ("database not found", "retention policy not found")
 
 @dataclass(slots=True)
 class Extent:
-    """The measurements, series and time range that an import writes to in one retention policy.
+    """The measurements, series and time range covered by an import into one retention policy.
 
-    ``series`` is None if there are too many series to list. ``complete`` contains the fields that are present in every
-    imported point of a measurement, so selecting any one of these fields returns all the points.
+    ``series`` is None if there are too many series to track. ``complete`` maps each measurement to the fields that are
+    present in all of its imported points. A query for any one of those fields therefore returns every point.
     """
 
     database: str

@@ -171,7 +171,10 @@ def _is_near_clock_change(group: Sequence[_Row]) -> bool:
 
 
 def _separating_tags(table: Table, groups: _Groups) -> list[str]:
-    """Return a small set of columns that would resolve all conflicts as tags, or an empty list if none exists."""
+    """Return a few columns that, if imported as tags, would stop the rows from overwriting each other.
+
+    Returns an empty list if no such columns are found.
+    """
     rows = [row for group in groups for row in group]
     values: dict[str, set[Hashable]] = defaultdict(set)
     for row in rows:

@@ -152,7 +152,7 @@ class Report(msgspec.Struct):
             self.missing[name] = f"{error.filename or 'this machine'}: {error.strerror or error}"
 
     def clean(self, clean: Callable[[str], str]) -> None:
-        """Apply ``clean`` to every file and to the reasons for missing files."""
+        """Redact the collected files, and the error messages for uncollected files, with the function ``clean``."""
         self.files = {name: clean_file(name, text, clean) for name, text in self.files.items()}
         self.missing = {name: clean(reason) for name, reason in self.missing.items()}
 

@@ -153,7 +153,7 @@ class DiskMarks:
 
     @property
     def addresses(self) -> tuple[str, ...]:
-        """Addresses of the remembered peers."""
+        """The addresses of the peers whose generation numbers this node has recorded."""
         return tuple(other.address for other in self.others.values())
 
     def load(self, identity: Identity) -> None:

@@ -30,7 +30,10 @@ LAG_S = 0.3
 NOT_REPORTED_S = -1.0
 """The sentinel for a maximum hint age that the node has not reported yet."""
 UNKNOWN = -1
-"""The sentinel for ``clear_index`` if the node holds stale replicas or has not reported yet."""
+"""The ``clear_index`` of a node that is not known to be free of stale replicas.
+
+The node either holds a stale replica, has not opened its storage, or has not yet responded to a probe.
+"""
 CLOCK_WARN_S = 1.0
 """The clock skew above which a warning is raised. Retention, shard groups and write order depend on the clocks."""
 

@@ -160,7 +160,10 @@ class Probe:
                 dependent.add(id(container))
 
     def _wrap(self, fractional: list[Node]) -> None:
-        """Wrap nodes in their CASE and COALESCE expressions. Call this last, because it moves the nodes."""
+        """Wrap the recorded expressions in CASE or COALESCE, adding the markers used to infer parameter types.
+
+        Call this after the other rewrites of these expressions, because it moves them within the syntax tree.
+        """
         for node, marker in self._witnesses.values():
             condition = {"class": "CAST", "type": "OPERATOR_CAST", "child": _marker(marker), "type_expr": _BOOLEAN}
             checks = [{"when_expr": condition, "then_expr": dict(node)}]

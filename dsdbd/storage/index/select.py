@@ -15,7 +15,7 @@ _ROWS_PER_CHUNK = 1 << 20
 _MAX_VALUES_MATCHED_SEPARATELY = 8
 """The maximum number of ORed values of one tag to match separately. More values are matched in a single pass."""
 _MAX_ROWS_FOR_SINGLE_PASS = 4_096
-"""The maximum number of series in a table for which matching all tag values in a single pass is faster."""
+"""For tables with at most this many series, one scan for all tag values is faster than a lookup per value."""
 _MAX_LITERAL_CHARS = 1_000
 """The maximum length of a cached regex. A cached regex that is only a list of literals is matched without RE2."""
 _NO_ROWS: Int64s = np.empty(0, dtype=np.int64)

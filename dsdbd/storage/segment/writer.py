@@ -44,7 +44,10 @@ _ENCODINGS = {
     FieldType.BOOLEAN: ("PLAIN",),
     FieldType.STRING: (_DICTIONARY,),
 }
-"""Candidate encodings by type. The first is the fast default; which is most compact depends on the values."""
+"""The candidate Parquet encodings for each field type.
+
+The first encoding is the fast default. The most compact encoding depends on the data.
+"""
 _ENCODING_SAMPLE_ROWS = 16_384
 COMPRESSION: dict[str, Any] = {"version": "2.6", "compression": "zstd", "write_page_checksum": True}
 
