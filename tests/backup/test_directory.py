@@ -98,6 +98,6 @@ def test_verification_detects_corrupt_truncated_and_missing_files(tmp_path: Path
     path.write_bytes(b"contenT")
     assert f"{path} is corrupt" in damages()
     path.write_bytes(b"conten")
-    assert "has 6 bytes" in damages()
+    assert "it is 6 bytes" in damages()
     path.unlink()
     assert "is missing" in damages()

@@ -167,7 +167,7 @@ def test_a_limit_that_no_query_can_meet_is_reported(dsdb: Any, cluster: Daemon, 
         limited.kill()
     assert done.returncode == 1
     assert "strict.autogen.m: max-select-point limit" in done.stderr
-    assert "strict.autogen.m: not verified, because the source could not be counted" in done.stdout
+    assert "strict.autogen.m: not verified, because the values in the source could not be counted" in done.stdout
 
 
 def test_values_that_queries_cannot_return_are_reported(dsdb: Any, cluster: Daemon, tmp_path: Path) -> None:

@@ -63,7 +63,7 @@ def test_differences_are_described(cluster: Daemon, client: Client) -> None:
         'autogen.m: the cluster is missing 2 values (2 of "renamed"); the cluster has 2 additional values (2 of "b")',
         "autogen.m: the cluster has the same number of values, but their sum differs",
         'autogen.m: the cluster has no integer values in the field "a"',
-        "autogen.m: not verified, because the source could not be counted: timeout",
+        "autogen.m: not verified, because the values in the source could not be counted: timeout",
         'other.m: the cluster is missing 4 values (2 of "a", 2 of "b")',
         'autogen.m: the cluster is missing 4 values (2 of "a", 2 of "b")',
     ]
@@ -99,7 +99,7 @@ def test_stale_or_truncated_result_fails_verification(flaw: dict[str, Any], caus
         total = Total("d", "autogen", "m", {"a": 1}, 1.0, ((0, 9),))
         [difference] = _differences(Client(Endpoint("127.0.0.1", server.server_address[1])), [total])
         server.shutdown()
-    assert "not verified, because the cluster could not be counted" in difference
+    assert "not verified, because the values in the cluster could not be counted" in difference
     assert cause in difference
 
 

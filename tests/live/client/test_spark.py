@@ -84,7 +84,7 @@ def check_options(url: str) -> None:
     assert sorted(value for batch in one_series for value in batch["usage_user"].to_pylist()) == [7, 8, 9, 10]
     assert sum(map(len, read(until="2025-12-31", where="host = 'select' OR true"))) == 4 * 9
     for options in ({"since": "yesterday"}, {"where": "usage_user > (SELECT avg(usage_user) FROM cpu)"}):
-        with pytest.raises(ValueError, match=f"the option {next(iter(options))}"):
+        with pytest.raises(ValueError, match=f"the '{next(iter(options))}' option"):
             read(**options)
     writer = DataSource({"url": url, "path": "untagged"}).writer(schema, overwrite=False)
     writer.commit([writer.write(iter([batch])) for batch in one_series] + [writer.write(iter([]))])
