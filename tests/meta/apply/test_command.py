@@ -184,7 +184,7 @@ def test_restart_from_snapshot_yields_same_state(history, cut):
     for step, command in enumerate(history):
         if step == cut:
             restarted.state = decode_state(encode_state(restarted.state))
-        assert straight.submit(command) == restarted.put_back(command)
+        assert straight.submit(command) == restarted.submit(command)
     assert straight.state == restarted.state
     assert encode_state(straight.state) == encode_state(restarted.state)
     assert decode_state(encode_state(straight.state)) == straight.state

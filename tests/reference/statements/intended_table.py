@@ -112,7 +112,7 @@ INTENDED: tuple[Intended, ...] = (
         "`holt_winters()` of an aggregate of several series", proof="tests/query/functions/test_against_influxd.py"
     ),
     Intended(
-        "`holt_winters()` with more than 20,000 values and forecasts across all groups",
+        "`holt_winters()` with more than 20,000 input and forecast values in total",
         proof="tests/query/functions/test_against_influxd.py",
     ),
     Intended(
