@@ -70,10 +70,10 @@ reference: setup ## compare InfluxQL results with a real InfluxDB: make referenc
 	$(BIN)/python -m tests.reference --seed $(or $(SEED),1) --count $(or $(N),2000)
 
 # Without SEED, every run uses new seeds.
-soak: setup      ## test the manual and the fault checkers, then search for bugs with random tests: make soak MINUTES=30
-	$(BIN)/pytest -x tests/packaging/manual/full.py tests/packaging/manual/nodes_per_host.py \
-		tests/fault/checker_campaigns.py; manual=$$?; \
-	$(BIN)/python -m tests.soak --minutes $(or $(MINUTES),30) $(if $(SEED),--seed $(SEED)) && exit $$manual
+soak: setup      ## run the long tests, then search for bugs with new seeds: make soak MINUTES=30
+	$(BIN)/pytest -n 2 --hypothesis-profile=full tests/packaging/manual/full.py tests/packaging/manual/nodes_per_host.py \
+		tests/fault/checker_campaigns.py $$(grep -rl --include='test_*.py' by_profile tests); long=$$?; \
+	$(BIN)/python -m tests.soak --minutes $(or $(MINUTES),30) $(if $(SEED),--seed $(SEED)) && exit $$long
 
 # SEED selects the faults. Requires root, iproute2 and iptables. See docs/development/fault-campaign.md.
 fault: setup     ## inject faults into a cluster and verify its data: make fault MINUTES=40 SEED=7

@@ -10,6 +10,7 @@ run with two workers instead of one run in a hundred. Hashes and random numbers 
 
 from __future__ import annotations
 
+import gc
 import os
 import sys
 import time
@@ -22,6 +23,10 @@ from xdist.scheduler import LoadScopeScheduling
 # Tests start hundreds of daemons, and startup takes four times as long without cached bytecode.
 os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
 sys.dont_write_bytecode = False
+# NumPy's BLAS threads spin for a while in every new process, although no test needs them.
+os.environ.setdefault("OPENBLAS_NUM_THREADS", "1")
+# Collection creates millions of objects that live until the end, so scanning them for garbage is wasted time.
+gc.disable()
 
 # A per-example deadline would depend on the load on the host.
 settings.register_profile("full", max_examples=100, deadline=None)
@@ -50,8 +55,11 @@ if _behind_s:  # modules that import these names during collection see the corre
 
 
 def pytest_collection_finish() -> None:
-    """Restore the clock, and the functions that read it, before the first test."""
+    """Restore the garbage collector, the clock, and the functions that read the clock, before the first test."""
     global _behind_s
+    gc.freeze()
+    gc.set_threshold(20_000, 20, 50)
+    gc.enable()
     _behind_s = 0
     time.time, time.time_ns = _time, _time_ns
 

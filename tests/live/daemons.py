@@ -268,7 +268,8 @@ class Daemon:
 
     def metric(self, name: str, **labels: str) -> float:
         """Return a metric from /metrics, summed over the labels that are not specified, or 0 if it is absent."""
-        families = text_string_to_metric_families(self.get("/metrics").body.decode())
+        lines = [line for line in self.get("/metrics").body.decode().split("\n") if line.startswith(name)]
+        families = text_string_to_metric_families("\n".join(lines))
         samples = [one for family in families for one in family.samples if one.name == name]
         return sum(one.value for one in samples if labels.items() <= one.labels.items())
 
