@@ -112,7 +112,7 @@ def non_empty_columns(fields: Mapping[str, Column]) -> dict[str, Column]:
 
 
 def used_series(series: Sequence[bytes], series_index: Int32s) -> tuple[Sequence[bytes], Int32s]:
-    """Return only the series keys that ``series_index`` references, and the index renumbered to match."""
+    """Drop the series keys that no row uses. Return the remaining keys and the renumbered ``series_index``."""
     if len(series) == 1 and len(series_index):
         return series, series_index
     if len(series_index) == 1:
@@ -143,7 +143,7 @@ class Points(msgspec.Struct, frozen=True):
         return len(self.time_ns)
 
     def take(self, rows: Int64s) -> Points:
-        """Return the rows at the given indices, in that order, keeping unused entries in ``series``."""
+        """Return the rows at the given indices, in that order, keeping series keys that no selected row uses."""
         fields = {key: column.take(rows) for key, column in self.fields.items()}
         return Points(
             self.measurement,

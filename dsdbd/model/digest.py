@@ -29,14 +29,20 @@ UInt8s: TypeAlias = npt.NDArray[np.uint8]
 DIGEST_FORMAT = 1
 """The version of the digest format. Nodes only compare digests that have the same version."""
 TIME_RANGES = 32
-"""The number of equal intervals that a digest divides a shard group's time range into.
+"""The number of equal time intervals in a shard digest, the checksum that replicas compare.
 
-Timestamps outside the range map to the first or last interval.
+The intervals divide the shard group's time range. Timestamps outside the range map to the first or last interval.
 """
 SERIES_BUCKETS = 32
-"""The number of buckets that a measurement's series are split into, by the top five bits of the series hash."""
+"""The number of buckets into which a replica digest splits a measurement's series.
+
+The top five bits of a series' hash select its bucket.
+"""
 CELLS = TIME_RANGES * SERIES_BUCKETS
-"""The number of cells in a digest. A cell's index is time interval * SERIES_BUCKETS + series bucket."""
+"""The number of cells in a replica digest. Each cell is a checksum of one time interval and series bucket.
+
+A cell's index is time interval * SERIES_BUCKETS + series bucket.
+"""
 
 _BUCKET_SHIFT = np.uint64(59)
 _GOLDEN_GAMMA = np.uint64(0x9E3779B97F4A7C15)
@@ -72,26 +78,32 @@ class Grid(msgspec.Struct, frozen=True):
 
     @staticmethod
     def of(measurement: str, cells: UInt64s) -> Grid:
-        """Build a grid from a dense uint64 array with one hash sum per cell."""
+        """Build a measurement's digest from a dense uint64 array of checksums by time interval and series bucket."""
         places = np.flatnonzero(cells).astype(np.uint16)
         return Grid(places, cells[places], total_of(measurement, cells))
 
     @property
     def cells(self) -> UInt64s:
-        """The hash sums of all cells, as a newly allocated dense uint64 array."""
+        """The checksum of every cell (time interval and series bucket) of the digest, as a new dense uint64 array."""
         found: UInt64s = np.zeros(CELLS, dtype=np.uint64)
         found[self.places] = self.sums
         return found
 
 
 def total_of(measurement: str, cells: UInt64s) -> int:
-    """Return a single hash of a measurement's name and cells. The hashes of several measurements can be added."""
+    """Combine a measurement's name and its partial checksums (``cells``) into one hash for comparing replicas.
+
+    The hashes of several measurements can be added.
+    """
     whole = np.add.reduce(cells, keepdims=True) + string_hashes(pa.array([measurement.encode()], pa.binary()))
     return int(_mix(whole)[0])
 
 
 def totals_of(measurements: Sequence[str], sums: UInt64s) -> list[int]:
-    """Return the ``total_of`` hash for many measurements at once, given the sum of each measurement's digest cells."""
+    """Return one hash per measurement for comparing replicas, as a vectorised form of ``total_of``.
+
+    Each hash combines the measurement's name with the sum of its partial checksums (digest cells).
+    """
     totals: list[int] = _mix(sums + string_hashes(pa.array(measurements, pa.string()))).tolist()
     return totals
 
@@ -140,11 +152,11 @@ def _string_steps(bounds: Int64s) -> Iterator[tuple[int, int]]:
 
 
 def _hash_strings(bounds: Int64s, letters: npt.NDArray[np.uint8]) -> UInt64s:
-    """Hash the concatenated strings in ``letters`` eight bytes at a time, mixing in each word's position."""
+    """Hash each of the strings concatenated in ``letters``, eight bytes at a time, mixing in the byte position."""
     low, high = int(bounds[0]), int(bounds[-1])
     padded = np.zeros(high - low + 8, dtype=np.uint8)
     padded[: high - low] = letters[low:high]
-    # A word can start at any byte offset.
+    # Strings are not aligned, so an eight-byte word can start at any byte offset.
     words_at: UInt64s = np.ndarray((high - low + 1,), "<u8", padded, strides=(1,))
     lengths = np.diff(bounds)
     counts = (lengths + 7) >> 3
@@ -212,7 +224,10 @@ except ImportError:
 
 
 def row_sums(series: UInt64s, time_ns: Int64s, versions: Int64s, fields: Mapping[str, Column]) -> UInt64s:
-    """Return the sum of the value hashes of each row. ``series`` holds the hash of each row's series."""
+    """Return a checksum for each row: the sum of the hashes of its field values.
+
+    ``series`` holds the hash of each row's series.
+    """
     sums: UInt64s = np.zeros(len(time_ns), dtype=np.uint64)
     for start in range(0, len(time_ns), _STEP_ROWS):
         rows = slice(start, start + _STEP_ROWS)
@@ -227,10 +242,10 @@ def row_sums(series: UInt64s, time_ns: Int64s, versions: Int64s, fields: Mapping
 
 
 def word_sums(words: UInt64s, seeds: UInt64s, series: UInt64s, time_ns: Int64s, versions: Int64s) -> UInt64s:
-    """Return the hashes of individual values from many fields, consistent with ``row_sums``.
+    """Return a checksum for each value in an array that mixes many fields, consistent with ``row_sums``.
 
-    For each value, ``words`` holds its bit pattern (or its hash, for a string), ``seeds`` the seed of its field, and
-    ``series`` the hash of its series.
+    For each value, ``words`` holds its bit pattern (or its hash, for a string), ``seeds`` the hash seed of its field,
+    and ``series`` the hash of its series.
     """
     key = _mix(series + time_ns.view(np.uint64) * _GOLDEN_GAMMA)
     key += versions.view(np.uint64) * _VERSION_MULTIPLIER
@@ -260,14 +275,20 @@ class TimeRanges(msgspec.Struct, frozen=True):
         return max(1, -(-(self.end_ns - self.start_ns) // TIME_RANGES))
 
     def cells(self, series: UInt64s, time_ns: Int64s) -> npt.NDArray[np.intp]:
-        """Return the digest cell of each row. ``series`` holds the hash of each row's series."""
+        """Return the index of the digest cell (time interval and series bucket) whose checksum covers each row.
+
+        ``series`` holds the hash of each row's series.
+        """
         inside = np.clip(time_ns, self.start_ns, self.end_ns - 1)
         # Subtract as unsigned integers, because the difference can overflow int64.
         parts = (inside.view(np.uint64) - np.int64(self.start_ns).view(np.uint64)) // np.uint64(self._width_ns)
         return (parts * np.uint64(SERIES_BUCKETS) + (series >> _BUCKET_SHIFT)).astype(np.intp)
 
     def span_ns(self, cell: int) -> tuple[int, int]:
-        """Return the inclusive time range of a digest cell. The first and last intervals extend to the int64 limits."""
+        """Return the inclusive time range of the rows that one partial checksum (cell) of a shard digest covers.
+
+        The first and last time intervals extend to the int64 limits.
+        """
         part = cell // SERIES_BUCKETS
         low = self.start_ns + part * self._width_ns
         high = low + self._width_ns - 1
@@ -275,12 +296,15 @@ class TimeRanges(msgspec.Struct, frozen=True):
 
 
 def series_buckets(series: UInt64s) -> npt.NDArray[np.intp]:
-    """Return the series bucket of each series hash."""
+    """Map each series hash to the bucket in which a replica digest sums the rows of that series."""
     return (series >> _BUCKET_SHIFT).astype(np.intp)
 
 
 def add_to_cells(cells: UInt64s, places: npt.NDArray[np.intp], sums: UInt64s) -> None:
-    """Add each row's hash sum to the digest ``cells`` in place, at the index given by ``places``."""
+    """Add each row's hash to one of a digest's partial checksums (``cells``), in place.
+
+    ``places`` holds the index into ``cells`` for each row.
+    """
     if not len(places):
         return
     starts = np.concatenate([np.zeros(1, dtype=np.intp), np.flatnonzero(places[1:] != places[:-1]) + 1])

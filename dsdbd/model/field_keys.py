@@ -1,4 +1,7 @@
-"""Renaming of the storage keys of field columns (see ``model.field_type``)."""
+"""Renaming of the field columns in a write. A column's name (storage key) can include the field's type.
+
+See ``model.field_type``.
+"""
 
 from __future__ import annotations
 
@@ -11,9 +14,10 @@ from dsdbd.model.columns import Points
 
 
 def with_keys(points: Points, keys: Sequence[str]) -> list[Points]:
-    """Return ``points`` with its columns renamed to ``keys``, which has one key per column.
+    """Return ``points`` with its field columns renamed to ``keys``, which has one name per column.
 
-    If two columns get the same key, each column becomes a separate table, so that row versions resolve the conflict.
+    If two columns get the same name, each column is returned as a separate ``Points`` table, so that row versions
+    resolve the conflict.
     """
     columns = list(zip(keys, points.fields.values(), strict=True))
     if len(set(keys)) == len(keys):

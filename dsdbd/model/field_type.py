@@ -1,4 +1,4 @@
-"""The four field types, and the storage keys of fields whose type has changed."""
+"""The four field types, and the storage keys (column names) that keep a field's values of each type apart."""
 
 from __future__ import annotations
 
@@ -28,7 +28,10 @@ def wider_type(first: FieldType, second: FieldType) -> FieldType:
 
 
 _TYPE_MARK = "\r"
-"""Separates the field name from the type in a storage key. Valid field names cannot contain this character."""
+"""The separator in the column name (storage key) of a field whose type has changed, between name and type.
+
+Valid field names cannot contain this character.
+"""
 _SUBSTITUTE_MARK = _TYPE_MARK * 2
 
 
@@ -42,15 +45,16 @@ def key_for(field: str, field_type: FieldType, first: FieldType) -> str:
 
 
 def possible_keys(field: str, field_type: FieldType) -> tuple[str, str, str]:
-    """Return every storage key under which a shard may store a field of the given type.
+    """Return every column name (storage key) under which a shard may store a field of the given type.
 
-    The keys are the plain field name, the name with a type suffix, and the substitute key (see ``key_in_shard``).
+    These are the plain field name, the name with a type suffix, and a substitute name that is used if replicas disagree
+    about the field's original type (see ``key_in_shard``).
     """
     return field, f"{field}{_TYPE_MARK}{field_type.value}", f"{field}{_SUBSTITUTE_MARK}{field_type.value}"
 
 
 def key_in_shard(key: str, field_type: FieldType, held: Mapping[str, FieldType]) -> str:
-    """Return the storage key for a column in a shard whose measurement already has the keys in ``held``.
+    """Return the column name (storage key) for a field in a shard that already uses the names in ``held``.
 
     After ``dsdbd recover``, replicas can disagree about a field's original type, because the recovered metadata no
     longer records it. A shard uses one key per field and type. If another type already occupies the field's name, the
@@ -67,10 +71,10 @@ def key_in_shard(key: str, field_type: FieldType, held: Mapping[str, FieldType])
 
 
 def add_type(types: dict[str, FieldType], key: str, field_type: FieldType) -> None:
-    """Add a storage key from one shard to a map of field types merged across shards.
+    """Add one shard's column to a map from column names (storage keys) to field types, merged across shards.
 
-    If the map already has the key with a different type, the type with higher precedence keeps the key, and the other
-    type is stored under a substitute key.
+    If the map already has the name with a different type, the type with higher precedence keeps the name, and the other
+    type is stored under a substitute name.
     """
     known = types.setdefault(key, field_type)
     if known is not field_type:
@@ -79,12 +83,16 @@ def add_type(types: dict[str, FieldType], key: str, field_type: FieldType) -> No
 
 
 def digest_key(key: str) -> str:
-    """Return the storage key to hash in a digest. A substitute key (see ``key_in_shard``) maps to the field name."""
+    """Return the column name to hash when replicas are compared, so that they agree on equal data.
+
+    A substitute name, which a shard uses if another type occupies the field's name (see ``key_in_shard``), maps to the
+    plain field name.
+    """
     return key.partition(_SUBSTITUTE_MARK)[0]
 
 
 def field_of(key: str) -> str:
-    """Return the name of the field that a storage key belongs to."""
+    """Return the field name for a stored column name (storage key), which may have a type suffix."""
     return key.partition(_TYPE_MARK)[0]
 
 
@@ -94,7 +102,7 @@ def readable_key(key: str) -> str:
 
 
 def has_changed_types(keys: Iterable[str]) -> bool:
-    """Return True if any of the storage keys belongs to a field that has more than one type."""
+    """Return True if any of the stored column names belongs to a field that has more than one type."""
     return _TYPE_MARK in "".join(keys)
 
 

@@ -12,11 +12,14 @@ _Key = TypeVar("_Key", bound=Hashable)
 _Value = TypeVar("_Value")
 _DEFAULT_BYTES = 32 << 20
 _ENTRY_BYTES = 150
-"""The overhead of an entry: its dictionary slot and the object headers of its key and value."""
+"""The memory overhead of a cache entry: its dictionary slot and the object headers of its key and value."""
 
 
 class MemoLimit:
-    """A memory budget shared by several memos. All of them are cleared when ``max_bytes`` would be exceeded."""
+    """A memory budget shared by several function result caches, which are all cleared when the budget is full.
+
+    ``max_bytes`` is the size of the budget.
+    """
 
     def __init__(self, max_bytes: int = _DEFAULT_BYTES) -> None:
         self.max_bytes = max_bytes
@@ -24,13 +27,13 @@ class MemoLimit:
         self.memos: WeakValueDictionary[int, Memo[Hashable, object]] = WeakValueDictionary()
 
     def add(self, size_bytes: int) -> None:
-        """Account for a new entry, first clearing all memos if the entry would exceed the budget."""
+        """Charge a new cache entry to the shared memory budget, first clearing all caches if it would not fit."""
         if self.size_bytes + size_bytes > self.max_bytes:
             self.clear()
         self.size_bytes += size_bytes
 
     def clear(self) -> None:
-        """Empty all memos."""
+        """Empty all caches that share this memory budget."""
         self.size_bytes = 0
         for reference in self.memos.valuerefs():
             if (memo := reference()) is not None:

@@ -21,10 +21,16 @@ if TYPE_CHECKING:
     from dsdbd.model.field_type import FieldType
 
 _MAX_FEW_COLUMNS = 2_000
-"""The maximum number of table columns whose types can be checked without noticeably blocking the event loop."""
+"""The maximum number of field columns in a write whose types are checked directly on the event loop.
+
+Checking more columns would noticeably block the loop.
+"""
 _MAX_SMALL_SAMPLES = 16_384
 _MAX_SMALL_TABLES, _MAX_SMALL_ROWS = 8, 1_000
-"""The maximum numbers of tables and rows in a small write, which is split and encoded in under a millisecond."""
+"""The size limits of a write that can be split by shard and encoded in under a millisecond.
+
+The limits are the number of per-measurement tables and the number of rows.
+"""
 
 
 def count_rows(points: Iterable[Points]) -> int:
@@ -33,7 +39,10 @@ def count_rows(points: Iterable[Points]) -> int:
 
 
 def count_parts(points: Sequence[Points]) -> int:
-    """Return the number of tables (or of fields, for ``Samples``), a proxy for the cost of checking field types."""
+    """Estimate the cost of checking a write's field types, as its number of per-measurement tables.
+
+    For ``Samples``, which hold all measurements in one table, return the number of fields instead.
+    """
     return len(points.fields) if type(points) is Samples else len(points)
 
 
@@ -45,7 +54,7 @@ def count_series_and_columns(points: Sequence[Points]) -> tuple[int, int]:
 
 
 def has_few_columns(points: Sequence[Points]) -> bool:
-    """Return True if the field types are cheap enough to check on the event loop."""
+    """Return True if a write has so few columns that its field types can be checked on the event loop."""
     if type(points) is Samples:
         return True
     return len(points) <= _MAX_FEW_COLUMNS and sum([len(part.fields) for part in points]) <= _MAX_FEW_COLUMNS
@@ -59,7 +68,7 @@ def is_small(points: Sequence[Points]) -> bool:
 
 
 def columns_of(points: Sequence[Points]) -> Iterable[tuple[str, str, FieldType]]:
-    """Return the measurement, storage key and type of each table column, or of each field in ``Samples``."""
+    """Return the measurement, stored column name and type of each field column in a write."""
     if type(points) is Samples:
         return points.fields
     return ((part.measurement, key, column.type) for part in points for key, column in part.fields.items())

@@ -12,9 +12,10 @@ from dsdbd.model.columns import Column, Int32s, Int64s, Points, used_series
 from dsdbd.model.field_type import FieldType
 
 MOST_CELLS = 4
-"""The maximum ratio of a table's cells (rows times columns) to its non-missing values.
+"""The maximum sparsity at which rows with different fields are combined into one columnar table.
 
-Sparser rows are kept in separate tables, so that memory and CPU time remain proportional to the number of values.
+Sparsity is the ratio of rows times columns to non-missing values. Sparser rows are kept in separate tables, so that
+memory and CPU time remain proportional to the number of values.
 """
 _DTYPES: dict[FieldType, Any] = {FieldType.FLOAT: np.float64, FieldType.INTEGER: np.int64, FieldType.BOOLEAN: np.bool_}
 
@@ -50,7 +51,7 @@ def points_of(measurement: str, series: Sequence[bytes], parts: Sequence[Part]) 
 
 
 def _joined(measurement: str, series: Sequence[bytes], parts: Sequence[Part], rows: int) -> Points:
-    """Merge all parts into one table in line order."""
+    """Merge groups of rows that have different fields into one table, in the order of the request's lines."""
     index, time_ns = np.empty(rows, np.int32), np.empty(rows, np.int64)
     columns: dict[str, list[tuple[Int64s, Column]]] = {}
     for part in parts:
@@ -81,7 +82,10 @@ def _spread(columns: list[tuple[Int64s, Column]], rows: int) -> Column:
 
 
 def _in_order(parts: Sequence[Part]) -> list[Part]:
-    """Split and reorder parts so that rows with the same series and timestamp keep their line order."""
+    """Split and reorder row groups so that rows with the same series and timestamp stay in write order.
+
+    Each group (``Part``) holds rows that have the same set of fields.
+    """
     sizes = [len(part.rows) for part in parts]
     rows = np.concatenate([part.rows for part in parts])
     series = np.concatenate([part.series_index for part in parts])
@@ -91,7 +95,8 @@ def _in_order(parts: Sequence[Part]) -> list[Part]:
     same = (np.diff(series[order]) == 0) & (np.diff(times[order]) == 0)
     if not same.any():
         return list(parts)
-    # Among rows with the same series and timestamp, a new layer starts whenever the part changes.
+    # Assign rows to layers that are output in order. Among rows with the same series and timestamp, a new layer starts
+    # whenever the set of fields changes.
     steps = np.cumsum(np.concatenate([[0], same & (np.diff(part_of[order]) != 0)]))
     first = np.concatenate([[True], ~same])
     layer = np.empty(len(rows), np.int64)

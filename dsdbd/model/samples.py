@@ -20,7 +20,10 @@ from dsdbd.model.row_parts import Part, points_of
 from dsdbd.model.words import NO_TEXTS, column_of, words_of
 
 _MIN_COLUMNS, _MAX_VALUES_PER_COLUMN = 8, 64
-"""The thresholds for storing a write as ``Samples``: minimum column count and maximum values per column."""
+"""The thresholds for keeping a write in one ``Samples`` table instead of one table per measurement.
+
+They are the minimum number of field columns and the maximum average number of values per column.
+"""
 _MAX_BODIES = 8
 
 
@@ -33,7 +36,7 @@ class Target(NamedTuple):
 
 
 class SampledField(NamedTuple):
-    """A field referenced by samples. ``key`` is the storage key of its values."""
+    """A field of a measurement in a ``Samples`` table. ``key`` is the column name under which it is stored."""
 
     measurement: str
     key: str
@@ -83,7 +86,11 @@ class Samples(Sequence[Points]):
 
     @staticmethod
     def of(targets: Sequence[Target], index: Int32s, time_ns: Int64s, values: npt.NDArray[np.float64]) -> Samples:
-        """Build float samples. ``index`` maps each sample to an entry of ``targets``; unused targets are dropped."""
+        """Build a table of float samples.
+
+        ``targets`` lists the measurement, series and field of each metric, and ``index`` maps each sample to one of
+        these entries. Unused entries are dropped.
+        """
         used = np.flatnonzero(np.bincount(index, minlength=len(targets)))
         if len(used) < len(targets):
             targets = [targets[place] for place in used.tolist()]
@@ -96,7 +103,7 @@ class Samples(Sequence[Points]):
 
     @property
     def rows(self) -> int:
-        """The number of points, each of which may consist of several samples."""
+        """The number of points. A point with several fields consists of several samples (field values)."""
         return len(self.key_of) if self.begins is None else int(np.count_nonzero(self.begins))
 
     @staticmethod
@@ -145,7 +152,7 @@ class Samples(Sequence[Points]):
         return zip(numbers[starts].tolist(), self._cut(order, np.append(starts, len(order))), strict=True)
 
     def _cut(self, samples: Int64s, bounds: Int64s) -> Iterator[Samples]:
-        """Select the samples at the given indices and yield them in partitions delimited by ``bounds``."""
+        """Yield the samples at the given indices as several ``Samples`` tables, split at the offsets in ``bounds``."""
         part_of = np.repeat(np.arange(len(bounds) - 1), np.diff(bounds))
         keys, key_bounds, key_of = _renumber_by_partition(self.key_of[samples], part_of, len(bounds) - 1)
         fields, field_bounds, field_of = _renumber_by_partition(self.field_of[samples], part_of, len(bounds) - 1)
@@ -215,7 +222,7 @@ class Samples(Sequence[Points]):
 
 
 def _renumber_by_partition(places: Int32s, part_of: Int64s, parts: int) -> tuple[list[int], list[int], Int32s]:
-    """Renumber indices separately within each partition.
+    """Renumber the series or field indices of samples separately for each partition of a write.
 
     Return the indices that the partitions use (concatenated), the boundaries of each partition in that list, and each
     sample's new index within its partition.
@@ -259,7 +266,7 @@ def _tables_of(samples: Samples) -> list[Points]:
 
 
 def _part(samples: Samples, fields: Sequence[SampledField], at: Int64s, rows: Int64s, series_index: Int32s) -> Part:
-    """Build a ``Part`` from points that have the same fields.
+    """Convert the samples of points that have the same fields into columns (a ``Part``).
 
     ``at`` holds the index of each point's first sample, and ``rows`` each point's row number in the measurement.
     """

@@ -85,7 +85,7 @@ class KeyColumn(Sequence[bytes]):
 
     @abstractmethod
     def key(self, number: int) -> bytes:
-        """Return the key of the series with the given index."""
+        """Return the series key at the given index."""
 
     @abstractmethod
     def array(self, numbers: Int64s) -> Any:
@@ -124,19 +124,19 @@ class SeriesSet(msgspec.Struct, frozen=True):
         return [keys[number] for number in self.numbers.tolist()]
 
     def distinct_keys(self) -> Any:
-        """Return the canonical keys as an Arrow ``large_string`` array, or as a list of strings for a small set."""
+        """Return the series keys as an Arrow ``large_string`` array, or as a list of strings if there are few."""
         if len(self) <= _MAX_SERIES_WITHOUT_ARROW:
             return [self.all_keys[number].decode() for number in self.numbers.tolist()]
         return self.key_array()
 
     def key_array(self) -> Any:
-        """Return the canonical keys as an Arrow ``large_string`` array."""
+        """Return the series keys as an Arrow ``large_string`` array."""
         if isinstance(self.all_keys, KeyColumn):
             return self.all_keys.array(self.numbers)
         return pa.array(self.series_keys(), pa.large_binary()).cast(pa.large_string())
 
     def first_keys(self, count: int) -> Any:
-        """Return the first ``count`` keys in sorted order, as an Arrow ``large_string`` array."""
+        """Return the first ``count`` series keys in sorted order, as an Arrow ``large_string`` array."""
         if isinstance(self.all_keys, KeyColumn):
             return self.all_keys.array(self.all_keys.in_order(self.numbers)[:count])
         keys = self.key_array()
@@ -164,7 +164,7 @@ class SeriesSet(msgspec.Struct, frozen=True):
 
     @staticmethod
     def of(measurement: str, series: Sequence[Series]) -> SeriesSet:
-        """Build a set from ``Series`` objects. Intended for small sets and tests; indexes build sets directly."""
+        """Build a series set from ``Series`` objects, for tests and small inputs. Series indexes do not use this."""
         tags = {}
         for tag_key in sorted({name for one in series for name, _ in one.tags}):
             places: dict[str, int] = {}
@@ -179,7 +179,7 @@ class SeriesSet(msgspec.Struct, frozen=True):
 
 
 def runs_of(mask: Bools, run_starts: Int64s) -> tuple[Int64s, Int64s]:
-    """Return the series runs that still have rows after applying ``mask``, and their new start offsets."""
+    """Return the runs (consecutive rows of one series) that keep a row under ``mask``, and their new offsets."""
     counts = np.add.reduceat(mask, run_starts, dtype=np.int64)
     runs = np.flatnonzero(counts)
     return runs, (np.cumsum(counts) - counts)[runs]
@@ -208,7 +208,7 @@ class ScanChunk(msgspec.Struct, frozen=True):
         return len(self.time_ns)
 
     def run_lengths(self) -> Int64s:
-        """Return the number of rows in each run."""
+        """Return the length of each run, which is a group of consecutive rows of one series."""
         return np.diff(np.append(self.run_starts, len(self.time_ns)))
 
     def where(self, mask: Bools) -> ScanChunk:

@@ -80,4 +80,4 @@ def _series_hash(key: bytes) -> int:
 
 
 series_hash = Memo(_series_hash, lambda key, _: len(key)).__getitem__
-"""The cached form of ``_series_hash``."""
+"""A cached function that returns the stable 64-bit hash by which a series key is assigned to a shard."""

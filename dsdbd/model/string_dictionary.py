@@ -9,7 +9,7 @@ import pyarrow as pa
 
 _ITERATION_BATCH_SIZE = 1 << 14
 _MAX_CACHED_STRINGS = 1 << 12
-"""The maximum size of a dictionary that is cached as a Python list on first access."""
+"""The maximum number of strings in a ``StringDictionary`` that is cached as a Python list on first access."""
 
 
 class StringDictionary(Sequence[str]):

@@ -13,9 +13,9 @@ from typing import NamedTuple
 _PAGE_BYTES = 4096
 _CHUNK_BYTES = 1 << 20
 _MAX_FAILED_PAGE_READS = 64
-"""Maximum number of failed single-page reads per file.
+"""Maximum number of failed single-page reads when a file is salvaged from a failing disk.
 
-Each can take seconds, so beyond this limit whole chunks are skipped.
+Each failure can take seconds, so beyond this limit whole chunks of the file are skipped.
 """
 _ERRNOS = frozenset({errno.EIO, errno.EUCLEAN, errno.EBADMSG})
 _FILLER = b"\xff"

@@ -72,7 +72,7 @@ class Layout(NamedTuple):
 
 
 class _LayoutTemplate(NamedTuple):
-    """A layout shared by streams that differ only in column names of equal length.
+    """The column offsets shared by Arrow IPC streams that differ only in column names of equal length.
 
     ``schema`` is the encoded schema with the names zeroed, and ``names_at`` holds the byte range of each name.
     """
@@ -83,13 +83,19 @@ class _LayoutTemplate(NamedTuple):
 
 
 _layouts: dict[bytes, Layout | None] = {}
-"""Cached layouts by stream header. None marks a stream that ``ColumnLocation`` cannot describe."""
+"""The cached column offsets of Arrow IPC streams, keyed by stream header.
+
+None marks a stream whose columns ``ColumnLocation`` cannot describe.
+"""
 _templates: dict[tuple[int, bytes], list[_LayoutTemplate]] = {}
-"""Name-independent layouts, keyed by the schema size and the record batch metadata."""
+"""The cached column offsets that Arrow IPC streams share if they differ only in their column names.
+
+The key is the schema size and the record batch metadata.
+"""
 
 
 def layout_of(stream: bytes) -> Layout | None:
-    """Return the layout of a stream that holds one record batch of numbers and booleans.
+    """Return the column offsets of an Arrow IPC stream that holds one record batch of numbers and booleans.
 
     Return None for any other stream, including a corrupt stream.
     """
@@ -114,7 +120,7 @@ def names_at(schema: bytes, names: Sequence[bytes]) -> list[int] | None:
 
 
 def _message_end(stream: bytes, at: int) -> int:
-    """Return the end offset of the message metadata that starts at ``at``, or 0 if it is invalid or too long."""
+    """Return the end offset of the Arrow IPC message metadata at offset ``at``, or 0 if invalid or too long."""
     if at + _PREFIX.size > len(stream):
         return 0
     mark, size = _PREFIX.unpack_from(stream, at)
@@ -130,7 +136,7 @@ def _without_names(schema: bytes, names_at: Sequence[tuple[int, int]]) -> bytes:
 
 
 def _layout_from_template(header: bytes, schema_bytes: int) -> Layout | None:
-    """Return a cached layout that differs from this header only in column names, with the names replaced."""
+    """Derive an Arrow IPC stream's column offsets from a cached stream that differs only in its column names."""
     schema = header[:schema_bytes]
     for known in _templates.get((schema_bytes, header[schema_bytes:]), ()):
         if _without_names(schema, known.names_at) == known.schema:

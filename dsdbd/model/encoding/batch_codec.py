@@ -50,20 +50,29 @@ class _WireBatch(msgspec.Struct, array_like=True, forbid_unknown_fields=True):
 
 _FORMAT = 2
 _FORMAT_VERSIONS = 3
-"""The batch format that is used if at least one table has a version column."""
+"""The format ID of an encoded write batch in which at least one measurement has per-row versions."""
 _FORMAT_NUMBERS = 4
-"""A read-only legacy batch format, which stores float-only ``Samples`` in one entry with an empty measurement name."""
-_FORMAT_COMPRESSED = 5
-"""The compressed batch format, which wraps a batch of another format in one entry with an empty measurement name."""
-_FORMAT_SAMPLES = 6
-"""The batch format for ``Samples``, which are stored in one entry with an empty measurement name."""
-_MIN_TABLES_TO_COMPRESS = 8
-"""The minimum number of tables that a batch must have to be compressed.
+"""The format ID of legacy write batches that hold only float ``Samples``. This format is read but not written.
 
-Small tables consist mostly of near-identical headers.
+The samples are stored like a single measurement with an empty name.
+"""
+_FORMAT_COMPRESSED = 5
+"""The format ID of a compressed write batch.
+
+The payload is an encoded batch of another format, stored like a single measurement with an empty name.
+"""
+_FORMAT_SAMPLES = 6
+"""The format ID of a write batch that holds ``Samples``, one table of values from many measurements.
+
+The samples are stored like a single measurement with an empty name.
+"""
+_MIN_TABLES_TO_COMPRESS = 8
+"""The minimum number of per-measurement tables that an encoded write batch must have to be compressed.
+
+Small tables compress well, because they consist mostly of near-identical Arrow headers.
 """
 _MAX_TABLE_BYTES_TO_COMPRESS = 8 << 10
-"""The maximum average table size at which a batch is compressed.
+"""A write batch is compressed only if its per-measurement tables average at most this many bytes.
 
 Larger tables take longer to compress than to write.
 """
@@ -86,7 +95,7 @@ _keys_decoder = msgpack_decoder(list[bytes])
 
 
 _FIELD = "f:"
-"""The prefix that marks a column name as a field."""
+"""The prefix of field columns in an encoded batch, which separates them from ``series``, ``time`` and ``version``."""
 _END_OF_STREAM = b"\xff\xff\xff\xff\0\0\0\0"
 _MAX_LAYOUTS = 1_000
 _MAX_LAYOUT_BYTES = 16 << 10
@@ -102,9 +111,10 @@ class _StreamHeader(NamedTuple):
 
 
 _headers: dict[_Layout, _StreamHeader | None] = {}
-"""Cached stream headers, keyed by row count, field name lengths and field types, which most batches share.
+"""Cached Arrow IPC stream headers, which speed up encoding because most write batches have the same shape.
 
-None marks a layout in which the columns are not stored contiguously.
+The key is the row count, the field name lengths and the field types. None marks a shape whose columns are not stored
+contiguously.
 """
 _FIXED_WIDTH_TYPES = (FieldType.FLOAT, FieldType.INTEGER)
 
@@ -145,7 +155,10 @@ def _encoded(points: Points, more: Sequence[Any] = (), names: Sequence[str] = ()
 
 
 def _plain_values(points: Points) -> list[Any]:
-    """Return the column buffers in record batch layout, or [] if there are strings, booleans or missing values."""
+    """Return the column buffers of the points, arranged as in the body of an Arrow record batch.
+
+    Return an empty list if there are strings, booleans or missing values.
+    """
     columns = points.fields.values()
     for column in columns:
         if column.valid is not None or column.type not in _FIXED_WIDTH_TYPES:
@@ -159,7 +172,7 @@ def _plain_values(points: Points) -> list[Any]:
 
 
 def _cache_header(layout: _Layout, names: list[bytes], encoded: bytes, values: bytes) -> None:
-    """Cache the stream header for a layout, provided that ``values`` matches the body that Arrow wrote."""
+    """Cache an Arrow IPC stream header for reuse, provided that ``values`` matches the body that Arrow wrote."""
     header = None
     if encoded.endswith(values):
         content = encoded[: len(encoded) - len(values)]

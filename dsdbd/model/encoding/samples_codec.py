@@ -105,7 +105,7 @@ def decode_numbers(keys: list[bytes], encoded: bytes) -> Samples:
 
 
 def _check(samples: Samples) -> None:
-    """Raise CorruptData if the columns have different lengths or contain invalid indices."""
+    """Raise CorruptData if the columns of decoded samples differ in length or contain invalid indices."""
     count = len(samples.key_of)
     fits = (
         count == len(samples.field_of) == len(samples.time_ns) == len(samples.words)

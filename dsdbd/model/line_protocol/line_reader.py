@@ -13,7 +13,7 @@ from dsdbd.model.samples import are_small
 
 _WHITESPACE = b" \t\0"
 _MARKS = re.compile(rb'[\\\n "=,]')
-"""Matches the only bytes that affect where a line ends."""
+"""Matches the only bytes that affect where a line of line protocol ends."""
 
 
 def read_bodies(bodies: Sequence[tuple[bytes, int]], unit_ns: int, rows: list[int]) -> Parsed:

@@ -19,15 +19,18 @@ from dsdbd.system import durable_files
 from dsdbd.system.free_space import space_of
 
 _FLUSH_INTERVAL_S = 1.0
-"""Interval between flush rounds. A round starts earlier if the heads exceed their size limit."""
+"""Interval between checks for in-memory rows to flush. A check starts earlier if they exceed their size limit."""
 _HEAD_SIZE_MAX_AGE_S = 0.01
-"""Maximum age of the cached total head size. Recomputing it takes under a millisecond for thousands of shards."""
+"""How long the measured total size of unflushed rows is cached.
+
+Recomputing the size takes under a millisecond for thousands of shards.
+"""
 _MIN_MEASUREMENTS_FOR_ESTIMATE = 50
 """Number of measurements that must be flushed before the remaining flush time is estimated."""
 _MIN_FREED_BYTES_TO_RETRY = 1 << 20
 """The growth in free disk space, in bytes, after which a flush that failed on a full disk is retried."""
 _RETRY_S = 2.0
-"""Delay before the next round after a flush has failed."""
+"""Delay before flushing is retried after a failure."""
 _LOW_DISK_FLUSH_AGE_S = 10.0
 """Age at which rows are flushed when disk space is low. Segments are smaller than the WAL files that they replace."""
 _MAX_FLUSH_AGE_FACTOR, _MAX_UNFLUSHED_AGE_S = 10, 3600.0
@@ -37,26 +40,30 @@ The age is a multiple of ``flush_age_s``, capped at a number of seconds. It boun
 the files current for external readers.
 """
 _MAX_CONCURRENT_FLUSH_HEAD_BYTES = 4 << 20
-"""The maximum head size of a shard that may be flushed concurrently with other shards."""
+"""The maximum size of a shard's in-memory rows at which it may be flushed concurrently with other shards."""
 SHUTDOWN_FLUSH_THREADS, _BACKGROUND_THREADS = 8, 2
 """Number of concurrent flushes at shutdown and in the background.
 
 More background threads would compete with requests for the GIL.
 """
 _MEMORY_PRESSURE_HEAD_DIVISOR = 8
-"""The factor by which the head size limit is divided under memory pressure. A larger factor would create tiny files."""
+"""The factor by which the size limit for unflushed rows is divided under memory pressure.
+
+A larger factor would create tiny files.
+"""
 _IDLE_AFTER_S = 5.0
 _IDLE_FLUSH_THRESHOLD_BYTES = 16 << 20
-"""The total head size of idle shards (no write for ``_IDLE_AFTER_S``) above which they are flushed.
+"""Idle shards are flushed early if their in-memory rows total more than this many bytes.
 
-In that situation an import has probably finished, and a shutdown may follow.
+A shard is idle after ``_IDLE_AFTER_S`` without a write. So much idle data suggests that an import has finished, and a
+shutdown may follow.
 """
 
 
 def shards_to_flush(
     shards: Sequence[Shard], settings: StoreSettings, now_s: float, *, is_short: bool = False
 ) -> list[Shard]:
-    """Return the shards whose head is too large, too old or idle.
+    """Return the shards whose head (in-memory rows) is too large, too old or idle.
 
     If the heads exceed the total size limit, the largest heads are included too. ``is_short`` indicates that disk space
     is low, which lowers the age limit.
@@ -148,11 +155,11 @@ class Flusher:
         self._due.set()
 
     def wake(self) -> None:
-        """Start a flush round immediately."""
+        """Wake the flusher thread, so that it immediately flushes the shards that are due."""
         self._due.set()
 
     def flush_early(self) -> None:
-        """Schedule an immediate flush of the largest heads to relieve memory pressure."""
+        """Schedule an immediate flush of the shards with the most in-memory rows, to relieve memory pressure."""
         if self.head_bytes > self._settings.head_total_bytes // _MEMORY_PRESSURE_HEAD_DIVISOR:
             self._is_memory_short = True
             self._due.set()
@@ -168,7 +175,7 @@ class Flusher:
         self._free_when_full.pop(shard_id, None)
 
     def measure(self) -> None:
-        """Recompute the total size of all heads, and start a flush round if a size limit is exceeded."""
+        """Recompute the total size of all unflushed rows, and wake the flusher thread if a limit is exceeded."""
         sizes = [shard.head_bytes for shard in self._shards()]
         self.head_bytes = total = sum(sizes)
         self.largest_head_bytes = max(sizes, default=0)
@@ -177,7 +184,7 @@ class Flusher:
             self._due.set()
 
     def measure_if_old(self) -> None:
-        """Recompute the total size of all heads if the cached total is stale."""
+        """Recompute the total size of all unflushed rows if the cached total is stale."""
         if time.monotonic() - self._measured_s > _HEAD_SIZE_MAX_AGE_S:
             self.measure()
 

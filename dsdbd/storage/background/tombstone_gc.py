@@ -14,10 +14,11 @@ _GC_INTERVAL_S = 60.0
 
 
 class ArrivalHorizon:
-    """Tracks the version below which no write batch can still arrive, based on the ages of the WAL files.
+    """Determines when a tombstone is so old that no delayed or replayed write can restore the rows it deleted.
 
-    Times and versions are Unix nanoseconds: a version is approximately the time at which its write started. This class
-    performs no I/O.
+    The horizon is the version (write timestamp) below which no write can still reach a shard. It is derived from the
+    ages of the WAL files. Times and versions are Unix nanoseconds: a version is approximately the time at which its
+    write started. This class performs no I/O.
     """
 
     def __init__(self) -> None:
@@ -25,10 +26,11 @@ class ArrivalHorizon:
         self._updated_ns = 0
 
     def update(self, log_files: Collection[int], now_ns: int, late_ns: int = LATE_BATCH_NS) -> int:
-        """Return the version below which no batch can arrive, given the numbers of the current WAL files.
+        """Return the version (write timestamp) below which no write can still reach a shard, so tombstones can expire.
 
-        A batch arrives at most ``late_ns`` after its version, and a restart replays the WAL. Files that existed at the
-        first call have an unknown age, so while any of them remains, the result is lower than every version.
+        A write can be delayed by up to ``late_ns``, and a restart replays every write in the WAL. ``log_files``
+        therefore lists the numbers of the current WAL files. Files that existed at the first call have an unknown age,
+        so while any of them remains, the result is lower than every version.
         """
         self._begun_ns = {number: self._begun_ns.get(number, self._updated_ns) for number in log_files}
         self._updated_ns = now_ns
@@ -38,8 +40,9 @@ class ArrivalHorizon:
 class TombstoneCollector:
     """Removes expired tombstones from all shards once a minute. Not thread-safe.
 
-    ``late_ns`` returns how long after its version a batch may still arrive. ``settled`` maps a shard ID to the version
-    up to which no replica is missing a write; it is None if there are no other replicas.
+    ``late_ns`` returns the maximum delay between the start of a write and its arrival at a shard. ``settled`` maps a
+    shard ID to the version (write timestamp) up to which no replica is missing a write; it is None if there are no
+    other replicas.
     """
 
     def __init__(
@@ -57,7 +60,7 @@ class TombstoneCollector:
         self._last_round_s = float("-inf")
 
     def run_if_due(self) -> None:
-        """Remove expired tombstones if a minute has passed since the last round.
+        """Remove expired tombstones from all shards if a minute has passed since the last attempt.
 
         If any shard fails, the last OSError is raised after all shards have been processed.
         """

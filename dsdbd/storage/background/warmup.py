@@ -24,7 +24,7 @@ _MAX_SERIES = 4_000_000
 """Limits on the shards and series to warm up. Indexes of older shards would use memory but are rarely queried."""
 _MAX_SLEEP_S = 1.0
 _MAX_DECODING_S = 10.0
-"""Time budget for decoding columns speculatively during warmup."""
+"""Time budget for decoding segment columns into the cache after startup, before any query needs them."""
 
 
 class Warmup:
@@ -53,7 +53,10 @@ class Warmup:
         self._closing.set()
 
     def save_column_list(self) -> None:
-        """Save the list of cached columns for the next startup, unless warmup has not finished."""
+        """Record which segment columns are cached, so that the next startup can preload them.
+
+        Nothing is saved if the current cache warmup has not finished.
+        """
         if self.is_done:
             segments = [segment for shard in self._shards() for segment in shard.state.segments()]
             with contextlib.suppress(OSError):
@@ -112,7 +115,7 @@ def number_all_series(state: ShardState, is_stopped: Callable[[], bool]) -> int:
 
 
 def cache_columns(state: ShardState, columns: CachedColumnList, is_stopped: Callable[[], bool]) -> None:
-    """Decode the listed columns that belong to this shard into the cache. Raises OSError or CorruptData."""
+    """Preload the column cache with the listed columns of a shard's segments. Raises OSError or CorruptData."""
     with state.lock:
         segments = [segment for segment in state.segments() if segment.path in columns]
         state.pin(segments)

@@ -61,7 +61,7 @@ class Block(Protocol):
 
     @property
     def portions(self) -> Int64s:
-        """The first row of each contiguous in-memory array. Reading a range within one array is zero-copy."""
+        """The first row of each contiguous array that stores the block's rows. A read within one array is zero-copy."""
 
     @property
     def piece_rows(self) -> int:
@@ -72,7 +72,7 @@ class Block(Protocol):
         """Whether the rows can be read without decoding a file."""
 
     def runs(self) -> Runs:
-        """Return the block's series runs. A segment's series must already have been assigned IDs."""
+        """Return the row range of each series in the block. A segment's series must already have been assigned IDs."""
 
     def prepare(self, starts: Int64s, stops: Int64s, fields: Sequence[str]) -> None:
         """Prefetch timestamps and fields for the row ranges. This is optional, but faster than separate reads."""
@@ -84,20 +84,23 @@ class Block(Protocol):
         """Narrow the row range of a series using only metadata, keeping all rows in the inclusive time range."""
 
     def decoded(self, field: str | None, row: int) -> Decoded | None:
-        """Return the cached array of ``field`` (timestamps if None) that contains ``row``, or None if not cached."""
+        """Return the cached chunk of column ``field`` that contains ``row``, or None if the chunk is not cached.
+
+        If ``field`` is None, the timestamp column is used.
+        """
 
     def decode(self, start: int, stop: int, fields: Sequence[str]) -> None:
-        """Add the timestamps and fields of a row range to the cache. Raises CorruptBlock, OSError."""
+        """Decode the timestamps and fields of a row range into the column cache. Raises CorruptBlock or OSError."""
 
     def versions(self, starts: Int64s, stops: Int64s) -> Int64s:
-        """Return the versions of the rows in the given ranges."""
+        """Return the version (write timestamp) of each row in the given ranges."""
 
     def column(self, field: str, starts: Int64s, stops: Int64s) -> Column:
         """Return the values of ``field``, which must be in ``fields``, for the row ranges."""
 
 
 class CorruptBlock(CorruptData):
-    """A CorruptData error that identifies the corrupt block."""
+    """A CorruptData error that identifies the segment, or other block of rows, that could not be read."""
 
     def __init__(self, message: str, block: Block) -> None:
         super().__init__(message)

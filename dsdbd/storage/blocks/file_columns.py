@@ -9,7 +9,9 @@ from dsdbd.storage.blocks.value_table import fields_of
 
 
 class FileColumns:
-    """The columns of a shared segment, in file order. Files with identical columns share one instance.
+    """The columns of a segment file that holds many small measurements, in file order.
+
+    A column holds the values of one field of one series. Files with identical columns share one instance.
 
     Attributes:
         numbers: The column IDs, encoded as in ``ValueTable``.

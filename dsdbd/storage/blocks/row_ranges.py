@@ -17,11 +17,14 @@ _MIN_MEAN_ROWS_TO_SLICE = 256
 A slice costs about a microsecond, and an indexed row one to two nanoseconds.
 """
 _MAX_SCALAR_SEARCHES = 12
-"""The maximum number of row ranges to search individually. More ranges use one vectorised binary search."""
+"""The maximum number of row ranges to search for a timestamp one by one.
+
+More ranges use one vectorised binary search.
+"""
 
 
 class _LastExpanded(threading.local):
-    """Per-thread cache of the last expanded row ranges, which are reused for each column of a block."""
+    """Per-thread cache of the row indexes last computed from row ranges, which every column of a read reuses."""
 
     starts: Int64s | None = None
     stops: Int64s | None = None
@@ -30,7 +33,7 @@ class _LastExpanded(threading.local):
 
 _last = _LastExpanded()
 _MAX_CACHED_ROWS = 65_536
-"""The maximum number of rows in a cached range expansion, which limits the cache to 512 KiB per thread."""
+"""The maximum length of the cached array of row indexes, which limits the cache to 512 KiB per thread."""
 
 
 def _expand_cached(starts: Int64s, stops: Int64s) -> Int64s:
@@ -107,7 +110,7 @@ def first_at_least(times: Int64s, starts: Int64s, stops: Int64s, bounds: Int64s)
     for _ in range(int((stops - starts).max()).bit_length()):
         open_ = low < high
         middle = (low + high) >> 1
-        # A finished range may point past the last row; its comparison is ignored.
+        # A range whose binary search has finished may point past the last row; its comparison is ignored.
         before = open_ & (times[np.minimum(middle, len(times) - 1)] < bounds)
         low = np.where(before, middle + 1, low)
         high = np.where(open_ & ~before, middle, high)

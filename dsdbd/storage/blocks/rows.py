@@ -52,7 +52,10 @@ class Rows(msgspec.Struct, frozen=True):
         return Rows(self.series[start:stop], self.time_ns[start:stop], self.version[start:stop], fields)
 
     def since(self, version: int, coordinator: int = 0) -> Rows:
-        """Return the rows whose version is at least ``version``, filtered by ``coordinator`` if it is nonzero."""
+        """Return the rows whose version (write timestamp) is at least ``version``.
+
+        If ``coordinator`` is nonzero, return only the rows that were written through the node with that ID.
+        """
         chosen: Bools = self.version >= version
         if coordinator:
             chosen &= self.version & (NODES - 1) == coordinator & (NODES - 1)
@@ -168,12 +171,12 @@ def _is_sorted(rows: Rows) -> bool:
 
 
 def _starts(same_as_previous: Bools) -> Int64s:
-    """Return the first row of each group, given a mask of whether row i+1 is in the same group as row i."""
+    """Return the first row of each group of duplicate rows, given a mask of whether row i+1 duplicates row i."""
     return np.concatenate([np.zeros(1, dtype=np.int64), np.flatnonzero(~same_as_previous) + 1])
 
 
 def _last_valid(valid: Bools | None, starts: Int64s, size: int) -> Int64s:
-    """Return the last non-null row of each group, or -1 if the group has none."""
+    """Return the last non-null row in each group of duplicate rows, or -1 if the group has none."""
     if valid is None:
         return np.append(starts[1:], size).astype(np.int64) - 1
     numbered = np.where(valid, np.arange(size, dtype=np.int64), np.int64(-1))
@@ -181,7 +184,7 @@ def _last_valid(valid: Bools | None, starts: Int64s, size: int) -> Int64s:
 
 
 def _merge_groups(rows: Rows, starts: Int64s) -> Rows:
-    """Collapse each group into its last row, taking the last non-null value of each field."""
+    """Collapse each group of duplicate rows into its last row, taking the last non-null value of each field."""
     size = len(rows)
     fields = {}
     for key, column in rows.fields.items():

@@ -32,13 +32,14 @@ _FORMAT = 1
 
 
 class DeletedRanges:
-    """Deleted time ranges: from ``edges[i]`` up to the next edge, rows older than ``versions[i]`` are deleted.
+    """The time ranges that tombstones have deleted, each with the row version below which the delete applies.
 
-    The first edge is the minimum int64 timestamp.
+    From timestamp ``edges[i]`` up to the next edge, rows with a version below ``versions[i]`` are deleted. The first
+    edge is the minimum int64 timestamp.
     """
 
     def __init__(self, min_ns: Sequence[int], max_ns: Sequence[int], versions: Sequence[int]) -> None:
-        """Combine inclusive time ranges. Where ranges overlap, the highest version applies."""
+        """Combine the inclusive time ranges of deletes. Where ranges overlap, the newest delete (version) applies."""
         low, high, version = (np.array(numbers, dtype=np.int64) for numbers in (min_ns, max_ns, versions))
         behind = high[high < _MAX_NS] + 1
         self.edges: Int64s = np.unique(np.concatenate([np.array([NOT_DELETED], dtype=np.int64), low, behind]))
@@ -152,10 +153,11 @@ def deletion_masks(
     min_ns: int,
     max_ns: int,
 ) -> tuple[DeletionMask, ...]:
-    """Return masks for the tombstones that may affect the given series in an inclusive time range.
+    """Return a ``DeletionMask`` (deleted time ranges and affected series) for the relevant tombstones.
 
-    ``numbers`` holds distinct series IDs in any order, and each mask is aligned with it. ``select`` returns the IDs of
-    the series that match a predicate.
+    A tombstone is relevant if it may affect the given series in the inclusive time range. ``numbers`` holds distinct
+    series IDs in any order, and each mask is aligned with it. ``select`` returns the IDs of the series that match a
+    predicate.
     """
     found = []
     for predicate, times in tombstones.hidden.items():
@@ -171,9 +173,9 @@ def deletion_masks(
 
 
 def deleted_rows(masks: Sequence[DeletionMask], rows: Rows) -> Bools | None:
-    """Return a boolean mask of the deleted rows, or None if no row is deleted.
+    """Return a boolean mask of the rows that tombstones delete, or None if no row is deleted.
 
-    ``rows.series`` must contain positions in the masks rather than series IDs.
+    ``rows.series`` must contain positions in the series mask of each ``DeletionMask``, rather than series IDs.
     """
     if not masks or not len(rows):
         return None
@@ -190,7 +192,7 @@ def deleted_rows(masks: Sequence[DeletionMask], rows: Rows) -> Bools | None:
 
 
 def without_deleted(masks: Sequence[DeletionMask], rows: Rows) -> Rows:
-    """Return ``rows`` without the rows that the masks delete."""
+    """Return ``rows`` without the rows that tombstones delete, as described by ``DeletionMask`` objects."""
     hidden = deleted_rows(masks, rows)
     return rows if hidden is None else rows.take(np.flatnonzero(~hidden))
 
@@ -233,7 +235,8 @@ def without_expired(
     """Return ``known`` without the tombstones of ``measurement`` that can no longer match any row.
 
     ``files`` identifies the measurement's current segments. A file that no longer exists was compacted, which removed
-    its deleted rows. No batch with a version below ``horizon`` is in memory or can still arrive.
+    its deleted rows. The caller guarantees that no write with a version below ``horizon`` is in memory or can still
+    arrive.
     """
     there = frozenset(files)
     kept = []
@@ -271,7 +274,10 @@ def after_merge(
     merged: frozenset[tuple[int, int]],
     result: tuple[int, int],
 ) -> tuple[Tombstone, ...]:
-    """Add a compaction's output file to the tombstones that affect its inputs but were not ``applied``."""
+    """Update tombstones after a compaction, to record that its output file may still contain their deleted rows.
+
+    This affects the tombstones that list an input file but were not ``applied`` by the compaction.
+    """
     done = {replace(one, files=frozenset()) for one in applied}
     return tuple(
         replace(one, files=one.files | {result})

@@ -39,14 +39,14 @@ def series_of(columns: Int64s) -> Int64s:
 
 
 def field_bounds(columns: Int64s, fields: Sequence[int] | Int64s) -> list[tuple[int, int]]:
-    """Return the half-open index range of each field in a sorted array of column IDs."""
+    """Return the half-open index range of each field in a sorted array of packed (field ID, series ID) pairs."""
     firsts = np.array(fields, np.int64) << _SERIES_BITS
     starts, stops = columns.searchsorted(np.stack([firsts, firsts + (1 << _SERIES_BITS)])).tolist()
     return list(zip(starts, stops, strict=True))
 
 
 def type_codes(fields: Int64s) -> Int64s:
-    """Return the index in ``TYPES`` of the type of each field ID."""
+    """Return the data type of each field ID, as an index into ``TYPES``."""
     return fields & (len(TYPES) - 1)
 
 
@@ -119,7 +119,7 @@ class ValueTable(msgspec.Struct, frozen=True, weakref=True):
         return ValueTable(self.column[part], self.time_ns[part], self.version[part], self.words[part], self.texts)
 
     def in_order(self) -> ValueTable:
-        """Return the table sorted by column and time, keeping only the highest version of each value.
+        """Return the values sorted by field, series and time, keeping only the highest version of each value.
 
         If versions are equal, the last value wins.
         """
@@ -137,17 +137,17 @@ class ValueTable(msgspec.Struct, frozen=True, weakref=True):
         return table.take(np.append(~replaced, True)) if replaced.any() else table
 
     def starts(self) -> Int64s:
-        """Return the index of the first value of each column. The table must be sorted."""
+        """Return the index at which each (field, series) pair starts in this table, which must be sorted."""
         if not len(self):
             return np.empty(0, np.int64)
         return np.append(0, np.flatnonzero(self.column[1:] != self.column[:-1]) + 1)
 
     def bounds(self, fields: Sequence[int] | Int64s) -> list[tuple[int, int]]:
-        """Return the half-open index range of each field. The table must be sorted by column."""
+        """Return the half-open index range of each field's values. The table must be sorted by field and series."""
         return field_bounds(self.column, fields)
 
     def of_fields(self, fields: Sequence[int]) -> list[tuple[int, ValueTable]]:
-        """Return a (field ID, table) pair for each field that has values. The table must be sorted by column."""
+        """Split the values by field into (field ID, table) pairs. The table must be sorted by field and series."""
         found = zip(fields, self.bounds(fields), strict=True)
         return [(field, self.slice(start, stop)) for field, (start, stop) in found if start < stop]
 

@@ -14,7 +14,7 @@ from dsdbd.storage.index.accounting import Meter
 
 _CODES = {kind: code for code, kind in enumerate(TYPES)}
 _FIELD_BYTES, _MEASUREMENT_BYTES = 350, 650
-"""The memory overhead of one field and of one measurement in a catalog, excluding their names."""
+"""The memory overhead of one field and of one measurement in a series catalog, excluding their names."""
 
 
 class NumberedField(NamedTuple):

@@ -52,9 +52,9 @@ class IntegerMap:
         return found & (places < len(numbers))
 
     def places(self) -> Int64s:
-        """Return the keys that have a nonzero value."""
+        """Return the keys of the map that have a nonzero value."""
         return np.flatnonzero(self._numbers)
 
     def keys_above(self, number: int) -> Int64s:
-        """Return the keys whose value is greater than ``number``."""
+        """Return the keys of the map whose value is greater than ``number``."""
         return (self._numbers > number).nonzero()[0]

@@ -18,14 +18,15 @@ from dsdbd.storage.index.series_index import SeriesIndex
 class JoinedSeries:
     """Thread-safe set of series from several measurements, identified by measurement name and series ID.
 
-    Series with identical tags share one index entry, so tag filtering and grouping run once for all measurements.
-    ``of_run`` maps each input run to the position of its series in this set.
+    Series with identical tags share one index entry, so tag filtering and grouping run once for all measurements. The
+    set is built from runs, each holding consecutive values of one series; ``of_run`` maps each run to the position of
+    its series in this set.
     """
 
     def __init__(
         self, catalog: SeriesCatalog, names: Sequence[str], name_of_run: Int64s, number_of_run: Int64s
     ) -> None:
-        """Collect the distinct series of a list of runs.
+        """Collect the distinct series of a list of runs, each of which holds consecutive values of one series.
 
         ``names`` holds the sorted measurement names. For each run, ``name_of_run`` is an index into ``names`` and
         ``number_of_run`` is the series ID.
@@ -75,7 +76,7 @@ class JoinedSeries:
         return found
 
     def subset(self, series: Int64s) -> tuple[SeriesSet, Int32s]:
-        """Return a ``SeriesSet`` of the given series and each input's position in it. Inputs may repeat."""
+        """Return the given series as a ``SeriesSet`` without duplicates, and the position of each within that set."""
         if len(series) and (series[1:] > series[:-1]).all():
             chosen, position = series, np.arange(len(series), dtype=np.int32)
         else:

@@ -12,9 +12,9 @@ from dsdbd.storage.blocks.value_table import ValueTable, column_numbers
 from dsdbd.storage.catalog.series_catalog import SeriesCatalog
 
 _PREASSIGN_THRESHOLD_KEYS = 1_024
-"""The number of series or fields in a batch above which IDs are assigned before the batch is applied.
+"""A write with more series or fields than this gets its series and field IDs before it is applied to a shard.
 
-Assigning that many IDs takes milliseconds.
+Assigning that many IDs takes milliseconds, which would hold up the single thread that applies all writes.
 """
 
 

@@ -22,7 +22,10 @@ from dsdbd.storage.index.known_keys import EncodedKeys
 from dsdbd.storage.index.series_index import SeriesIndex
 
 MAX_CATALOG_SERIES = 1 << 18
-"""The series count above which a catalog accepts no new shards, because query time grows with catalog size."""
+"""The series count above which new shards get a new series catalog (the series IDs that shards share).
+
+Query time grows with the size of the catalog.
+"""
 _MAX_UNINDEXED_SERIES = 4_096
 """Maximum number of unindexed series per measurement. Indexing this many takes tens of milliseconds."""
 _KEY_BYTES = 120
@@ -30,9 +33,15 @@ _KEY_BYTES = 120
 _MAX_SERIES_TO_PARSE_DIRECTLY = 8
 """The maximum number of series whose tags are parsed directly from their keys instead of building an index."""
 _MAX_CACHED_COLUMN_LISTS = 16
-"""Number of column lists to cache. Files of consecutive shards usually have the same columns."""
+"""The number of segment column lists, resolved to field and series IDs, that a series catalog caches.
+
+Files of consecutive shards usually have the same columns.
+"""
 _MAX_CACHED_LIST_COLUMNS = 1 << 16
-"""The maximum length of a cached column list. Longer lists would waste memory after their files are replaced."""
+"""The maximum number of columns in a segment file whose resolved column IDs are cached.
+
+Longer lists would waste memory after their files are replaced.
+"""
 _PLAIN_KEY = re.compile(rb"[^,\\]*+(?:,[^,=\\]++=[^,\\]++)*+")
 """Matches valid series keys without escapes. ASCII keys that match do not need to be validated by ``parse_key``."""
 _changes = itertools.count(1)
@@ -58,7 +67,10 @@ class CatalogEntry:
         meter: Meter | None = None,
         key_caches: KeyCaches | None = None,
     ) -> None:
-        """Create an entry. ``changes`` holds the catalog's change counters, indexed by measurement ID."""
+        """Create the series list of one measurement.
+
+        ``changes`` holds the series catalog's counters of row changes, indexed by measurement ID.
+        """
         self._meter = meter or Meter()
         self._key_caches = key_caches
         self._changes = IntegerMap() if changes is None else changes
@@ -152,7 +164,7 @@ class CatalogEntry:
         return np.concatenate([np.empty(0, np.int64), *found]) >= 0
 
     def newest_key(self) -> bytes:
-        """Return the key of the most recently added series. The entry must not be empty."""
+        """Return the key of the measurement's most recently added series. There must be at least one series."""
         with _index_build_lock:
             return next(reversed(self._new)) if self._index is None else self._index.keys.key(len(self._index) - 1)
 
@@ -197,7 +209,7 @@ class SeriesCatalog:
         self._entries: dict[str, CatalogEntry] = {}
 
     def entry(self, measurement: str) -> CatalogEntry:
-        """Return the catalog entry of a measurement, creating it if necessary."""
+        """Return the ``CatalogEntry`` that holds a measurement's series, creating it if necessary."""
         found = self._entries.get(measurement)
         if found is None:
             made = CatalogEntry(self._changes, self.fields.measurement(measurement), self.meter, self._key_caches)
@@ -225,7 +237,7 @@ class SeriesCatalog:
         return numbers
 
     def find(self, measurement: str) -> CatalogEntry | None:
-        """Return the catalog entry of a measurement, or None if the measurement is unknown."""
+        """Return the ``CatalogEntry`` that holds a measurement's series, or None if the measurement is unknown."""
         return self._entries.get(measurement)
 
     def note_changes(self, measurements: Int64s) -> None:
@@ -243,7 +255,10 @@ class SeriesCatalog:
         return list(map(self.fields.measurement_name, self._schema_versions.keys_above(version).tolist()))
 
     def cache_columns(self, digest: bytes, columns: FileColumns) -> None:
-        """Cache the column list of a file, evicting the oldest entries if the cache is full."""
+        """Cache the field and series IDs of a segment file's columns, so that files with equal columns reuse them.
+
+        The oldest entries are evicted if the cache is full.
+        """
         if len(columns.numbers) <= _MAX_CACHED_LIST_COLUMNS:
             self.known_columns[digest] = columns
         while len(self.known_columns) > _MAX_CACHED_COLUMN_LISTS:
@@ -256,5 +271,5 @@ class SeriesCatalog:
 
     @property
     def is_full(self) -> bool:
-        """Whether the catalog is so large that new shards should use a new catalog."""
+        """Whether this catalog holds so many series that new shards should use a new series catalog."""
         return self.series_count > MAX_CATALOG_SERIES

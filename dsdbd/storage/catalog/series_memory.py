@@ -42,7 +42,7 @@ class SeriesMemory:
         self._measured_s = 0.0
 
     def meter(self) -> Meter:
-        """Return a new meter, whose usage is counted until the meter is garbage collected."""
+        """Return a new memory usage counter, which counts towards the series index until it is garbage collected."""
         meter = Meter()
         with self._lock:
             self._meters.add(meter)

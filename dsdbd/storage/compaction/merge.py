@@ -64,9 +64,9 @@ def choose_segments(segments: Sequence[Segment], settings: StoreSettings, *, ful
 
 
 def has_disk_space(directory: Path, size_bytes: int, reserve_bytes: int = 0) -> bool:
-    """Return True if free disk space covers twice ``size_bytes`` (new file and WAL) plus the reserve.
+    """Return True if there is enough free disk space to compact segments that total ``size_bytes``.
 
-    Raises OSError.
+    The space must cover twice that size (for the new file and the WAL) plus the configured reserve. Raises OSError.
     """
     space = space_of(directory)
     return space.free > 2 * size_bytes + max(_RESERVE_BYTES, reserve_of(space.total, reserve_bytes))
@@ -75,7 +75,7 @@ def has_disk_space(directory: Path, size_bytes: int, reserve_bytes: int = 0) -> 
 def has_disk_space_to_purge(directory: Path, size_bytes: int) -> bool:
     """Return True if there is enough disk space to rewrite a file without its deleted rows.
 
-    Purging frees space, so it may use the disk reserve. Raises OSError.
+    Purging frees space, so it may use the disk space that is normally kept in reserve. Raises OSError.
     """
     return space_of(directory).free > size_bytes + MIN_RAFT_FREE_BYTES
 
@@ -149,7 +149,11 @@ def _nullable(segments: Sequence[Segment], types: Mapping[str, FieldType]) -> se
 
 
 class _Source:
-    """Sequential reader of one compaction input. ``rows`` buffers unmerged rows, with ranks as series IDs."""
+    """Sequential reader of one input segment of a compaction.
+
+    ``rows`` buffers the rows that are not merged yet. Their series IDs are replaced by ranks (positions in series key
+    order).
+    """
 
     def __init__(self, segment: Segment, ranks: Int64s) -> None:
         self._segment = segment
@@ -174,12 +178,15 @@ class _Source:
         self.rows = rows if self.rows is None else concat_rows([self.rows, rows], self._segment.fields)
 
     def last_key(self) -> tuple[int, int]:
-        """Return the series rank and timestamp of the last buffered row."""
+        """Return the sort key of the last buffered row: its series' position in key order, and its timestamp."""
         assert self.rows is not None, "the source must have buffered rows"
         return int(self.rows.series[-1]), int(self.rows.time_ns[-1])
 
     def take(self, below: tuple[int, int] | None) -> MemoryBlock | None:
-        """Remove and return the buffered rows before the (rank, timestamp) key ``below``, or all rows if None."""
+        """Remove and return the buffered rows that sort before ``below``, or all rows if it is None.
+
+        ``below`` is a pair of a series' position in key order and a timestamp.
+        """
         rows = self.rows
         if rows is None:
             return None
@@ -212,7 +219,8 @@ def _merged_rows(sources: Sequence[_Source], types: Mapping[str, FieldType], thr
         elif bound is None:
             return
         else:
-            # One of the sources has buffered only rows with the same key, so read more from that source.
+            # An input segment has buffered only rows with the same series and timestamp, so read more from that
+            # segment.
             for key, source in open_ends:
                 if key == bound:
                     source.read_group()
