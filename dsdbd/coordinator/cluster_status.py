@@ -135,7 +135,10 @@ class ClusterStatus:
         *,
         with_activity: bool,
     ) -> tuple[list[str], list[str], list[str]]:
-        """Add each node's response to its row. Return the messages about unreachable nodes, problems and notices."""
+        """Fill each node's row of the cluster status from that node's response.
+
+        Returns three lists of messages: about unreachable nodes, about problems, and notices.
+        """
         silent: list[str] = []
         problems: list[str] = []
         notes: list[str] = []
@@ -196,7 +199,7 @@ def _broken_links(unreached: Iterable[tuple[str, str]], rows: Collection[dict[st
 def _set_votes(
     responses: Iterable[StatusResponse | str], rows: Iterable[dict[str, Any]], current: Callable[[str], str]
 ) -> int | None:
-    """Mark the voters in ``rows``, and return how many more can fail without losing the Raft quorum.
+    """Mark the Raft voters in the node status rows, and return how many more can fail without losing quorum.
 
     The result is None if no voter responded, and negative if the quorum is already lost.
     """
@@ -243,7 +246,7 @@ def _set_waiting(rows: Iterable[dict[str, Any]], kept_for: Iterable[Mapping[int,
 
 
 def set_clocks(rows: Collection[dict[str, Any]], ahead_s: Mapping[str, float]) -> None:
-    """Record in each row how far the node's clock is ahead of the cluster median.
+    """Record in each node's status row how far its clock is ahead of the cluster median.
 
     ``ahead_s`` maps each peer's address to its clock offset relative to this node.
     """

@@ -23,7 +23,10 @@ if TYPE_CHECKING:
     from dsdbd.meta.state.meta_state import MetaState
 
 PEER_CHECK_NAMES = frozenset(("peers", "partition", "shards", "authentication", "backup", "machines", "tls"))
-"""The health checks that concern other nodes. The cluster status omits these because it runs its own."""
+"""The names of the health checks that concern other nodes.
+
+They are left out of each node's own status report, because ``dsdb status`` checks these conditions cluster-wide.
+"""
 
 
 class ShardCounts(NamedTuple):
@@ -203,7 +206,8 @@ class HealthChecks:
         if self._storage.waiting:
             return self._storage.waiting
         if not node.metadata.state.index:
-            # Every request fails in this state (``MetadataCatchUp``), even if a leader is already known.
+            # A node that is still catching up on metadata rejects every request (``MetadataCatchUp``), even if it knows
+            # the leader.
             return "this node has no metadata yet" if node.metadata.has_leader() else "no leader has been elected"
         if purpose == "write":
             if not self._detector.expects_leader():

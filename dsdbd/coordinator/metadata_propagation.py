@@ -23,7 +23,10 @@ if TYPE_CHECKING:
 
 log = structlog.get_logger("metadata")
 _TIMEOUT_S = 1.0
-"""The maximum time that a client waits for a lagging node. Nodes normally apply a change within milliseconds."""
+"""The maximum time that a client waits for a lagging node to apply a metadata change.
+
+Nodes normally apply a change within milliseconds.
+"""
 
 
 async def propagate_metadata(node: LocalNode, detector: FailureDetector) -> None:
@@ -54,7 +57,7 @@ class PropagatedShards:
         self._lock = asyncio.Lock()
 
     def has_all(self, shards: Collection[int]) -> bool:
-        """Return True if all the given shards have been propagated to the other nodes."""
+        """Return True if the metadata of all the given shards has been propagated to the other nodes."""
         return self._shards.issuperset(shards)
 
     async def propagate(self, shards: Collection[int]) -> None:
@@ -68,5 +71,5 @@ class PropagatedShards:
                 self._shards.update(shards)
 
     def retain(self, live: Collection[int]) -> None:
-        """Stop tracking all shards that are not in ``live``."""
+        """Forget the propagation state of all shards that are not in ``live``."""
         self._shards.intersection_update(live)

@@ -56,7 +56,10 @@ class Policy(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_defau
     fields: dict[str, dict[str, FieldType]] = {}
     subscriptions: list[Subscription] = []
     consistency: str | None = None
-    """Omitted from the JSON if unset, because version 0.1.0 rejects unknown fields."""
+    """The retention policy's default write consistency level.
+
+    It is omitted from the JSON if unset, because version 0.1.0 rejects unknown fields.
+    """
 
 
 class ContinuousQuery(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -112,14 +115,17 @@ class Contents(msgspec.Struct, frozen=True):
     users: list[UserEntry]
     shards: list[ShardEntry]
     max_shard_id: int | None = None
-    """None if the responding node runs version 0.2.0 or earlier."""
+    """The highest shard ID in the cluster metadata, or None if the responding node runs 0.2.0 or earlier."""
     skipped_shard_ids: list[tuple[int, int]] = []
-    """The shard ID ranges that `dsdbd recover` skipped, each with an exclusive end."""
+    """The shard ID ranges that ``dsdbd recover`` skipped when it rebuilt the metadata, each with an exclusive end."""
     stored_names: dict[int, tuple[str, str]] = {}
     """The original on-disk database and retention policy names of shards that were renamed by UNDROP … AS."""
 
     def never_knew(self, shard_id: int) -> bool:
-        """Return True if the metadata never contained this shard ID, so its absence is not due to a drop."""
+        """Return True if the cluster metadata never contained this shard ID.
+
+        A backup uses this to distinguish a shard that the metadata does not know from a shard that was dropped.
+        """
         is_newer = self.max_shard_id is not None and shard_id > self.max_shard_id
         return is_newer or any(first <= shard_id < end for first, end in self.skipped_shard_ids)
 
@@ -191,7 +197,7 @@ class ShardRecord(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class Manifest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """The contents of a backup's ``meta.NN`` file."""
+    """A backup's manifest (the ``meta.NN`` file), which lists the cluster metadata, the shards and their files."""
 
     format: int
     cluster_id: str
@@ -209,7 +215,7 @@ class Manifest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 def encode_manifest(manifest: Manifest) -> bytes:
-    """Return the contents of ``meta.NN``, including a checksum computed with the checksum field empty."""
+    """Encode a backup manifest as JSON, including a checksum that is computed with the checksum field empty."""
     empty = msgspec.json.format(msgspec.json.encode(msgspec.structs.replace(manifest, sha256="")), indent=1) + b"\n"
     return _with_digest(empty, "", hashlib.sha256(empty).hexdigest())
 
@@ -325,7 +331,11 @@ def digest_text(total: int) -> str:
 
 
 def grid_digests(grids: Mapping[str, Grid]) -> Digests:
-    """Return each measurement's digest by summing its digest grid. The sum is independent of the grid layout."""
+    """Return one digest per measurement by summing the hashes in its anti-entropy digest grid.
+
+    A grid hashes the points separately for each time interval and series bucket. The sum does not depend on that
+    layout.
+    """
     totals = {name: int(np.add.reduce(grid.cells, dtype=np.uint64)) for name, grid in grids.items()}
     return {name: digest_text(total) for name, total in totals.items() if total}
 

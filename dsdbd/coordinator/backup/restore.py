@@ -54,7 +54,7 @@ if TYPE_CHECKING:
 
 _TIMEOUT_S = 60.0
 _MAX_VERSION = 1 << 62
-"""The highest version accepted in a restore, which corresponds to the year 2116.
+"""The highest write version accepted for a restored row. Versions are timestamps; this one is in the year 2116.
 
 Subsequent writes must have higher versions than the restored rows, so the limit leaves headroom. It still admits points
 that were written while a clock was several years ahead.
@@ -99,9 +99,9 @@ class Restore:
     async def store(
         self, database: str, policy: str, body: bytes, consistency: Consistency | None
     ) -> list[DroppedPoints]:
-        """Write an encoded batch, preserving row versions, and return the dropped points with the reasons.
+        """Write an encoded batch of backup rows, and return the dropped points with the reasons.
 
-        Raises RequestError and any error that a write can raise.
+        The rows keep their original write versions. Raises RequestError and any error that a write can raise.
         """
         batch = await self._decode(body)
         return await self._writes.restore(
@@ -109,9 +109,10 @@ class Restore:
         )
 
     async def compare(self, database: str, policy: str, body: bytes) -> Compared:
-        """Count the rows of an encoded batch that the cluster is fully or partly missing, and those it has deleted.
+        """Verify a restore by comparing an encoded batch of backup rows with the data in the cluster.
 
-        One owner of each shard is queried. Raises RequestError, NotFound or Unavailable.
+        Returns the number of rows that are fully or partly missing, and the number that have been deleted. One owner of
+        each shard is queried. Raises RequestError, NotFound or Unavailable.
         """
         found = lookups.policy(self._node.metadata.state, database, policy)
         points = (await self._decode(body)).points
@@ -120,7 +121,10 @@ class Restore:
         return Compared(sum(part.missing for part in parts) + left_out, sum(part.deleted for part in parts))
 
     async def serve_compare(self, shard_id: int, body: bytes) -> Compared:
-        """Handle ``POST /internal/backup/compare``. Raises ShardUnavailable if this node does not own the shard."""
+        """Count the backup rows that a local replica is missing, for ``POST /internal/backup/compare``.
+
+        Raises ShardUnavailable if this node does not own the shard.
+        """
         batch = await self._decode(body)
         place = self._node.shards.get(shard_id)
         if place is None or self._node.data_id not in place.shard.owners:
@@ -218,7 +222,7 @@ class Restore:
         raise ShardUnavailable(f"shard {shard.id} cannot be compared with the backup: {reason}")
 
     def _compare_here(self, place: ShardPlace, parts: Sequence[Points]) -> Compared:
-        """Compare rows with the local replica. Blocks while reading the shard's files."""
+        """Compare backup rows with the local replica of their shard. Blocks while reading the shard's files."""
         store = self._storage.require()
         if store.shard(place.shard.id) is None:
             return Compared(sum(map(len, parts)))
@@ -260,7 +264,7 @@ def _routed(points: Sequence[Points], groups: Sequence[ShardGroup]) -> tuple[lis
 
 
 def _deleted(points: Points, tombstones: Sequence[Tombstone]) -> int:
-    """Return the number of versioned rows that are masked by a shard's tombstones."""
+    """Return the number of backup rows that are masked by a shard's tombstones."""
     assert points.versions is not None, "backup rows must have versions"
     mine = [tombstone for tombstone in tombstones if tombstone.measurement == points.measurement]
     unknown = np.full(len(points), -1, dtype=np.int64)

@@ -38,7 +38,10 @@ _MAX_LISTING_ATTEMPTS = 3
 
 
 class DigestsRequest(msgspec.Struct, frozen=True, array_like=True):
-    """The body of ``POST /internal/backup/digests``. ``index`` is the caller's metadata index."""
+    """A request for the digests of a shard's points (``POST /internal/backup/digests``).
+
+    ``index`` is the Raft log index of the caller's metadata, which the receiving node must reach first.
+    """
 
     shard_id: int
     index: int
@@ -114,7 +117,7 @@ class BackupSource:
         return decode_response(raw, DigestsResponse, address)
 
     async def serve_digests(self, body: bytes) -> bytes:
-        """Handle ``POST /internal/backup/digests``.
+        """Return the per-measurement digests of a local replica, for ``POST /internal/backup/digests``.
 
         Raises ShardUnavailable if this node does not own the shard or cannot read it.
         """
@@ -144,10 +147,11 @@ class BackupSource:
         await self._post(address, COMPLETE_PATH, body)
 
     async def _open_at(self, owner: int, shard_id: int, *, clean: bool) -> OpenedShard:
-        """Open one owner's replica of a shard, and record ``clean`` in the result. Raises Unavailable.
+        """Open one owner's replica of a shard for backup, and list its files. Raises Unavailable.
 
-        The digests are computed before and after the files are listed. If both results match, they describe the listed
-        files.
+        ``clean`` is copied to the result, and means that the replica has just been repaired from a majority of the
+        owners. The digests of the shard's points are computed before and after the files are listed. If both results
+        match, they describe the listed files.
         """
         before = await self.digests_at(owner, shard_id)
         peer = self._peer(owner)

@@ -20,15 +20,21 @@ if TYPE_CHECKING:
     from dsdbd.coordinator.writes.points_writer import PointsWriter
 
 _MAX_REPORTED_RATES = 50
-"""The maximum number of top measurements and top writers that a node reports. Rates are summed across nodes."""
+"""How many of its busiest measurements and writing clients a node reports to ``dsdb top``.
+
+The write rates are then summed across nodes.
+"""
 _MAX_RATES_IN_STATISTICS = 10
-"""The number of top measurements and writers in the statistics. Each one creates a series in ``_internal``."""
+"""How many of the busiest measurements and writing clients appear in the node's statistics.
+
+Each of them creates a series in the ``_internal`` database.
+"""
 _RATE = "pointsPerSecond"
 _MAX_QUERIES = 100
 
 
 class _Counters(NamedTuple):
-    """A timestamped sample of the counters, which accumulate from process startup."""
+    """A timestamped sample of the node's write, query and CPU counters, which accumulate from startup."""
 
     at_s: float
     points: int
@@ -38,7 +44,7 @@ class _Counters(NamedTuple):
 
 
 class Activity:
-    """Measures a node's current activity. Must be used on the event loop."""
+    """Measures a node's current write and query load for ``dsdb top``. Must be used on the event loop."""
 
     def __init__(self, node: LocalNode, writer: PointsWriter, queries: RunningQueries) -> None:
         self._node = node
@@ -49,7 +55,7 @@ class Activity:
         node.statistics.register_tagged("topWriters", self._top_writers)
 
     async def run(self) -> None:
-        """Sample the counters and start a new time slice every two seconds, until cancelled."""
+        """Sample the node's activity counters every two seconds to compute recent rates, until cancelled."""
         while True:
             await asyncio.sleep(until_next_period_s(SLICE_S))
             self._counters.append(self._read())

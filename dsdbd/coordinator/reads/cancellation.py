@@ -82,8 +82,9 @@ class Cancellation:
     def observed(
         self, owner: int, kind: str, places: Sequence[ShardPlace], answer: Awaitable[OwnerResponse]
     ) -> Awaitable[OwnerResponse]:
-        """Wrap a pending read from an owner in the EXPLAIN ANALYZE observer, if one is set.
+        """Wrap a pending read from a shard owner so that EXPLAIN ANALYZE can measure it.
 
-        ``kind`` is the kind of the read request.
+        Outside EXPLAIN ANALYZE, the read is returned unchanged. ``kind`` is the kind of the read request, such as
+        ``select``.
         """
         return answer if self.observer is None else self.observer(owner, kind, places, answer)

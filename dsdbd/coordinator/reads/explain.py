@@ -113,7 +113,10 @@ async def explain(
 async def _run(
     reads: SelectExecutor, plans: Sequence[NestedPlan], schemas: Schemas, cancelled: Cancellation
 ) -> tuple[int, int, int]:
-    """Execute the plans, discard the result, and return its number of series, rows and parts."""
+    """Execute the plans for EXPLAIN ANALYZE, and return the number of series, rows and result chunks.
+
+    The result itself is discarded.
+    """
     series = rows = parts = 0
     for nested in plans:
         async with contextlib.aclosing(nested_reads.parts(reads, nested, schemas, cancelled)) as found:

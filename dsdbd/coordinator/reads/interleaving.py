@@ -15,9 +15,9 @@ if TYPE_CHECKING:
 
 
 class _Cursor:
-    """A cursor over the series of a result block.
+    """A cursor over the series in one chunk of a query result.
 
-    ``continues`` is True if the next series is continued from an earlier part of the result.
+    ``continues`` is True if the next series began in an earlier chunk of the result.
     """
 
     def __init__(self, block: SeriesBlock, *, continues: bool) -> None:
@@ -30,7 +30,10 @@ class _Cursor:
 async def interleave(
     results: Sequence[AsyncGenerator[ResultPart, None]], *, ascending: bool
 ) -> AsyncGenerator[ResultPart, None]:
-    """Yield the series of all results in measurement order, buffering one part of each. Closes the results."""
+    """Merge several streamed query results into one, ordered by measurement name.
+
+    One chunk of each input is buffered. The inputs are closed at the end.
+    """
     async with contextlib.AsyncExitStack() as stack:
         queues = [(await stack.enter_async_context(contextlib.aclosing(one)), deque[_Cursor]()) for one in results]
         while True:
@@ -49,9 +52,9 @@ async def interleave(
 
 
 def _take(cursors: Sequence[_Cursor], *, ascending: bool) -> ResultPart:
-    """Take series in result order until one cursor's block is exhausted.
+    """Take series from the cursors in measurement order, stopping when one cursor reaches the end of its chunk.
 
-    That cursor's next block may contain series that sort before the remaining series of the other cursors.
+    That cursor's next chunk may contain series that sort before the remaining series of the other cursors.
     """
     precedes = operator.lt if ascending else operator.gt
     starts = [cursor.position for cursor in cursors]

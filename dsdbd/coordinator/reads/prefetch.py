@@ -28,10 +28,10 @@ _ENTRY_BYTES, _NAME_BYTES, _EXTENT_BYTES = 1_000, 150, 150
 
 
 class Prefetched(NamedTuple):
-    """The partial results that the owners returned for a speculative plan.
+    """The partial results that shard owners returned for a query that was planned with cached schemas.
 
-    ``typed`` holds the speculative plan, which was built from the cached schemas in ``guessed``. ``points_before`` is
-    the number of points that the query had read before these results.
+    ``typed`` holds that speculative plan, and ``guessed`` holds the cached schemas. ``points_before`` is the number of
+    points that the query had read before these results.
     """
 
     guessed: Schemas
@@ -41,18 +41,18 @@ class Prefetched(NamedTuple):
 
 
 class RecentSchemas:
-    """The schemas that recent queries received from the owners."""
+    """A cache of the measurement schemas that recent queries received, used to plan queries speculatively."""
 
     def __init__(self) -> None:
         self._cache: BoundedCache[tuple[str, ...], Mapping[str, MeasurementSchema]]
         self._cache = BoundedCache(MAX_STATEMENT_CACHE_BYTES)
 
     def get(self, request: ReadRequest) -> Mapping[str, MeasurementSchema] | None:
-        """Return the last response to a schema request, or None."""
+        """Return the cached schemas for the measurements in a schema request, or None."""
         return self._cache.get((request.database, request.policy, *request.names))
 
     def put(self, request: ReadRequest, schemas: Mapping[str, MeasurementSchema]) -> None:
-        """Remember the response to a schema request."""
+        """Cache the measurement schemas that were returned for a schema request."""
         key = request.database, request.policy, *request.names
         names = [*key, *(name for one in schemas.values() for name in (*one.fields, *one.tags))]
         extents = sum(len(one.extents) for one in schemas.values())
@@ -63,7 +63,7 @@ class RecentSchemas:
 def have_same_columns(first: Schemas, second: Schemas) -> bool:
     """Return whether two sets of schemas for the same sources have the same columns.
 
-    The extents of the stored data are ignored, because they do not affect the plan.
+    The row counts and time ranges of the stored data are ignored, because they do not affect the query plan.
     """
     for source, schemas in first.items():
         others = second[source]
@@ -83,7 +83,10 @@ def whole_fetch(plan: SelectPlan, schemas: Schemas) -> query.Fetch | None:
 
 
 def combined_request(request: ReadRequest, times: tuple[int, int], step: query.Fetch) -> ReadRequest:
-    """Return a request that combines a schema request for an inclusive time range with a plan."""
+    """Return one request that asks a shard owner for both the schemas and the result of a query plan.
+
+    ``times`` is the inclusive time range that the schemas must cover.
+    """
     argument = encode(SchemaAndSelect(query.encode_plan(step.plan.for_owners()), *times))
     return msgspec.structs.replace(request, kind="query", argument=argument, most_rows=step.most_rows)
 
@@ -91,7 +94,10 @@ def combined_request(request: ReadRequest, times: tuple[int, int], step: query.F
 def split_responses(
     responses: Sequence[OwnerResponse],
 ) -> tuple[dict[str, MeasurementSchema], list[OwnerResponse]] | None:
-    """Return the merged schemas and the partial results, or None if an owner does not support combined requests."""
+    """Split the owners' responses to a combined request into the merged schemas and the partial results.
+
+    Returns None if an owner does not support requests that combine a schema lookup with a SELECT.
+    """
     schemas, partials = [], list["OwnerResponse"]()
     for response in responses:
         if isinstance(response, query.SchemaAndPartial):

@@ -22,11 +22,17 @@ if TYPE_CHECKING:
 Source = tuple[str, str]
 """A database name and a retention policy name."""
 WITH_MIXED_FIELDS = b"mixed_fields"
-"""The schema request argument with which a coordinator signals support for ``MeasurementSchema.mixed_fields``."""
+"""A flag in a schema request: the coordinator can handle fields that are stored with several types.
+
+Such fields are reported in ``MeasurementSchema.mixed_fields``.
+"""
 
 
 class SchemaAndSelect(msgspec.Struct, array_like=True):
-    """The argument of a ``query`` request: an encoded plan, and the inclusive time range of the schemas."""
+    """The argument of a ``query`` request, which asks a shard owner for schemas and a SELECT result together.
+
+    It holds the encoded plan and the inclusive time range that the schemas must cover.
+    """
 
     plan: bytes
     min_ns: int
@@ -34,7 +40,10 @@ class SchemaAndSelect(msgspec.Struct, array_like=True):
 
 
 class SchemaAndResult(msgspec.Struct, array_like=True):
-    """The response to a ``query`` request. ``partial`` is empty if the partial result exceeds the row limit."""
+    """A shard owner's response to a ``query`` request: the encoded schemas and the partial SELECT result.
+
+    ``partial`` is empty if the partial result exceeds the row limit.
+    """
 
     schema: bytes
     partial: bytes

@@ -46,14 +46,14 @@ def parse_read_level(text: str) -> ReadLevel:
 
 
 class ReadRange(NamedTuple):
-    """A set of measurements (None for all) and an inclusive time range."""
+    """The data that a read or a read repair covers: measurements (None for all) and an inclusive time range."""
 
     measurements: frozenset[str] | None = None
     min_ns: int = MIN_TIME_NS
     max_ns: int = MAX_TIME_NS
 
     def contains(self, other: ReadRange) -> bool:
-        """Return whether every row of the other range is in this range."""
+        """Return whether this range covers all the measurements and timestamps of ``other``."""
         if other.min_ns < self.min_ns or other.max_ns > self.max_ns:
             return False
         return self.measurements is None or (other.measurements is not None and other.measurements <= self.measurements)
@@ -66,7 +66,10 @@ class ReadOptions(msgspec.Struct):
     allows_partial: bool = False
     """Whether unavailable shards may be omitted from the result."""
     accepts_stale: bool = False
-    """Whether a slow read repair may be skipped. If so, the caller must report ``message`` or accept stale data."""
+    """Whether a slow read repair may be skipped, so that the query may read a stale replica.
+
+    If so, the caller must pass the warning from ``message`` on to the client, or accept stale data.
+    """
     missing: dict[int, str] = msgspec.field(default_factory=dict)
     """Maps the ID of each omitted shard to the reason why it was omitted."""
     answer_begun: bool = False
@@ -74,7 +77,7 @@ class ReadOptions(msgspec.Struct):
     stores_result: bool = False
     """Whether the statement is a SELECT INTO, which must never omit shards or skip a read repair."""
     repaired: dict[tuple[int, int], list[ReadRange]] = msgspec.field(default_factory=dict)
-    """The ranges that read repair has already covered, keyed by (owner, shard ID)."""
+    """The measurements and time ranges that read repair has already covered, keyed by (owner, shard ID)."""
     unverified: str = ""
     """The reason why a possibly stale replica was read without read repair; empty if that did not happen."""
     warning: str = ""
@@ -90,7 +93,7 @@ class ReadOptions(msgspec.Struct):
         self.stores_result = stores_result
 
     def may_omit(self, shard_id: int) -> bool:
-        """Return True if the given shard may be omitted from the result."""
+        """Return True if the given shard may be omitted from the query result when it is unavailable."""
         return self.allows_partial and not self.stores_result and (not self.answer_begun or shard_id in self.missing)
 
     def may_skip_repair(self) -> bool:
@@ -111,11 +114,11 @@ class ReadOptions(msgspec.Struct):
         return f"consistency=quorum needs {owners // 2 + 1} of its {owners} owners: "
 
     def needs_repair(self, owner: int, shard_id: int, wanted: ReadRange) -> bool:
-        """Return whether the given range still needs read repair on the owner."""
+        """Return whether the given measurements and time range still need read repair on an owner's replica."""
         return not any(done.contains(wanted) for done in self.repaired.get((owner, shard_id), ()))
 
     def note_repaired(self, owner: int, shard_ids: Collection[int], done: ReadRange) -> None:
-        """Record that read repair has completed on the owner for a range of the given shards."""
+        """Record that read repair has covered the measurements and time range ``done`` on an owner's replicas."""
         for shard_id in shard_ids:
             self.repaired.setdefault((owner, shard_id), []).append(done)
 

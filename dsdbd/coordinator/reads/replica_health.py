@@ -80,9 +80,10 @@ class ReplicaHealth:
         return len(place.shard.owners) == 1 or self._repair.is_clean(place.shard.id)
 
     async def wait_until_caught_up(self, places: Sequence[ShardPlace], *, refuse_behind: bool = False) -> None:
-        """Wait until writes from crashed coordinators and previous owners have arrived. Raises ShardUnavailable.
+        """Wait until the local replicas have received any writes left by crashed coordinators and previous owners.
 
-        If ``refuse_behind`` is true, raise ReplicaBehind when a replica may be missing points that other owners have.
+        Raises ShardUnavailable. If ``refuse_behind`` is true, raise ReplicaBehind when a replica may be missing points
+        that other owners have.
         """
         node, repair = self._node, self._repair
         shared = [place.shard.id for place in places if len(place.shard.owners) > 1]

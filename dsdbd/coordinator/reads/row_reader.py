@@ -31,7 +31,10 @@ if TYPE_CHECKING:
 
 
 class RowReader:
-    """Executes raw-point plans for a single measurement. ``work`` runs a function in a query thread."""
+    """Reads the stored rows of one measurement from the cluster, for SQL and for deletes by field value.
+
+    ``work`` runs a function in a query thread.
+    """
 
     def __init__(
         self,
@@ -52,7 +55,7 @@ class RowReader:
     def schemas_locally(
         self, database: str, policy: str, names: Sequence[str], patterns: Sequence[str]
     ) -> dict[str, MeasurementSchema] | None:
-        """Return the same result as ``schemas``, or None if any shard cannot be read locally.
+        """Return the fields and tags of the matching measurements, or None if any shard cannot be read locally.
 
         This method blocks, so call it from a worker thread.
         """
@@ -78,7 +81,7 @@ class RowReader:
     def read_locally(
         self, plan: SelectPlan, cancelled: Cancellation, shards: Collection[int] = ()
     ) -> Iterator[Any] | None:
-        """Return a lazy iterator of record batches, or None if any shard cannot be read locally.
+        """Return a plan's rows as a lazy iterator of record batches, or None if any shard cannot be read locally.
 
         If ``shards`` is not empty, only those shards are read. This method blocks, so call it from a worker thread. The
         iterator raises Unavailable, RequestError or QueryCancelled.
@@ -92,9 +95,9 @@ class RowReader:
     def aggregate_locally(
         self, plan: SelectPlan, cancelled: Cancellation, shards: Collection[int] = ()
     ) -> PartialResult | None:
-        """Aggregate like ``aggregate``, using only local shards. Returns None if that is not possible.
+        """Compute a plan's aggregate states and per-group row counts from local shards only.
 
-        This method blocks, and raises the same errors as ``read_locally``.
+        Returns None if that is not possible. This method blocks, and raises the same errors as ``read_locally``.
         """
         places = self._places(plan, shards)
         if not self._health.are_read_locally(places):
@@ -129,9 +132,10 @@ class RowReader:
         shards: Collection[int] = (),
         slice_values: int = SLICE_VALUES,
     ) -> AsyncGenerator[list[Any], None]:
-        """Yield lists of record batches from one owner of each shard. Raises the same errors as ``read_locally``.
+        """Yield a plan's rows as lists of Arrow record batches, read from one owner of each shard.
 
-        ``extents`` are the measurement's extents, which are used to estimate the number of rows.
+        ``extents`` holds the row counts and time ranges of the measurement's stored data, which are used to estimate
+        the number of rows. Raises the same errors as ``read_locally``.
         """
         return self._read(plan, extents, lambda part: self._places(part, shards), cancelled, slice_values)
 

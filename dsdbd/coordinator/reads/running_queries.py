@@ -48,7 +48,7 @@ class RunningQuery(msgspec.Struct, eq=False):
     address: str = ""
     """The client's address; empty for a query that this node started."""
     databases: Callable[[], tuple[str, ...] | None] | None = None
-    """A callable that returns ``QueryActivity.databases``.
+    """A callable that returns the databases that another user must be able to read to see this query.
 
     If unset, the query is visible only to its own user and to administrators.
     """

@@ -76,7 +76,7 @@ class WhenBehind(enum.StrEnum):
     READ = "repaired=1"
     """Serve the read: the coordinator has already repaired the replica, or will warn the client."""
     REPAIR = ""
-    """The owner repairs its own replica, as coordinators running version 0.1.0 or 0.2.0 expect."""
+    """Repair the replica and then serve the read, as coordinators running version 0.1.0 or 0.2.0 expect."""
 
 
 _UNKNOWN_KIND = "unknown kind of read request"
@@ -91,7 +91,7 @@ _SKIP_REPAIRS_S = 30.0
 """How long queries skip read repair after a repair has timed out, to avoid adding load to a busy cluster."""
 _SLOW_REPAIR = "the replica comparison is taking too long"
 _MAX_MOVED_SHARD_RETRIES = 5
-"""The maximum number of retries for a shard whose request failed because another shard in it had moved.
+"""The maximum number of times to retry reading a shard because another shard in the same request had moved.
 
 Several retries may be needed, because shards can move in succession.
 """
@@ -311,7 +311,8 @@ class ScatterGather:
             return await self._read(owner, part, places, cancelled, refuse_behind=bool(shared))
         problem = await self._try_repair(owner, part, shared, options)
         response = await self._read(owner, part, places, cancelled, refuse_behind=False)
-        if problem and options.is_too_late_to_warn():  # The response to the client started during this read.
+        # The response to the client started during this read, so it can no longer carry a warning.
+        if problem and options.is_too_late_to_warn():
             return await self._read_from_owner(owner, part, places, cancelled, is_behind=True)
         options.unverified = options.unverified or problem
         return response
@@ -364,7 +365,10 @@ class ScatterGather:
     async def _try_repair(
         self, owner: int, part: ShardsRequest, places: Sequence[ShardPlace], options: ReadOptions
     ) -> str:
-        """Repair replicas for a read that does not require a majority; return the reason if that fails."""
+        """Try read repair on an owner's replicas, for a read that may proceed without it.
+
+        Returns the reason if the repair fails or is skipped, and otherwise an empty string.
+        """
         clock, is_limited = self._node.clock, options.may_skip_repair()
         if is_limited and clock.monotonic_s() < self._skip_repairs_until_s:
             return _SLOW_REPAIR
@@ -383,7 +387,10 @@ class ScatterGather:
     async def _repair(
         self, owner: int, part: ShardsRequest, places: Sequence[ShardPlace], options: ReadOptions
     ) -> None:
-        """Make an owner fetch the requested rows from a majority or from all owners, at most once per statement."""
+        """Perform read repair: make an owner fetch the requested rows from a majority or from all owners.
+
+        The same rows are repaired at most once per statement.
+        """
         wanted = ReadRange(part.measurements(), part.min_ns, part.max_ns)
         incomplete = [place for place in places if options.needs_repair(owner, place.shard.id, wanted)]
         if not incomplete:

@@ -54,7 +54,11 @@ _MAX_INLINE_MEASUREMENTS = 4
 
 
 class _Select(msgspec.Struct, frozen=True):
-    """A SELECT with its time ranges. If ``is_small`` is true, it may be planned on the event loop and prefetched."""
+    """A SELECT statement with the time ranges that it reads.
+
+    If ``is_small`` is true, it may be planned on the event loop, and its result may be fetched together with the
+    schemas.
+    """
 
     statement: ast.Select
     now_ns: int
@@ -121,7 +125,7 @@ class SelectExecutor:
         return typed
 
     async def run(self, steps: Steps, cancelled: Cancellation) -> AsyncGenerator[ResultPart, None]:
-        """Execute the steps of a plan, and return a generator of result parts, as ``select`` does."""
+        """Execute the steps of a paginated query plan, and return a generator that yields the result in chunks."""
         return self._stream(steps, await self._advance(steps, cancelled), cancelled)
 
     async def _stream(
@@ -142,7 +146,10 @@ class SelectExecutor:
                     await asyncio.gather(ahead, return_exceptions=True)
 
     async def _advance(self, steps: Steps, cancelled: Cancellation) -> query.Emit | None:
-        """Run fetch steps until the next part of the result is ready. Returns None after the last part."""
+        """Fetch from the shards until the next chunk of the query result is ready.
+
+        Returns None after the last chunk.
+        """
         reply: PartialResult | None = None
         while True:
             try:
@@ -154,7 +161,10 @@ class SelectExecutor:
             reply = await self.fetch(step, cancelled)
 
     async def fetch(self, step: query.Fetch, cancelled: Cancellation) -> PartialResult | None:
-        """Return the merged partial result of all shards, or None if a node exceeded the step's row limit."""
+        """Run one page of a query on all its shards, and return the merged partial result.
+
+        Returns None if a node exceeded the page's row limit.
+        """
         cancelled.fetches += 1
         if cancelled.fetches > 1:  # Even small fetches must not block the event loop when there are many of them.
             await self._threads.wait_for_turn(cancelled)
@@ -276,7 +286,10 @@ class SelectExecutor:
     async def _prefetch(
         self, parsed: _Select, request: ReadRequest, times: tuple[int, int], cancelled: Cancellation
     ) -> tuple[dict[str, MeasurementSchema], prefetch.Prefetched] | None:
-        """Request the schemas together with the result of a speculative plan. Returns None if that is not possible."""
+        """Request the schemas together with the query result, using a plan built from cached schemas.
+
+        This saves a round trip if the schemas have not changed. Returns None if no such request is possible.
+        """
         recent = self._recent_schemas.get(request)
         if not recent or not query.is_small_schema(guessed := {(request.database, request.policy): recent}):
             return None

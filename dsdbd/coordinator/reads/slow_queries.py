@@ -39,7 +39,7 @@ class FinishedQuery(Protocol):
 
 
 class _HeapEntry(NamedTuple):
-    """A heap entry, ordered by duration. If durations are equal, the newer query ranks as slower."""
+    """A slow query in a heap ordered by duration. If durations are equal, the newer query ranks as slower."""
 
     duration_s: float
     qid: int
@@ -57,7 +57,7 @@ class SlowQueries:
     """The slow query history of a node. Must be used on the event loop."""
 
     def __init__(self) -> None:
-        # Keep one extra slice to cover a full hour, because the current slice is incomplete.
+        # Keep one extra ten-minute slice to cover a full hour, because the current slice is incomplete.
         self._slices: deque[_Slice] = deque(maxlen=_SLICES + 1)
 
     def add(self, query: FinishedQuery, ended: str, now_s: float, now_ns: int) -> None:

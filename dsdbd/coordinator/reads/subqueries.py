@@ -29,10 +29,13 @@ class PlanRunner(Protocol):
         """A callable that runs a function with the given arguments in a query thread."""
 
     async def run(self, steps: query.Steps, cancelled: Cancellation) -> AsyncGenerator[ResultPart, None]:
-        """Execute the steps of a plan, and return a generator of result parts."""
+        """Execute the steps of a paginated query plan, and return a generator that yields the result in chunks."""
 
     async def fetch(self, step: query.Fetch, cancelled: Cancellation) -> query.PartialResult | None:
-        """Return the merged partial result of all shards, or None if a node exceeded the step's row limit."""
+        """Run one page of a query on all its shards, and return the merged partial result.
+
+        Returns None if a node exceeded the page's row limit.
+        """
 
 
 async def parts(

@@ -63,7 +63,10 @@ async def alter_measurement(statement: ast.AlterMeasurement, context: StatementC
 async def _register_unused_fields(
     statement: ast.AlterMeasurement, policy: RetentionPolicy, context: StatementContext
 ) -> None:
-    """Register empty fields under the new measurement name, so that DELETE does not treat them as tags."""
+    """Register all fields of a renamed measurement under its new name, including fields that have no values.
+
+    Otherwise, DELETE would treat those fields as tags.
+    """
     metadata, database = context.node.metadata, context.database_or(None)
     fields = {key: kind for key, kind in (policy.schema.get(statement.name) or {}).items() if field_of(key) == key}
     current = lookups.policy(metadata.state, database, policy.name)
@@ -99,7 +102,7 @@ def _columns(types: Mapping[str, FieldType]) -> list[ast.Expr]:
 async def _copy(
     statement: ast.AlterMeasurement, policies: list[RetentionPolicy], version: int, context: StatementContext
 ) -> None:
-    """Copy the points to the new name in each retention policy. On failure, delete the copies."""
+    """Copy a renamed measurement's points to the new name in each retention policy. On failure, delete the copies."""
     database = context.database_or(None)
     copier = SelectInto(context.node, context.services.reader, context.services.writer, as_of=version)
     try:

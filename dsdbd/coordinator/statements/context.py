@@ -42,7 +42,10 @@ class StatementContext(msgspec.Struct, frozen=True):
         return self.services.node
 
     def database_or(self, named: str | None) -> str:
-        """Return ``named``, or the request's database if it is empty. Raises RequestError if neither is set."""
+        """Return the database ``named``, or the request's database if ``named`` is empty.
+
+        Raises RequestError if neither is set.
+        """
         chosen = named or self.database
         if not chosen:
             raise RequestError("database name required")

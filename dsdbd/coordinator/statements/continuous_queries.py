@@ -23,11 +23,14 @@ if TYPE_CHECKING:
     from dsdbd.meta.state import MetaState
 
 CHANGES = (ast.CreateContinuousQuery, ast.DropContinuousQuery, ast.CreateSubscription, ast.DropSubscription)
-"""The statements that ``command_of`` translates."""
+"""The statement types that create or drop a continuous query or a subscription."""
 
 
 def command_of(statement: ast.Statement, context: StatementContext) -> commands.Command | None:
-    """Return the command for a statement in ``CHANGES``, or None otherwise. Raises NotFound or RequestError."""
+    """Return the metadata command that creates or drops a continuous query or a subscription.
+
+    Returns None for any other statement. Raises NotFound or RequestError.
+    """
     match statement:
         case ast.CreateContinuousQuery(name, database):
             named = with_full_names(statement, context)

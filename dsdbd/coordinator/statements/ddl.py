@@ -38,13 +38,14 @@ CHANGES = (
     ast.DropDropped,
     *continuous_queries.CHANGES,
 )
-"""The statements that ``change`` runs."""
+"""The types of the statements that change the cluster metadata, which ``change`` executes."""
 
 
 async def change(statement: ast.Statement, context: StatementContext) -> None:
-    """Execute a statement in ``CHANGES``. On return, the change is applied to this node's metadata.
+    """Execute a statement that changes the cluster metadata, such as CREATE, ALTER, DROP, GRANT or REVOKE.
 
-    Raises MetaRejected, MembershipRejected, NoLeader or OutcomeUnknown.
+    On return, the change is applied to this node's metadata. Raises MetaRejected, MembershipRejected, NoLeader or
+    OutcomeUnknown.
     """
     if isinstance(statement, ast.DropServer):
         await _drop_server(statement, context)
@@ -89,7 +90,10 @@ async def _command(statement: ast.Statement, context: StatementContext) -> comma
 
 
 def _drop(statement: ast.Statement, node: LocalNode) -> commands.Command | None:
-    """Return the command for a DROP. DROP … NOW also applies to already dropped objects. Raises NotFound."""
+    """Return the metadata command for a DROP statement. Raises NotFound.
+
+    DROP … NOW also purges objects that were dropped earlier and could still be restored with UNDROP.
+    """
     state = node.metadata.state
     match statement:
         case ast.DropDatabase(name, now):
@@ -128,7 +132,10 @@ def _create_database(statement: ast.CreateDatabase, context: StatementContext) -
 
 
 def _level(consistency: str | None, context: StatementContext) -> str | None:
-    """Return ``consistency``, or raise RequestError if any node may be running version 0.1.0, which ignores it."""
+    """Validate and return the CONSISTENCY option of a retention policy.
+
+    Raises RequestError if it is set and any node may be running version 0.1.0, which ignores it.
+    """
     if consistency is not None and context.node.metadata.state.feature_level < 1:
         raise RequestError(
             "CONSISTENCY for a retention policy requires every node in the cluster to run this version; upgrade "

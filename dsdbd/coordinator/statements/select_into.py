@@ -95,7 +95,7 @@ class SelectInto(msgspec.Struct, frozen=True):
         return written
 
     def _by_group(self, named: ast.Select) -> list[ast.Select]:
-        """Split the statement by shard group if a field has changed type, so that each part sees a single type.
+        """Split a SELECT INTO by shard group if a field has changed type, so that each statement sees one type.
 
         Only raw-point queries without limits are split, because other results can span several shard groups.
         """
@@ -267,7 +267,10 @@ def _series(block: SeriesBlock, number: int, name: str) -> Series:
 
 
 def _with_tag(series: list[Series], index: Int32s, tag: str, column: Column | None) -> tuple[list[Series], Int32s]:
-    """Add a tag whose per-row values are in a string column, and return the new series and row index."""
+    """Turn a string column into a tag of the points that SELECT INTO writes.
+
+    Returns the resulting list of series and, for each row, the index of its series in that list.
+    """
     if column is None or column.type is not FieldType.STRING:
         return series, index
     coded = column.to_arrow().fill_null("").dictionary_encode()

@@ -32,9 +32,12 @@ if TYPE_CHECKING:
 
 log = structlog.get_logger("metadata")
 UNDROPS = (ast.Undrop, ast.UndropDatabase, ast.UndropRetentionPolicy, ast.UndropShard)
-"""The statements that ``undrop`` runs."""
+"""The types of the UNDROP statements."""
 _LATE_WRITES_S = 1.0
-"""How long to wait for in-flight writes that were routed with older metadata. Most take milliseconds."""
+"""How long UNDROP waits for in-flight writes that were routed with older metadata before it copies points.
+
+Most writes take milliseconds.
+"""
 _MIN_UNDROP_PERIOD_NS = 3600 * 10**9
 
 

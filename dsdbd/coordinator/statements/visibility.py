@@ -23,7 +23,10 @@ if TYPE_CHECKING:
     from dsdbd.meta.state import MetaState
 
 _NOT_INFLUXQL = "\n/**/;(private)"
-"""A suffix that makes any text invalid InfluxQL, even text that ends inside a comment."""
+"""A suffix that makes any query text invalid InfluxQL, even text that ends inside a comment.
+
+Nodes of version 0.2.0 or earlier hide a query that they cannot parse, so the suffix keeps a query private.
+"""
 
 
 def may_see_query(state: MetaState, user: str | None, query: QueryActivity) -> bool:

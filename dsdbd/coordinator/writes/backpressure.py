@@ -19,7 +19,10 @@ if TYPE_CHECKING:
 
 _POLL_INTERVAL_S = 0.02
 _SERIES_BYTES, _FIELD_BYTES = 600, 2_500
-"""The peak memory needed to store a new series and a new field, including flushing and metadata."""
+"""The estimated peak memory that a write needs for each new series and for each new field, respectively.
+
+The estimates include flushing and metadata.
+"""
 
 
 def check_cardinality(memory: MemoryBudget, points: Sequence[Points]) -> None:

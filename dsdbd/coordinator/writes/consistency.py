@@ -90,9 +90,9 @@ class AckCount(msgspec.Struct):
     older_version_stored: bool = False
     """True if an owner stored the points before the write was retried with a higher version."""
     remote_hint_counts: bool = False
-    """True if a hint on a node without a replica counts as one acknowledgement.
+    """True if a hint stored on a node without a replica counts as one acknowledgement of the write.
 
-    The verdict then waits for ``hints_written``.
+    The outcome of the write then remains pending until the hints have been written (``hints_written``).
     """
     has_remote_hint: bool = False
     """True if a hint is stored on a node that has no replica of the shard."""

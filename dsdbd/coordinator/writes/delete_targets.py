@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from dsdbd.query import Deletion, MeasurementSchema, ValueDeletion
 
 _MAX_SINGLE_POINTS = 10_000
-"""The maximum number of points that a delete by value masks with individual tombstones.
+"""The maximum number of points that a DELETE with a field condition masks with individual tombstones.
 
 Above this limit, consecutive points share a tombstone.
 """
@@ -45,7 +45,10 @@ class DeleteTargets(NamedTuple):
     async def find(
         self, policies: Sequence[RetentionPolicy], statement: ast.Delete | ast.DropSeries, now_ns: int
     ) -> list[tuple[RetentionPolicy, list[Deletion]]]:
-        """Return the deletions for each retention policy. Raises RequestError or any error of a SELECT."""
+        """Return the series and time ranges that a DELETE or DROP SERIES removes from each retention policy.
+
+        Raises RequestError or any error of a SELECT.
+        """
         _, span = split_condition(statement.condition, now_ns)
         low = query.MIN_NS if span.min_ns is None else span.min_ns
         high = query.MAX_NS if span.max_ns is None else span.max_ns
@@ -76,11 +79,11 @@ class DeleteTargets(NamedTuple):
     async def _measurements(
         self, policies: Sequence[RetentionPolicy], sources: Sequence[ast.Source], min_ns: int, max_ns: int
     ) -> tuple[list[dict[str, MeasurementSchema]], set[str]]:
-        """Return the selected measurements of each retention policy, and their current and previous field names.
+        """Return the measurements that a delete selects in each retention policy, and all their field names.
 
-        Both come from the metadata, and the returned schemas are empty. The shards are searched only for explicitly
-        named measurements that the metadata does not list, because shards may have been restored after the measurement
-        was removed from the metadata.
+        Previous field names are included. Both results come from the metadata, and the returned schemas are empty. The
+        shards are searched only for explicitly named measurements that the metadata does not list, because shards may
+        have been restored after the measurement was removed from the metadata.
         """
         listed = [query.select_measurements(sources, dict(policy.schema.items())) for policy in policies]
         everywhere = sorted({name for names in listed for name in names})

@@ -62,7 +62,10 @@ _RETRY_DELAY_S = 0.1
 Requests can fail for a short time after this node has stalled.
 """
 _OBSERVE_TIMEOUT_S = 2.0
-"""The timeout for fetching a node's latest write version, and for sending a delete's version to non-owners."""
+"""The timeout for exchanging write versions, which order writes and deletes, with another node.
+
+It applies to fetching the node's latest version before a delete, and to sending the delete's version to non-owners.
+"""
 
 
 class Deleter:
@@ -130,21 +133,27 @@ class Deleter:
         await self._delete_at_owners(work, version)
 
     async def choose_version(self) -> int:
-        """Return a version higher than that of any point acknowledged by a majority of its owners. Raises NoLeader."""
+        """Return a write version for a delete, higher than that of any point acknowledged by a majority of its owners.
+
+        Raises NoLeader.
+        """
         await self._node.metadata.barrier(_BARRIER_TIMEOUT_S)
         await self._observe_versions()
         return await self._clock.next_reserved()
 
     async def delete_older(self, policy: RetentionPolicy, name: str, version: int) -> None:
-        """Delete a measurement's points that are older than ``version``. Raises the same errors as ``delete``."""
+        """Delete a measurement's points whose write version is older than ``version``.
+
+        Raises the same errors as ``delete``.
+        """
         work: dict[int, list[Tombstone]] = {}
         add_tombstones(work, policy, [query.Deletion(name, None, query.MIN_NS, query.MAX_NS)], version)
         await self._delete_at_owners(work, version)
 
     async def restore(self, policy: RetentionPolicy, tombstones: Sequence[Tombstone]) -> None:
-        """Apply the tombstones of a lost shard to a retention policy, preserving their versions.
+        """Apply the tombstones of a shard that the metadata lost to the current shards of a retention policy.
 
-        Raises the same errors as ``delete``.
+        The tombstones keep their write versions. Raises the same errors as ``delete``.
         """
         work: dict[int, list[Tombstone]] = {}
         for one in tombstones:
@@ -250,9 +259,10 @@ class Deleter:
                 raise self._node.shards.not_owner(shard_id)
 
     def _plan_round(self, work: Mapping[int, Sequence[Tombstone]], version: int) -> DeletionRound:
-        """Build the request for each data node: owners receive the tombstones, and other nodes only the version.
+        """Build the delete request for each data node.
 
-        Sending the version ensures that writes that those nodes coordinate later are newer than the delete.
+        Owners receive the tombstones. Other nodes receive only the delete's write version, which ensures that writes
+        that they coordinate later are newer than the delete.
         """
         state = self._node.metadata.state
         found = DeletionRound(
@@ -322,7 +332,7 @@ class Deleter:
             )
 
     async def _send(self, found: DeletionRound) -> None:
-        """Send the delete to all targets of a round concurrently, and record the failures."""
+        """Send a delete concurrently to every node in ``found.targets``, and record the failures."""
         results = await asyncio.gather(
             *(self._delete_at_owner(owner, found.requests[owner]) for owner in found.targets), return_exceptions=True
         )
@@ -402,11 +412,12 @@ def add_tombstones(
 
 
 class DeletionRound(msgspec.Struct):
-    """One round of sending a delete: the request for each node, and the results.
+    """One attempt to send a delete to all data nodes: the request for each node, and the results.
 
-    ``keys`` identifies the affected shards. ``failures`` maps each node that did not acknowledge to its error.
-    ``targets`` lists the nodes to contact in this round; the other nodes were sent the same shards in an earlier round.
-    ``may_have_deleted`` is True if an earlier attempt may have deleted points.
+    A delete takes several such rounds if its shards move in the meantime. ``keys`` identifies the affected shards.
+    ``failures`` maps each node that did not acknowledge to its error. ``targets`` lists the nodes to contact in this
+    round; the other nodes were sent the same shards in an earlier round. ``may_have_deleted`` is True if an earlier
+    attempt may have deleted points.
     """
 
     requests: dict[int, DeleteRequest]
@@ -418,9 +429,9 @@ class DeletionRound(msgspec.Struct):
     may_have_deleted: bool = False
 
     def continue_from(self, earlier: DeletionRound) -> None:
-        """Carry over the results of an earlier round.
+        """Carry over the results of the previous attempt to send this delete.
 
-        A node becomes a target again if it has gained a shard since then, or responded that it is no longer an owner.
+        A node is contacted again if it has gained a shard since then, or responded that it is no longer an owner.
         """
         self.may_have_deleted = earlier.may_have_deleted or any(
             request.shards and _may_have_deleted(earlier.failures.get(node_id))
@@ -445,7 +456,7 @@ class DeletionRound(msgspec.Struct):
         ]
 
     def below_majority(self, down: Collection[int]) -> dict[int, list[int]]:
-        """Return the owners to retry, each with its shards for which only a minority has applied the delete.
+        """Return the owners on which to retry a delete, each with its shards on which the delete lacks a majority.
 
         Shards for which no owner applied the delete are excluded. So are owners that are down, rejected the request as
         invalid, or no longer own the shard. In the last case, newer metadata identifies the new owners.
@@ -479,7 +490,7 @@ def raise_failures(
     may_have_deleted: bool = False,
     below_majority: Mapping[int, Sequence[int]] | None = None,
 ) -> None:
-    """Raise an error unless each shard has enough acknowledgements and every failed owner has a hint.
+    """Raise an error unless a delete has enough acknowledgements per shard and a hint for every failed owner.
 
     ``owners`` maps each shard ID to its owners. ``failures`` holds the nodes that did not acknowledge, and
     ``without_hint`` is the subset that has no hint. ``may_have_deleted`` indicates that an earlier attempt may have

@@ -40,7 +40,7 @@ if TYPE_CHECKING:
     from dsdbd.model.columns import Bools, Points
 
 _FIELD_BYTES = 32
-"""The size of a field in a metadata command, excluding its name."""
+"""The bytes that each field adds to a metadata command that registers fields, excluding the field's name."""
 _TYPE_CACHE_TTL_S = 60.0
 """How long a shard group's field types are cached, in case this node misses a delete notification."""
 _MAX_TYPE_CACHE_ENTRIES = 10_000
@@ -56,7 +56,7 @@ class DroppedPoints(msgspec.Struct, frozen=True):
     reason: str
     count: int
     limit: str = ""
-    """The limit on new series that rejected the points, if any."""
+    """The series limit or memory limit that caused the points to be dropped; empty for any other cause."""
 
 
 class FieldTypes:
@@ -71,7 +71,7 @@ class FieldTypes:
         """In-flight writes that register new fields, in order, each with its database and measurements."""
 
     def forget(self) -> None:
-        """Clear the cached types, because a delete may have removed the last value of a field."""
+        """Clear the cached field types, because a delete may have removed the last value of a field."""
         self._type_cache = {}
 
     async def settle(
@@ -83,11 +83,12 @@ class FieldTypes:
         *,
         is_copy: bool,
     ) -> tuple[Sequence[Points], list[DroppedPoints]]:
-        """Register the points' fields, and return the points keyed by field type along with any dropped points.
+        """Register the field types of a write, and return the points to store and those dropped for a type conflict.
 
-        A shard group must already exist for every timestamp. ``is_copy`` means that the rows come from a backup or from
-        a shard that the metadata lost, so they are retained even if their type conflicts with the shard group. The
-        caller must complete ``finished`` when the write has succeeded or failed.
+        In the returned points, each field has the storage key for its type. A shard group must already exist for every
+        timestamp. ``is_copy`` means that the rows come from a backup or from a shard that the metadata lost, so they
+        are retained even if their type conflicts with the shard group. The caller must complete ``finished`` when the
+        write has succeeded or failed.
         """
         if is_copy:
             if self._node.metadata.state.feature_level >= 1:
@@ -136,7 +137,10 @@ class FieldTypes:
     async def _settle_samples(
         self, database: str, policy: RetentionPolicy, samples: Samples
     ) -> tuple[Samples, list[DroppedPoints]]:
-        """Implement ``settle`` for samples in which some field has values of several types."""
+        """Drop the samples (single field values) whose type conflicts with their shard group.
+
+        This implements ``settle`` for a ``Samples`` table in which some field has values of several types.
+        """
         samples = samples.with_fields(
             [_with_key(one, policy.schema.get(one.measurement) or {}) for one in samples.fields]
         )
@@ -176,7 +180,10 @@ class FieldTypes:
         requested: Callable[[Sequence[Points]], dict[str, dict[str, FieldType]]],
         finished: asyncio.Future[None] | None = None,
     ) -> RetentionPolicy:
-        """Register the new fields that ``requested`` extracts, and return the updated retention policy."""
+        """Register the points' new fields in the metadata, and return the updated retention policy.
+
+        ``requested`` is a function that extracts the field types from the points.
+        """
         commands = await run_or_offload(count_parts(points), lambda: _new_fields(policy, requested(points)))
         if commands and finished is not None:
             self._first_writes[finished] = database, {name for fields in commands for name in fields}
@@ -274,7 +281,10 @@ def _has_mixed_types(points: Sequence[Points]) -> bool:
 
 
 def _every_key(points: Sequence[Points]) -> dict[str, dict[str, FieldType]]:
-    """Return the type of every field key in the points, by measurement."""
+    """Return the type of each field in the points, by measurement and storage key.
+
+    A field that has values of several types has one storage key per type.
+    """
     requested: dict[str, dict[str, FieldType]] = {}
     for measurement, key, kind in columns_of(points):
         requested.setdefault(measurement, {})[key] = kind
@@ -282,7 +292,7 @@ def _every_key(points: Sequence[Points]) -> dict[str, dict[str, FieldType]]:
 
 
 def _with_key(field: SampledField, known: Mapping[str, FieldType]) -> SampledField:
-    """Return the field with the storage key that corresponds to its type."""
+    """Return the field under its storage key, which differs from its name unless it has its first registered type."""
     name = field_of(field.key)
     return field._replace(key=key_for(name, field.type, known.get(name, field.type)))
 
@@ -306,7 +316,10 @@ def _changed(known: Mapping[str, FieldType]) -> set[str]:
 
 
 def _contested(part: Points, known: Mapping[str, FieldType], changed: set[str]) -> set[str]:
-    """Return the fields of ``part`` that have multiple types, including those already listed in ``changed``."""
+    """Return the fields in these points that have more than one type.
+
+    A field qualifies if its type differs from the registered type in ``known``, or if it is listed in ``changed``.
+    """
     return {
         field_of(key)
         for key, column in part.fields.items()
@@ -315,7 +328,10 @@ def _contested(part: Points, known: Mapping[str, FieldType], changed: set[str]) 
 
 
 def _with_keys(part: Points, known: Mapping[str, FieldType]) -> Points:
-    """Return the points with each column under the storage key for its type."""
+    """Return the points with each field column renamed to its storage key.
+
+    The key differs from the field name if the column's type is not the field's first registered type.
+    """
     fields = {}
     for key, column in part.fields.items():
         field = field_of(key)

@@ -27,7 +27,7 @@ class HintWriter:
         self._handoff = handoff
 
     def is_durable(self) -> bool:
-        """Return True if a local hint may count as an acknowledgement.
+        """Return True if a hint stored on this node may count as an acknowledgement of a write.
 
         Returns False while this node is draining, because its disk is about to leave the cluster.
         """
@@ -44,8 +44,8 @@ class HintWriter:
             write.decide()
         if self._handoff.is_open and count.confirmed:
             for owner in write.refused_by:
-                # For example, the owner has not yet applied a delete of the field's old type. Repair applies the delete
-                # and the write in the right order.
+                # An owner may reject a batch that others stored, for example if it has not yet applied a delete of the
+                # field's old type. Repair applies the delete and the write in the right order.
                 self._handoff.note_lost_hints(owner, [write.key])
 
     async def write(self, owner: int, write: ReplicatedBatch) -> bool:

@@ -26,11 +26,11 @@ SLOW_STORE_S = 1.0
 This diverts queries to other replicas before the write is acknowledged to any client.
 """
 Results = list[BaseException | None]
-"""The result for each batch: None if the owner stored it durably, or the error otherwise."""
+"""The result for each batch of points sent to a shard owner: None if it was stored durably, or the error."""
 
 
 class LocalBatch(msgspec.Struct):
-    """A batch for a local shard, both decoded and encoded."""
+    """A batch of points to write to a local shard, in both decoded and encoded form."""
 
     key: ShardKey
     batch: Batch
@@ -86,7 +86,10 @@ class LocalWriter:
     async def _submit_later(
         self, store: Store, batches: Sequence[LocalBatch], wait: Callable[[list[Future[None]]], None]
     ) -> None:
-        """Wait for memory, and open new shards in a thread because that can read their files."""
+        """Submit batches of points to local storage after waiting for memory and opening any unopened shards.
+
+        Shards are opened in a thread, because that can read their files.
+        """
         try:
             await wait_for_memory(self._node, store.is_catching_up)
             is_admitted = store.has_room()

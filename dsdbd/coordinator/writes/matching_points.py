@@ -37,16 +37,19 @@ class MatchingPoints:
         self._tag_keys = tag_keys
         self._parts: dict[_TagValues, list[Int64s]] = {}
         self._coalesced: dict[_TagValues, tuple[Int64s, Bools]] = {}
-        """For each series, the sorted timestamps and flags that mark the gaps at which a range must end."""
+        """For each series, the sorted timestamps to delete, and flags that mark the gaps containing points to keep."""
 
     def add(self, batches: Sequence[Any]) -> None:
-        """Add points that match the condition."""
+        """Add points that match the DELETE condition."""
         for series, times in _runs(batches):
             self._parts.setdefault(series, []).append(times)
             self.count += len(times)
 
     def coalesce(self) -> None:
-        """Treat the points of each series as one range, until ``add_existing`` finds other points between them."""
+        """Merge the points to delete in each series into one time range, so that fewer tombstones are needed.
+
+        ``add_existing`` must then split the ranges around any points that are to be kept.
+        """
         for series, parts in self._parts.items():
             times = np.sort(np.concatenate(parts))
             gaps = np.zeros(len(times) + 1, dtype=np.bool_)
@@ -55,12 +58,12 @@ class MatchingPoints:
         self._parts = {}
 
     def bounds(self) -> tuple[int, int]:
-        """Return the earliest and the latest timestamp of the coalesced points."""
+        """Return the earliest and the latest timestamp of the points to delete. Call after ``coalesce``."""
         found = [times for times, _ in self._coalesced.values()]
         return min(int(times[0]) for times in found), max(int(times[-1]) for times in found)
 
     def add_existing(self, batches: Sequence[Any]) -> None:
-        """Split the ranges at every given point that does not match the delete condition."""
+        """Split the time ranges to delete at every given point that does not match the DELETE condition."""
         for series, existing in _runs(batches):
             if series in self._coalesced:
                 times, gaps = self._coalesced[series]
@@ -68,7 +71,7 @@ class MatchingPoints:
                 gaps[at[times[np.minimum(at, len(times) - 1)] != existing]] = True
 
     def deletions(self) -> list[Deletion]:
-        """Return the ranges to delete. Raises RequestError if there are too many."""
+        """Return the per-series time ranges to delete. Raises RequestError if there are too many."""
         ranges = {series: (np.concatenate(parts),) * 2 for series, parts in self._parts.items()}
         ranges |= {series: (times[gaps[:-1]], times[gaps[1:]]) for series, (times, gaps) in self._coalesced.items()}
         if sum(len(firsts) for firsts, _ in ranges.values()) > MAX_DELETED_RANGES:

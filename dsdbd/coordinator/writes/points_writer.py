@@ -57,7 +57,7 @@ Forward = Callable[[str, str, "Sequence[Points]"], None]
 """A callback that receives the database, the retention policy and the points of a stored write."""
 EXPIRED_REASON = "points beyond retention policy"
 _SEPARATE_RETRY_DEADLINE_S = 1.0
-"""The time limit for retrying requests individually after their combined write has failed."""
+"""The time limit for retrying client write requests one by one after storing them as one write has failed."""
 _MAX_INLINE_DECODE_BYTES = 32 << 10
 
 
@@ -144,7 +144,7 @@ class PointsWriter:
         return await self._write(database, policy, points, consistency, newest, has_keys=True)
 
     async def rewrite(self, *, database: str, policy: str, points: Sequence[Points], version: int) -> None:
-        """Store points on all owners with an earlier ``version``, so that later writes take precedence.
+        """Store points on all owners with an earlier write version, so that later client writes take precedence.
 
         The points must have been read from all owners. They are not forwarded to subscriptions. Raises PartialWrite if
         any point cannot be stored, and the same errors as ``write``.
@@ -304,7 +304,7 @@ class PointsWriter:
 
     @property
     def _is_upgraded(self) -> bool:
-        """True if every node can decode samples and compressed batches, which version 0.1.0 cannot."""
+        """True if every node can decode compressed write batches and the ``Samples`` encoding, unlike version 0.1.0."""
         return self._node.metadata.state.feature_level >= 1
 
     def _sendable(self, points: Sequence[Points]) -> Sequence[Points]:
@@ -361,7 +361,7 @@ class PointsWriter:
     def _split(
         self, database: str, policy: RetentionPolicy, points: Sequence[Points], version: int
     ) -> list[ShardWrite]:
-        """Return the encoded batch for each shard.
+        """Split the points of a write by shard, and return an encoded batch for each shard.
 
         New local series are assigned IDs before the write timeout starts.
         """
@@ -377,7 +377,7 @@ class PointsWriter:
     async def receive(
         self, shard_id: int, encoded: bytes, metadata_index: int, floor: int = 0, hint: int | None = None
     ) -> None:
-        """Store one batch like ``receive_all``, but raise its error instead of returning it.
+        """Store one batch of points that another coordinator sent, and raise the error if that fails.
 
         If ``hint`` is set, it is the ID of an owner that missed the batch. This node then stores a hint for that owner
         instead of storing the points.
@@ -398,11 +398,11 @@ class PointsWriter:
         await self.clock.keep(version)
 
     async def receive_all(self, batches: Sequence[ShardBatch], metadata_index: int, floor: int) -> Results:
-        """Store the batches that another coordinator sent to this node as an owner, and return the result of each.
+        """Store the batches of points that another coordinator sent to this node, and return the result of each.
 
-        ``floor`` is the lowest version of a batch with ``check_version``. An older batch fails with VersionBehind, and
-        the replica is not marked as suspect, because the sender retries. A batch fails with NotOwner if this node
-        neither owns nor receives its shard.
+        ``floor`` is the lowest write version accepted for a batch that has ``check_version`` set. An older batch fails
+        with VersionBehind, and the replica is not marked as suspect, because the sender retries. A batch fails with
+        NotOwner if this node neither owns its shard nor is the target of a transfer of that shard.
 
         Raises ShardUnavailable if this node's metadata does not reach the sender's ``metadata_index`` in time.
         """

@@ -22,28 +22,35 @@ if TYPE_CHECKING:
 
 SLICE_S = 2.0
 SLICES = 5
-"""The number of slices in the window, which spans ten seconds, the write interval of most agents.
+"""The number of time slices in the sliding window over which write rates are measured.
 
-With a shorter window, agents would appear only intermittently.
+The window spans ten seconds, the write interval of most agents. With a shorter window, agents would appear only
+intermittently.
 """
 _SAMPLING_THRESHOLD_FIELDS = 20_000
-"""The number of fields per time slice above which only a sample of the writes is counted.
+"""The number of written fields per time slice above which write rates are estimated from a sample of the writes.
 
 Counting this many fields takes a few milliseconds.
 """
 _MAX_UNCOUNTED_SAMPLES = 1_024
-"""The number of samples from small writes to buffer before counting them. Counting in bulk is much faster."""
+"""The number of field values from small writes to buffer before adding them to the write rate statistics.
+
+Counting in bulk is much faster.
+"""
 _WEIGHT = 8
 _GOLDEN_RATIO = 0.618033988749895
-"""The increment used to select writes for sampling. The fractional parts of its multiples never repeat.
+"""The step of the sequence that chooses which writes are sampled for the write rate statistics.
 
-This avoids bias when clients write in a fixed rotation.
+The fractional parts of its multiples never repeat, which avoids bias when clients write in a fixed rotation.
 """
 Name = TypeVar("Name", bound="Hashable")
 
 
 class _Slice(dict[Name, int]):
-    """Point counts by name. Missing names default to 0, so incrementing a known name needs no extra check."""
+    """The number of points written in one time slice, by measurement or sender.
+
+    Missing keys default to 0, so incrementing a known key needs no extra check.
+    """
 
     def __missing__(self, name: Name) -> int:
         if len(self) >= 2 * MAX_COUNTED_NAMES:
@@ -54,25 +61,25 @@ class _Slice(dict[Name, int]):
 
 
 class RecentCounts(Generic[Name]):
-    """Point counts by name for the most recent complete slices. Not thread-safe."""
+    """Counts written points by measurement or sender over a sliding window of time slices. Not thread-safe."""
 
     def __init__(self) -> None:
         self.now: _Slice[Name] = _Slice()
-        """The current slice."""
+        """The point counts of the time slice that is in progress."""
         self._slices: deque[tuple[float, Mapping[Name, int]]] = deque(maxlen=SLICES)
-        """Duration and counts of each slice."""
+        """The duration in seconds and the point counts of each completed time slice in the window."""
 
     def add(self, name: Name, points: int) -> None:
-        """Add points to a name's count in the current slice."""
+        """Add written points to the count of a measurement or sender in the current time slice."""
         self.now[name] += points
 
     def end_slice(self, took_s: float) -> None:
-        """Close the current slice, which lasted ``took_s`` seconds, and start a new slice."""
+        """Move the sliding window forward: close the current time slice, which lasted ``took_s`` seconds."""
         self._slices.append((took_s, _top_counts(self.now, MAX_COUNTED_NAMES)))
         self.now = _Slice()
 
     def rates(self, most: int) -> dict[Name, float]:
-        """Return the points per second of the ``most`` busiest names, in descending order."""
+        """Return the points written per second for the ``most`` busiest measurements or senders, busiest first."""
         total: Counter[Name] = Counter()
         for _, counts in self._slices:
             total.update(counts)
@@ -96,7 +103,7 @@ class RecentPoints:
         self._uncounted_samples = 0
 
     def add(self, database: str, points: Sequence[Points]) -> None:
-        """Count points by measurement."""
+        """Add the points of a write to the per-measurement write rates."""
         now = self.measurements.now
         if type(points) is Samples:
             weight = self._weight(len(points.fields))
@@ -117,9 +124,9 @@ class RecentPoints:
         self._uncounted, self._uncounted_samples = [], 0
 
     def _weight(self, fields: int) -> int:
-        """Return the sampling weight of a write, which is normally 1.
+        """Return the factor by which a write counts in the write rate statistics, which is normally 1.
 
-        Under load, one write in eight has a weight of 8 and the others have a weight of 0.
+        Under load, the writes are sampled: one write in eight has a weight of 8 and the others have a weight of 0.
         """
         self._counted_fields += fields
         if self._counted_fields <= _SAMPLING_THRESHOLD_FIELDS:
@@ -128,7 +135,7 @@ class RecentPoints:
         return _WEIGHT if self._turn * _WEIGHT < 1 else 0
 
     def end_slice(self, took_s: float) -> None:
-        """Close the current slice, which lasted ``took_s`` seconds, and start a new slice."""
+        """Move the sliding window forward: close the current time slice, which lasted ``took_s`` seconds."""
         self._count_samples()
         self._counted_fields = 0
         self.measurements.end_slice(took_s)

@@ -41,10 +41,10 @@ _encode = msgspec.msgpack.Encoder().encode
 
 
 class ShardBatch(msgspec.Struct, array_like=True, frozen=True, dict=True):
-    """An encoded batch for one shard.
+    """An encoded batch of points for one shard, as sent to an owner.
 
-    If ``check_version`` is true, the owner must reject the batch if its version is far below the newest version that
-    the owner has seen.
+    If ``check_version`` is true, the owner must reject the batch if its write version is far below the newest version
+    that the owner has seen.
     """
 
     shard_id: int
@@ -52,7 +52,7 @@ class ShardBatch(msgspec.Struct, array_like=True, frozen=True, dict=True):
     check_version: bool
 
     def digest(self) -> str:
-        """Return the digest of ``encoded``, which is computed once for all owners."""
+        """Return the SHA-256 digest of the encoded batch, which is computed once and reused for all owners."""
         known: dict[str, str] = vars(self)
         if not known:
             known["sha256"] = signing.digest_of(self.encoded)

@@ -111,9 +111,9 @@ class ReplicaWriter:
         self.stats = WriteStats()
         self._background: set[asyncio.Task[None]] = set()
         self._in_flight: set[ReplicatedBatch] = set()
-        """Batches that have not yet been stored or hinted for every owner."""
+        """The write batches that some owner has not stored yet and has no hint for."""
         self._slow_owners: dict[int, int] = {}
-        """Owners that a write has stopped waiting for, each with its number of overdue batches."""
+        """Maps each shard owner that was too slow to acknowledge a write to its number of overdue batches."""
 
     async def store(self, parts: Sequence[ShardWrite], consistency: Consistency | None, *, is_new: bool) -> None:
         """Store each batch on every owner of its shard, and return as soon as enough owners have acknowledged.
@@ -170,7 +170,7 @@ class ReplicaWriter:
         return write
 
     def _send_to_owners(self, writes: Sequence[ReplicatedBatch]) -> None:
-        """Send the first attempt to every owner, grouping all batches for the same owner."""
+        """Send each batch of a write to every owner of its shard for the first time, grouping the batches by owner."""
         by_owner: dict[int, list[tuple[ReplicatedBatch, ShardBatch]]] = {}
         for write in writes:
             pair = write, ShardBatch(write.key.shard_id, write.encoded, write.is_new)
@@ -268,9 +268,10 @@ class ReplicaWriter:
         task.add_done_callback(self._background.discard)
 
     async def _store_and_count(self, owner: int, write: ReplicatedBatch, first: Results) -> None:
-        """Store a batch on an owner or its successor, and count the response. Never raises.
+        """Store a batch of points on an owner, or on the new owner if the shard has moved. Never raises.
 
-        ``first`` holds the result of the first attempt, or is empty if no attempt has been made.
+        The response is counted toward the write's consistency level. ``first`` holds the result of the first attempt,
+        or is empty if no attempt has been made.
         """
         count = write.count
         try:
@@ -339,10 +340,11 @@ class ReplicaWriter:
                 write.count.older_version_stored = True
 
     async def _raise_version(self, write: ReplicatedBatch, seen: int) -> None:
-        """Raise the batch's version above ``seen``, and resend the batch to the owners that have acknowledged it.
+        """Give a batch a write version above ``seen``, and resend it to the owners that have acknowledged it.
 
-        Once the client has its response, the version no longer changes, because later writes must remain newer. Raises
-        Unavailable if this node cannot currently assign versions.
+        ``seen`` is the newest version known to an owner that rejected the batch as too old. Once the client has its
+        response, the version no longer changes, because later writes must remain newer. Raises Unavailable if this node
+        cannot currently assign versions.
         """
         write.version_lock = write.version_lock or asyncio.Lock()
         async with write.version_lock:
@@ -359,7 +361,10 @@ class ReplicaWriter:
                     self._run_in_background(self._store_and_count(owner, write, []))
 
     async def _new_owner(self, write: ReplicatedBatch, former: int) -> int | None:
-        """Return an owner in the newest metadata that has not been sent the batch yet, or None."""
+        """Return the node that should receive a batch after its shard has moved, or None.
+
+        This is an owner, according to the newest metadata, that has not been sent the batch yet.
+        """
         if former != self._node.data_id:
             await self._node.metadata.barrier(_REFRESH_TIMEOUT_S)
         place = self._node.shards.get(write.key.shard_id)

@@ -61,16 +61,16 @@ class ReplicatedBatch(msgspec.Struct, eq=False):
     started_s: float = msgspec.field(default_factory=time.monotonic)
 
     def confirm(self, owner: int) -> None:
-        """Record that an owner has stored the current version of the batch."""
+        """Record that an owner has stored the batch of points with its current write version."""
         self.confirmed_by.append(owner)
         self.count.confirm()
 
     def may_replace_version(self) -> bool:
-        """Return True if the batch's version can still change because the client has no response yet."""
+        """Return True if the batch's write version can still be raised, because the client has no response yet."""
         return self.client_waits and not self.decided.done()
 
     def replace_version(self, batch: Batch, encoded: bytes) -> list[int]:
-        """Replace the batch with a copy that has a higher version, and return the owners that need it resent."""
+        """Replace the batch with a copy that has a higher write version, and return the owners that need it resent."""
         self.batch, self.encoded = batch, encoded
         self.revision += 1
         self.count.restart()

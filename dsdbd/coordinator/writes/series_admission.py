@@ -45,13 +45,16 @@ if TYPE_CHECKING:
 _MEASUREMENT_BYTES, _FIELD_BYTES = 300, 100
 """The memory overhead of a measurement and of a field, excluding their names."""
 _MIN_INTERVAL_S, _INTERVAL_FACTOR = 1.0, 50
-"""The minimum interval between schema size computations, in seconds and as a multiple of the last one's CPU time."""
+"""The minimum interval between estimates of the memory that measurement and field names use.
+
+The interval is given in seconds, and as a multiple of the CPU time that the previous estimate took.
+"""
 PATH = "/internal/read/series"
 LIMIT, MEMORY = "series_limit", "memory"
 """The reasons for rejecting a new series, as used in metric labels."""
 _SHOWN_KEY_BYTES = 200
 _SCHEMA_FRACTION = 0.5
-"""The memory limit for names in the metadata, as a fraction of the series index budget."""
+"""The memory limit for measurement and field names in the metadata, as a fraction of the series index budget."""
 
 
 def schema_bytes(state: MetaState) -> int:
@@ -65,7 +68,7 @@ def schema_bytes(state: MetaState) -> int:
 
 
 class SchemaSize:
-    """Caches ``schema_bytes``. Use it on the event loop."""
+    """A cached estimate of the memory that measurement and field names use. Must be used on the event loop."""
 
     def __init__(self) -> None:
         self.size_bytes = 0
@@ -73,7 +76,7 @@ class SchemaSize:
         self._next_s = 0.0
 
     async def update(self, state: MetaState) -> None:
-        """Recompute the size if the metadata has changed and the minimum interval has elapsed."""
+        """Re-estimate the schema's memory use if the metadata has changed and the minimum interval has elapsed."""
         if state.index != self._index and time.monotonic() >= self._next_s:
             self._index, self._next_s = state.index, time.monotonic() + _MIN_INTERVAL_S
             await asyncio.to_thread(self._count, state)
@@ -85,10 +88,11 @@ class SchemaSize:
 
 
 class SeriesRequest(msgspec.Struct, frozen=True):
-    """A request to check the series keys of a write to one shard, grouped by measurement.
+    """A request that asks a shard owner whether its series limits admit the series of a write.
 
-    ``index`` is the coordinator's metadata index. ``rejected`` has one byte for each key, or is empty. Keys that
-    another owner has rejected do not count toward the limits.
+    ``series`` holds the series keys by measurement, and ``index`` is the coordinator's metadata index. ``rejected`` has
+    a one-byte flag for each key that marks whether another owner has rejected it, or is empty. Rejected keys do not
+    count toward the limits.
     """
 
     shard_id: int
@@ -98,9 +102,11 @@ class SeriesRequest(msgspec.Struct, frozen=True):
 
 
 class SeriesVerdict(msgspec.Struct, frozen=True):
-    """An owner's response. ``known`` and ``rejected`` have one byte for each key of the request, or are empty.
+    """A shard owner's decision on which series of a write its series limits admit.
 
-    ``cause`` and ``reason`` explain the rejection. With the cause ``MEMORY``, new fields are also rejected.
+    ``known`` flags the series that the owner already has, and ``rejected`` flags the series that it rejects. Each has
+    one byte per series key in the request, or is empty. ``cause`` and ``reason`` explain the rejection. With the cause
+    ``MEMORY``, new fields are also rejected.
     """
 
     known: bytes = b""
@@ -140,7 +146,7 @@ class SeriesAdmission:
     # --- the coordinator
 
     def count_rejected(self, dropped: Sequence[DroppedPoints]) -> None:
-        """Add the outcome of a write to ``rejected_points``."""
+        """Add the points that a write dropped because of a series or memory limit to ``rejected_points``."""
         for drop in dropped:
             if drop.limit:
                 self.rejected_points[drop.limit] += drop.count
@@ -148,9 +154,9 @@ class SeriesAdmission:
     async def filter(
         self, database: str, policy: RetentionPolicy, points: Sequence[Points]
     ) -> tuple[Sequence[Points], list[DroppedPoints]]:
-        """Return the points that may be stored, and those that were dropped. Shard groups must cover all points.
+        """Apply the limits on new series, and return the points that may be stored and those that were dropped.
 
-        Raises Overloaded if an owner is still releasing memory for new series.
+        Shard groups must cover all points. Raises Overloaded if an owner is still releasing memory for new series.
         """
         restricting = self._detector.restricting_series()
         if self._node.data_id is not None and (self.is_restricting or self._must_reload(policy, points)):
@@ -202,7 +208,11 @@ class SeriesAdmission:
     async def _check_shard(
         self, shard: Shard, series: dict[str, list[bytes]], restricting: AbstractSet[int]
     ) -> tuple[list[bytes], SeriesVerdict | None]:
-        """Return the rejected series that no owner already has, and the rejecting owner's verdict, if any."""
+        """Ask a shard's owners which series of a write exceed their limits on new series.
+
+        Returns the rejected series keys that no owner already has, and the response of an owner that rejected them, if
+        any.
+        """
         request = SeriesRequest(shard.id, self._node.metadata.state.index, series)
         # One owner decides first. Otherwise, concurrent writes could fill each owner's quota with different series.
         first, *others = sorted(restricting & set(shard.owners))
@@ -224,7 +234,10 @@ class SeriesAdmission:
         return [keys[position] for position in np.flatnonzero(rejected).tolist()], refusal
 
     async def _request_verdict(self, owner: int, request: SeriesRequest) -> SeriesVerdict:
-        """Return an owner's verdict. An unavailable owner rejects nothing, and later receives the points as hints."""
+        """Ask a shard owner which series of a write it rejects.
+
+        An unavailable owner rejects nothing, and later receives the points as hints.
+        """
         node = self._node
         if owner == node.data_id:
             return await self._decide(request)
@@ -246,7 +259,7 @@ class SeriesAdmission:
     # --- the owner
 
     async def serve(self, body: bytes) -> bytes:
-        """Handle a series check from another coordinator, and return the encoded verdict."""
+        """Tell another coordinator which series of its write this node's series limits reject, in encoded form."""
         try:
             request = decode_msgpack(body, SeriesRequest)
         except msgspec.MsgspecError as error:

@@ -31,7 +31,7 @@ try:
 except ImportError:
 
     def divide_samples(samples: Samples, part_of: Int64s) -> list[tuple[int, Samples]]:
-        """Partition the samples, and return each partition's index with its samples."""
+        """Split a table of field values by the partition numbers in ``part_of``, and return (number, table) pairs."""
         return list(samples.divide(part_of))
 
 
@@ -98,7 +98,8 @@ def split_by_shard(
 ) -> list[ShardPoints]:
     """Group points by shard, preserving row order. Every timestamp must fall in one of the shard groups.
 
-    If ``may_join`` is true, tables that would be split into many small tables are converted to samples.
+    If ``may_join`` is true and the split would produce many small tables of points, the points are converted to
+    ``Samples``, which hold one field value per row.
     """
     if type(points) is Samples:
         return _split_samples(points, groups) if points else []
@@ -134,7 +135,7 @@ def split_by_shard(
 
 
 def _would_fragment(parts: Sequence[Points], group_of_row: Int64s, stretches: int) -> bool:
-    """Return True if splitting by shard group would produce many small tables.
+    """Return True if splitting a write by shard group would produce many small tables of points.
 
     ``stretches`` is the number of runs of consecutive rows that fall in the same shard group.
     """
@@ -146,7 +147,7 @@ def _would_fragment(parts: Sequence[Points], group_of_row: Int64s, stretches: in
 
 
 def _split_samples(samples: Samples, groups: Sequence[ShardGroup]) -> list[ShardPoints]:
-    """Group a non-empty set of samples by shard."""
+    """Group a non-empty table of samples (single field values) by shard."""
     only = _only_group(*_time_range(samples.time_ns), groups)
     if only is not None:
         if len(only.shards) == 1:
@@ -172,9 +173,10 @@ def _hashes(keys: Sequence[bytes]) -> npt.NDArray[np.uint64]:
 
 
 def _split_by_time(part: Points, starts: list[int], positions: list[int]) -> Iterator[tuple[int, Points]]:
-    """Yield the index and the rows of each shard group.
+    """Split points by shard group, and yield each shard group's index with its points.
 
-    ``starts`` holds the first row of each run of rows, and ``positions`` holds that run's shard group index.
+    The rows form runs that each fall in one shard group. ``starts`` holds the first row of each run, and ``positions``
+    holds that run's shard group index.
     """
     if len(starts) == 1:
         yield positions[0], part

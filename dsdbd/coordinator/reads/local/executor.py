@@ -146,7 +146,10 @@ class _CompletenessCheck:
         self._damages = self._count_corruptions()
 
     def _count_corruptions(self) -> dict[int, int]:
-        """Return the corruption count of each replicated shard, keyed by shard ID."""
+        """Return a counter of the corrupt files found in each replicated shard, keyed by shard ID.
+
+        A counter that increases during a read means that the result may be missing rows.
+        """
         if not self._shared or self._store is None:
             return {}
         return {shard.shard_id: shard.damages for shard in map(self._store.shard, self._shared) if shard is not None}
@@ -161,7 +164,7 @@ class _CompletenessCheck:
             raise ShardUnavailable(f"data node {own} cannot read its files: {error}") from error
         if error is not None or self._shards.sole_owner_in is node.metadata.state:
             return
-        # Files are removed only after the metadata has changed, so this check follows the read.
+        # A moved shard's files are removed only after the metadata has changed, so ownership is checked after the read.
         for place in lookups.current_places(node.metadata.state, self._shards.places):
             if own not in place.shard.owners:
                 raise node.shards.not_owner(place.shard.id)
@@ -187,7 +190,7 @@ def requested_plan(request: ReadRequest) -> SelectPlan:
 
 
 def encode_response(answer: query.PartialResult | query.RowBatches | query.SchemaAndPartial | query.Listing) -> bytes:
-    """Encode the result of ``LocalExecutor.run`` for another node."""
+    """Encode the result of reading local shards (``LocalExecutor.run``) for the coordinator that requested it."""
     if isinstance(answer, query.Listing):
         return answer.encode()
     if isinstance(answer, query.RowBatches):
