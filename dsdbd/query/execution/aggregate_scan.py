@@ -1,4 +1,7 @@
-"""Reduces scanned rows to the partial results of a plan's calls: aggregate states, selected points or all points."""
+"""Reduces scanned rows to a partial result for each function call of a query.
+
+The partial result consists of aggregate states, selected points or all points, depending on the function.
+"""
 
 from __future__ import annotations
 
@@ -27,7 +30,10 @@ from dsdbd.query.tables.table import NO_SERIES_KEYS, Table, encode_series_keys
 
 TimeRange = tuple[int, int]
 _MAX_COMPILED_SEGMENT_ROWS = 4_096
-"""The maximum average number of rows per series run for using the compiled kernel. NumPy is faster on longer runs."""
+"""The maximum average number of consecutive rows per series at which the compiled aggregation code is used.
+
+NumPy is faster on longer runs of rows.
+"""
 
 
 class _Segments(msgspec.Struct, frozen=True):
@@ -46,9 +52,9 @@ class _Segments(msgspec.Struct, frozen=True):
 def aggregate_rows(
     plan: SelectPlan, rows: ScannedRows, scanned: TimeRange
 ) -> tuple[AggregateStates | None, list[Table | None]]:
-    """Reduce scanned rows to aggregate states and to one table of points per call.
+    """Reduce scanned rows to aggregate states and to one table of points per function call in the query.
 
-    The table is None for a call that uses aggregate states. ``scanned`` is the inclusive time range of the scan.
+    The table is None for a function that uses aggregate states. ``scanned`` is the inclusive time range of the scan.
     """
     compiled = _aggregate_compiled(plan, rows, scanned)
     if compiled is not None:
@@ -83,7 +89,7 @@ def aggregate_rows(
 
 
 def _folded(plan: SelectPlan, rows: ScannedRows, states: AggregateStates) -> AggregateStates:
-    """Merge the states of segments that have the same group and bucket."""
+    """Merge the aggregate states of different series that fall in the same GROUP BY group and time bucket."""
     # The buckets of a single series are already distinct and sorted, unless the local clock is set back.
     is_folded = len(rows.run_starts) == 1 and not plan.timezone
     return states if is_folded else fold_states(plan.calls, states, plan.grid_ns)
@@ -122,7 +128,10 @@ def _aggregate_compiled(
 
 
 def aggregate_every_row(plan: SelectPlan, rows: ScannedRows) -> AggregateStates:
-    """Return the aggregate states for a plan whose calls all use states, keeping groups that have no values."""
+    """Aggregate scanned rows per GROUP BY group and time bucket, keeping groups whose rows have no values.
+
+    Every function in the plan must be computable from aggregate states.
+    """
     segments = _segments(plan, rows)
     columns = {"n": Column(FieldType.INTEGER, run_lengths(segments.starts, len(rows)))}
     for position, call in enumerate(plan.calls):
@@ -135,7 +144,7 @@ def aggregate_every_row(plan: SelectPlan, rows: ScannedRows) -> AggregateStates:
 
 
 def _with_values(states: AggregateStates) -> AggregateStates:
-    """Drop the rows in which no call has a value."""
+    """Drop the aggregate state rows in which none of the query's functions has seen a value."""
     counts = [column.values for name, column in states.columns.items() if name.endswith(":n")]
     has_value = np.logical_or.reduce([count > 0 for count in counts])
     return states if bool(has_value.all()) else states.take(np.flatnonzero(has_value))
@@ -154,7 +163,7 @@ def _segments(plan: SelectPlan, rows: ScannedRows) -> _Segments:
 def _value_mask(
     plan: SelectPlan, call: CallPlan, column: Column, rows: ScannedRows, scanned: TimeRange
 ) -> Bools | None:
-    """Return a mask of the rows in the call's time range that have a value, or None if all rows qualify."""
+    """Return a mask of the rows that have a value in a function call's time range, or None if all rows qualify."""
     mask = None if column.valid is None or bool(column.valid.all()) else column.valid
     low, high = plan.call_range(call)
     if (low, high) != scanned:
@@ -212,7 +221,10 @@ def _top_points(
 def _select_in_segments(
     call: CallPlan, rows: ScannedRows, segments: _Segments, value: Column, mask: Bools | None
 ) -> tuple[Int64s, Int64s]:
-    """Return the selected row and the segment index for each segment that has a value."""
+    """Return the row that a selector such as ``min`` or ``first`` picks in each segment, and the segment's index.
+
+    A segment is a range of rows with the same series and time bucket. Segments without a value are skipped.
+    """
     if call.function in ("first", "last"):
         edges = edge_rows(call.function, mask, segments.starts, len(rows))
         segment = np.flatnonzero(edges >= 0)

@@ -60,14 +60,14 @@ class AggregateStates(msgspec.Struct, frozen=True):
         return AggregateStates(self.groups, self.group[rows], self.bucket[rows], columns)
 
     def counts(self, position: int) -> Int64s:
-        """Return the number of values that the call at ``position`` has aggregated in each row."""
+        """Return the number of values in each group and time bucket for the function call at index ``position``."""
         own = self.columns.get(f"{position}:n")
         counts: Int64s = (self.columns["n"] if own is None else own).values
         return counts
 
 
 def state_names(calls: Sequence[CallPlan]) -> set[str]:
-    """Return the names of the state columns that the given calls always require."""
+    """Return the names of the aggregate state columns that the given function calls always require."""
     needed = {"sum": ["sum"], "mean": ["sum"], "stddev": ["sum", "m2"], "spread": ["low", "high"]}
     names = {f"{at}:{name}" for at, call in enumerate(calls) for name in needed.get(call.function, ())}
     return names | {"n"}
@@ -76,10 +76,11 @@ def state_names(calls: Sequence[CallPlan]) -> set[str]:
 def segment_states(
     call: CallPlan, column: Column, mask: Bools | None, starts: Int64s, time_ns: Int64s
 ) -> dict[str, Column]:
-    """Compute one call's aggregate states for each segment of rows, keyed by state name without the call index.
+    """Compute the aggregate states of one function call, such as the sum for ``mean``, for each segment of rows.
 
     ``starts`` holds the first row of each segment. Segments are contiguous, non-empty and sorted by time. ``mask``
-    marks the rows that have a value, or is None if all rows do.
+    marks the rows that have a value, or is None if all rows do. The result is keyed by state name, without the call's
+    index as a prefix.
     """
     states: dict[str, Column] = {}
     if mask is not None:
@@ -108,7 +109,10 @@ def segment_states(
 
 
 def edge_rows(function: str, mask: Bools | None, starts: Int64s, size: int) -> Int64s:
-    """Return the row of the first or last value in each segment, or -1 for a segment without values."""
+    """Return the row that ``first`` or ``last`` selects in each range of rows, or -1 for a range without values.
+
+    ``starts`` holds the first row of each range.
+    """
     if mask is None:
         return starts if function == "first" else starts + run_lengths(starts, size) - 1
     rows = np.flatnonzero(mask)
@@ -154,7 +158,7 @@ def _deviation_states(values: Any, mask: Bools | None, starts: Int64s) -> tuple[
 
 
 def concat_states(parts: Sequence[AggregateStates]) -> AggregateStates:
-    """Concatenate one or more sets of aggregate states for the same calls."""
+    """Concatenate one or more sets of aggregate states that were computed for the same function calls."""
     if len(parts) == 1:
         return parts[0]
     groups, maps = merge_groups([part.groups for part in parts])
@@ -176,7 +180,7 @@ def _state_of(part: AggregateStates, name: str) -> Column:
 
 
 def fold_states(calls: Sequence[CallPlan], states: AggregateStates, interval_ns: int) -> AggregateStates:
-    """Merge rows of the same group and bucket; the result is sorted by both."""
+    """Merge aggregate states that have the same GROUP BY group and time bucket, and sort the result by both."""
     order = group_order(states.groups, states.group, states.bucket, interval_ns)
     if order is not None:
         states = states.take(order)
@@ -237,7 +241,10 @@ def _fold_edges(call: CallPlan, states: AggregateStates, position: int, starts: 
 
 
 def final_values(call: CallPlan, position: int, states: AggregateStates) -> Column:
-    """Compute a call's final value for each row. The value is missing if the call aggregated no values."""
+    """Compute an aggregate function's final value for each group and time bucket from its merged states.
+
+    The value is missing if the function aggregated no values.
+    """
     counts, valid = states.counts(position), None
     if f"{position}:n" in states.columns:
         present = counts > 0

@@ -18,25 +18,26 @@ _MIN_ROWS = 2_048
 With fewer rows, dividing every timestamp by the interval is faster.
 """
 _MAX_CORRECTION_ROWS = 2
-"""The maximum number of rows by which an estimated position is corrected before using binary search.
+"""How many rows the search for a time bucket's first row steps from its estimate before using binary search.
 
 Points usually arrive at regular intervals, so most estimates are close.
 """
 
 BucketStarts = tuple[Int64s, Int64s, Int64s]
-"""Three int64 arrays that hold the first row, the run index and the start time of each non-empty time bucket.
+"""The positions of the non-empty GROUP BY time buckets in scanned rows, as three int64 arrays in row order.
 
-The buckets of all series runs are listed in row order.
+For each bucket, the arrays hold its first row, the index of its run (the consecutive rows of one series) and its start
+time.
 """
 
 
 def split_into_buckets(
     times: Int64s, run_starts: Int64s, interval_ns: int, offset_ns: int, zone: str = "", *, ascending: bool = True
 ) -> BucketStarts:
-    """Split each run of rows at the boundaries of the time buckets.
+    """Split the rows of each series at the boundaries of the GROUP BY time buckets.
 
     Args:
-        times: The timestamps of the rows, ascending within each run.
+        times: The timestamps of the rows, ascending within each run (the consecutive rows of one series).
         run_starts: The first row of each run. No run is empty.
         interval_ns: The interval of ``GROUP BY time``.
         offset_ns: The offset of ``GROUP BY time``.
@@ -66,7 +67,7 @@ def split_into_buckets(
 
 
 def _split_at_changes(numbers: Int64s, run_starts: Int64s) -> BucketStarts:
-    """Split the runs wherever the bucket number of a row differs from the previous row's."""
+    """Split the rows of each series wherever a row's time bucket number differs from the previous row's."""
     changed = np.empty(len(numbers), dtype=np.bool_)
     np.not_equal(numbers[1:], numbers[:-1], out=changed[1:])
     changed[run_starts] = True
@@ -75,9 +76,9 @@ def _split_at_changes(numbers: Int64s, run_starts: Int64s) -> BucketStarts:
 
 
 def _split_at_edges(times: Int64s, run_starts: Int64s, edges: Int64s) -> BucketStarts:
-    """Split the series runs into buckets at the sorted timestamps ``edges``, which must cover all rows.
+    """Split the rows of each series into time buckets at the sorted timestamps ``edges``.
 
-    The third array of the result holds indexes into ``edges`` instead of start times.
+    The edges must cover all rows. The third array of the result holds indexes into ``edges`` instead of start times.
     """
     if len(times) >= _MIN_ROWS:
         ends = np.append(run_starts[1:], len(times))
@@ -105,7 +106,10 @@ def find_bucket_starts(times: Int64s, run_starts: Int64s, interval_ns: int, offs
 
 
 def _list_buckets(lowest: Int64s, counts: Int64s) -> tuple[Int64s, Int64s]:
-    """Return the run index and bucket number of every bucket, given each run's first bucket and bucket count."""
+    """List the time buckets that each series spans, as arrays of series run indexes and bucket numbers.
+
+    ``lowest`` holds each run's first bucket number, and ``counts`` holds its number of buckets.
+    """
     run = np.repeat(np.arange(len(counts)), counts)
     return run, np.arange(len(run)) + (lowest - (np.cumsum(counts) - counts))[run]
 
@@ -113,7 +117,10 @@ def _list_buckets(lowest: Int64s, counts: Int64s) -> tuple[Int64s, Int64s]:
 def _search(
     times: Int64s, run_starts: Int64s, ends: Int64s, run: Int64s, edge: Int64s, label: Int64s
 ) -> BucketStarts | None:
-    """Find the first row at or after each ``edge`` in its ``run``. The result omits empty buckets."""
+    """Find the first row of each time bucket by interpolation search. The result omits empty buckets.
+
+    ``edge`` holds each bucket's start time, and ``run`` selects the range of rows (one series) to search.
+    """
     first, last = times[run_starts], times[ends - 1]
     begin, end = run_starts[run], ends[run]
     # Estimate in floats, which cannot overflow. Rounding errors are corrected below, like irregular timestamps.

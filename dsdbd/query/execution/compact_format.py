@@ -32,7 +32,10 @@ _DTYPES: Final[dict[FieldType, np.dtype[Any]]] = {
 
 
 class _Part(msgspec.Struct, array_like=True, forbid_unknown_fields=True):
-    """Encoded aggregate states or an encoded table. ``texts`` and ``codes`` list measurements first, then tags."""
+    """The aggregate states or one table of points of a partial result, in the compact wire format.
+
+    ``texts`` and ``codes`` dictionary-encode the GROUP BY groups: the measurement names first, then each tag's values.
+    """
 
     texts: list[list[str]]
     codes: list[bytes]
@@ -49,7 +52,10 @@ _decoder = msgpack_decoder(tuple[_Part | None, list[_Part | None]])
 
 
 def encode_parts(states: AggregateStates | None, tables: Sequence[Table | None]) -> bytes | None:
-    """Encode aggregate states and tables, or return None if they have string columns or too many groups or series."""
+    """Encode the aggregate states and point tables of a partial result in the compact MessagePack format.
+
+    Returns None if they have string columns or too many groups or series.
+    """
     parts = [states, *tables]
     if not all(part is None or _fits(part) for part in parts):
         return None
@@ -88,7 +94,7 @@ def _encode(part: AggregateStates | Table) -> _Part:
 
 
 def decode_parts(data: bytes) -> tuple[AggregateStates | None, list[Table | None]]:
-    """Decode aggregate states and tables. Raises CorruptData if the data is invalid."""
+    """Decode the aggregate states and point tables of a partial result. Raises CorruptData if they are invalid."""
     try:
         first, others = _decoder.decode(memoryview(data)[len(MAGIC) :])
         return None if first is None else _states(first), [None if one is None else _table(one) for one in others]

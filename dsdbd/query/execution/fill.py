@@ -21,17 +21,20 @@ from dsdbd.query.time_zones import list_bucket_starts
 from dsdbd.system import query_memory
 
 _MAX_COMPILED_ROWS = 16_384
-"""The maximum row count for the compiled kernel. Larger results must first be checked against query limits."""
+"""The maximum number of rows that the compiled implementation of ``fill()`` may produce.
+
+Larger results must first be checked against query limits.
+"""
 
 
 def lay_out_local_rows(
     plan: SelectPlan, ranges: Sequence[tuple[int, int]], table: Table
 ) -> tuple[Int64s, Int64s, Int64s]:
-    """Return the row layout after filling, as three int64 arrays with one entry per output row.
+    """Compute the output rows of ``fill()`` for time buckets in a local time zone, as three int64 arrays.
 
-    The arrays hold the original row index (-1 for an added row), the first row of the group, and the bucket start.
-    Buckets are visited in order, as in InfluxDB 1.x: a row fills the next bucket's slot even if it precedes that
-    bucket, which happens when the local clock is set back by less than the interval.
+    For each output row, the arrays hold the original row index (-1 for an added row), the first row of the group, and
+    the bucket start. Buckets are visited in order, as in InfluxDB 1.x: a row fills the next bucket's slot even if it
+    precedes that bucket, which happens when the local clock is set back by less than the interval.
     """
     starts = run_starts(table.group)
     lengths = run_lengths(starts, len(table))
@@ -58,7 +61,10 @@ def lay_out_local_rows(
 
 
 def _expected_buckets(plan: SelectPlan, ranges: Sequence[tuple[int, int]], table: Table) -> Int64s:
-    """Return the starts of all buckets that overlap the time ranges, from the first row if there is no lower bound."""
+    """Return the start of every GROUP BY time bucket that overlaps the query's time ranges.
+
+    If the query has no lower time bound, the buckets start at the first row.
+    """
     found: list[Int64s] = []
     for low_ns, high_ns in ranges:
         bounded = plan.bounded_below or bool(found)
@@ -82,7 +88,10 @@ def check_filled_rows(plan: SelectPlan, rows: int) -> None:
 
 
 def _step_through(due: Int64s, buckets: Int64s, start: int, ascending: bool) -> tuple[Int64s, Int64s]:
-    """Assign one group's rows to the expected buckets in result order, and return the layout in ascending order."""
+    """Match one group's rows to the time buckets that ``fill()`` must output, visiting them in result order.
+
+    Returns the source row (-1 for an added row) and the timestamp of each output row, in ascending order.
+    """
     sign = 1 if ascending else -1
     due_list, own = (due[::sign] * sign).tolist(), (buckets[::sign] * sign).tolist()
     source: list[int] = []
@@ -106,7 +115,7 @@ def _step_through(due: Int64s, buckets: Int64s, start: int, ascending: bool) -> 
 
 
 class _FilledRows(msgspec.Struct, frozen=True):
-    """The row layout after filling. ``source`` holds each row's original index, or -1 for an added row."""
+    """The output rows of ``fill()``. ``source`` holds each row's index in the input, or -1 for an added row."""
 
     source: Int64s
     group: Int32s
@@ -129,9 +138,9 @@ def fill_buckets(plan: SelectPlan, call: CallPlan, table: Table) -> Table:
 
 
 def fill_calls(plan: SelectPlan, calls: Sequence[CallPlan], table: Table) -> Table:
-    """Fill several calls that share a time range in one pass. Their values are in columns ``v0``, ``v1``, etc.
+    """Apply ``fill()`` in one pass to several function calls that share a time range.
 
-    A call is not filled in a group in which it has no values at all.
+    Their values are in columns ``v0``, ``v1``, etc. A call is not filled in a group in which it has no values at all.
     """
     if plan.fill == "none" or len(table) == 0:
         return table
@@ -163,7 +172,7 @@ def _rows_shown(plan: SelectPlan) -> int:
 
 
 def _lay_out_rows(plan: SelectPlan, ranges: Sequence[tuple[int, int]], table: Table, most: int) -> _FilledRows:
-    """Compute the row layout after filling, limited to the first ``most`` buckets per group in result order.
+    """Compute the output rows of ``fill()``, limited to the first ``most`` time buckets per group in result order.
 
     If ``most`` is 0, all buckets are included.
     """
@@ -234,7 +243,10 @@ def _fill_column(plan: SelectPlan, call: CallPlan, value: Column, layout: _Fille
 
 
 def _last_present(source: Int64s, group: Int32s) -> Int64s:
-    """Return, for each position, the latest ``source`` entry in its group that is not -1, or -1 if none exists."""
+    """Return, for each output row of ``fill()``, the latest input row of its group at or before it, or -1.
+
+    ``source`` holds each output row's index in the input, or -1 for an added row.
+    """
     place = np.where(source >= 0, np.arange(len(source)), -1)
     last = np.maximum.accumulate(place)
     starts = run_starts(group)

@@ -91,7 +91,7 @@ def _table_of_states(states: AggregateStates, columns: Mapping[str, Column]) -> 
 
 
 def _call_table(call: CallPlan, position: int, states: AggregateStates) -> Table:
-    """Return the final values of one call, omitting the rows in which it has no value."""
+    """Return the final values of one aggregate function, omitting the groups and time buckets without a value."""
     value = final_values(call, position, states)
     rows = _table_of_states(states, {"value": Column(value.type, value.values)})
     return rows if value.valid is None else rows.where(value.valid)
@@ -107,7 +107,10 @@ def _in_result_order(plan: SelectPlan, table: Table) -> Table:
 
 
 def _finish_call(plan: SelectPlan, call: CallPlan, table: Table, cancelled: Callable[[], bool]) -> Table:
-    """Assign timestamps to one call's rows, apply fill and transformations, and return the rows in result order."""
+    """Assign timestamps to one function call's rows, and apply ``fill()`` and transformations.
+
+    The rows are returned in result order.
+    """
     if call.function in aggregates.KEEP_POINT_TIMES:
         pass
     elif plan.interval_ns:
@@ -151,7 +154,7 @@ def _apply_limits(plan: SelectPlan, table: Table) -> Table:
 
 
 def _join_calls(plan: SelectPlan, tables: list[Table]) -> tuple[Table, list[Column]]:
-    """Outer-join the rows of all calls on group and timestamp."""
+    """Outer-join the results of the query's function calls on GROUP BY group and timestamp."""
     if len(tables) == 1:
         return tables[0], [tables[0].columns["value"]]
     tables = align_groups(tables)
@@ -175,7 +178,10 @@ def _join_calls(plan: SelectPlan, tables: list[Table]) -> tuple[Table, list[Colu
 
 
 def _occurrence(table: Table) -> Int64s:
-    """Return each row's rank among rows with the same group and timestamp. Calls are joined by equal rank."""
+    """Return each row's rank among the rows with the same GROUP BY group and timestamp.
+
+    When the results of several function calls are joined, rows of equal rank are paired.
+    """
     starts = run_starts(table.group, table.time)
     return np.arange(len(table)) - np.repeat(starts, run_lengths(starts, len(table)))
 

@@ -52,7 +52,10 @@ class SchemaAndPartial(msgspec.Struct, frozen=True):
 
 
 class PartialCollector(msgspec.Struct):
-    """Merges the parts of a partial result as they arrive. ``most_rows`` is the row limit, or 0 for no limit."""
+    """Accumulates the aggregate states and points from scans or other nodes, and merges them into one partial result.
+
+    ``most_rows`` is the row limit, or 0 for no limit.
+    """
 
     plan: SelectPlan
     most_rows: int = 0
@@ -68,7 +71,10 @@ class PartialCollector(msgspec.Struct):
         self.tables = [[] for _ in range(max(len(self.plan.calls), 1))]
 
     def add(self, states: AggregateStates | None, tables: Sequence[Table | None]) -> None:
-        """Add a part. Raises TooManyRows if the page is too large, or RequestError or Overloaded at a memory limit."""
+        """Add aggregate states and tables of points to the partial result.
+
+        Raises TooManyRows if the result is too large for one page, or RequestError or Overloaded at a memory limit.
+        """
         if states is not None and len(states):
             self.states.append(states)
             self.state_rows += len(states)
@@ -95,7 +101,7 @@ class PartialCollector(msgspec.Struct):
         return fold_states(self.plan.calls, concat_states(self.states), self.plan.grid_ns)
 
     def result(self) -> PartialResult:
-        """Merge the collected parts and return the partial result."""
+        """Merge the collected aggregate states and points, and return the partial result."""
         states = None
         if self.states:
             states = self.states[0] if len(self.states) == 1 else self._fold_states()

@@ -53,7 +53,7 @@ def scan_every_row(
 def scan_batches(
     plan: SelectPlan, source: tuple[str, str], readers: Sequence[ShardReader], cancelled: Callable[[], bool]
 ) -> Iterator[Any]:
-    """Yield the rows of ``scan_every_row`` as record batches. Raises QueryCancelled."""
+    """Yield every row of a plan's measurements in these shards as Arrow record batches. Raises QueryCancelled."""
     names = [TIME, *(str(at) for at in range(len(plan.refs)))]
     for rows in scan_every_row(plan, source, readers, cancelled):
         columns = [rows.column(ref) for ref in plan.refs]
@@ -68,7 +68,7 @@ def read_batches(
     cancelled: Callable[[], bool],
     most_rows: int = 0,
 ) -> RowBatches:
-    """Collect the batches of ``scan_batches``.
+    """Read every row of a plan's measurements in these shards into memory, as Arrow record batches.
 
     If ``most_rows`` is set, raises TooManyRows when the batches exceed that row count or the memory limit for a page.
     """

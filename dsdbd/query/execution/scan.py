@@ -129,7 +129,7 @@ class ScannedRows(msgspec.Struct, frozen=True):
         return ScannedRows(self.points, self.groups, row_numbers, series, group, starts, times, self.derived)
 
     def repeat_per_row(self, per_run: Any) -> Any:
-        """Expand an array with one value per run into an array with one value per row."""
+        """Expand an array with one value per run (the consecutive rows of one series) to one value per row."""
         return np.repeat(per_run, run_lengths(self.run_starts, len(self)))
 
     def column(self, ref: Ref, *, cast: bool = True) -> Column:

@@ -40,7 +40,10 @@ def is_small_schema(schemas: Schemas) -> bool:
 
 
 def is_small_plan(plan: SelectPlan) -> bool:
-    """Return whether the cost of a plan is proportional to the number of values that it reads."""
+    """Return True if a plan is simple enough that its cost depends only on the number of values that it reads.
+
+    Such a plan has few measurements, columns and conditions.
+    """
     measurements = 0
     for source in plan.sources:
         measurements += len(source.measurements)

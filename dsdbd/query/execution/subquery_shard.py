@@ -32,7 +32,10 @@ from dsdbd.query.tables.series_rows import SeriesBlock, slice_columns
 from dsdbd.query.tables.sorting import run_lengths, run_starts
 
 _DIGITS = 10
-"""The zero-padded width of numbers in series keys, which fits any row count and makes keys sort numerically."""
+"""The number of digits in the synthetic series keys of subquery rows.
+
+The numbers are zero-padded to this width, which fits any row count and makes the keys sort numerically.
+"""
 
 
 def subquery_shards(
@@ -148,7 +151,10 @@ class SubqueryShard(msgspec.Struct, frozen=True):
         return names
 
     def summary(self, measurement: str) -> MeasurementSummary:
-        """Return a summary that lists all columns, including GROUP BY tags, as fields. It has no row estimate."""
+        """Return the schema of the subquery's rows, which lists all columns, including GROUP BY tags, as fields.
+
+        The summary has no row estimate.
+        """
         del measurement
         fields = dict.fromkeys(self.rows.dimensions, FieldType.STRING)
         fields |= {name: self.rows.data[place].type for name, place in self.names.items()}
