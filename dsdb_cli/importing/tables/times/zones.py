@@ -88,12 +88,15 @@ class LocalTimes:
         """Assign each row in the hour that repeats after daylight saving time to one of its two occurrences."""
         repeated: dict[tuple[int, int], list[_Repeated]] = defaultdict(list)
         direction, nonexistent = 0, ""
+        ends_ns: list[int] = []
         for rows in table:
             before, after = self._offsets(rows)
             series = rows.series()
             order = np.argsort(series, kind="stable")
             steps = np.sign(np.diff(rows.times[order]))
             direction += int(steps[series[order][1:] == series[order][:-1]].sum())
+            if len(rows.times):
+                ends_ns = [ends_ns[0] if ends_ns else int(rows.times[0]), int(rows.times[-1])]
             for index in np.flatnonzero(after < before).tolist():
                 local_ns = int(rows.times[index])
                 night = (local_ns // _MINUTE_NS + _DAY_MINUTES // 2) // _DAY_MINUTES
@@ -101,6 +104,9 @@ class LocalTimes:
                 repeated[int(series[index]), night].append(row)
             if not nonexistent and (after > before).any():
                 nonexistent = f"{rows.prefix}{rows.numbers[(after > before).argmax()]}"
+        if not direction and ends_ns:
+            # With many series, no batch of rows may contain a series twice. The first and last row then show the order.
+            direction = ends_ns[1] - ends_ns[0]
         uncertain = ""
         for hour in repeated.values():
             second, is_certain = _second_occurrences(hour if direction >= 0 else hour[::-1])

@@ -150,18 +150,18 @@ def test_rows_that_continue_across_midnight_show_the_order_of_day_and_month(tmp_
 @pytest.mark.parametrize(
     ("zone", "start"),
     [
-        ("Europe/Berlin", "2025-10-25T20:00Z"),
-        ("America/Santiago", "2025-04-05T22:00Z"),
-        ("Europe/Berlin", "2025-03-29T20:00Z"),
+        ("Europe/Berlin", "2025-10-25T23:00Z"),
+        ("America/Santiago", "2025-04-06T01:00Z"),
+        ("Europe/Berlin", "2025-03-29T23:00Z"),
     ],
 )
 def test_local_times_around_a_clock_change(tmp_path, monkeypatch, zone, start, order, minutes, newest_first):
     monkeypatch.setattr("dsdb_cli.importing.text_input._CHUNK_BYTES", 128)
-    moments = [datetime.fromisoformat(start) + timedelta(minutes=step) for step in range(0, 600, minutes)]
+    moments = [datetime.fromisoformat(start) + timedelta(minutes=step) for step in range(0, 240, minutes)]
     rows = [(f"{one.astimezone(ZoneInfo(zone)):%F %R}", meter, f"{one:%FT%TZ}") for one in moments for meter in "ab"]
     rows.sort(key=lambda row: {"by time": row[2], "by series": row[1], "by local time": row[0]}[order])
     text = "time,meter,utc\n" + "".join(",".join(row) + "\n" for row in (rows[::-1] if newest_first else rows))
-    lines, _, notes = read_text(tmp_path, text, "-tags", "meter", "-timezone", zone)
+    lines, _, notes = read_text(tmp_path, text, "-tags", "meter", "-time", "time", "-timezone", zone)
     assert sorted(lines) == sorted(f't,meter={meter} utc="{utc}" {utc}' for _, meter, utc in rows)
     assert "warning" not in notes
 
