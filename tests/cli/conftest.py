@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.live.preloaded import run_module
+from tests.live.preloaded import run_cli
 from tests.reference.servers import influxd as reference
 from tests.reference.servers.influxd import Influxd
 
@@ -61,9 +61,9 @@ def dsdb(shell_environment: dict[str, str], tmp_path: Path) -> Run:
     def run(
         *words: object, stdin: str = "", environ: Mapping[str, str] | None = None
     ) -> subprocess.CompletedProcess[str]:
-        if words[:1] in (("import",), ("export",)) and not stdin and not environ:
-            # Loading Arrow takes longer than most imports and exports in these tests.
-            return run_module("tests.cli.preloaded_cli", [*map(str, words)], shell_environment, tmp_path, RUN_TIMEOUT_S)
+        if not environ:
+            return run_cli(*words, stdin=stdin, environ=shell_environment, directory=tmp_path, timeout_s=RUN_TIMEOUT_S)
+        # Some variables take effect only when the interpreter starts.
         command: Sequence[str] = [sys.executable, "-m", "dsdb_cli.main", *map(str, words)]
         return subprocess.run(
             command,
@@ -72,7 +72,7 @@ def dsdb(shell_environment: dict[str, str], tmp_path: Path) -> Run:
             text=True,
             timeout=RUN_TIMEOUT_S,
             cwd=tmp_path,
-            env={**shell_environment, **(environ or {})},
+            env={**shell_environment, **environ},
             check=False,
         )
 

@@ -5,7 +5,8 @@ hundreds of daemons. A process that has only imported ``dsdbd.node`` therefore f
 requested command line, environment, directory, standard output and standard error, and continues like the installed
 executable. Test programs that are killed repeatedly are started in the same way.
 
-A daemon that sets interpreter or loader variables (``PYTHONPATH``, ``LD_PRELOAD``) is started normally instead.
+Each released version (``tests.live.released``) has a separate preloaded process. Any other daemon that sets interpreter
+or loader variables (``PYTHONPATH``, ``LD_PRELOAD``) is started normally instead.
 """
 
 from __future__ import annotations
@@ -30,10 +31,9 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, BinaryIO
 
-from dsdbd.startup.imports import quick_imports
-
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping, Sequence
+    from types import ModuleType
 
 DSDBD = Path(sys.executable).parent / "dsdbd"
 PRELOADED = 2
@@ -41,6 +41,9 @@ PRELOADED = 2
 
 Forks of one process share Python's hash seed, which would hide a cluster's dependence on set iteration order.
 """
+RELEASE_DIRECTORIES: set[str] = set()
+"""The values of ``PYTHONPATH`` that select a released version."""
+_ROOT = Path(__file__).parents[2]
 _INTERPRETER_VARIABLES = ("PYTHON", "LD_")
 _MAX_REQUEST_BYTES = 200_000
 _ANSWER_TIMEOUT_S = 60.0
@@ -108,10 +111,13 @@ class _Preloaded:
     def start(cls, module: str, environ: Mapping[str, str] | None = None) -> _Preloaded:
         ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
         with theirs:
-            command = [sys.executable, "-m", __name__, module, str(theirs.fileno())]
+            # With -P, a release in PYTHONPATH takes precedence over the working directory.
+            is_release = environ is not None and environ.get("PYTHONPATH") in RELEASE_DIRECTORIES
+            program = ["-P", __file__] if is_release else ["-m", __name__]
+            command = [sys.executable, *program, module, str(theirs.fileno())]
             process = subprocess.Popen(
                 command,
-                cwd=Path(__file__).parents[2],
+                cwd=_ROOT,
                 env=environ,
                 stdin=subprocess.DEVNULL,
                 pass_fds=[theirs.fileno()],
@@ -125,7 +131,8 @@ class _Preloaded:
         self.process.wait()
 
 
-_preloaded: dict[tuple[str, int], _Preloaded] = {}
+_preloaded: dict[tuple[object, ...], _Preloaded] = {}
+_starting = threading.Lock()
 _turns = itertools.count()
 
 
@@ -140,9 +147,15 @@ def start_dsdbd(
     """Start a daemon without standard input that writes to ``output``. With ``installed``, never fork."""
     command = [*prefix, str(DSDBD), *arguments]
     differs = {name for name in {*environ, *os.environ} if environ.get(name) != os.environ.get(name)}
+    is_release = environ.get("PYTHONPATH") in RELEASE_DIRECTORIES
+    if is_release:
+        differs.discard("PYTHONPATH")
     if installed or prefix or any(name.startswith(_INTERPRETER_VARIABLES) for name in differs):
         return subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=output, stderr=output, env=environ)
-    preloaded = _preloaded_with("dsdbd.main", next(_turns) % PRELOADED)
+    if is_release:
+        preloaded = _preloaded_with("dsdbd.main", PYTHONPATH=environ["PYTHONPATH"])
+    else:
+        preloaded = _preloaded_with("dsdbd.main", next(_turns) % PRELOADED)
     return _fork(preloaded, command, environ, output.fileno(), output.fileno())
 
 
@@ -151,16 +164,25 @@ def start_module(
 ) -> ForkedProcess:
     """Run ``module.main()`` in a new process; without ``errors`` it shares the standard error of the tests."""
     error_output = 2 if errors is None else errors.fileno()
-    return _fork(_preloaded_with(module, 0), [module, *arguments], os.environ, output.fileno(), error_output)
+    return _fork(_preloaded_with(module), [module, *arguments], os.environ, output.fileno(), error_output)
 
 
-def run_module(
-    module: str, arguments: Sequence[str], environ: Mapping[str, str], directory: Path, timeout_s: float
+def run_cli(
+    *words: object,
+    stdin: str = "",
+    environ: Mapping[str, str] = os.environ,
+    directory: Path | None = None,
+    timeout_s: float = 120.0,
 ) -> subprocess.CompletedProcess[str]:
-    """Run ``module.main()`` in a new process without standard input, and capture its output like ``subprocess.run``."""
-    with tempfile.TemporaryFile("w+") as output, tempfile.TemporaryFile("w+") as errors:
-        command = [module, *arguments]
-        process = _fork(_preloaded_with(module, 0), command, environ, output.fileno(), errors.fileno(), directory)
+    """Run ``dsdb`` in a new process, in Python's UTF-8 mode, and capture its output like ``subprocess.run``."""
+    command = [str(DSDBD.with_name("dsdb")), *map(str, words)]
+    needs_arrow = not {"import", "export", "-import"}.isdisjoint(command)
+    preloaded = _preloaded_with("tests.cli.preloaded_cli" if needs_arrow else "dsdb_cli.main", PYTHONUTF8="1")
+    with contextlib.ExitStack() as stack:
+        source, output, errors = (stack.enter_context(tempfile.TemporaryFile("w+", encoding="utf-8")) for _ in range(3))
+        source.write(stdin)
+        source.seek(0)
+        process = _fork(preloaded, command, environ, output.fileno(), errors.fileno(), directory, source.fileno())
         try:
             code = process.wait(timeout_s)
         finally:
@@ -191,6 +213,7 @@ def _fork(
     output: int,
     errors: int,
     directory: Path | None = None,
+    source: int | None = None,
 ) -> ForkedProcess:
     request = json.dumps(
         {"command": command, "environ": dict(environ), "directory": str(directory or Path.cwd())}
@@ -198,19 +221,21 @@ def _fork(
     assert len(request) < _MAX_REQUEST_BYTES
     ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
     with theirs:
-        socket.send_fds(preloaded.control, [request], [theirs.fileno(), output, errors])
+        socket.send_fds(preloaded.control, [request], [theirs.fileno(), output, errors, *([source] if source else [])])
     return ForkedProcess(command, ours)
 
 
-def _preloaded_with(module: str, turn: int) -> _Preloaded:
-    """Return the preloaded process for a module, starting it on first use or if it has exited."""
-    known = _preloaded.get((module, turn))
-    if known is not None and known.process.poll() is None:
-        return known
-    if known is not None:
-        known.end()
-    started = _preloaded[module, turn] = _Preloaded.start(module)
-    return started
+def _preloaded_with(module: str, turn: int = 0, **variables: str) -> _Preloaded:
+    """Return the preloaded process for a module and interpreter variables, starting it if it is not running."""
+    key = (module, turn, *variables.items())
+    with _starting:
+        known = _preloaded.get(key)
+        if known is not None and known.process.poll() is None:
+            return known
+        if known is not None:
+            known.end()
+        started = _preloaded[key] = _Preloaded.start(module, os.environ | variables)
+        return started
 
 
 # --- in the preloaded process
@@ -234,20 +259,20 @@ def _serve(control: socket.socket) -> None:
                 _report(tests, os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1]))
                 tests.close()
                 continue
-            request, descriptors, _, _ = socket.recv_fds(control, _MAX_REQUEST_BYTES, 3)
+            request, descriptors, _, _ = socket.recv_fds(control, _MAX_REQUEST_BYTES, 4)
             if not request:
                 os._exit(0)
-            tests, (output, errors) = socket.socket(fileno=descriptors[0]), descriptors[1:]
+            tests, streams = socket.socket(fileno=descriptors[0]), descriptors[1:]
             if (pid := os.fork()) == 0:
                 selector.close()
                 for inherited in (control, tests, *(line for _, line in children.values())):
                     inherited.close()
                 for descriptor in children:
                     os.close(descriptor)
-                _set_up_child(json.loads(request), output, errors)
+                _set_up_child(json.loads(request), streams)
                 return
-            os.close(output)
-            os.close(errors)
+            for stream in streams:
+                os.close(stream)
             watch = os.pidfd_open(pid)
             children[watch] = (pid, tests)
             selector.register(watch, selectors.EVENT_READ)
@@ -260,13 +285,12 @@ def _report(tests: socket.socket, number: int) -> None:
         tests.send(str(number).encode())
 
 
-def _set_up_child(request: dict, output: int, errors: int) -> None:
-    """Apply the arguments, environment, directory and output files of the new process."""
+def _set_up_child(request: dict, streams: Sequence[int]) -> None:
+    """Apply the arguments, environment, directory, standard output, standard error and optional standard input."""
     signal.signal(signal.SIGINT, signal.default_int_handler)
-    os.dup2(output, 1)
-    os.dup2(errors, 2)
-    os.close(output)
-    os.close(errors)
+    for stream, standard in zip(streams, (1, 2, 0), strict=False):
+        os.dup2(stream, standard)
+        os.close(stream)
     os.environ.clear()
     os.environ.update(request["environ"])
     time.tzset()
@@ -274,14 +298,20 @@ def _set_up_child(request: dict, output: int, errors: int) -> None:
     sys.argv = request["command"]
 
 
+def _preload(module: str) -> ModuleType:
+    """Import a program's module and, for the daemon, the modules that it would import lazily to start a node."""
+    program = importlib.import_module(module)
+    if module == "dsdbd.main" and hasattr(program, "quick_imports"):  # the first release imports nothing lazily
+        with program.quick_imports():
+            importlib.import_module("dsdbd.node")
+    return program
+
+
 if __name__ == "__main__":
     _, _name, _line = sys.argv
-    with quick_imports():
-        _program = importlib.import_module(_name)
-        if _name == "dsdbd.main":
-            # dsdbd.main imports the node lazily, only if the command line starts one.
-            importlib.import_module("dsdbd.node")
-    gc.collect()
+    gc.disable()
+    _program = _preload(_name)
     gc.freeze()
+    gc.enable()
     _serve(socket.socket(fileno=int(_line)))
     sys.exit(_program.main())

@@ -2,13 +2,19 @@
 
 from __future__ import annotations
 
+import atexit
+import functools
 import io
 import os
+import shutil
 import subprocess
 import tarfile
+import tempfile
 from pathlib import Path
 
 import pytest
+
+from tests.live.preloaded import RELEASE_DIRECTORIES
 
 RELEASES = {"0.1.0": "b1a06ce", "0.2.0": "4f452216"}
 """The commit of each release. Both programs report their version as 0.1.0."""
@@ -17,7 +23,7 @@ _ROOT = Path(__file__).parents[2]
 
 
 def released_environ(directory: Path, version: str = "0.1.0") -> dict[str, str]:
-    """Extract a release into ``directory`` and return the environment variables that make a daemon or shell run it.
+    """Return the environment variables that make a daemon or shell run a release.
 
     The optional compiled modules are not built, so the release runs their Python equivalents. If the commit is not
     available, as in a shallow clone, the test fails in CI and is skipped elsewhere.
@@ -31,10 +37,19 @@ def released_environ(directory: Path, version: str = "0.1.0") -> dict[str, str]:
         if os.environ.get("CI", "").lower() not in ("", "0", "false"):
             pytest.fail(reason)
         pytest.skip(reason)
-    with tarfile.open(fileobj=io.BytesIO(found.stdout)) as archive:
-        archive.extractall(directory, filter="data")
-    environ = {"PYTHONPATH": str(directory)}
+    environ = {"PYTHONPATH": _extract(found.stdout)}
     if version != "0.1.0":
         # Daemon omits [sql] from the configuration of a release, and the nodes cannot share the default port.
         environ["DSDB_SQL_PGSQL_BIND_ADDRESS"] = '""'
     return environ
+
+
+@functools.cache
+def _extract(archive: bytes) -> str:
+    """Extract a release once per test process, so that its modules are compiled and preloaded only once."""
+    directory = tempfile.mkdtemp(prefix="dsdb-release-")
+    atexit.register(shutil.rmtree, directory, ignore_errors=True)
+    with tarfile.open(fileobj=io.BytesIO(archive)) as files:
+        files.extractall(directory, filter="data")
+    RELEASE_DIRECTORIES.add(directory)
+    return directory

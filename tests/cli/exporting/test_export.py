@@ -91,14 +91,14 @@ def test_reimported_export_returns_same_results(
     target = tmp_path / f"{name}.gz"
     assert export(old, target, "-database", name, "-format", output_format) == 0
     assert dsdb("import", "-port", new.http_port, target).returncode == 0
-    for question in (
+    for query in (
         f"SHOW RETENTION POLICIES ON {name}",
         f"SELECT *::field FROM {name}.p./.*/ GROUP BY *",
         f"SELECT *::field FROM {name}.q./.*/ GROUP BY *",
         f"SHOW FIELD KEYS ON {name}",
         *(f"SELECT changed::{one} FROM {name}.p./.*/ GROUP BY *" for one in ("integer", "string", "boolean")),
     ):
-        assert new.query(question, epoch="ns") == old.query(question, epoch="ns")
+        assert new.query(query, epoch="ns") == old.query(query, epoch="ns")
 
 
 def test_parquet_directory_is_readable_as_one_table(node: Daemon, tmp_path: Path) -> None:

@@ -45,8 +45,8 @@ def test_query_is_listed_and_killed_while_node_is_down(
     first.query("CREATE DATABASE d WITH DURATION INF REPLICATION 3 SHARD DURATION 300h NAME p")
     lines = "\n".join(f"m v={hour * hour % 37} {hour * 3600 * 10**9}" for hour in range(900))
     assert first.write(lines, db="d", consistency="all").status == 204
-    asking = threading.Thread(target=lambda: first.query(SLOW, db="d", timeout_s=100))
-    asking.start()
+    querying = threading.Thread(target=lambda: first.query(SLOW, db="d", timeout_s=100))
+    querying.start()
     wait_until(lambda: running_at(first), "the query runs")
     terminal = Terminal(["top", "-host", second.address, "-interval", "0.2"], shell_environment)
     try:
@@ -59,7 +59,7 @@ def test_query_is_listed_and_killed_while_node_is_down(
         shown(terminal, "q quit")
         assert running_at(first)
         terminal.send("ky")
-        asking.join(30)
+        querying.join(30)
         assert not running_at(first)
         second.kill()
         shown(terminal, f"{second.address} is unreachable")
@@ -94,7 +94,7 @@ def test_node_running_first_release_is_reported(
     dsdb: Run,
     tmp_path: Path,
 ) -> None:
-    old = cluster.add(environ=released_environ(tmp_path / "released"), installed=True).start()
+    old = cluster.add(environ=released_environ(tmp_path / "released")).start()
     printed = dsdb("top", "-port", old.http_port)
     assert "the connected node runs an older version" in printed.stdout, printed
     new = cluster.add(join=[old.meta_address]).start()
@@ -102,4 +102,4 @@ def test_node_running_first_release_is_reported(
     def names_old() -> bool:
         return f"{old.address} runs an older version" in dsdb("top", "-port", new.http_port).stdout
 
-    wait_until(names_old, "the new node tells of the old one")
+    wait_until(names_old, "the new node reports the older version")
