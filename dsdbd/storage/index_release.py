@@ -25,11 +25,14 @@ _MIN_RESIDENCE_S = 10.0
 _MIN_CATALOG_BYTES = 1 << 20
 """Without memory pressure, series catalogs smaller than this are not rebuilt."""
 _UNUSED_FRACTION, _UNUSED_FRACTION_LOW_MEMORY = 0.5, 0.1
-"""The unused fraction of a series catalog that triggers a rebuild, normally and under memory pressure."""
+"""The fraction of a series catalog's series that must be unused before the catalog is rebuilt to free memory.
+
+The second value applies under memory pressure.
+"""
 _SERIES_PER_FIELD = 4
-"""The approximate memory usage of one field, expressed as an equivalent number of series."""
+"""The approximate memory that one field uses in a series catalog, expressed as an equivalent number of series."""
 _RECOUNT_DELAY_FACTOR, _RECOUNT_DELAY_FACTOR_LOW_MEMORY = 200, 10
-"""The delay before a catalog's unused series are recounted, as a multiple of the previous count's CPU time.
+"""The delay before the series that no shard uses are counted again, as a multiple of the last count's CPU time.
 
 The second value applies under memory pressure.
 """
@@ -37,7 +40,10 @@ _COLLECT_INTERVAL_S = 10.0
 
 
 class _Count(NamedTuple):
-    """The last count of a catalog's unused series. ``basis`` changes when more series may have become unused."""
+    """The last measurement of the fraction of a series catalog that no shard uses.
+
+    ``basis`` is a fingerprint that changes when more series may have become unused, which calls for a new count.
+    """
 
     basis: object
     unused_fraction: float
@@ -56,10 +62,11 @@ def active_shards(shards: Sequence[Shard], now_s: float) -> set[Shard]:
 
 
 class IndexRelease:
-    """Background task that moves shards to new catalogs so that the old catalogs can be garbage collected.
+    """Background task that frees series index memory by moving shards to new series catalogs.
 
-    A catalog is rebuilt when deletes or dropped shards have left much of it unused. Under memory pressure, inactive
-    shards are also unloaded until the next read.
+    A catalog holds the series IDs that several shards share, and only grows. It is rebuilt when deletes or dropped
+    shards have left much of it unused, so that the old catalog can be garbage collected. Under memory pressure,
+    inactive shards are also unloaded until the next read.
 
     Attributes:
         releases: The number of times that shards were moved to a new catalog.
@@ -69,7 +76,10 @@ class IndexRelease:
     def __init__(
         self, shards: Callable[[], Sequence[Shard]], memory: SeriesMemory, move: Callable[[Sequence[Shard], bool], None]
     ) -> None:
-        """Create the task. ``move(shards, takes_new_shards)`` must move the shards to one new catalog."""
+        """Create the background task that frees series index memory.
+
+        ``move(shards, takes_new_shards)`` must move the shards to one new series catalog.
+        """
         self.releases = 0
         self.failure = ""
         self._shards = shards
@@ -81,7 +91,7 @@ class IndexRelease:
         self._running = threading.Lock()
 
     def stop(self) -> None:
-        """Signal the release loop to exit as soon as possible."""
+        """Signal the thread that frees series index memory to exit as soon as possible."""
         self._closing.set()
 
     def run(self) -> None:

@@ -44,12 +44,15 @@ class nonblocking:  # noqa: N801 - it is used like a function
 
 
 def must_not_block() -> bool:
-    """Return True if the current thread is in a ``nonblocking`` context."""
+    """Return True if the current thread is running a query on the event loop, in a ``nonblocking`` context."""
     return _state.values_left is not None
 
 
 def check_may_scan(values: int) -> None:
-    """Charge ``values`` to the thread's nonblocking read budget, and raise WouldBlock if it is exceeded."""
+    """Raise WouldBlock if reading ``values`` more values would exceed the limit for a query on the event loop.
+
+    The values are deducted from the budget of the thread's ``nonblocking`` context.
+    """
     if _state.values_left is not None:
         _state.values_left -= values
         if _state.values_left < 0:
@@ -57,13 +60,16 @@ def check_may_scan(values: int) -> None:
 
 
 def check_may_wait() -> None:
-    """Raise WouldBlock in a ``nonblocking`` context. Call this before slow work."""
+    """Raise WouldBlock if the query is running on the event loop (``nonblocking``). Call this before slow work."""
     if _state.values_left is not None:
         raise WouldBlock
 
 
 def check_may_read() -> None:
-    """Raise TemporarilyBlocked in a ``nonblocking`` context. Call this before a file read or a large sort."""
+    """Raise TemporarilyBlocked if the query is running on the event loop, in a ``nonblocking`` context.
+
+    Call this before a file read or a large sort.
+    """
     if _state.values_left is not None:
         raise TemporarilyBlocked
 

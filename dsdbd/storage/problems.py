@@ -1,4 +1,4 @@
-"""Problems reported by a store. A problem that concerns a file is reported for as long as the file exists."""
+"""Storage problems to report to the operator. A problem with a file is reported while the file exists."""
 
 from __future__ import annotations
 

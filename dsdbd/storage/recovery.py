@@ -33,7 +33,10 @@ _PREFETCHED_RECORDS = 16
 """Maximum number of decoded records queued for insertion."""
 _LARGE_RECORD_BYTES = 8 << 20
 _MAX_KEYS_DECODED_EAGERLY = 64
-"""The maximum number of series keys to look up individually, which is faster than hashing the encoded key list."""
+"""The maximum number of series keys in a WAL record that replay looks up one by one.
+
+For so few keys, this is faster than hashing the whole key list to find its cached series IDs.
+"""
 
 
 class _DecodedRecord(msgspec.Struct, frozen=True):

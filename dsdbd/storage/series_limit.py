@@ -14,7 +14,7 @@ from dsdbd.storage.index.hash_table import INDEX_BATCH_SIZE, HashTable
 from dsdbd.storage.shard.shard import Shard
 
 _RESERVATION_S = 60.0
-"""How long a reserved series counts towards the limit.
+"""How long a new series that was admitted but is not stored yet counts towards the series limit.
 
 If it is not stored by then, its write is assumed to have failed.
 """
@@ -47,7 +47,7 @@ class _DatabaseSeries:
         self.counting = threading.Lock()
 
     def add(self, hashes: Int64s) -> None:
-        """Record the series with these hashes as stored, and release their reservations."""
+        """Count the series with these key hashes as stored, and release their reservations under the series limit."""
         with self.lock:
             new = np.unique(hashes[self.stored.find(hashes) < 0])
             if len(new):
@@ -56,7 +56,7 @@ class _DatabaseSeries:
                     self.reserved.pop(value, None)
 
     def admit(self, hashes: Int64s, limit: int, skipped: Bools | None) -> tuple[Bools, Bools]:
-        """Reserve capacity for new series. Return masks of the already stored series and the rejected series."""
+        """Reserve room under the series limit for new series. Return masks of the stored and the rejected series."""
         now_s = time.monotonic()
         with self.lock:
             known: Bools = self.stored.find(hashes) >= 0
@@ -82,7 +82,10 @@ class SeriesLimit:
     """
 
     def __init__(self, shard: Callable[[int], Shard | None], after_shard: Callable[[], None]) -> None:
-        """Create the limiter. ``shard`` looks up a shard by ID; ``after_shard`` runs after each shard is counted."""
+        """Create the series limiter.
+
+        ``shard`` looks up a shard by ID. ``after_shard`` is called after the series of each shard have been counted.
+        """
         self._shard = shard
         self._after_shard = after_shard
         self._lock = threading.Lock()

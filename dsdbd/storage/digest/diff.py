@@ -31,7 +31,10 @@ class RowDiff:
             self._fields[key] = _Field(column, value_hashes(key, column), len(self._places))
 
     def add_local(self, rows: Rows) -> None:
-        """Record a batch of deduplicated local rows. A (series, time) key must not span several calls."""
+        """Add deduplicated rows of the local shard to the comparison with the remote replica's rows.
+
+        Rows with the same series and timestamp must be passed in the same call.
+        """
         if not len(rows) or not len(self._times):
             return
         rank = np.minimum(self._times.searchsorted(rows.time_ns), len(self._times) - 1)
@@ -56,7 +59,7 @@ class RowDiff:
 
 
 def _local_column(rows: Rows, key: str, field_type: FieldType) -> Column | None:
-    """Return the local values of a field with a given type. The remote replica may use another storage key."""
+    """Return the local values of a field with a given type. The remote replica may use another column name."""
     column = rows.fields.get(key)
     if column is not None and column.type is field_type:
         return column

@@ -18,7 +18,10 @@ from dsdbd.storage.segment.reader import Segment
 
 
 class Digester:
-    """Sums row hashes into the cells of a digest grid. If ``below`` is set, only older versions are included."""
+    """Computes a measurement's digest for comparing replicas: row hashes summed by time interval and series bucket.
+
+    If ``below`` is set, only rows with a lower version are included.
+    """
 
     def __init__(self, hashes: UInt64s, ranges: TimeRanges, below: int | None) -> None:
         self._hashes = hashes
@@ -26,7 +29,10 @@ class Digester:
         self._below = below
 
     def sums(self, batches: Iterable[Rows]) -> UInt64s:
-        """Return the uint64[CELLS] hash sums of the row batches, which must not contain duplicate values."""
+        """Return the checksums of the rows for each time interval and series bucket, as uint64[CELLS].
+
+        The row batches must not contain duplicate values.
+        """
         cells: UInt64s = np.zeros(CELLS, dtype=np.uint64)
         for rows in batches:
             series = self._hashes[rows.series]
@@ -38,7 +44,7 @@ class Digester:
 
 
 def digest(snapshot: MeasurementSnapshot, ranges: TimeRanges, below: int | None) -> Grid | None:
-    """Return the digest grid of a measurement snapshot, or None if the snapshot has no rows.
+    """Return the checksums by which replicas compare a measurement, or None if the snapshot has no rows.
 
     The per-block digests and the overall digest are cached on the measurement. Raises CorruptBlock or OSError.
     """
@@ -77,9 +83,10 @@ def digest(snapshot: MeasurementSnapshot, ranges: TimeRanges, below: int | None)
 
 
 def digest_since(snapshot: MeasurementSnapshot, ranges: TimeRanges, since: int, coordinator: int) -> Grid | None:
-    """Return the digest grid of the rows selected by ``Rows.since``, or None if there are no such rows.
+    """Return the replica comparison digest of a measurement's recently written rows, or None if there are none.
 
-    Blocks that contain only older versions are not read. Raises CorruptBlock or OSError.
+    The rows are selected by version and coordinator, as in ``Rows.since``. Blocks that contain only older versions are
+    not read. Raises CorruptBlock or OSError.
     """
     rows = snapshot.scan.read_all(None, snapshot.sources_since(since))
     cells = Digester(snapshot.hashes(), ranges, None).sums(batch.since(since, coordinator) for batch in rows)
@@ -90,7 +97,10 @@ def digest_since(snapshot: MeasurementSnapshot, ranges: TimeRanges, since: int, 
 
 
 def _block_cells(snapshot: MeasurementSnapshot, number: int, hashes: UInt64s, ranges: TimeRanges) -> UInt64s:
-    """Return the digest cells of a block, cached for as long as the time ranges and tombstones are unchanged."""
+    """Return the row checksums (digest cells) of one segment or in-memory block.
+
+    The result is cached for as long as the shard's time range and the tombstones are unchanged.
+    """
     scan, known_sums = snapshot.scan, snapshot.measurement.sums
     source = scan.reader.sources[number]
     hiding = tuple(
@@ -110,7 +120,7 @@ def _block_cells(snapshot: MeasurementSnapshot, number: int, hashes: UInt64s, ra
 
 
 def _file_digest(block: Block, types: Mapping[str, FieldType]) -> bytes:
-    """Return the file hash if the block is a segment whose field types match ``types``, otherwise b""."""
+    """Return the hash of a segment's file, or b"" for in-memory rows or if the field types differ from ``types``."""
     if not isinstance(block, Segment) or any(types.get(key) is not kind for key, kind in block.fields.items()):
         return b""
     return digest_of_file(block.path)
@@ -162,7 +172,7 @@ def sums_of_parts(measurement: Measurement, parts: Sequence[Block], result: Segm
 
 
 def reusable_sums(measurement: Measurement, segment: Segment) -> FileSums | None:
-    """Return the digests that a replica can reuse after copying the segment file, or None if unavailable."""
+    """Return a segment's cached file and row checksums, which a replica that copies the file can reuse, or None."""
     sums = measurement.sums.get(segment)
     if sums is None or not sums.file_digest or sums.made_of[1] or not measurement.is_fully_visible(segment, ()):
         return None

@@ -60,7 +60,7 @@ class ExportFilter:
         return max((high for _, high in self._spans), default=-1)
 
     def series(self, hashes: UInt64s) -> Bools | None:
-        """Return a mask of the series that may have selected rows, given their hashes, or None for all series."""
+        """Return a mask of the series that may have rows to export, given the series hashes, or None for all series."""
         if self._cells is None:
             return None
         some: Bools = np.logical_or.reduce(self._cells.reshape(-1, SERIES_BUCKETS), axis=0)

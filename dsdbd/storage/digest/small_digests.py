@@ -53,14 +53,14 @@ class SmallDigests(msgspec.Struct, frozen=True):
         return _GRID_BYTES * len(self.grids)
 
     def answers(self, changes: int, ranges: TimeRanges, min_ns: int, max_ns: int, below: int | None) -> bool:
-        """Return True if the cached grids are valid for the given shard state, time range and version limit."""
+        """Return True if the cached digests are valid for the given shard state, time range and version limit."""
         all_times = min_ns <= self.min_ns and self.max_ns <= max_ns
         all_versions = below is None or self.newest < below
         return self.changes == changes and self.ranges == ranges and all_times and all_versions
 
 
 def grids_of(values: ValueTable, ranges: TimeRanges, catalog: SeriesCatalog) -> dict[str, Grid]:
-    """Return the digest grid of each measurement in a sorted value table."""
+    """Return the replica comparison digest of each measurement in a sorted table of field values."""
     if not len(values):
         return {}
     starts = values.starts()

@@ -33,7 +33,10 @@ from dsdbd.storage.scan.run_selection import (
 from dsdbd.storage.segment.reader import Segment
 
 _TARGET_BATCH_CELLS = 2 << 20
-"""Approximate number of cells (values, timestamps and versions) read per batch. Wider rows make shorter batches."""
+"""The approximate number of values, timestamps and versions read per batch when replicas are compared.
+
+Wider rows therefore make shorter batches.
+"""
 _MAX_BATCH_ROWS = 65_536
 _MAX_STRING_BATCH_ROWS = 16_384
 _MIN_BATCH_ROWS = 1_024
@@ -46,9 +49,10 @@ def limits_for(fields: int) -> Limits:
 
 
 class VersionedScan(msgspec.Struct, frozen=True):
-    """A scan of all series of a measurement that preserves row versions. Series positions equal series IDs.
+    """A scan of all series of a measurement that preserves row versions, for comparing and repairing replicas.
 
-    Every method may raise CorruptBlock or OSError.
+    Because all series are read, a series' position in the scan equals its ID. Every method may raise CorruptBlock or
+    OSError.
     """
 
     series: SeriesSet
@@ -56,7 +60,7 @@ class VersionedScan(msgspec.Struct, frozen=True):
     reader: BlockReader
 
     def select(self, chosen: Bools | None = None, sources: Sequence[int] | None = None) -> list[RunSelection]:
-        """Return the runs that overlap the scan's time range.
+        """Return the runs (row ranges of one series in one block) that overlap the scan's time range.
 
         ``chosen`` is a mask of the series to read, indexed by ID, and ``sources`` lists the blocks to read. None
         selects all series or all blocks.
@@ -73,7 +77,10 @@ class VersionedScan(msgspec.Struct, frozen=True):
         return self.reader.narrow(found, self.reader.min_ns, self.reader.max_ns)
 
     def windows(self, parts: Sequence[RunSelection]) -> Iterator[Sequence[RunSelection]]:
-        """Yield the selected rows in windows that fit in one batch and never split a (series, time) key."""
+        """Yield the selected rows in time windows that are small enough for a single read.
+
+        Rows with the same series and timestamp are always in the same window.
+        """
         for group in series_groups([part for part in parts if len(part)], len(self.series), self.reader.piece_rows):
             yield from self.reader.windows(group, self.reader.piece_rows)
 
@@ -101,7 +108,7 @@ class VersionedScan(msgspec.Struct, frozen=True):
                 yield self.reader.rows(portion)
 
     def portions(self, part: RunSelection) -> list[RunSelection]:
-        """Split a run selection into batches that are small enough for a single read."""
+        """Split the row ranges selected from one segment or in-memory block into batches that fit in a single read."""
         return split_selection(part, self.reader.piece_rows, self.reader.sources[part.source].block.portions)
 
     def fold(self, rows: Sequence[Rows]) -> Rows:

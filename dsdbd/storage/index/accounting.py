@@ -7,11 +7,11 @@ from collections.abc import Sequence
 
 _DEFAULT_CACHE_BYTES = 40 << 20
 _CACHE_ENTRY_BYTES = 130
-"""Overhead per cache entry: the dictionary slot, the key's object header and the series ID."""
+"""Memory overhead of caching one series key: the dictionary slot, the key's object header and the series ID."""
 _CLEAR_AFTER_OVERFLOW_FACTOR = 4
-"""Full key caches are cleared once the keys that did not fit add up to this multiple of the size limit.
+"""Controls when the full caches of series IDs are cleared, so that new series keys can replace stale keys.
 
-Clearing the caches lets new keys replace stale keys.
+The caches are cleared once the keys that did not fit add up to this multiple of the size limit.
 """
 
 
@@ -58,7 +58,7 @@ class KeyCaches:
             cache.update(zip(keys, numbers, strict=True))
 
     def clear(self) -> None:
-        """Empty all caches."""
+        """Empty all caches that map series keys to series IDs."""
         with self._lock:
             for cache in self._caches.values():
                 cache.clear()

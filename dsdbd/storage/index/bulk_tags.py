@@ -39,18 +39,18 @@ class BulkTags:
         self._codes: dict[str, Int32s] = {}
 
     def codes(self, start: int) -> dict[str, Int32s]:
-        """Return the value codes of each tag for the batch of series that starts at index ``start``."""
+        """Return the dictionary codes of each tag's values for the batch of series that starts at index ``start``."""
         return {name: column.codes[start : start + INDEX_BATCH_SIZE] for name, column in self._tags.items()}
 
     def keys(self, columns: Mapping[str, Int32s], count: int) -> list[bytes]:
-        """Build the keys of ``count`` series from the value codes of their tags."""
+        """Build the series keys of ``count`` series from their dictionary-encoded tag values."""
         parts = [(self._values[name], codes, name in self._escapes) for name, codes in columns.items()]
         built = join_keys(self.prefix, literals(self.prefix, list(columns)), parts, count)
         keys: list[bytes] = built.cast(pa.large_binary()).to_pylist()
         return keys
 
     def add_values(self, name: str, codes: Int32s, dictionary: ValueDictionary) -> Int32s:
-        """Translate a tag's value codes to codes in ``dictionary``, adding each value on first use."""
+        """Re-encode a tag's values with the series index's ``dictionary``, adding each value on first use."""
         mapping = self._codes.get(name)
         if mapping is None:
             mapping = self._codes[name] = np.full(len(self._values[name]), -1, dtype=np.int32)

@@ -21,21 +21,24 @@ from dsdbd.storage.index.tag_values import ValueDictionary
 _MAX_KEYS_FOR_PYTHON_SORT = 16
 """The maximum number of series keys to sort directly as Python bytes."""
 _MIN_VECTORIZED_GROUP_SERIES = 32
-"""The minimum average number of series per table at which series keys are built with Arrow.
+"""The minimum average number of series per set of tag keys at which series keys are built with Arrow.
 
-For smaller tables, keys are built one at a time to avoid Arrow's per-call overhead.
+For smaller groups, keys are built one at a time to avoid Arrow's per-call overhead.
 """
 _SERIES_BYTES, _CODE_BYTES = 40, 4
-"""Memory used per series (location, hashes and hash slots) and per tag of a series."""
+"""The memory that the series index uses per series (location, hashes and hash slots) and per tag of a series."""
 _TABLE_BYTES, _COLUMN_BYTES, _DICTIONARY_BYTES, _VERBATIM_BYTES = 1_000, 350, 1_000, 150
-"""Python object overhead of an empty table, a column, a dictionary and a verbatim key."""
+"""The Python object overhead of parts of the series index, in bytes.
+
+The values are for an empty series table, a tag column, a tag value dictionary and a series key that is stored as is.
+"""
 
 
 class SeriesColumns:
-    """The series tables and tag dictionaries of an index, and the table and row of each series ID.
+    """The storage of a series index: one table of dictionary-encoded tag values for each set of tag keys.
 
-    A series is fully stored before its ID is returned. ``verbatim`` holds, by series ID, the keys that cannot be
-    rebuilt exactly from their codes.
+    It also maps each series ID to its table and row. A series is fully stored before its ID is returned. ``verbatim``
+    holds, by series ID, the series keys that cannot be rebuilt exactly from the encoded tag values.
     """
 
     def __init__(self, hash_of: Callable[[Any], int], meter: Meter) -> None:
@@ -61,7 +64,7 @@ class SeriesColumns:
         return tables + values + self.table_of.size_bytes + self.row_of.size_bytes + verbatim
 
     def table_id(self, prefix: str, names: tuple[str, ...]) -> int:
-        """Return the ID of the table for a measurement prefix and tag keys, creating the table if needed."""
+        """Return the ID of the table for series with the given measurement name and tag keys, creating it if needed."""
         found = self._ids.get((prefix, names))
         if found is None:
             for name in names:
@@ -90,7 +93,7 @@ class SeriesColumns:
         return np.arange(first, first + count, dtype=np.int64)
 
     def append_one(self, table_id: int, codes: Sequence[int], key: bytes) -> int:
-        """Append one series, given its tag value codes and its key, and return its ID."""
+        """Append one series to the index, given its dictionary-encoded tag values and its key, and return its ID."""
         table = self.tables[table_id]
         for column, value in zip(table.codes, codes, strict=True):
             column.append(value)
@@ -109,11 +112,11 @@ class SeriesColumns:
         return list(self._by_name)
 
     def with_name(self, name: str) -> list[int]:
-        """Return the IDs of the tables that have the tag key ``name``."""
+        """Return the IDs of the index tables (one per set of tag keys) whose series have the tag key ``name``."""
         return self._by_name.get(name, [])
 
     def groups(self, numbers: Int64s) -> list[TableRows]:
-        """Group series IDs by the table that stores them."""
+        """Group series IDs by the index table that stores them. There is one table per set of tag keys."""
         everything = np.arange(len(numbers), dtype=np.int64)
         rows = self.row_of.view()[numbers]
         if len(self.tables) == 1:
@@ -128,7 +131,7 @@ class SeriesColumns:
 
 
 def _are_small(groups: Sequence[TableRows], count: int) -> bool:
-    """Return True if the series are spread over so many tables that per-table overhead would dominate."""
+    """Return True if the series have so many different sets of tag keys that vectorising would not pay off."""
     return len(groups) > 1 and count < _MIN_VECTORIZED_GROUP_SERIES * len(groups)
 
 
@@ -232,7 +235,8 @@ class Tags(TagColumns):
             raise KeyError(name)
         found = self._found.get(name)
         if found is None:
-            # Read the codes first: a value is added to the dictionary before its code is added to the column.
+            # Read the codes before the dictionary: a writer adds a tag value to the dictionary before it stores the
+            # value's code.
             codes = self._codes(name)
             found = self._found[name] = TagColumn(codes, self._columns.dictionaries[name].texts())
         return found

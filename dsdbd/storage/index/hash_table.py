@@ -10,7 +10,7 @@ import numpy.typing as npt
 from dsdbd.model.columns import Bools, Int32s, Int64s
 
 INDEX_BATCH_SIZE = 1 << 14
-"""Entries processed per batch, so that the GIL is never held for more than a few milliseconds."""
+"""Hash table entries processed per step, so that the GIL is never held for more than a few milliseconds."""
 _INITIAL_SLOTS = 16
 _MAX_LOAD_FACTOR = 0.6
 """Load factor at which the table doubles. With linear probing, a lookup then takes about two probes."""

@@ -14,11 +14,14 @@ from dsdbd.storage.index.series_table import SeriesTable
 from dsdbd.storage.index.tag_values import key_parts, large_string_scalar
 
 _PACKED_RANK_LIMIT = 1 << 62
-"""The exclusive upper bound of the integer into which the sort ranks of several tags are packed."""
+"""The exclusive upper bound of the integer sort key for series, which packs the sort ranks of several tags."""
 
 
 class TableRows(msgspec.Struct, frozen=True):
-    """The series of an input list that belong to one table: their list ``positions`` and table ``rows``."""
+    """The series of a list that have the same tag keys, and therefore belong to one table of the series index.
+
+    ``positions`` holds their indexes in the list, and ``rows`` their rows in the table.
+    """
 
     table: SeriesTable
     positions: Int64s
@@ -26,7 +29,10 @@ class TableRows(msgspec.Struct, frozen=True):
 
 
 def can_order(groups: Sequence[TableRows]) -> bool:
-    """Return True if ``key_order`` applies: the tables share a prefix and no tag value has a backslash."""
+    """Return True if the series can be sorted by their encoded tag values, without building their keys.
+
+    ``key_order`` requires that all series have the same measurement name and that no tag value has a backslash.
+    """
     return not any(dictionary.has_backslash for group in groups for dictionary in group.table.dictionaries) and (
         len({group.table.prefix for group in groups}) <= 1
     )
@@ -56,7 +62,7 @@ def key_order(groups: Sequence[TableRows], count: int) -> Int64s:
 
 
 def _ranks_of_one(group: TableRows, place: int, count: int) -> tuple[Int64s, int]:
-    """Rank the series of a single table by the value of one tag. Return the ranks and the number of ranks."""
+    """Rank series that have the same tag keys by one tag's value. Return the ranks and the number of ranks."""
     dictionary = group.table.dictionaries[place]
     codes = group.table.codes[place].view()[group.rows]
     last = place == len(group.table.names) - 1
@@ -74,7 +80,10 @@ def _ranks_of_one(group: TableRows, place: int, count: int) -> tuple[Int64s, int
 
 
 def _ranks_of_many(groups: Sequence[TableRows], place: int, count: int) -> tuple[Int64s, int]:
-    """Rank the series of several tables by their tag at ``place``. Series without such a tag get rank 0."""
+    """Rank series with differing tag keys by the tag at index ``place`` of their key, to sort them by key.
+
+    Series that have no tag at that index get rank 0.
+    """
     texts, denses = [], []
     for group in groups:
         dictionary = group.table.dictionaries[place]
@@ -99,7 +108,7 @@ def _ranks_of_many(groups: Sequence[TableRows], place: int, count: int) -> tuple
 
 
 def _used(codes: Int32s, size: int) -> tuple[Int64s, Int64s]:
-    """Return the sorted distinct codes and, for each input code, its index among them."""
+    """Return the sorted distinct dictionary codes of a tag column and, for each input code, its index among them."""
     marks = np.zeros(size, dtype=np.bool_)
     marks[codes] = True
     used = np.flatnonzero(marks)

@@ -19,10 +19,13 @@ from dsdbd.model.series import Series, parse_key
 from dsdbd.storage.index.series_table import join_keys, literals
 
 _MIN_KEYS_FOR_BULK_PARSE = 32
-"""Minimum number of keys with the same tag keys for bulk parsing. Smaller groups are parsed individually."""
+"""Minimum number of series keys with the same tag keys for bulk parsing. Smaller groups are parsed one by one."""
 _VALUES = re.compile(rb"=[^,]*")
 _ESCAPE_PLACEHOLDERS = ((",", "\x01"), ("=", "\x02"), (" ", "\x03"))
-"""Placeholders for escaped characters while keys are split. A key that already contains one fails verification."""
+"""Placeholders that stand in for escaped characters while series keys are split into tags in bulk.
+
+A key that already contains a placeholder fails the check that follows bulk parsing.
+"""
 _PARSING = pcsv.ParseOptions(quote_char=False, escape_char=False, double_quote=False, ignore_empty_lines=False)
 
 
@@ -70,7 +73,7 @@ def _without_escapes(key: bytes) -> bytes:
 
 
 def _parse(all_keys: Sequence[bytes], plain: Sequence[bytes], positions: list[int]) -> ParsedKeys | None:
-    """Parse the keys at ``positions`` that have the same tag keys as the first of them.
+    """Parse in bulk the series keys at ``positions`` that have the same tag keys as the first of them.
 
     ``plain`` holds the keys with placeholders for escaped characters, and is ``all_keys`` itself if there are no
     escapes. Returns None if the keys are not suitable for bulk parsing.
@@ -104,7 +107,7 @@ def _parse(all_keys: Sequence[bytes], plain: Sequence[bytes], positions: list[in
 
 
 def _with_escaped(values: Any) -> Any:
-    """Replace the placeholders in tag values with the original characters."""
+    """Restore the escaped characters in tag values, which were replaced by placeholders for splitting series keys."""
     for character, placeholder in _ESCAPE_PLACEHOLDERS:
         values = pc.replace_substring(values, placeholder, character)
     return values

@@ -21,10 +21,11 @@ _DIGEST_BYTES = 16
 
 
 class KnownKeys:
-    """LRU cache of series IDs, keyed by shard, measurement and the digest of an encoded key list.
+    """LRU cache that lets WAL replay skip the series lookups for a list of series keys that it has seen before.
 
-    Only one thread may modify the cache, but another may call ``has`` and read ``expects_new``. That flag is True if
-    the last uncached list contained only new series, which makes the same likely for the next list.
+    The series IDs are keyed by shard, measurement and the digest of the encoded key list. Only one thread may modify
+    the cache, but another may call ``has`` and read ``expects_new``. That flag is True if the last uncached list
+    contained only new series, which makes the same likely for the next list.
     """
 
     def __init__(self, max_bytes: int) -> None:
@@ -34,11 +35,11 @@ class KnownKeys:
         self._numbers: OrderedDict[tuple[int, str, bytes], Int32s] = OrderedDict()
 
     def has(self, cache_key: tuple[int, str, bytes]) -> bool:
-        """Return True if the series IDs of the key list are cached."""
+        """Return True if the series IDs for a WAL record's list of series keys are cached."""
         return cache_key in self._numbers
 
     def find(self, cache_key: tuple[int, str, bytes]) -> Int64s | None:
-        """Return the series IDs of a key list as int64[n], or None if they are not cached."""
+        """Return the series IDs for a WAL record's list of series keys as int64[n], or None if they are not cached."""
         found = self._numbers.get(cache_key)
         if found is None:
             return None
@@ -46,7 +47,7 @@ class KnownKeys:
         return found.astype(np.int64)
 
     def add(self, cache_key: tuple[int, str, bytes], numbers: Int64s) -> None:
-        """Cache the series IDs of a key list, evicting the least recently used lists if necessary."""
+        """Cache the series IDs for a WAL record's list of series keys, evicting the least recently used lists."""
         self._numbers[cache_key] = cached = numbers.astype(np.int32)
         self._bytes += cached.nbytes
         while self._bytes > self._max_bytes:
@@ -85,17 +86,17 @@ class EncodedKeys(Sequence[bytes]):
         return iter(self.keys())
 
     def keys(self) -> list[bytes]:
-        """Decode the keys."""
+        """Decode the series keys from MessagePack."""
         return decode_keys(self._encoded)
 
     def parse_new(self) -> None:
-        """Parse the keys ahead of time if they are probably new. Raises CorruptData."""
+        """Parse the series keys ahead of WAL replay if the series are probably new. Raises CorruptData."""
         if self._cache.expects_new and not self._cache.has(self._cache_key):
             keys = self.keys()
             self._parsed = keys, list(parse_uniform(keys))
 
     def parsed(self) -> tuple[list[bytes], list[ParsedKeys] | None]:
-        """Return the keys, and the result of ``parse_uniform`` if they were parsed in advance (otherwise None)."""
+        """Return the series keys and their tag columns, which are None unless the keys were parsed in advance."""
         return (self.keys(), None) if self._parsed is None else self._parsed
 
     def numbers(self) -> Int64s | None:

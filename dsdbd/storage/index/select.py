@@ -15,16 +15,23 @@ _ROWS_PER_CHUNK = 1 << 20
 _MAX_VALUES_MATCHED_SEPARATELY = 8
 """The maximum number of ORed values of one tag to match separately. More values are matched in a single pass."""
 _MAX_ROWS_FOR_SINGLE_PASS = 4_096
-"""For tables with at most this many series, one scan for all tag values is faster than a lookup per value."""
+"""The maximum number of series for which several ORed values of a tag are matched in one pass over its column.
+
+Up to this size, one pass is faster than a lookup per value.
+"""
 _MAX_LITERAL_CHARS = 1_000
-"""The maximum length of a cached regex. A cached regex that is only a list of literals is matched without RE2."""
+"""The maximum length of a tag regex that is checked for being a list of literals, such as ``^(a|b)$``.
+
+Such a regex is matched without RE2.
+"""
 _NO_ROWS: Int64s = np.empty(0, dtype=np.int64)
 
 
 def select_rows(table: SeriesTable, predicate: TagPredicate, count: int, within: Int64s | None = None) -> Int64s | None:
-    """Return the ascending indexes of the matches among a table's first ``count`` rows, or None if all match.
+    """Return the ascending indexes of the series that match a tag predicate, or None if all of them match.
 
-    If ``within`` is given, only those rows are considered.
+    The candidates are the first ``count`` rows of a series index table. If ``within`` is given, only those rows are
+    considered.
     """
     if isinstance(predicate, TagEquals):
         return _equal(table, predicate.key, predicate.value, predicate.negated, count, within)
@@ -120,7 +127,10 @@ def _union(found: list[Int64s], count: int) -> Int64s:
 def _with_code(
     table: SeriesTable, place: int, code: int, negated: bool, count: int, within: Int64s | None
 ) -> Int64s | None:
-    """Return the rows that have ``code`` (or do not, if ``negated``). Code -1 denotes an unknown value."""
+    """Return the series rows whose tag value has the dictionary code ``code`` (or another code, if ``negated``).
+
+    Code -1 denotes a tag value that is not in the dictionary.
+    """
     if code < 0:
         return within if negated else _NO_ROWS
     if within is None and not negated:
@@ -135,7 +145,10 @@ def _with_code(
 def _with_codes(
     table: SeriesTable, place: int, marked_codes: Bools, count: int, within: Int64s | None
 ) -> Int64s | None:
-    """Return the rows whose code is set in ``marked_codes``. Codes beyond the mask are treated as unset."""
+    """Return the series rows whose tag value is selected by ``marked_codes``, a mask indexed by dictionary code.
+
+    Codes beyond the end of the mask are not selected.
+    """
     marked = np.flatnonzero(marked_codes)
     if len(marked) == 0:
         return _NO_ROWS

@@ -110,7 +110,7 @@ class SeriesIndex:
         return numbers
 
     def _find(self, keys: list[bytes]) -> tuple[Numbers, Int64s, Bools]:
-        """Return the IDs of the keys (-1 if unknown), their hashes, and a mask of the hashes already in use."""
+        """Look up series keys; return their IDs (-1 if unknown), their hashes, and a mask of the hashes in use."""
         hashes = np.fromiter(map(self._hash_of, keys), dtype=np.int64, count=len(keys))
         numbers = self._table.find(hashes).astype(np.int64)
         taken: Bools = numbers >= 0
@@ -195,13 +195,13 @@ class SeriesIndex:
         return number
 
     def _register(self, keys: list[bytes], positions: Int64s, hashes: Int64s, taken: Bools | None) -> None:
-        """Insert the keys at ``positions``, which belong to the most recently added series, into the hash table."""
+        """Insert the series keys at ``positions``, which belong to the newest series, into the index's hash table."""
         first = len(self._table)
         for place in self._table.add(hashes[positions], None if taken is None else taken[positions]).tolist():
             self._collisions[keys[int(positions[place])]] = first + place
 
     def _intern(self, name: str, values: Any, codes: Int32s) -> Int32s:
-        """Convert codes that index ``values`` to this index's codes for a tag, adding only the referenced values."""
+        """Re-encode a dictionary-encoded tag column with this index's dictionary, adding only the values in use."""
         used: Bools = np.zeros(len(values), dtype=np.bool_)
         used[codes] = True
         mapping = np.full(len(values), -1, dtype=np.int32)
@@ -278,7 +278,7 @@ class SeriesIndex:
         return {name for table_id in used for name in tables[table_id].names}
 
     def tag_key_sets(self, numbers: Numbers) -> tuple[Int32s, list[frozenset[str]]]:
-        """Return the position of each series' tag key set in a list of such sets, and the list itself."""
+        """Return, for each series, an index into the list of distinct tag key combinations, and that list."""
         of_series: Int32s = self._columns.table_of.view()[numbers]
         return of_series, [frozenset(table.names) for table in self._columns.tables]
 

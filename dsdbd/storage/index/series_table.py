@@ -15,7 +15,10 @@ from dsdbd.storage.index.hash_table import GrowingArray
 from dsdbd.storage.index.tag_values import ValueDictionary, escaped, large_string_scalar
 
 _ZONE_ROWS = 1 << 16
-"""Rows per zone. The minimum and maximum code of each zone are stored so that searches can skip zones."""
+"""The number of series per zone in the zone map of a series index column.
+
+The minimum and maximum dictionary code of each zone are stored, so that a search for a tag value can skip zones.
+"""
 
 
 class SeriesTable:
@@ -64,7 +67,10 @@ class SeriesTable:
         return join_keys(self.prefix, self.literals, columns, len(rows))
 
     def with_code(self, place: int, code: int, count: int) -> Int64s:
-        """Return the ascending indexes of the first ``count`` rows that have ``code`` in column ``place``."""
+        """Return the ascending indexes of the series whose tag in column ``place`` has the dictionary code ``code``.
+
+        Only the first ``count`` rows of the table are searched.
+        """
         codes = self.codes[place].view()[:count]
         if count < _ZONE_ROWS:
             found_rows: Int64s = (codes == code).nonzero()[0]
@@ -79,7 +85,7 @@ class SeriesTable:
         return found[0] if len(found) == 1 else np.concatenate(found)
 
     def _zone_bounds(self, place: int, codes: Int32s) -> tuple[Int32s, Int32s]:
-        """Return the minimum and maximum code of each complete zone."""
+        """Return the zone map of a tag column: the minimum and maximum dictionary code of each full zone of rows."""
         whole = len(codes) // _ZONE_ROWS
         low, high = self._zones.get(place, (codes[:0], codes[:0]))
         if len(low) < whole:

@@ -16,13 +16,19 @@ from dsdbd.storage.index.accounting import Meter
 from dsdbd.storage.index.hash_table import INDEX_BATCH_SIZE, GrowingArray, HashTable
 
 _MAX_DICT_VALUES = 1 << 12
-"""The maximum number of tag values in a Python dict, which is faster than the packed buffer but uses more memory."""
+"""The maximum number of values of one tag that the series index stores in a Python dict.
+
+A dict is faster than the single byte buffer that is used for more values, but needs more memory.
+"""
 _DICT_VALUE_OVERHEAD_BYTES = 180
-"""Memory overhead per value in the Python dict, excluding the string's characters."""
+"""Memory overhead of a tag value that is stored in a Python dict, excluding the string's characters."""
 _PACKED_VALUE_OVERHEAD_BYTES = 32
-"""Memory overhead per value in the packed buffer: offset, hash, hash slots and rank."""
+"""Memory overhead of a tag value that is stored in a packed byte buffer: offset, hash, hash slots and sort rank."""
 _MAX_CACHED_PATTERNS = 8
-"""Number of regular expressions whose matches are cached (one byte per value), because dashboards repeat them."""
+"""The number of regular expressions per tag whose matching values are cached, because dashboards repeat them.
+
+Each expression uses one byte per tag value.
+"""
 _NO_TEXTS = StringDictionary(pa.array([], pa.large_string()))
 
 
@@ -52,12 +58,12 @@ class _PackedValues:
         return pa.Array.from_buffers(pa.large_string(), len(ends) - 1, buffers)
 
     def text(self, code: int) -> str:
-        """Return the value with the given code."""
+        """Return the tag value with the given dictionary code."""
         ends = self._ends.view()
         return bytes(self._bytes.view()[ends[code] : ends[code + 1]]).decode()
 
     def code(self, text: str) -> int:
-        """Return the code of a value, or -1 if the value is unknown."""
+        """Return the dictionary code of a tag value, or -1 if the value is unknown."""
         code = self._table.find_one(self._hash_of(text))
         return code if code < 0 or self.text(code) == text else self._collisions.get(text, -1)
 
@@ -70,7 +76,7 @@ class _PackedValues:
             self._collisions[text] = code
 
     def add_all(self, values: Any) -> Int32s:
-        """Return the codes of an Arrow ``large_string`` array of distinct values, adding the new values."""
+        """Return the dictionary codes of distinct tag values (an Arrow ``large_string`` array), adding new values."""
         items: list[str] = values.to_pylist()
         hashes = np.fromiter(map(self._hash_of, items), dtype=np.int64, count=len(items))
         codes = self._table.find(hashes)
@@ -134,7 +140,7 @@ class ValueDictionary:
         )
 
     def texts(self) -> StringDictionary:
-        """Return all values, indexed by code."""
+        """Return all values of the tag, indexed by dictionary code."""
         texts = self._texts
         if len(texts) != len(self):
             items = self._items
@@ -143,17 +149,17 @@ class ValueDictionary:
         return texts
 
     def text(self, code: int) -> str:
-        """Return the value with the given code."""
+        """Return the tag value with the given dictionary code."""
         items = self._items
         return items[code] if self._packed is None else self._packed.text(code)
 
     def code(self, text: str) -> int:
-        """Return the code of a value, or -1 if the value is unknown."""
+        """Return the dictionary code of a tag value, or -1 if the value is unknown."""
         codes = self._codes
         return codes.get(text, -1) if self._packed is None else self._packed.code(text)
 
     def add(self, text: str) -> int:
-        """Return the code of a value, adding the value if it is new."""
+        """Return the dictionary code of a tag value, adding the value if it is new."""
         code = self.code(text)
         if code >= 0:
             return code
@@ -170,7 +176,7 @@ class ValueDictionary:
         return code
 
     def add_all(self, values: Any) -> Int32s:
-        """Return the codes of an Arrow ``large_string`` array of distinct non-null values, adding new values."""
+        """Return the dictionary codes of distinct, non-null tag values (Arrow ``large_string``), adding new values."""
         codes = np.empty(len(values), dtype=np.int32)
         for start in range(0, len(values), INDEX_BATCH_SIZE):
             part = values[start : start + INDEX_BATCH_SIZE]
@@ -209,7 +215,7 @@ class ValueDictionary:
         return packed.add_all(values)
 
     def _switch_to_packed(self) -> _PackedValues:
-        """Move all values to a packed buffer. Concurrent readers continue to use the old dict and list."""
+        """Move all tag values into one byte buffer to save memory. Concurrent readers keep the old dict and list."""
         packed = _PackedValues(self._hash_of)
         if self._items:
             packed.add_all(pa.array(self._items, pa.large_string()))
@@ -222,7 +228,7 @@ class ValueDictionary:
         self.has_escapes = self.has_escapes or any(special in data for special in (b",", b" ", b"="))
 
     def matching(self, pattern: str) -> Bools:
-        """Return a boolean mask, indexed by code, of the values that match an RE2 pattern."""
+        """Return a boolean mask, indexed by dictionary code, of the tag values that match an RE2 pattern."""
         texts = self.texts()
         matched = self._matches.get(pattern)
         start = 0 if matched is None else len(matched)
@@ -234,7 +240,10 @@ class ValueDictionary:
         return matched[: len(texts)]
 
     def ranks(self, *, last: bool) -> Int32s:
-        """Return each value's rank in series key order. ``last`` indicates that the tag is last in the key."""
+        """Return the rank of each tag value in the sort order of series keys.
+
+        ``last`` indicates that the tag is the last in the series key, so that no comma follows its value.
+        """
         texts = self.texts()
         ranks = self._ranks.get(last)
         if ranks is None or len(ranks) < len(texts):

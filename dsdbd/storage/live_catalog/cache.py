@@ -1,4 +1,7 @@
-"""A memory-limited cache of up-to-date live catalogs for recently queried sets of shards."""
+"""A memory-limited cache of the measurements, fields and series that have points, which SHOW statements read.
+
+There is one entry (``LiveCatalog``) for each recently queried set of shards.
+"""
 
 from __future__ import annotations
 
@@ -14,7 +17,7 @@ from dsdbd.storage.nonblocking import check_may_read
 from dsdbd.storage.shard.schema import ShardSchema
 
 _SHARD_BYTES, _NAME_BYTES = 500, 80
-"""Memory used by a live catalog per shard and per measurement name."""
+"""The memory that the cached metadata for SHOW statements uses per shard and per measurement name."""
 
 
 class LiveCatalog(msgspec.Struct):
@@ -37,7 +40,7 @@ class LiveCatalog(msgspec.Struct):
 
 
 class LiveCatalogs:
-    """Thread-safe LRU cache of a store's live catalogs."""
+    """Thread-safe LRU cache of the metadata that SHOW statements read, with a ``LiveCatalog`` per set of shards."""
 
     def __init__(self, max_bytes: int) -> None:
         self._max_bytes = max_bytes
@@ -60,7 +63,10 @@ class LiveCatalogs:
         return bool(self._users)
 
     def current(self, shards: Sequence[ShardSchema]) -> LiveCatalog:
-        """Return the live catalog of shards that share a series catalog. Raises OSError, Overloaded, WouldBlock."""
+        """Return the up-to-date metadata for SHOW statements over shards that share a series catalog.
+
+        Raises OSError, Overloaded or WouldBlock.
+        """
         for shard in shards:
             if shard.changes.reported != shard.state.changes:
                 shard.changes.report()
@@ -99,11 +105,11 @@ class LiveCatalogs:
                 self._evict(self._max_bytes)
 
     def size_bytes(self) -> int:
-        """Return the memory used by all cached live catalogs, in bytes."""
+        """Return the memory used by all cached metadata for SHOW statements, in bytes."""
         return self._size_bytes
 
     def shrink(self) -> None:
-        """Evict the least recently used live catalogs until their memory usage is halved."""
+        """Evict the least recently used metadata for SHOW statements until its memory usage is halved."""
         with self._lock:
             self._evict(self._size_bytes // 2)
 

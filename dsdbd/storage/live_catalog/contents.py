@@ -17,7 +17,10 @@ from dsdbd.storage.reading.changed_types import summarize
 from dsdbd.storage.shard.schema import ShardSchema
 
 _MAX_PENDING_COLUMNS = 1 << 20
-"""The number of collected column IDs that triggers deduplication. Most shards contain the same columns."""
+"""The number of (field, series) IDs to collect from shards before removing duplicates, which bounds memory use.
+
+Most shards contain the same fields and series.
+"""
 _NO_NUMBERS: Int64s = np.empty(0, np.int64)
 
 
@@ -52,7 +55,10 @@ class _Found(msgspec.Struct):
 
 
 def find_contents(shards: Sequence[ShardSchema], names: AbstractSet[str]) -> dict[str, MeasurementContents]:
-    """Return the contents of measurements in loaded shards that share a catalog. Raises OSError, Overloaded."""
+    """Return the fields and series that have points, for each of the given measurements.
+
+    The shards must be loaded and share a series catalog. Raises OSError or Overloaded.
+    """
     catalog = shards[0].state.catalog
     found: dict[str, _Found] = defaultdict(_Found)
     wanted = _field_mask(shards[0], names)
@@ -96,9 +102,10 @@ def _field_mask(shard: ShardSchema, names: AbstractSet[str]) -> Bools:
 def _add_tables(
     found: dict[str, _Found], shard: ShardSchema, position: int, names: AbstractSet[str]
 ) -> tuple[list[Int64s], list[int]]:
-    """Add a shard's measurements that have dense rows, segments or deletes to ``found``.
+    """Add to ``found`` the fields and series of measurements that a shard stores separately or has deleted from.
 
-    Return the column IDs of the shard's value tables, and the IDs of the fields whose columns must be ignored.
+    The other, small measurements share value tables. Return the packed (field, series) IDs in those tables, and the IDs
+    of the fields whose entries there must be ignored.
     """
     state = shard.state
     with state.lock:

@@ -21,19 +21,22 @@ from dsdbd.storage.segment.reader import Segment
 from dsdbd.storage.shard.state import ShardState
 
 MAX_LISTED_STRINGS = 4_096
-"""The maximum number of values per tag key, and of series keys per measurement, that the live catalog caches."""
+"""The maximum number of values per tag key, and of series keys per measurement, that are cached for SHOW."""
 _MAX_PARSED_SERIES = 8
 """The maximum number of series whose keys are parsed directly, which is far cheaper than building a series index."""
 _MEASUREMENT_BYTES, _NAME_BYTES, _STRING_BYTES = 1_200, 120, 64
-"""Memory overhead of a measurement's contents, of each field or tag key, and of each cached string."""
+"""The memory overhead of cached SHOW metadata: per measurement, per field or tag key, and per cached string."""
 _SELECTION_COST, _STRING_COST, _NAME_COST = 1_000, 10, 5
-"""The costs of selecting series, listing a string and matching a measurement name, in units of scanned values."""
+"""The costs of the steps of a SHOW statement, each expressed as an equivalent number of scanned values.
+
+The steps are selecting series, listing one string and matching one measurement name.
+"""
 
 
 class CatalogReader:
-    """A shard reader that serves metadata from the live catalog. Callers must not modify the results.
+    """A shard reader for SHOW statements, which serves cached lists of measurements, fields, tags and series.
 
-    Every method can raise OSError, Overloaded and WouldBlock.
+    Callers must not modify the results. Every method can raise OSError, Overloaded and WouldBlock.
     """
 
     def __init__(self, shards: ShardSet, catalogs: LiveCatalogs) -> None:
@@ -67,7 +70,7 @@ class CatalogReader:
         return self._catalog.names
 
     def load(self, names: Collection[str]) -> None:
-        """Add the given measurements to the live catalog, which is much faster than adding them one by one."""
+        """Load the fields and series of several measurements for SHOW, which is much faster than one by one."""
         catalog = self._catalog
         missing = {name for name in names if name not in catalog.contents}
         if missing:
@@ -144,8 +147,8 @@ class CatalogReader:
     def _live(self, measurement: str, pinned: list[tuple[ShardState, Segment]] | None) -> Bools:
         """Return a mask of the series IDs that have points.
 
-        Segments that are not indexed yet are pinned and appended to ``pinned``, or are indexed now if ``pinned`` is
-        None.
+        Segments whose series are not in the series index yet are protected from deletion (pinned) and appended to
+        ``pinned`` for the caller to read. If ``pinned`` is None, their series are indexed now.
         """
         contents = self._contents(measurement)
         if contents.live is not None:
@@ -171,7 +174,10 @@ class CatalogReader:
     # --- unfiltered listings
 
     def listed_tag_values(self, names: Iterable[str], accepts: Callable[[str], bool]) -> dict[str, dict[str, Any]]:
-        """Return the cached values of the selected tag keys, for loaded measurements with all those keys cached."""
+        """Return the cached tag values by measurement and tag key, for the keys that ``accepts`` selects.
+
+        The measurements must have been loaded. A measurement is omitted if any of its selected keys is not cached.
+        """
         contents, listed = self._catalog.contents, {}
         for name in names:
             one, values = contents[name], {}

@@ -1,4 +1,4 @@
-"""Reads the tags of series from the run tables of segments that are not in the series index yet."""
+"""Reads the tags of a segment's series directly from the file, for segments not yet in the series index."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Determines which series have points in a time range, using only the first and last timestamps of their runs."""
+"""Determines which series have points in a time range, using only their first and last stored timestamps."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from dsdbd.storage.shard.state import ShardState
 _SHARD_COST = 1_000
 """The cost of inspecting one shard, expressed as the number of values that can be scanned in the same time."""
 _Runs = tuple[Int64s, Int64s, Int64s]
-"""The series ID, first timestamp and last timestamp of each run."""
+"""The series ID, first timestamp and last timestamp of each run (consecutive stored rows of one series)."""
 
 
 def have_points(states: Sequence[ShardState], name: str, numbers: Int64s, min_ns: int, max_ns: int) -> Bools | None:
@@ -44,7 +44,10 @@ def have_points(states: Sequence[ShardState], name: str, numbers: Int64s, min_ns
 
 
 def _runs(state: ShardState, name: str) -> list[_Runs] | None:
-    """Return the runs of a measurement in a shard, or None if some of their rows may be deleted or not indexed."""
+    """Return the series ID and time range of each stored run of rows of a measurement in a shard.
+
+    Return None if some of the rows may be deleted, or belong to series that are not indexed yet.
+    """
     with locked(state.lock):
         tables = [head.dense[name] for head in state.heads() if name in head.dense]
     for table in tables:

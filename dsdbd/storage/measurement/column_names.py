@@ -19,13 +19,13 @@ from dsdbd.storage.catalog.series_catalog import SeriesCatalog
 from dsdbd.storage.segment.shared_format import ColumnNames, ColumnTable
 
 _last_named: WeakKeyDictionary[SeriesCatalog, tuple[Int64s, ColumnNames]] = WeakKeyDictionary()
-"""The most recently built column names.
+"""The column names most recently built for a shared segment, the file that holds many small measurements.
 
-Consecutive shards usually have the same columns and are flushed in sequence.
+They are cached because consecutive shards usually have the same columns and are flushed in sequence.
 """
 _MAX_CACHED_COLUMNS = 16_384
 _MAX_CACHED_KEY_BYTES = 2 << 20
-"""The maximum size of the series keys in the cached column name list.
+"""The maximum total size of the series keys in a list of column names that is cached for the next flush.
 
 Only one list is cached, and only if it also has at most ``_MAX_CACHED_COLUMNS`` columns.
 """
@@ -60,7 +60,7 @@ def number_columns(table: ColumnTable, catalog: SeriesCatalog) -> FileColumns:
 
 
 def fields_in_file_order(fields: Int64s, catalog: SeriesCatalog) -> Int64s:
-    """Return the field IDs sorted in file order: by measurement, key and type."""
+    """Return the field IDs in the order that a shared segment file stores them: by measurement, key and type."""
     found = sorted((*catalog.fields.field(number)[:2], number % len(TYPES), number) for number in fields.tolist())
     return np.array([number for *_, number in found], np.int64)
 
@@ -73,7 +73,10 @@ def in_file_order(values: ValueTable, fields: Int64s) -> ValueTable:
 
 
 def name_columns(columns: Int64s, catalog: SeriesCatalog) -> ColumnNames:
-    """Return the names for distinct column IDs, which must be in file order."""
+    """Return the measurement, field and series names to write to a shared segment for the given column IDs.
+
+    A column holds one field of one series. The IDs must be distinct and in file order.
+    """
     known = _last_named.get(catalog)
     if known is not None and np.array_equal(known[0], columns):
         return known[1]

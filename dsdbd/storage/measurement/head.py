@@ -18,9 +18,10 @@ from dsdbd.storage.nonblocking import check_may_scan
 from dsdbd.storage.scan.kernel import IS_COMPILED, compiled_scan
 
 _MAX_BACKLOG_VALUES = 8_192
-"""The maximum number of recent values in the head's shared store that a small scan searches in place.
+"""The maximum number of new values that a small scan searches in the in-memory table shared by all measurements.
 
-Such a search takes a few microseconds. If there are more values, they are first copied to the measurement's own table.
+Such a search takes a few microseconds. If there are more values, those of the scanned measurement are first copied to a
+separate table.
 """
 
 
@@ -55,12 +56,12 @@ class Head:
         self._add_bytes = add_bytes
         self._numbers = numbers
         self._copies: dict[str, tuple[HeadTable | None, int]] = {}
-        """For each measurement, the copy of its values and the number of shared values examined to build the copy."""
+        """For each measurement, a table with a copy of its values from ``values``, and the position copied up to."""
         self._backlogs: dict[str, tuple[int, Extent | None]] = {}
         """For each measurement, the number of shared values that ``backlog`` has examined and the cached result."""
 
     def add(self, points: Points, version: int, series: ShardSeries) -> None:
-        """Append points to the dense table of their measurement; see ``HeadTable.add``."""
+        """Append points to their measurement's own in-memory table; see ``HeadTable.add``."""
         table = self.dense.get(points.measurement)
         if table is None:
             table = self.dense[points.measurement] = HeadTable()
@@ -69,22 +70,23 @@ class Head:
         self._add_bytes(table.size_bytes - before)
 
     def add_values(self, values: ValueTable) -> None:
-        """Append a non-empty value table to the shared values."""
+        """Append a non-empty table of values to the in-memory store that all small measurements of the shard share."""
         before = self.values.size_bytes
         self.values.add(values)
         self._add_bytes(self.values.size_bytes - before)
 
     def tables(self, measurement: str, series: ShardSeries) -> list[HeadTable]:
-        """Return the tables that hold all rows of a measurement, registering any new series in ``series``."""
+        """Return the in-memory tables that hold a measurement's unflushed rows, adding new series to ``series``."""
         found = [self.dense.get(measurement), self._copy(measurement, series)]
         return [table for table in found if table is not None]
 
     def backlog(self, measurement: str, series: ShardSeries) -> Extent | None:
-        """Return the extent of a measurement's values that are still only in the head's shared store, or None.
+        """Return the count and time range of a measurement's new values that are not in its own table yet, or None.
 
-        Copying them to the measurement's table after every write would cost more than a small scan, which reads
-        ``uncopied`` instead. The values are copied immediately if there are many, or if one belongs to a series that is
-        not yet in ``series``.
+        Values of small measurements are first written to an in-memory store that all measurements share. Copying them
+        to the measurement's table after every write would cost more than a small scan, which reads ``uncopied``
+        instead. The values are copied immediately if there are many, or if one belongs to a series that is not yet in
+        ``series``.
         """
         known, total = self._backlogs.get(measurement), len(self.values)
         if known is not None and known[0] == total:
@@ -108,11 +110,18 @@ class Head:
         return extent
 
     def uncopied(self, measurement: str) -> list[ValueTable]:
-        """Return the shared values of all measurements added since this measurement's copy was last updated."""
+        """Return the newest values of the shard's shared in-memory store, which this measurement's table lacks.
+
+        These are the values of all measurements that were written since the measurement's values were last copied to
+        its table.
+        """
         return self.values.newest(self._copies.get(measurement, (None, 0))[1])
 
     def existing_tables(self, measurement: str) -> list[HeadTable]:
-        """Return a measurement's tables without updating its copy, so the ``backlog`` values are excluded."""
+        """Return a measurement's in-memory tables without first copying new values from the shard's shared store.
+
+        The values that ``backlog`` describes are therefore excluded.
+        """
         dense, copy = self.dense.get(measurement), self._copies.get(measurement, (None, 0))[0]
         found = [] if dense is None else [dense]
         return found if copy is None else [*found, copy]
@@ -132,7 +141,7 @@ class Head:
         return table
 
     def _fill(self, table: HeadTable, measurement: str, values: ValueTable) -> None:
-        """Append values, which must be sorted by column, to the table of their measurement."""
+        """Append values, which must be sorted by field and series, to the in-memory table of their measurement."""
         before = table.size_bytes
         found = values.of_fields(self._numbers.of(measurement))
         for rows in join_fields(part.rows(self._numbers.field(number).key) for number, part in found):
@@ -140,7 +149,7 @@ class Head:
         self._add_bytes(table.size_bytes - before)
 
     def drop(self, measurement: str, table: HeadTable) -> None:
-        """Drop one of a measurement's tables. Readers that hold a snapshot can still read its blocks."""
+        """Drop an in-memory table of a measurement. Readers that hold a snapshot can still read its rows."""
         self._add_bytes(-table.size_bytes)
         if self.dense.get(measurement) is table:
             del self.dense[measurement]
@@ -151,7 +160,7 @@ class Head:
         table.clear()
 
     def dense_values(self, measurements: Iterable[str]) -> Iterator[ValueTable]:
-        """Yield the dense rows of the given measurements as value tables."""
+        """Yield the rows of the given measurements' own in-memory tables, converted to one entry per field value."""
         for name in measurements:
             for rows in self.dense[name].all_rows():
                 for key, column in rows.fields.items():
@@ -160,7 +169,7 @@ class Head:
 
     @property
     def has_rows(self) -> bool:
-        """Whether the head contains any rows."""
+        """Whether this head (a shard's in-memory write buffer) contains any rows."""
         return bool(self.dense) or any(map(len, self.values.parts()))
 
     @property

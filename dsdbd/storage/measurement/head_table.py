@@ -28,36 +28,37 @@ _COLUMN_BYTES = 300
 _MAX_ROWS_FOR_PYTHON_MINMAX = 32
 _SINGLE_ROW_INDEX = np.zeros(1, np.int32)
 _MIN_UNBUFFERED_BATCH_ROWS = 256
-"""The minimum number of rows in a batch that is appended without buffering.
+"""The minimum number of rows in a write that is appended directly to a measurement's in-memory table.
 
-Per-batch overhead dominates the cost of smaller batches, so they are buffered until ``_MAX_BUFFERED_BATCHES`` have
-accumulated or a reader needs them.
+Per-batch overhead dominates the cost of smaller writes, so they are buffered and then combined, once
+``_MAX_BUFFERED_BATCHES`` have accumulated or a reader needs them.
 """
 _MAX_BUFFERED_BATCHES = 64
 _MAX_ROWS_PER_SORT = 65_536
-"""Rows per sort. A sort of this size fits in the CPU cache."""
+"""The number of in-memory rows that are sorted at a time. A sort of this size fits in the CPU cache."""
 _MAX_BLOCKS_TO_MERGE = 256
 """The number of in-memory blocks above which no merge is attempted. Only very sparse rows produce so many blocks."""
 _MERGE_FAN_IN = 4
-"""Number of similarly sized blocks that triggers a merge."""
+"""The number of similarly sized blocks of sorted in-memory rows that are merged into one block."""
 _FIRST_TIER_ROWS = 1_024
 MAX_READER_MERGE_ROWS = 65_536
-"""The maximum number of rows in a block merged during a read or digest computation.
+"""The maximum size, in rows, of a sorted in-memory block that a query or a digest computation builds by merging.
 
-The limit is raised to one eighth of the table if that is larger. It is low because a reader has to wait for the merge,
-and a flush merges all blocks anyway.
+The limit is raised to one eighth of the measurement's in-memory rows if that is larger. It is low because a reader has
+to wait for the merge, and a flush merges all blocks anyway.
 """
 _MAX_NONBLOCKING_SORT_VALUES, _MAX_NONBLOCKING_BLOCKS = 20_000, 16
-"""The maximum number of new values, and of existing blocks, for which rows are sorted on the event loop.
+"""The limits up to which a query sorts a measurement's new in-memory rows directly on the event loop.
 
-Sorting that many values is faster than handing the query to a worker thread. At the block limit, a worker thread takes
-over and merges the blocks.
+The first is the number of unsorted values: sorting that many is faster than handing the query to a worker thread. The
+second is the number of existing sorted blocks: at that limit, a worker thread takes over and merges the blocks.
 """
 _MAX_CELLS_PER_VALUE = 2
 _SPARSITY_CHECK_MIN_CELLS = 1 << 18
-"""Combined tables with more cells than this are limited to ``_MAX_CELLS_PER_VALUE`` cells per stored value.
+"""The size (rows times fields) above which an in-memory table must not be sparse.
 
-This prevents rows with very different fields from being combined into a sparse table.
+A larger table may have at most ``_MAX_CELLS_PER_VALUE`` slots per stored value. This prevents rows with very different
+fields from being combined into a table that consists mostly of nulls.
 """
 
 
@@ -192,7 +193,10 @@ class HeadTable:
         return bool(self._new_rows or self._small)
 
     def snapshot(self) -> tuple[MemoryBlock, ...]:
-        """Return the sorted blocks, oldest first. They contain all rows added before the last sort started."""
+        """Return the in-memory rows as sorted blocks, oldest first.
+
+        The blocks contain all rows that were added before the last sort started.
+        """
         return self._blocks
 
     def sort_new_rows(
@@ -241,7 +245,7 @@ class HeadTable:
 
 
 def _through_last_below(parts: Sequence[tuple[Rows, int]], below: int | None) -> Sequence[tuple[Rows, int]]:
-    """Return the batches up to the last one with a version lower than ``below``, or all if ``below`` is None."""
+    """Return the unsorted writes up to the last that has a version lower than ``below``, or all if it is None."""
     end = len(parts)
     while below is not None and end and int(parts[end - 1][0].version.min()) >= below:
         end -= 1
@@ -320,7 +324,7 @@ def is_sparse(rows: int, fields: int, values: int) -> bool:
 
 
 def merge_newest(blocks: list[MemoryBlock], max_rows: int) -> None:
-    """Merge the newest blocks in place for as long as enough of them have a similar size."""
+    """Merge the newest blocks of sorted in-memory rows in place, for as long as enough have a similar size."""
     while (start := mergeable([block.rows for block in blocks], max_rows)) is not None:
         chosen = blocks[start:]
         types: dict[str, FieldType] = {}
@@ -334,7 +338,7 @@ def merge_newest(blocks: list[MemoryBlock], max_rows: int) -> None:
 
 
 def mergeable(rows: Sequence[int], max_rows: int) -> int | None:
-    """Return the index from which the newest blocks should be merged, or None if no merge is due.
+    """Return the list index from which the newest sorted in-memory blocks should be merged, or None if not due.
 
     ``rows`` holds the row count of each block, oldest first.
     """
@@ -352,6 +356,9 @@ def mergeable(rows: Sequence[int], max_rows: int) -> int | None:
 
 
 def segment_rows(blocks: Sequence[MemoryBlock], types: Mapping[str, FieldType], ranks: Int64s) -> Rows:
-    """Merge blocks into rows in segment order: sorted by series rank, with ranks in place of series IDs."""
+    """Merge in-memory blocks into rows sorted by series key, ready to be written as a segment.
+
+    In the result, each series ID is replaced by the series' position in key order.
+    """
     held = {key for block in blocks for key in block.fields}
     return merge_blocks(blocks, {key: types[key] for key in types if key in held}, ranks)

@@ -15,19 +15,30 @@ from dsdbd.storage.nonblocking import check_may_scan
 from dsdbd.storage.scan.run_selection import MAX_NS, MIN_NS
 
 _PARTS_PER_TIER = 64
-"""Number of similarly sized parts that are concatenated. This keeps both copying and the number of parts low."""
+"""The number of similarly sized in-memory tables of written values that are concatenated into one.
+
+This keeps both the amount of copying and the number of tables low.
+"""
 _MAX_LINEAR_SEARCH_VALUES = 16_384
-"""The maximum number of unsorted values to search linearly for a reader's fields. More values are sorted first."""
+"""The maximum number of unsorted in-memory values that a query searches linearly. More are sorted first."""
 _MAX_CONCATENATED_VALUES, _MAX_SMALL_PARTS = 2_048, 8
-"""The maximum number of values that a read concatenates, and the number of small parts allowed before it does."""
+"""Limits for combining the newest small tables of written values when a query reads them.
+
+The first is the maximum number of values to concatenate. The second is the number of small tables that are tolerated
+before they are concatenated.
+"""
 _MAX_RESORTED_PART_VALUES = 262_144
-"""The maximum size of a sorted part that may be re-sorted together with new values. The sort blocks writes."""
+"""The maximum number of already sorted in-memory values that are sorted again together with new values.
+
+The limit exists because the sort blocks writes.
+"""
 
 
 class _Sorted(NamedTuple):
-    """The values from position ``first`` on, with the permutation (``order``) that sorts them by column.
+    """Consecutive in-memory values, with the permutation (``order``) that sorts them by field and series.
 
-    ``columns`` holds their column IDs in sorted order.
+    ``first`` is the position of the first value in arrival order. ``columns`` holds the packed (field, series) IDs in
+    sorted order.
     """
 
     first: int
@@ -42,9 +53,10 @@ class _Sorted(NamedTuple):
 
 
 class HeadValues:
-    """An append-only sequence of values in arrival order. Access requires the shard's lock.
+    """The unflushed values of all small measurements of a shard, appended in arrival order.
 
-    Values are sorted only when a reader requests a single measurement. ``size_bytes`` is their total memory usage.
+    Access requires the shard's lock. Values are sorted only when a reader requests a single measurement. ``size_bytes``
+    is their total memory usage.
     """
 
     def __init__(self, numbers: FieldNumbers) -> None:
@@ -52,14 +64,14 @@ class HeadValues:
         self._sorted: list[_Sorted] = []
         """The oldest values, which have been sorted."""
         self._newer: list[list[ValueTable]] = [[]]
-        """Tiers of unsorted parts, newest first.
+        """The tables of unsorted values, grouped into size tiers, newest tier first.
 
-        A tier with ``_PARTS_PER_TIER`` parts is concatenated into one part of the next tier.
+        A tier with ``_PARTS_PER_TIER`` tables is concatenated into one table of the next tier.
         """
         self._dropped: dict[str, int] = {}
-        """For each dropped measurement, the position before which its values are deleted."""
+        """For each dropped measurement, the position in arrival order before which its values are deleted."""
         self._listed = np.empty(0, np.int64), np.empty(0, np.int64), np.empty(0, np.int64)
-        """The result of ``column_times`` for the first ``_listed_rows`` values."""
+        """The cached time range of each (field, series) pair, which covers the first ``_listed_rows`` values."""
         self._listed_rows = 0
         self._rows = 0
         self.size_bytes = 0
@@ -68,7 +80,7 @@ class HeadValues:
         return self._rows
 
     def add(self, values: ValueTable) -> None:
-        """Append a value table, and concatenate any tier of parts that has become full."""
+        """Append the values of a write, and concatenate tables of similar size once enough have accumulated."""
         self._newer[0].append(values)
         self._rows += len(values)
         self.size_bytes += values.size_bytes
@@ -97,7 +109,7 @@ class HeadValues:
         ]
 
     def since(self, position: int, measurement: str) -> ValueTable:
-        """Return a measurement's values from position ``position`` on, sorted by column."""
+        """Return a measurement's values that arrived at index ``position`` or later, sorted by field and series."""
         fields = self._numbers.of(measurement)
         position = max(position, self._dropped.get(measurement, 0))
         if self._rows - self._sorted_rows > _MAX_LINEAR_SEARCH_VALUES:
@@ -115,7 +127,7 @@ class HeadValues:
         return values.take(np.argsort(values.column, kind="stable"))
 
     def newest(self, position: int) -> list[ValueTable]:
-        """Return the values of all measurements from position ``position`` on, as a short list of tables."""
+        """Return the values of all measurements that arrived at index ``position`` or later, as a few tables."""
         parts, start, count = self._newer[0], len(self._newer[0]), 0
         while start and count + len(parts[start - 1].column) <= _MAX_CONCATENATED_VALUES:
             start -= 1
@@ -132,14 +144,14 @@ class HeadValues:
         return [part for _, part in self._from(position)]
 
     def columns(self) -> Int64s:
-        """Return the sorted IDs of the columns that have values. Raises WouldBlock.
+        """Return the sorted column IDs, one for each (field, series) pair that has values. Raises WouldBlock.
 
         The same array object is returned until a new column appears.
         """
         return self.column_times()[0]
 
     def column_times(self) -> tuple[Int64s, Int64s, Int64s]:
-        """Return the sorted column IDs and the first and last timestamp of each column.
+        """Return the sorted IDs of the (field, series) pairs, and the first and last timestamp of each pair.
 
         Later calls modify the timestamp arrays in place. Raises WouldBlock.
         """
@@ -168,7 +180,7 @@ class HeadValues:
         return self._sorted[-1].first + len(self._sorted[-1].values) if self._sorted else 0
 
     def _from(self, position: int) -> Iterator[tuple[int, ValueTable]]:
-        """Return the values from position ``position`` on as (start position, table) pairs."""
+        """Return the values that arrived at index ``position`` or later, as (index of first value, table) pairs."""
         # Newest first, because most callers need only the last few parts.
         newer = (part for tier in self._newer for part in reversed(tier))
         found, first = [], self._rows
@@ -180,7 +192,7 @@ class HeadValues:
         return reversed(found)
 
     def _sort(self) -> None:
-        """Sort the unsorted values, together with any trailing sorted parts of comparable size."""
+        """Sort the newly written values, together with the most recently sorted tables if these are of similar size."""
         first = self._sorted_rows
         values = concat_values([part for _, part in self._from(first)])
         self._newer = [[]]

@@ -90,7 +90,10 @@ class Measurement(msgspec.Struct):
 
     @property
     def live(self) -> weakref.WeakKeyDictionary[Block, tuple[tuple[Tombstone, ...], LiveContent]]:
-        """Per-block cache of the series and fields that still have values after applying the listed tombstones."""
+        """For each segment or in-memory block, the cached series and fields that still have values after deletes.
+
+        Each entry records the tombstones that were applied.
+        """
         # Created lazily, like the other caches, because most measurements never need it.
         if self._live is None:
             self._live = weakref.WeakKeyDictionary()
@@ -98,7 +101,7 @@ class Measurement(msgspec.Struct):
 
     @property
     def sums(self) -> weakref.WeakKeyDictionary[Block, BlockSums]:
-        """The cached digest of each block."""
+        """The cached row checksums of each segment and in-memory block, which are used to compare replicas."""
         if self._sums is None:
             self._sums = weakref.WeakKeyDictionary()
         return self._sums
@@ -147,7 +150,7 @@ class Measurement(msgspec.Struct):
         return order, ranks
 
     def sources(self, in_memory: Sequence[Block]) -> list[ScanSource]:
-        """Return scan sources for the segments and ``in_memory`` blocks, oldest first.
+        """Return the measurement's segments and ``in_memory`` blocks as inputs for a scan, oldest first.
 
         The series of the segments must already be indexed.
         """

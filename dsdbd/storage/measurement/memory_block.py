@@ -58,7 +58,10 @@ class MemoryBlock:
 
     @property
     def portions(self) -> Int64s:
-        """The first row of each contiguous array, which is just row 0 for an in-memory block."""
+        """The first row of each contiguous array that stores the rows.
+
+        An in-memory block has one, starting at row 0.
+        """
         return self._runs.starts[:1]
 
     @property
@@ -67,7 +70,7 @@ class MemoryBlock:
         return sys.maxsize
 
     def runs(self) -> Runs:
-        """Return the series runs in ascending order of series ID."""
+        """Return the row range and time range of each series in the block, in ascending order of series ID."""
         return self._runs
 
     def prepare(self, starts: Int64s, stops: Int64s, fields: Sequence[str]) -> None:
@@ -109,18 +112,18 @@ class MemoryBlock:
 
 
 def runs_of(series: Int64s, time_ns: Int64s) -> Runs:
-    """Compute the series runs of a non-empty batch of sorted rows."""
+    """Compute the row range and time range of each series in a non-empty batch of sorted rows."""
     starts = series_starts(series)
     stops = np.append(starts[1:], len(series))
     return Runs(series[starts], starts, stops - starts, time_ns[starts], time_ns[stops - 1])
 
 
 def merge_order(keys: Int64s, runs: Sequence[Runs], blocks: Sequence[MemoryBlock]) -> tuple[Int64s, Int64s, Int64s]:
-    """Compute the permutation that stably sorts the concatenated rows of blocks by (key, time, version).
+    """Compute the permutation that stably sorts the concatenated rows of blocks by series, time and version.
 
-    ``keys`` holds an int64 sort key for each run of each block; runs of the same series have the same key. Returns the
-    permutation, the first sorted row of each key, and the distinct keys. Individual rows are compared only for keys
-    whose runs overlap in time.
+    A run holds the rows of one series in one block. ``keys`` holds an int64 sort key for each run of each block; runs
+    of the same series have the same key. Returns the permutation, the first sorted row of each key, and the distinct
+    keys. Individual rows are compared only for keys whose runs overlap in time.
     """
     offsets = np.concatenate([np.zeros(1, dtype=np.int64), np.cumsum([block.rows for block in blocks])])
     starts = np.concatenate([one.starts + offset for one, offset in zip(runs, offsets.tolist(), strict=False)])

@@ -13,7 +13,10 @@ from dsdbd.storage.catalog.field_numbers import FieldNumbers
 from dsdbd.storage.catalog.integer_map import IntegerMap
 
 _FIELD_ID_STRIDE = len(TYPES)
-"""The spacing of consecutive field IDs. Dividing a field ID by it gives the field's index in the catalog."""
+"""The difference between consecutive field IDs, which leaves room to encode the field's type in its ID.
+
+Dividing a field ID by this value gives the field's index in the series catalog.
+"""
 
 
 class ShardFields:
@@ -41,7 +44,7 @@ class ShardFields:
         return [number for number in self._numbers.of(measurement) if known[number // _FIELD_ID_STRIDE]]
 
     def places(self) -> Int64s:
-        """Return the catalog indexes of all fields that exist in this shard."""
+        """Return the fields that exist in this shard, as indexes into the series catalog's list of fields."""
         return self._known.places()
 
     def fix_type(self, measurement: str, key: str, field_type: FieldType) -> FieldType:

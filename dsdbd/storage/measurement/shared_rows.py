@@ -1,4 +1,4 @@
-"""Access to the rows of one measurement within a shared segment."""
+"""Access to one measurement's rows in a shared segment, the file that holds many small measurements."""
 
 from __future__ import annotations
 
@@ -18,7 +18,10 @@ from dsdbd.storage.measurement.memory_block import MemoryBlock
 from dsdbd.storage.segment.shared_segment import SharedSegment
 
 SHARED_NUMBERS = (0, 0)
-"""Represents all shared segments in a tombstone's file list. Regular segment numbers start at 1."""
+"""The placeholder for all shared (multi-measurement) segments in the list of files that a tombstone affects.
+
+Regular segment numbers start at 1.
+"""
 
 _ONLY_SERIES: Int64s = np.zeros(1, dtype=np.int64)
 
@@ -33,7 +36,10 @@ class SharedRows:
     __slots__ = ("_blocks", "_columns", "fields", "file", "max_ns", "measurement", "min_ns", "rows")
 
     def __init__(self, file: SharedSegment, measurement: str, columns: Mapping[int, slice], numbers: FieldNumbers):
-        """Create the view. ``columns`` maps each field ID to its range of columns and must not be empty."""
+        """Create a view of one measurement's rows in a segment that holds many small measurements.
+
+        ``columns`` maps each field ID to its range of columns in the file (one per series), and must not be empty.
+        """
         self.file = file
         self.measurement = measurement
         self._columns = [(numbers.field(number), places) for number, places in columns.items()]

@@ -18,7 +18,10 @@ _NUMERIC_TYPES = {FieldType.FLOAT, FieldType.INTEGER}
 def summarize(
     stored: Mapping[str, FieldType], tags: AbstractSet[str], extents: tuple[Extent, ...]
 ) -> MeasurementSummary:
-    """Build a measurement summary that merges each field's typed keys. ``stored`` maps storage keys to types."""
+    """Build a measurement summary that lists each field once, even if it is stored with several types.
+
+    ``stored`` maps column names (storage keys) to types.
+    """
     keys: dict[str, dict[str, FieldType]] = {}
     for key, kind in stored.items():
         keys.setdefault(field_of(key), {})[key] = kind
@@ -33,7 +36,7 @@ def summarize(
 
 
 def with_all_keys(request: ScanRequest, changed: Mapping[str, Mapping[str, FieldType]]) -> ScanRequest:
-    """Return a copy of the scan request that reads every storage key of the requested fields."""
+    """Return a copy of the scan request that reads each requested field in every type that it is stored with."""
     keys = [key for field in request.fields for key in changed.get(field, (field,))]
     kinds = {kind for field in request.fields for kind in changed.get(field, {}).values()}
     # Disable the first/last-row shortcut for mixed types: the newest value may be a string, which a numeric query
@@ -42,7 +45,10 @@ def with_all_keys(request: ScanRequest, changed: Mapping[str, Mapping[str, Field
 
 
 def of_other_types(request: MultiScanRequest) -> Iterator[MultiScanRequest]:
-    """Yield requests for the values of the ``any_type`` fields that do not convert to the requested type."""
+    """Yield extra scan requests for stored values that cannot be converted to their field's requested type.
+
+    Only the fields listed in the request's ``any_type`` are considered.
+    """
     for field in sorted(request.any_type):
         requested = request.types[field]
         for kind in (FieldType.FLOAT, FieldType.STRING, FieldType.BOOLEAN):

@@ -29,7 +29,7 @@ VALUE_BYTES = 16
 
 
 class JoinedValues:
-    """An immutable, thread-safe table of the deduplicated values of many measurements.
+    """An immutable, thread-safe table of the deduplicated values of many small measurements from several shards.
 
     A run holds the values of one field and one series in time order.
 
@@ -39,7 +39,7 @@ class JoinedValues:
     """
 
     def __init__(self, catalog: SeriesCatalog, table: ValueTable) -> None:
-        """Build the index from ``table``, which must be sorted and deduplicated."""
+        """Index the values in ``table`` by measurement, field and series. They must be sorted and deduplicated."""
         self.catalog = catalog
         starts = table.starts()
         columns = table.column[starts]
@@ -162,7 +162,7 @@ class JoinedValues:
         return chosen
 
     def scan(self, request: MultiScanRequest) -> ScanChunk | None:
-        """Return the requested rows of many measurements with one run per series, or None if there are none."""
+        """Return the requested rows of many measurements, grouped by series, or None if there are none."""
         chosen = self._chosen(request.measurements)
         parts = []
         for key, kind in request.types.items():
@@ -257,7 +257,7 @@ class JoinedValues:
 
 
 class _Part(NamedTuple):
-    """The selected rows of one field, as a half-open range ``starts`` to ``stops`` for each run."""
+    """The rows of one field that a scan selects, as a half-open range from ``starts`` to ``stops`` per series."""
 
     key: str
     kind: FieldType

@@ -74,7 +74,7 @@ class MeasurementCache:
         return known[2]
 
     def evict_stale(self, catalogs: Mapping[int, SeriesCatalog]) -> None:
-        """Evict data for shards that were removed or moved to a new catalog.
+        """Evict the cached measurements of shards that were removed or moved to a new series catalog.
 
         ``catalogs`` maps shard IDs to their current catalogs.
         """
@@ -100,7 +100,7 @@ class MeasurementCache:
         return self._bytes
 
     def has_room(self) -> bool:
-        """Return True if an entry of the maximum size would fit without an eviction."""
+        """Return True if another measurement of the maximum cacheable size would fit without an eviction."""
         return self._bytes + self.max_entry_bytes <= self._max_bytes
 
     def shrink(self) -> None:

@@ -33,7 +33,10 @@ _MIN_SHARDS_FOR_COMBINED_SORT = 4
 _MAX_TABLE_ROWS_FOR_COMBINED_SORT = 1_024
 _UNSORTED_ROW_BYTES = 32
 _MAX_COMPILED_SCAN_VALUES = 600_000
-"""The maximum number of values read by the compiled scan, which copies data. The general scan returns views."""
+"""The maximum number of values that a scan may read with the compiled fast path, which copies the data.
+
+The NumPy implementation, which handles larger scans, returns views.
+"""
 SHARD_COST = 400
 """The cost of finding a measurement's rows in one shard, expressed as an equivalent number of values read."""
 _SERIES_PER_VALUE = 2
@@ -41,12 +44,12 @@ _SERIES_PER_VALUE = 2
 
 
 class _PinnedRows(NamedTuple):
-    """The rows of a measurement in one shard, with its segments pinned.
+    """The rows that a scan will read from one shard. Its segments are pinned, so that they are not deleted.
 
     Attributes:
         types: The types of the fields to read.
         loose: Unsorted rows, which are combined with the unsorted rows of other shards.
-        values: Head values that are not yet in a per-measurement table. Only the compiled scan reads them.
+        values: In-memory values that are not yet in a per-measurement table. Only the compiled scan reads them.
     """
 
     state: ShardState
@@ -187,9 +190,10 @@ def _in_memory(
     join_small: bool,
     with_backlog: bool,
 ) -> tuple[list[HeadTable], list[ValueTable]]:
-    """Return the head tables to read as sorted blocks, and the values still in the head's shared store.
+    """Collect a measurement's unflushed rows for a scan.
 
-    All other in-memory rows are appended to ``loose``.
+    Return the in-memory tables to read as sorted blocks, and the new values that are still in the store that all small
+    measurements share. All other in-memory rows are appended to ``loose``, to be sorted later.
     """
     name, min_ns, max_ns = request.measurement, request.min_ns, request.max_ns
     tables: list[HeadTable] = []
@@ -211,7 +215,7 @@ def _in_memory(
 
 
 def _compiled_scan_batches(pinned: Sequence[_PinnedRows], request: ScanRequest) -> list[ScanChunk] | None:
-    """Read the rows with the compiled kernel; return None if they need the general scan."""
+    """Scan the rows with the compiled fast path, or return None if the NumPy implementation is required."""
     if not pinned:
         return []
     first = pinned[0]
@@ -249,7 +253,7 @@ def _general_scan_batches(pinned: Sequence[_PinnedRows], request: ScanRequest) -
 
 
 def _joined(loose: Sequence[Rows], types: Mapping[str, FieldType]) -> list[ScanSource]:
-    """Sort unsorted rows from any number of shards into at most one scan source."""
+    """Sort the unsorted in-memory rows of any number of shards into at most one block for a scan to read."""
     if not loose:
         return []
     check_may_scan(sum(map(len, loose)) * (1 + len(types)))

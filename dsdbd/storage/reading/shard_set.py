@@ -27,7 +27,7 @@ from dsdbd.storage.scan.run_selection import MAX_NS, MIN_NS, RunLookup
 
 _SHARD_ID = attrgetter("shard_id")
 _MIN_SHARDS_TO_CACHE = 12
-"""The minimum number of shards that a query must read for the caches to be used.
+"""The minimum number of shards that a query must read before small measurements are served from caches.
 
 Smaller sets of shards are read directly, which avoids rebuilding cache entries for frequently written measurements.
 """
@@ -80,7 +80,10 @@ class ShardSet:
         return ShardSet(inside, self._cache) if inside else None
 
     def _join_all(self) -> tuple[list[JoinedShards], list[ShardSpan]]:
-        """Return the combined small-measurement tables and the shards they do not cover, building tables as needed."""
+        """Return cached tables that combine the small measurements of many shards, and the shards they do not cover.
+
+        Missing tables are built first.
+        """
         if self._cache is None:
             return [], list(self.spans)
         if self._found is None or not self._is_complete:
@@ -88,7 +91,10 @@ class ShardSet:
         return self._found
 
     def _joined(self) -> tuple[list[JoinedShards], list[ShardSpan]]:
-        """Return the combined tables and uncovered shards like ``_join_all``, without waiting for a large build."""
+        """Return cached tables that combine the small measurements of many shards, and the shards they do not cover.
+
+        Unlike ``_join_all``, this does not wait for a large table to be built.
+        """
         if self._cache is None or (self._found is None and len(self.spans) < _MIN_SHARDS_TO_CACHE):
             return [], list(self.spans)
         if self._found is None:
@@ -97,13 +103,16 @@ class ShardSet:
         return self._found
 
     def _parts(self, measurement: str) -> tuple[list[JoinedValues], Sequence[ShardSpan]]:
-        """Return the combined tables that contain a measurement, and the shards that must be read directly."""
+        """Return the cached multi-shard tables that contain a measurement, and the shards to read directly."""
         tables, others = self._joined()
         values = [table.values for table in tables if measurement in table.values]
         return values, [*others, *self._shards_storing_separately(tables, measurement)]
 
     def _shards_storing_separately(self, tables: Sequence[JoinedShards], measurement: str) -> list[ShardSpan]:
-        """Return the shards covered by ``tables`` that store the measurement outside of those tables."""
+        """Return the shards whose rows of the measurement are missing from the cached ``tables`` that cover them.
+
+        These shards store the measurement separately from their small measurements.
+        """
         ids = {shard_id for table in tables for shard_id in table.apart.get(measurement, ())}
         return [span for span in self.spans if span.shard_id in ids] if ids else []
 
@@ -125,7 +134,10 @@ class ShardSet:
         return sorted(names)
 
     def summary(self, measurement: str) -> MeasurementSummary:
-        """Return a measurement's fields, tag keys and extents, which are empty if unknown. Raises WouldBlock."""
+        """Return a measurement's fields, tag keys, row count estimates and time ranges. Raises WouldBlock.
+
+        The summary is empty if the measurement is unknown.
+        """
         if len(self.spans) < _MIN_SHARDS_TO_CACHE and self._found is None:
             return self._summary(measurement, (), self.spans)
         tables, spans = self._parts(measurement)
@@ -166,7 +178,7 @@ class ShardSet:
         return MeasurementSummary(dict(fields), tags, tuple(extents))
 
     def summaries(self, measurements: Sequence[str]) -> Iterator[tuple[str, MeasurementSummary]]:
-        """Yield (name, summary) for each measurement, using the combined tables if there are many measurements."""
+        """Yield (name, schema summary) for each measurement, from cached multi-shard tables if there are many."""
         only = None
         if len(measurements) >= _MIN_MEASUREMENTS_TO_JOIN:
             tables, others = self._join_all()
@@ -311,7 +323,10 @@ class ShardSet:
             step *= 4
 
     def scan_many(self, request: MultiScanRequest) -> tuple[list[ScanChunk], dict[str, ShardSet]]:
-        """Return the rows of the small measurements, and the shards that remain to be scanned per measurement."""
+        """Scan many small measurements at once, using cached tables that combine several shards.
+
+        Return the rows, and for each measurement the shards that the caller must still scan separately.
+        """
         within = self.between(request.min_ns, request.max_ns)
         if within is None:
             return [], {}

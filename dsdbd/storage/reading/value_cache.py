@@ -19,14 +19,14 @@ from dsdbd.storage.shard.shard import Shard
 from dsdbd.storage.shard.state import ShardState
 
 _MAX_SYNCHRONOUS_JOIN_BYTES = 4 << 20
-"""The maximum total size of the values that a query combines into a cached table synchronously.
+"""The maximum size of small-measurement values that a query loads into the cache itself, not in the background.
 
-Up to this size, combining the values is faster than searching thousands of shards individually.
+Up to this size, combining the values into one table is faster than searching thousands of shards individually.
 """
 _BACKGROUND_JOIN_DELAY_S = 0.05
-"""Delay before the background thread starts combining, so that the query that triggered it can finish first."""
+"""Delay before the value cache is filled in the background, so that the triggering query can finish first."""
 _MERGE_THRESHOLD_TABLES = 4
-"""If a query needs this many cached tables, they are merged into a single table."""
+"""If a query needs this many cached tables of small-measurement values, they are merged into a single table."""
 
 
 class ShardSpan:
@@ -46,7 +46,10 @@ class ShardSpan:
 
 
 class _Contents(NamedTuple):
-    """A shard's entry in a combined table: its change counter, time range and excluded measurements."""
+    """Describes one shard's part of a cached table that combines the small measurements of several shards.
+
+    It holds the shard's change counter, its time range and the measurements that the table does not include.
+    """
 
     changes: int
     times: tuple[int, int]
@@ -68,7 +71,11 @@ class JoinedShards:
                 self.apart.setdefault(name, []).append(shard_id)
 
     def only(self, kept: AbstractSet[int]) -> JoinedShards:
-        """Return a copy that covers only the shards in ``kept`` that do not overlap an excluded shard in time."""
+        """Return a copy of this multi-shard table that is restricted to the shards in ``kept``.
+
+        Values are filtered by time, so a shard is also omitted if it overlaps in time with a shard that is not in
+        ``kept``.
+        """
         others = joined_spans([one.times for shard_id, one in self.shards.items() if shard_id not in kept])
         ends = [end for _, end in others]
         chosen = {}
@@ -81,7 +88,7 @@ class JoinedShards:
 
 
 class ValueCache:
-    """A thread-safe, size-limited cache of combined value tables."""
+    """A thread-safe, size-limited cache of tables that each combine the small measurements of many shards."""
 
     def __init__(self, max_bytes: int) -> None:
         self._max_bytes = max_bytes
@@ -93,9 +100,10 @@ class ValueCache:
         self._is_awaited = False
 
     def find(self, spans: Sequence[ShardSpan], min_shards: int) -> tuple[list[JoinedShards], list[ShardSpan]]:
-        """Return the cached tables for shards that share a catalog, and the shards that no table covers.
+        """Return cached tables with the small measurements of the given shards, and the shards that no table covers.
 
-        If at least ``min_shards`` shards are uncovered, they are read and combined first. Raises OSError or WouldBlock.
+        The shards must share a series catalog. If at least ``min_shards`` shards are uncovered, they are read and
+        combined first. Raises OSError or WouldBlock.
         """
         found, missing = self._known(spans)
         if len(missing) < min_shards or not missing:
@@ -110,10 +118,11 @@ class ValueCache:
     def find_soon(
         self, spans: Sequence[ShardSpan], min_shards: int
     ) -> tuple[list[JoinedShards], list[ShardSpan], bool]:
-        """Return the cached tables, the uncovered shards, and whether a background build is in progress.
+        """Look up the cached small-measurement tables of the given shards, without waiting for a large build.
 
-        Unlike ``find``, this combines large shards in a background thread, so a query for one measurement does not wait
-        for all other measurements to be read.
+        Return the tables, the shards that they do not cover, and whether a build is in progress. Unlike ``find``, this
+        combines large shards in a background thread, so a query for one measurement does not wait for all other
+        measurements to be read.
         """
         found, missing = self._known(spans)
         if len(missing) < min_shards:
@@ -155,14 +164,14 @@ class ValueCache:
         return _joined_bytes(self._tables)
 
     def shrink(self) -> None:
-        """Evict the older half of the tables."""
+        """Evict the older half of the cached tables to free memory."""
         with self._lock:
             self._tables = self._tables[(len(self._tables) + 1) // 2 :]
 
     def evict_stale(self, catalogs: Mapping[int, SeriesCatalog]) -> None:
-        """Evict tables that include a shard that was removed or moved to a new catalog.
+        """Evict the cached values of shards that were removed or moved to a new series catalog.
 
-        ``catalogs`` maps shard IDs to their current catalogs.
+        A table is evicted if it includes any such shard. ``catalogs`` maps shard IDs to their current catalogs.
         """
         with self._lock:
             self._tables = [
@@ -206,7 +215,7 @@ class ValueCache:
     def _join(
         self, found: list[JoinedShards], missing: Sequence[ShardSpan], *, gently: bool = False
     ) -> tuple[list[JoinedShards], list[ShardSpan]]:
-        """Combine as many uncached shards as fit in the cache.
+        """Combine the small measurements of as many uncached shards as fit in the cache into one table.
 
         If ``gently`` is set, the work is throttled unless a query is waiting for it.
         """

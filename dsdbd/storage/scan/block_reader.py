@@ -1,4 +1,4 @@
-"""Trims series runs to a time range and reads their rows from blocks."""
+"""Reads selected series from segments and in-memory blocks, restricted to the time range of a scan."""
 
 from __future__ import annotations
 
@@ -40,7 +40,10 @@ class Limits(msgspec.Struct, frozen=True):
 
 
 class ScanSource(msgspec.Struct, frozen=True):
-    """A block to scan, with its run lookup and its deletion masks, which are indexed by series position."""
+    """A segment or in-memory block to scan, with an index of its series and the deletes that apply to it.
+
+    The deletion masks are indexed by each series' position in the scan.
+    """
 
     block: Block
     lookup: RunLookup
@@ -77,7 +80,10 @@ class BlockReader(msgspec.Struct, frozen=True, dict=True):
         return any(lookup.min_ns < self.min_ns or lookup.max_ns > self.max_ns for lookup in lookups)
 
     def narrow(self, parts: Sequence[RunSelection], low: int | Int64s, high: int | Int64s) -> list[RunSelection]:
-        """Trim selections to an inclusive time range. Each bound is a scalar or an array by series position."""
+        """Trim the selected row ranges to an inclusive time range.
+
+        Each bound is either a scalar, or an array with one timestamp for each series of the scan.
+        """
         narrowed = []
         for part in parts:
             result: RunSelection | None
@@ -94,7 +100,7 @@ class BlockReader(msgspec.Struct, frozen=True, dict=True):
         return narrowed
 
     def _narrow_run(self, part: RunSelection, low: int, high: int) -> RunSelection | None:
-        """Trim a single run to an inclusive time range. This is the fast path for small queries."""
+        """Trim the row range of one series to an inclusive time range. This is the fast path for small queries."""
         first, last = int(part.first_ns[0]), int(part.last_ns[0])
         if first > high or last < low:
             return None
@@ -140,7 +146,10 @@ class BlockReader(msgspec.Struct, frozen=True, dict=True):
         return replace(narrowed.where(kept), times=gather(times, first[kept], last[kept]))
 
     def windows(self, parts: Sequence[RunSelection], limit: int) -> Iterator[Sequence[RunSelection]]:
-        """Yield the selections, split into time windows if they are large. A timestamp never spans two windows."""
+        """Yield the selected row ranges, split into time windows if they contain many rows.
+
+        Rows with the same timestamp are never split across two windows.
+        """
         if sum(part.rows() for part in parts) <= 2 * limit:
             yield parts
             return
@@ -182,7 +191,7 @@ class BlockReader(msgspec.Struct, frozen=True, dict=True):
             raise CorruptBlock(error.message, block) from error
 
     def times(self, source: int, starts: Int64s, stops: Int64s) -> Int64s:
-        """Read the timestamps of the given row ranges from one source."""
+        """Read the timestamps of the given row ranges from one segment or in-memory block."""
         block = self.sources[source].block
         try:
             return block.times(*coalesce(starts, stops))

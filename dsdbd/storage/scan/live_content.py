@@ -28,9 +28,10 @@ class LiveContent(NamedTuple):
 
 
 def live_content(block: Block, masks: Sequence[DeletionMask]) -> LiveContent:
-    """Return the series and fields of a block's non-deleted rows. ``masks`` must be indexed by run.
+    """Return the series and fields that still have values in a segment or in-memory block after deletes.
 
-    Raises CorruptData or OSError.
+    ``masks`` describes the deletes, and must have one entry per series in the block's order. Raises CorruptData or
+    OSError.
     """
     series = _live_series(block, masks) if masks else block.runs().series
     if not len(series):
@@ -40,7 +41,10 @@ def live_content(block: Block, masks: Sequence[DeletionMask]) -> LiveContent:
 
 
 def _empty_fields(block: Block, masks: Sequence[DeletionMask]) -> set[str]:
-    """Return the nullable fields without a visible value; a field is read only up to its first live value."""
+    """Return the nullable fields that have no value left after deletes.
+
+    A field is read only up to its first non-deleted value.
+    """
     empty = set(block.nullable_fields)
     for start in range(0, block.rows, _FIELD_CHECK_BATCH_ROWS):
         if not empty:
@@ -57,7 +61,10 @@ def _empty_fields(block: Block, masks: Sequence[DeletionMask]) -> set[str]:
 
 
 def _live_series(block: Block, masks: Sequence[DeletionMask]) -> Int64s:
-    """Return the series with a visible row; only runs whose first and last timestamps are deleted are read."""
+    """Return the series that still have a row after deletes.
+
+    The rows of a series are read only if both its first and its last timestamp are deleted.
+    """
     runs = block.runs()
     first: Bools = np.zeros(len(runs.series), dtype=np.bool_)
     last: Bools = np.zeros(len(runs.series), dtype=np.bool_)

@@ -1,4 +1,4 @@
-"""Vectorised selection of the series runs that a scan must read, using only run metadata."""
+"""Vectorised selection of the runs (row ranges of one series) that a scan must read, using only metadata."""
 
 from __future__ import annotations
 
@@ -15,14 +15,23 @@ from dsdbd.storage.blocks.row_ranges import expand
 MIN_NS = -(1 << 63)
 MAX_NS = (1 << 63) - 1
 _BINARY_SEARCH_RUNS_PER_SERIES = 8
-"""A block with more than this many runs per requested series is binary-searched instead of scanned linearly."""
+"""The ratio of stored to requested series above which a scan finds its series in a block by binary search.
+
+At lower ratios, the block's series are searched linearly.
+"""
 _MIN_ROWS_PER_SPLIT = 16_384
-"""The minimum average batch size, in rows, for splitting a selection at the boundaries of a block's arrays."""
+"""The minimum average batch size, in rows, at which a scan splits its reads at column array boundaries.
+
+A read that stays within one array is zero-copy.
+"""
 _SINGLE_SERIES_POSITION: Int64s = np.zeros(1, dtype=np.int64)
 
 
 class RunLookup:
-    """An index of a block's runs by series ID. ``min_ns`` and ``max_ns`` are the block's time range."""
+    """An index that finds the run (row range) of a series in a segment or in-memory block, by series ID.
+
+    ``min_ns`` and ``max_ns`` are the block's time range.
+    """
 
     __slots__ = ("_ascending", "_sorted", "max_ns", "min_ns", "runs")
 
@@ -34,14 +43,14 @@ class RunLookup:
         self._sorted: tuple[Int64s, Int64s] | None = None
 
     def find(self, numbers: Int64s) -> Int64s:
-        """Return the run index of each series ID, or -1 for a series that is not in the block."""
+        """Return the index of each series' row range (run) in the block, or -1 if the series is not in the block."""
         series, order = self.by_number()
         at = np.minimum(series.searchsorted(numbers), len(series) - 1)
         found: Int64s = np.where(series[at] == numbers, at if order is None else order[at], -1)
         return found
 
     def find_one(self, number: int) -> int:
-        """Return the run index of one series ID, or -1 if the series is not in the block."""
+        """Return the index of one series' row range (run) in the block, or -1 if the series is not in the block."""
         series, order = self.by_number()
         at = int(series.searchsorted(number))
         if at >= len(series) or int(series[at]) != number:
@@ -49,7 +58,10 @@ class RunLookup:
         return at if order is None else int(order[at])
 
     def by_number(self) -> tuple[Int64s, Int64s | None]:
-        """Return the sorted series IDs and their run indexes. The indexes are None if the runs are already sorted."""
+        """Return the block's sorted series IDs and the index of each series' row range (run).
+
+        The indexes are None if the block already stores its series in ID order.
+        """
         if self._ascending:
             return self.runs.series, None
         if self._sorted is None:
@@ -64,13 +76,13 @@ class WantedSeries:
     __slots__ = ("_count", "_ranks", "numbers")
 
     def __init__(self, numbers: Int64s, count: int) -> None:
-        """Create the selection. ``count`` is the total number of series in the index."""
+        """Create the set of series that a scan requests. ``count`` is the total number of series in the index."""
         self.numbers = numbers
         self._count = count
         self._ranks: Int64s | None = None
 
     def positions(self, series: Int64s) -> Int64s:
-        """Return the position of each series ID in the selection, or -1 for a series that was not requested."""
+        """Return the position of each series ID among the requested series, or -1 if it was not requested."""
         if len(self.numbers) == self._count:
             return series
         if self._ranks is None:
@@ -80,7 +92,9 @@ class WantedSeries:
 
 
 class RunSelection(msgspec.Struct, frozen=True):
-    """The selected rows of k runs of the block ``source``, in block order.
+    """The row ranges that a scan reads from one segment or in-memory block (``source``), in stored order.
+
+    Each of the k ranges lies within one run, which holds the block's rows of one series.
 
     Attributes:
         position: int64[k], the position of each run's series in the scan.
@@ -109,7 +123,7 @@ class RunSelection(msgspec.Struct, frozen=True):
         return int((self.stops - self.starts).sum())
 
     def where(self, mask: Bools) -> RunSelection:
-        """Return the selection restricted to the runs for which ``mask`` is True."""
+        """Return only the row ranges for which ``mask`` is True."""
         if mask.all():
             return self
         return RunSelection(
@@ -123,7 +137,7 @@ class RunSelection(msgspec.Struct, frozen=True):
 
 
 def select_runs(source: int, lookup: RunLookup, wanted: WantedSeries, min_ns: int, max_ns: int) -> RunSelection | None:
-    """Return a block's runs that match the requested series and inclusive time range, or None if none match."""
+    """Return a block's row ranges for the requested series and inclusive time range, or None if there are none."""
     if lookup.max_ns < min_ns or lookup.min_ns > max_ns:
         return None
     runs = lookup.runs
@@ -162,9 +176,9 @@ def _choose_one(source: int, lookup: RunLookup, number: int, min_ns: int, max_ns
 
 
 def overlapping_series(parts: Sequence[RunSelection], series: int) -> Bools | None:
-    """Return a mask of the series whose time ranges overlap between selections, or None if there are none.
+    """Return a mask of the series whose selected rows overlap in time between blocks, or None if there are none.
 
-    The test is conservative: it includes a series whose rows in one selection fall in a gap between its other rows.
+    The test is conservative: it includes a series whose rows in one block fall in a gap between its other rows.
     """
     if len(parts) < 2:
         return None
@@ -186,7 +200,7 @@ def overlapping_series(parts: Sequence[RunSelection], series: int) -> Bools | No
 
 
 def overlapping_times(parts: Sequence[RunSelection], series: int) -> tuple[Int64s, Int64s]:
-    """Return, per series, an inclusive time range that contains all overlap between the selections.
+    """Return, per series, an inclusive time range outside which its rows from different blocks do not overlap.
 
     For a series without overlap, the start of the range is greater than its end.
     """
@@ -206,14 +220,15 @@ def overlapping_times(parts: Sequence[RunSelection], series: int) -> tuple[Int64
 
 
 def in_time_order(parts: Sequence[RunSelection]) -> list[RunSelection]:
-    """Sort selections by time. They must all belong to one series and must not overlap."""
+    """Sort the row ranges selected from several blocks by time. They must belong to one series and not overlap."""
     return sorted(parts, key=lambda part: int(part.first_ns[0]))
 
 
 def split_selection(part: RunSelection, rows: int, portions: Int64s) -> list[RunSelection]:
-    """Split a selection into batches of at most ``rows`` rows, splitting only long runs.
+    """Split the row ranges selected from a block into batches of at most ``rows`` rows.
 
-    The selection is also split at the block rows listed in ``portions``, unless the batches would be too small.
+    The range of a single series is only split if it is long. Batches also end at the block rows listed in ``portions``,
+    unless they would be too small.
     """
     lengths = part.stops - part.starts
     ends = np.cumsum(lengths)
@@ -240,7 +255,7 @@ def split_selection(part: RunSelection, rows: int, portions: Int64s) -> list[Run
 
 
 def _portion(part: RunSelection, offsets: Int64s, ends: Int64s, low: int, high: int) -> RunSelection:
-    """Return rows ``low`` to ``high`` of a selection, counted from the start of the selection."""
+    """Return rows ``low`` to ``high`` of the selected row ranges, counting the ranges as if concatenated."""
     first = int(ends.searchsorted(low, side="right"))
     last = int(offsets.searchsorted(high, side="left"))
     starts, stops = part.starts[first:last].copy(), part.stops[first:last].copy()
@@ -251,7 +266,10 @@ def _portion(part: RunSelection, offsets: Int64s, ends: Int64s, low: int, high: 
 
 
 def series_groups(parts: Sequence[RunSelection], series: int, rows: int) -> list[list[RunSelection]]:
-    """Regroup selections by series so that each group has about ``rows`` rows or a single series."""
+    """Regroup the row ranges selected from several blocks by series, to bound the memory needed to merge them.
+
+    Each group has about ``rows`` rows or a single series.
+    """
     weights = np.zeros(series, dtype=np.int64)
     for part in parts:
         np.add.at(weights, part.position, part.stops - part.starts)
@@ -268,9 +286,10 @@ def series_groups(parts: Sequence[RunSelection], series: int, rows: int) -> list
 
 
 def time_groups(parts: Sequence[RunSelection], rows: int) -> list[list[RunSelection]]:
-    """Split selections into groups with disjoint time ranges. All but the last have at least ``rows`` rows.
+    """Split the row ranges selected from several blocks into groups that do not overlap in time.
 
-    The order of selections within a group is preserved, because it breaks ties between equal versions.
+    All groups but the last have at least ``rows`` rows. The order of the blocks within a group is preserved, because it
+    breaks ties between equal versions.
     """
     spans = sorted((int(part.first_ns.min()), int(part.last_ns.max()), at) for at, part in enumerate(parts))
     groups: list[list[int]] = [[]]
@@ -285,10 +304,10 @@ def time_groups(parts: Sequence[RunSelection], rows: int) -> list[list[RunSelect
 
 
 def in_series_order(parts: Sequence[RunSelection]) -> tuple[Int64s | None, Int64s, Int64s]:
-    """Compute the permutation that sorts the concatenated rows of selections by (series position, time).
+    """Compute the permutation that sorts the concatenated rows selected from several blocks by series and time.
 
-    A series must not overlap in time between selections. Returns the permutation (None if the rows are already sorted),
-    the position of each series, and its first row in the sorted order.
+    A series must not overlap in time between blocks. Returns the permutation (None if the rows are already sorted), the
+    position of each series in the scan, and its first row in the sorted order.
     """
     position = np.concatenate([part.position for part in parts])
     first = np.concatenate([part.first_ns for part in parts])

@@ -88,9 +88,9 @@ class Scan(msgspec.Struct, frozen=True):
             yield from self._read_edge(parts, self.edge)
 
     def _series_to_merge(self, parts: Sequence[RunSelection], found: Bools | None) -> Bools | None:
-        """Return a mask of the series positions that need a row-by-row merge, or None if there are none.
+        """Return a mask of the scan's series that need row-by-row deduplication, or None if there are none.
 
-        ``found`` marks the series that already need a merge because they overlap between blocks.
+        ``found`` marks the series that already need it because they overlap between blocks.
         """
         for part in parts:
             source = self.reader.sources[part.source]
@@ -105,7 +105,7 @@ class Scan(msgspec.Struct, frozen=True):
         return found
 
     def _with_equal_times(self, parts: Sequence[RunSelection]) -> Bools:
-        """Return a mask of the series positions that may have the same timestamp in two selections.
+        """Return a mask of the scan's series that may have the same timestamp in two blocks.
 
         Slightly out-of-order writes make the time ranges of all series overlap, but rarely produce duplicate
         timestamps.
@@ -133,11 +133,11 @@ class Scan(msgspec.Struct, frozen=True):
         return found
 
     def _split(self, part: RunSelection) -> list[RunSelection]:
-        """Split a selection into batches that are small enough for a single read."""
+        """Split the row ranges selected from one block into batches that are small enough for a single read."""
         return split_selection(part, self.reader.piece_rows, self.reader.sources[part.source].block.portions)
 
     def _repeated(self, part: RunSelection) -> Bools:
-        """Return a mask of the runs that contain a duplicate timestamp."""
+        """Return a mask of the selected row ranges (one per series) that contain a duplicate timestamp."""
         times = self.reader.times(part.source, part.starts, part.stops)
         places = np.cumsum(part.stops - part.starts)
         same = times[1:] == times[:-1]
@@ -159,7 +159,7 @@ class Scan(msgspec.Struct, frozen=True):
             yield from self._read_group(parts, overlapping)
 
     def _by_time(self, parts: Sequence[RunSelection], rows: int) -> Iterator[Sequence[RunSelection]]:
-        """Yield the selections in groups with disjoint time ranges.
+        """Yield the row ranges selected from the scan's blocks in groups that do not overlap in time.
 
         In-memory rows are split at the gaps between segments, because one block can hold the rows of many shards.
         """
@@ -208,7 +208,7 @@ class Scan(msgspec.Struct, frozen=True):
         yield from self._make_batch(part.position, np.cumsum(lengths) - lengths, times, columns)
 
     def _joined(self, parts: list[RunSelection]) -> Iterator[ScanChunk]:
-        """Yield one batch that combines selections in which no series overlaps in time."""
+        """Yield the rows selected from several blocks as one batch. No series may overlap in time between blocks."""
         if len(parts) == 1:
             yield from self._read_part(parts[0])
             return
@@ -290,7 +290,10 @@ class Scan(msgspec.Struct, frozen=True):
         yield from self._read_all(parts)
 
     def _edge_of_one_run(self, parts: Sequence[RunSelection], edge: Edge) -> list[ScanChunk] | None:
-        """Return the first or last rows if the scan covers a single run, or None if this fast path does not apply."""
+        """Return the first or last rows of a scan that reads a single series from a single block.
+
+        Return None if this fast path does not apply.
+        """
         if len(parts) != 1 or len(parts[0]) != 1 or self._series_to_merge(parts, None) is not None:
             return None
         part = parts[0]
@@ -303,7 +306,7 @@ class Scan(msgspec.Struct, frozen=True):
         return pieces if is_enough else None
 
     def _edge_times(self, parts: Sequence[RunSelection], count: int, *, newest: bool) -> Int64s:
-        """Return, per series position, the cutoff timestamp that delimits about ``count`` newest or oldest rows.
+        """Return, for each series, the cutoff timestamp that delimits about ``count`` of its newest or oldest rows.
 
         For a series with fewer rows, the cutoff is the far end of the scan's time range.
         """

@@ -31,11 +31,14 @@ _MAX_COLUMNS = 10_000
 """The maximum number of recently cached columns to list in the file, which amounts to a few hundred kilobytes."""
 
 CachedColumnList = Mapping[Path, Sequence[tuple[str, int, int]]]
-"""For each file, the cached ranges as (column name, first row group, exclusive end row group)."""
+"""The cached columns of each segment file, as (column name, first row group, exclusive end row group)."""
 
 
 class _CacheFile(msgspec.Struct):
-    """The JSON structure of the saved list. Paths are relative to the data directory and use ``/``."""
+    """The JSON file that lists the cached segment columns, which are preloaded after a restart.
+
+    Paths are relative to the data directory and use ``/``.
+    """
 
     format: int
     files: dict[str, list[tuple[str, int, int]]]

@@ -13,7 +13,10 @@ from dsdbd.model.columns import Column
 from dsdbd.storage.blocks.rows import column_bytes
 
 _PROBATION_SIZE_DIVISOR = 4
-"""The probationary queue, which holds new columns, is limited to the cache size divided by this value."""
+"""Newly cached columns may occupy the column cache's size divided by this value.
+
+They are held in a probationary queue, which makes the cache resistant to large scans.
+"""
 _file_ids = itertools.count(1)
 
 

@@ -98,7 +98,7 @@ class ColumnReader:
         return [part for part, _ in itertools.groupby(found[group] for group in groups)]
 
     def gather(self, parts: list[CachedColumn], starts: Int64s, stops: Int64s) -> Column | None:
-        """Extract row ranges from the column parts returned by ``cached``, or return None if there are no rows.
+        """Extract row ranges from the decoded column chunks that ``cached`` returned, or None if there are no rows.
 
         A single range within row groups that were decoded together is returned as a view.
         """
@@ -120,10 +120,10 @@ class ColumnReader:
         return concat_columns(gathered) if gathered else None
 
     def _join(self, parts: list[CachedColumn], rows: int) -> list[CachedColumn]:
-        """Replace adjacent cached parts of a span with one array if at least half of their rows are being read.
+        """Concatenate adjacent cached chunks of a column into one array if at least half of their rows are being read.
 
-        Small queries decode a span in separate parts. Concatenating those parts for every large query would dominate
-        its run time.
+        Small queries decode only a few row groups at a time. Concatenating those chunks again for every large query
+        would dominate its run time.
         """
         first, stop = parts[0].first, parts[-1].stop
         if first // SPAN_GROUPS != (stop - 1) // SPAN_GROUPS or 2 * rows < self.bounds[stop] - self.bounds[first]:

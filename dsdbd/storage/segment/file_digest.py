@@ -50,7 +50,7 @@ class FileDigest:
 
 
 class BlockSums(NamedTuple):
-    """The row digest of one block.
+    """The checksums of the rows in one segment or in-memory block, cached for comparing replicas.
 
     Attributes:
         made_of: The time ranges and tombstones for which the digest was computed.

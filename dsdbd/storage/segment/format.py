@@ -1,4 +1,4 @@
-"""The metadata of the segment file format: column names, the run table and the footer entry.
+"""The metadata of the segment file format: column names, the list of series (run table) and the footer entry.
 
 docs/format/segment.md documents the format for external readers.
 """
@@ -83,7 +83,10 @@ def column_names(
 
 
 def _numbered(key: str, used: set[str]) -> str:
-    """Return an unused column name whose suffix encodes the key's capitalization and is stable across files."""
+    """Return a unique Parquet column name for a tag or field key whose name is already taken, ignoring case.
+
+    The numeric suffix encodes the key's capitalization, so it is stable across files.
+    """
     number = 1 + sum(1 << at % 31 for at, letter in enumerate(key) if letter != letter.lower())
     while (name := f"{key}_{number}").lower() in used:
         number += 1
@@ -94,8 +97,8 @@ def _numbered(key: str, used: set[str]) -> str:
 def group_end(starts: Int64s, at: int, rows: int, *, final: bool) -> int | None:
     """Return the end of the row group that starts at row ``at``, or None if more rows are needed to decide.
 
-    ``starts`` holds the first row of each run. ``rows`` is the number of rows so far, and ``final`` is True if no more
-    will follow.
+    ``starts`` holds the first row of each series. ``rows`` is the number of rows so far, and ``final`` is True if no
+    more will follow.
     """
     next_run = int(np.searchsorted(starts, at + ROW_GROUP_ROWS))
     if next_run < len(starts) and int(starts[next_run]) <= at + 2 * ROW_GROUP_ROWS:
@@ -106,7 +109,7 @@ def group_end(starts: Int64s, at: int, rows: int, *, final: bool) -> int | None:
 
 
 class RunTableLocation(msgspec.Struct, frozen=True):
-    """The offset, size and checksum of the run table within a segment file."""
+    """The offset, size and checksum of the run table, which lists a segment's series, within the segment file."""
 
     offset: int
     size_bytes: int
@@ -160,7 +163,10 @@ def decode_footer(encoded: bytes) -> SegmentFooter:
 
 
 class RunTable(msgspec.Struct, frozen=True):
-    """The series runs of a segment: each run's row count, minimum and maximum timestamp, and tags."""
+    """The list of a segment's series, with the row count, minimum and maximum timestamp, and tags of each.
+
+    The consecutive rows of one series are called a run.
+    """
 
     lengths: Int64s
     first_ns: Int64s
@@ -169,7 +175,10 @@ class RunTable(msgspec.Struct, frozen=True):
 
 
 def encode_runs(lengths: Int64s, first_ns: Int64s, last_ns: Int64s, tags: Mapping[str, pa.DictionaryArray]) -> bytes:
-    """Encode a run table as an Arrow IPC stream. ``tags`` holds dictionary arrays, with null for absent tags."""
+    """Encode the list of a segment's series (the run table) as an Arrow IPC stream.
+
+    ``tags`` holds dictionary arrays, with null for absent tags.
+    """
     arrays = [pa.array(lengths), pa.array(first_ns), pa.array(last_ns), *tags.values()]
     batch = pa.RecordBatch.from_arrays(arrays, names=[_LENGTH, _FIRST, _LAST, *(_TAG + key for key in tags)])
     # Starting threads would take longer than compressing so few arrays.
@@ -182,7 +191,7 @@ def encode_runs(lengths: Int64s, first_ns: Int64s, last_ns: Int64s, tags: Mappin
 
 
 def decode_runs(encoded: bytes) -> RunTable:
-    """Decode the output of ``encode_runs``. Raises an Arrow error if the data is invalid."""
+    """Decode the list of a segment's series from ``encode_runs``. Raises an Arrow error if the data is invalid."""
     with pa.ipc.open_stream(encoded, options=pa.ipc.IpcReadOptions(use_threads=False)) as reader:
         batch = reader.read_next_batch()
     columns = {name: batch.column(at) for at, name in enumerate(batch.schema.names)}
@@ -191,9 +200,9 @@ def decode_runs(encoded: bytes) -> RunTable:
 
 
 def decode_some_tags(encoded: bytes, keys: Collection[str]) -> tuple[int, dict[str, TagColumn]]:
-    """Return the number of runs and the given tag columns, without decompressing the other columns.
+    """Return the series count and the given tag columns from a segment's encoded series list (run table).
 
-    Raises an Arrow error if the data is invalid.
+    The other columns are not decompressed. Raises an Arrow error if the data is invalid.
     """
     schema = pa.ipc.open_stream(encoded).schema
     tags = {at: name.removeprefix(_TAG) for at, name in enumerate(schema.names) if name.startswith(_TAG)}

@@ -199,15 +199,18 @@ class Segment:
     # --- runs
 
     def read_tags(self) -> dict[str, TagColumn]:
-        """Return the tag columns of the run table, with one entry per run. Raises CorruptData or OSError."""
+        """Return the tag columns of the segment's series, with one entry per series. Raises CorruptData or OSError."""
         return dict(self._reading(lambda: self._table(with_tags=True)).tags)
 
     def read_some_tags(self, keys: Collection[str]) -> tuple[int, dict[str, TagColumn]]:
-        """Return the number of runs and the given tag columns, without caching. Raises CorruptData or OSError."""
+        """Return the segment's series count and the given tag columns, uncached. Raises CorruptData or OSError."""
         return self._reading(lambda: decode_some_tags(self._encoded_runs(), keys))
 
     def _table(self, *, with_tags: bool = False) -> RunTable:
-        """Return the run table, reading it if necessary. Its tags are discarded once the series are indexed."""
+        """Return the list of the segment's series (the run table), reading it from the file if necessary.
+
+        Its tags are discarded once the series are indexed.
+        """
         known = self._run_table
         if known is None or (with_tags and len(known.tags) < len(self.tags)):
             known = self._read_table()
@@ -232,21 +235,21 @@ class Segment:
         return table
 
     def number_series(self, numbers: Int64s) -> None:
-        """Set the series ID of every run, in the order of ``read_tags``."""
+        """Record the ID of each series in the segment, given in the order of ``read_tags``."""
         table = self._reading(self._table)
         assert len(numbers) == len(table.lengths), "every run must have a series ID"
         self.run_series = numbers
         self._run_table = RunTable(table.lengths, table.first_ns, table.last_ns, {})
 
     def runs(self) -> Runs:
-        """Return the segment's series runs. ``number_series`` must have been called."""
+        """Return the row range and time range of each series in the segment. Call ``number_series`` first."""
         assert self.run_series is not None, "the shard must index the segment's series first"
         table = self._reading(self._table)
         return Runs(self.run_series, self._starts, table.lengths, table.first_ns, table.last_ns)
 
     @property
     def run_starts(self) -> Int64s:
-        """The first row of each run. Access can raise CorruptData or OSError."""
+        """The first row of each series in the segment. Access can raise CorruptData or OSError."""
         self._reading(self._table)
         return self._starts
 
@@ -289,14 +292,17 @@ class Segment:
         return self._columns.narrow(start, stop, min_ns, max_ns)
 
     def decoded(self, field: str | None, row: int) -> Decoded | None:
-        """Return the cached array of ``field`` (timestamps if None) that contains ``row``, or None if not cached."""
+        """Return the cached chunk of column ``field`` that contains ``row``, or None if the chunk is not cached.
+
+        If ``field`` is None, the timestamp column is used.
+        """
         bounds = self._columns.bounds
         name = TIME if field is None else self._field_columns[field]
         part = self._cache.find(self._id, name, bisect_right(bounds, row) - 1)
         return None if part is None else (bounds[part.first], part.column.values, part.column.valid)
 
     def decode(self, start: int, stop: int, fields: Sequence[str]) -> None:
-        """Add the timestamps and fields of a row range to the cache. Raises CorruptBlock, OSError."""
+        """Decode the timestamps and fields of a row range into the column cache. Raises CorruptBlock or OSError."""
         check_may_read()
         try:
             self.prepare(np.array([start]), np.array([stop]), fields)
@@ -313,7 +319,7 @@ class Segment:
         return self._rows_of(self._field_columns[field], starts, stops)
 
     def _rows_of(self, name: str, starts: Int64s, stops: Int64s) -> Column:
-        """Read row ranges of a column. A single range within one decoded span is returned as a view."""
+        """Read row ranges of a column. A single range within row groups decoded together is returned as a view."""
         if len(starts) != 1:
             nonempty = stops > starts
             starts, stops = coalesce(starts[nonempty], stops[nonempty])
@@ -338,7 +344,7 @@ class Segment:
     def read_group(self, group: int, run_series: Int64s) -> Rows:
         """Read all rows of a row group, bypassing the cache. Raises CorruptData or OSError.
 
-        ``run_series`` holds the series ID or rank to use for each run.
+        ``run_series`` holds, for each series in the segment, the ID or sort position with which to label its rows.
         """
         low, high = self._columns.bounds[group], self._columns.bounds[group + 1]
         table = self._reading(self._table)

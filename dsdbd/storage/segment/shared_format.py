@@ -78,7 +78,10 @@ class ColumnNames(NamedTuple):
 
 
 class ColumnBounds(NamedTuple):
-    """The value count, minimum and maximum timestamp, and highest version of each column, as int64 arrays."""
+    """Statistics for each column (one field of one series) in a shared segment, as int64 arrays.
+
+    They are the value count, the minimum and maximum timestamp, and the highest version.
+    """
 
     lengths: Int64s
     first_ns: Int64s
@@ -87,7 +90,10 @@ class ColumnBounds(NamedTuple):
 
 
 class SharedFooter(msgspec.Struct, frozen=True):
-    """DSDB's footer entry in a shared segment. ``measurements`` is the location of the column table."""
+    """DSDB's entry in the Parquet footer of a shared segment, the file that holds many small measurements.
+
+    ``measurements`` is the location of the column table, which lists the file's fields and series.
+    """
 
     format: int
     values: int
@@ -104,14 +110,17 @@ class _Names(msgspec.Struct, frozen=True, array_like=True):
 
 
 class _Table(msgspec.Struct, frozen=True, array_like=True):
-    """The serialized column table: compressed MessagePack ``_Names`` and the compressed ``ColumnBounds`` arrays."""
+    """The serialized list of a shared segment's fields and series, with their statistics.
+
+    It holds compressed MessagePack ``_Names`` and the compressed ``ColumnBounds`` arrays.
+    """
 
     names: bytes
     bounds: bytes
 
 
 def encode_columns(names: ColumnNames, bounds: ColumnBounds) -> bytes:
-    """Encode the column table of a shared segment."""
+    """Encode a shared segment's column table: the names and statistics of each (field, series) pair in the file."""
     texts, places = names[:3], [array.astype("<i4").tobytes() for array in names[3:]]
     packed = msgspec.msgpack.encode(_Names(*texts, places))
     numbers = np.stack(bounds).astype("<i8").tobytes()
@@ -119,10 +128,10 @@ def encode_columns(names: ColumnNames, bounds: ColumnBounds) -> bytes:
 
 
 class ColumnTable:
-    """The column table of a shared segment. Decoding may raise CorruptData, ValueError, or a zlib or msgspec error.
+    """The encoded names and statistics of each column (one field of one series) in a shared segment.
 
-    ``digest`` is a hash of the column names. Files of consecutive shards often have identical names, which then need to
-    be decoded only once.
+    Decoding may raise CorruptData, ValueError, or a zlib or msgspec error. ``digest`` is a hash of the column names.
+    Files of consecutive shards often have identical names, which then need to be decoded only once.
     """
 
     def __init__(self, encoded: bytes, file_format: int) -> None:
@@ -181,7 +190,10 @@ def decode_shared_footer(encoded: bytes) -> SharedFooter:
 
 
 class _Format1Field(msgspec.Struct, frozen=True, array_like=True):
-    """A field in format 1: the indexes of its series within the measurement, and the value count of each."""
+    """The metadata of one field in version 1 of the shared segment format.
+
+    It holds the indexes of the field's series within the measurement, and the value count of each series.
+    """
 
     key: str
     type: str
@@ -190,7 +202,10 @@ class _Format1Field(msgspec.Struct, frozen=True, array_like=True):
 
 
 class _Format1Measurement(msgspec.Struct, frozen=True, array_like=True):
-    """A measurement in format 1: its series keys, its fields in row order, and its time and version bounds."""
+    """The metadata of one measurement in version 1 of the shared segment format.
+
+    It holds the series keys, the fields in row order, and the time and version bounds.
+    """
 
     name: str
     series: list[bytes]

@@ -41,7 +41,7 @@ from dsdbd.system import durable_files
 GROUP_ROWS = 131_072
 """Rows per row group. Reading a single measurement decodes at least one whole row group."""
 _TAIL_READ_BYTES = 65_536
-"""Bytes read from the end of a file when it is opened. This usually includes the column table."""
+"""Bytes read from the end of a shared segment when it is opened, usually enough for its field and series list."""
 _DICTIONARY_STRING = pa.dictionary(pa.int32(), pa.string())
 _SCHEMA = pa.schema(
     [
@@ -92,7 +92,10 @@ def write_shared_segment(path: Path, portions: Iterable[ValueTable], name: Calla
 
 
 def _write_portion(writer: Any, names: ColumnNames, values: ValueTable, starts: Int64s) -> ColumnBounds:
-    """Write a batch as row groups and return its column bounds. ``starts`` holds each column's first value."""
+    """Write a batch of values as row groups, and return the statistics of each (field, series) pair in the batch.
+
+    ``starts`` holds the index of each pair's first value.
+    """
     stops = np.append(starts[1:], len(values))
     for start in range(0, len(values), GROUP_ROWS):
         stop = min(start + GROUP_ROWS, len(values))
@@ -104,12 +107,16 @@ def _write_portion(writer: Any, names: ColumnNames, values: ValueTable, starts: 
 
 
 def _columns_between(starts: Int64s, start: int, stop: int) -> tuple[int, int]:
-    """Return the half-open index range of the columns that overlap rows ``start`` to ``stop``."""
+    """Return the half-open index range of the (field, series) pairs that have values in rows ``start`` to ``stop``."""
     return int(starts.searchsorted(start, "right")) - 1, int(starts.searchsorted(stop))
 
 
 def _row_group(names: ColumnNames, places: Int64s, counts: Int64s, values: ValueTable) -> Any:
-    """Build the Arrow table of a row group. ``places`` indexes its columns, and ``counts`` holds their sizes."""
+    """Build the Arrow table for one row group of a shared segment.
+
+    ``places`` holds the indexes of the (field, series) pairs in the row group, and ``counts`` the number of values of
+    each pair.
+    """
     fields, series = names.column_field[places], names.column_series[places]
     kinds = np.repeat(names.field_type[fields], counts)
     columns = [
@@ -142,9 +149,10 @@ def _of_type(values: ValueTable, kind: FieldType, mine: Bools) -> Any:
 
 
 class SharedSegment:
-    """An open shared segment. Every method may raise CorruptData or OSError.
+    """An open shared segment: a Parquet file with the values of many small measurements of a shard.
 
-    ``number_columns`` must be called before any values are read.
+    A column is the values of one field of one series. ``number_columns`` must be called before any values are read.
+    Every method may raise CorruptData or OSError.
 
     Attributes:
         low: The first file number that the segment covers.
@@ -158,7 +166,10 @@ class SharedSegment:
     """
 
     def __init__(self, path: Path, low: int, high: int, cache: ColumnCache | None = None) -> None:
-        """Open the file and read its column table. The slower Parquet footer is read later by ``group_starts``."""
+        """Open the file and read its list of fields and series.
+
+        The Parquet footer, which is slower to parse, is read later by ``group_starts``.
+        """
         self.path = path
         self.low = low
         self.high = high
@@ -228,7 +239,7 @@ class SharedSegment:
     # --- columns
 
     def number_columns(self, number: Callable[[ColumnTable], FileColumns]) -> None:
-        """Resolve the column names to IDs using ``number``, and discard the names."""
+        """Convert the file's field and series names to IDs by calling ``number``, and discard the names."""
         if self._table is not None:
             table = self._table
             self._file_columns = self._reading(lambda: number(table))
@@ -237,18 +248,18 @@ class SharedSegment:
 
     @property
     def series(self) -> Int64s:
-        """The series ID of each column."""
+        """The series ID of each column in the file, where a column holds one field of one series."""
         return series_of(self.columns)
 
     def columns_of(self, field: int) -> slice | None:
-        """Return the index range of a field's columns, or None if the file does not contain the field."""
+        """Return the index range of a field's columns (one per series), or None if the file lacks the field."""
         at = int(self.fields.searchsorted(field))
         if at == len(self.fields) or int(self.fields[at]) != field:
             return None
         return slice(int(self._file_columns.starts[at]), int(self._file_columns.stops[at]))
 
     def times_of(self, columns: slice) -> tuple[int, int]:
-        """Return the minimum and maximum timestamp of a non-empty range of columns."""
+        """Return the minimum and maximum timestamp of a non-empty range of the file's (field, series) columns."""
         first, last = self.bounds.first_ns, self.bounds.last_ns
         if columns.stop - columns.start == 1:
             return int(first[columns.start]), int(last[columns.start])
@@ -305,7 +316,7 @@ class SharedSegment:
             self.read(start, stop, keep=False)
 
     def _column_of(self, start: int, stop: int) -> Int64s:
-        """Return the column ID of each value in a row range."""
+        """Return the packed (field, series) ID of each value in a row range."""
         first, last = _columns_between(self.starts, start, stop)
         counts = np.minimum(self.starts[first + 1 : last + 1], stop) - np.maximum(self.starts[first:last], start)
         return np.repeat(self.columns[first:last], counts)

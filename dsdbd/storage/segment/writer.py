@@ -53,10 +53,10 @@ COMPRESSION: dict[str, Any] = {"version": "2.6", "compression": "zstd", "write_p
 
 
 def write_segment(path: Path, series: SeriesSet, rows: Rows, layout: SegmentLayout = DEFAULT_LAYOUT) -> Int64s:
-    """Write a non-empty batch of sorted rows as a segment, and return the series position of each run.
+    """Write a non-empty batch of sorted rows as a segment, and return the indexes of the series it contains.
 
-    ``series`` must be in key order, and ``rows.series`` must contain positions in it. The file is durable on return. If
-    OSError is raised, no file is left behind.
+    ``series`` must be in key order. ``rows.series`` and the result contain positions in ``series``. The file is durable
+    on return. If OSError is raised, no file is left behind.
     """
     nullable = {key for key, column in rows.fields.items() if column.valid is not None}
     types = {key: column.type for key, column in rows.fields.items()}
@@ -162,9 +162,9 @@ class SegmentWriter:
         self._write_groups(final=False)
 
     def finish(self) -> Int64s:
-        """Write the last row group, the run table and the footer. At least one row must have been appended.
+        """Write the last row group, the list of series and the footer. At least one row must have been appended.
 
-        Returns the position in ``series`` of each run's series.
+        Returns the position in ``series`` of each series that has rows in the file.
         """
         self._write_groups(final=True)
         assert self._writer is not None, "a segment must have rows"
@@ -196,7 +196,7 @@ class SegmentWriter:
         self._last = int(rows.series[-1]), int(rows.time_ns[-1])
 
     def _encode_runs(self) -> tuple[Int64s, list[str], bytes]:
-        """Return the series of each run, the tag keys used by those series, and the encoded run table."""
+        """Return the series that have rows in the file, their tag keys, and the encoded series list (run table)."""
         series, lengths, first_ns, last_ns = (np.concatenate(parts) for parts in zip(*self._runs, strict=True))
         # A series that spans several appended batches forms a single run.
         starts = series_starts(series)
@@ -319,9 +319,10 @@ class _TagDictionary:
 
 
 def _used_values(codes: Int32s, count: int) -> tuple[Int32s, Int64s]:
-    """Renumber codes to cover only the values in use, and return the new codes and the old code of each value.
+    """Renumber a tag's dictionary codes to cover only the values in use.
 
-    ``count`` is the size of the original dictionary. Code -1 (null) is preserved.
+    Return the new codes and the old code of each value. ``count`` is the size of the original dictionary. Code -1
+    (null) is preserved.
     """
     used: npt.NDArray[np.bool_] = np.zeros(count + 1, dtype=np.bool_)
     used[codes] = True

@@ -40,13 +40,13 @@ from dsdbd.system.free_space import reserve_of, space_of
 _File = TypeVar("_File", Segment, SharedSegment)
 SHARD_INFO_FILE = "shard.json"
 SHARED_DIR = escape_name("")
-"""The name of the directory for shared segments.
+"""The name of the directory for shared segments, the files that each hold many small measurements.
 
 It is derived from the empty measurement name, which also identifies shared segments in file lists.
 """
 TOMBSTONES_FILE = "tombstones.json"
 _FREE_SPACE_PER_FILE_SIZE = 8
-"""A new segment may use the disk reserve only if the remaining free space is at least this multiple of its size."""
+"""A flush may use the reserved disk space only if the remaining free space is this many times the new file's size."""
 
 
 class ShardInfo(msgspec.Struct):
@@ -320,7 +320,7 @@ class ShardDirectory:
             raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC), str(path))
 
     def open_numbered(self, path: Path, runs: Int64s) -> Segment:
-        """Open a newly written segment and set the series ID of each run from ``runs``."""
+        """Open a newly written segment, taking the IDs of its series from ``runs`` instead of looking them up."""
         numbers = parse_segment_name(path.name)
         assert numbers is not None, "the file must have a segment name"
         segment = self.open(path, *numbers)
@@ -328,7 +328,7 @@ class ShardDirectory:
         return segment
 
     def layout(self, fields: Collection[str]) -> SegmentLayout:
-        """Return the layout for a new segment, given all field keys of its measurement."""
+        """Return the file format and column naming for a new segment, given all field keys of its measurement."""
         return SegmentLayout(self._resources.file_format(), fields, self._resources.settings.row_group_bytes)
 
     def write(

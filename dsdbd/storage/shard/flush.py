@@ -16,7 +16,10 @@ from dsdbd.storage.shard.state import ShardState
 from dsdbd.storage.wal.checkpoint import store_checkpoint
 
 _NO_MERGE = 0
-"""The merge size limit that disables block merging during a flush. Writing the segment merges all blocks anyway."""
+"""The size limit that stops a flush from merging sorted in-memory blocks in advance.
+
+Writing the segment merges all blocks anyway.
+"""
 
 
 class HeadFlusher:

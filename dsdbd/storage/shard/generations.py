@@ -18,7 +18,7 @@ from dsdbd.storage.blocks.tombstone import Tombstone
 
 
 class FileRef(NamedTuple):
-    """A segment file and its range of file numbers."""
+    """A segment file, and the range of file numbers in its name (the flushed files that were compacted into it)."""
 
     path: Path
     low: int
@@ -26,10 +26,11 @@ class FileRef(NamedTuple):
 
 
 class ShardContents(NamedTuple):
-    """The files and tombstones that a new shard state inherits from its predecessor. Contains no series IDs.
+    """The files and tombstones that a shard keeps when it replaces its in-memory state to free series IDs.
 
-    The new state cannot list the directory instead, because that also holds replaced files that are still being read
-    and files that are being received. ``next_numbers`` holds the next unused file number of each measurement.
+    The new ``ShardState`` cannot list the directory instead, because that also holds replaced files that are still
+    being read and files that are being received. This object contains no series IDs. ``next_numbers`` holds the next
+    unused file number of each measurement.
     """
 
     segments: Sequence[FileRef]
@@ -38,16 +39,17 @@ class ShardContents(NamedTuple):
     tombstones: tuple[Tombstone, ...]
 
     def without(self, path: Path) -> ShardContents:
-        """Return a copy of the contents without the file at ``path``."""
+        """Return a copy of the shard's file list and tombstones without the file at ``path``."""
         segments, shared = ([file for file in files if file.path != path] for files in (self.segments, self.shared))
         return self._replace(segments=segments, shared=shared)
 
 
 class Generations:
-    """Holds the locks that serialize changes to a shard's files, and protects files that retired states may read.
+    """The locks and file protection that persist when a shard replaces its in-memory ``ShardState``.
 
-    A state is replaced only while both ``merge_lock`` and ``files_lock`` are held. ``dropped`` is True once the shard
-    has been removed.
+    The locks serialize changes to the shard's files. Files are kept on disk while queries may still read them through a
+    replaced (retired) state. A state is replaced only while both ``merge_lock`` and ``files_lock`` are held.
+    ``dropped`` is True once the shard has been removed.
     """
 
     def __init__(self) -> None:
@@ -59,12 +61,15 @@ class Generations:
         self._replaced: list[Path] = []
 
     def protect(self, retired: object, contents: ShardContents) -> None:
-        """Keep the files in ``contents`` on disk until the ``retired`` state is garbage collected."""
+        """Keep the files in ``contents`` on disk while queries still use ``retired``, a shard's replaced state.
+
+        The protection ends when ``retired`` is garbage collected.
+        """
         with self._lock:
             self._protected[retired] = frozenset(file.path for file in (*contents.segments, *contents.shared))
 
     def remove(self, paths: Iterable[Path] = ()) -> None:
-        """Delete replaced files. Files that a retired shard state may still read are left for a later call."""
+        """Delete replaced segment files, postponing those that queries may still read through an old shard state."""
         with self._lock:
             replaced, self._replaced = [*self._replaced, *paths], []
             for path in replaced:

@@ -32,7 +32,7 @@ from dsdbd.storage.shard.shard import Shard
 from dsdbd.storage.shard.state import ShardState
 
 _MIN_MEASUREMENTS_FOR_BULK_DIGEST = 32
-"""If at least this many measurements are requested, all small measurements are digested in one pass."""
+"""The number of requested measurements from which the digests of all small measurements are computed in one pass."""
 
 
 @contextlib.contextmanager
@@ -169,7 +169,10 @@ class Replica:
     def _small_digests(
         self, min_ns: int, max_ns: int, below: int | None, since: int | None, coordinator: int
     ) -> SmallDigests:
-        """Return the digests of the small measurements, caching them if the filters excluded no value."""
+        """Return the replica comparison digests of the shard's small measurements.
+
+        The result is cached if the time and version filters excluded no value.
+        """
         state = self.shard.state
         known, changes = state.small_digests, state.changes
         if known is not None:
