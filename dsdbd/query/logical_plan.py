@@ -35,7 +35,7 @@ class Pattern(msgspec.Struct, tag="regex", array_like=True, frozen=True):
 
 
 class Slot(msgspec.Struct, tag="slot", array_like=True, frozen=True):
-    """A reference, by index, to the values of one of the plan's ``calls`` or ``refs``."""
+    """A plan expression that refers, by index, to one of the plan's function calls or field and tag references."""
 
     kind: Literal["call", "ref"]
     index: int
@@ -243,7 +243,11 @@ class SelectPlan(msgspec.Struct, frozen=True):
         return [(part.min_ns, part.max_ns) for part in self.parts] or [(self.min_ns, self.max_ns)]
 
     def call_range(self, call: CallPlan) -> tuple[int, int]:
-        """Return the inclusive time range that a call reads: the statement's range, extended for transformations."""
+        """Return the inclusive time range that a function call reads.
+
+        This is the statement's range, extended by the preceding buckets that transformations such as ``derivative``
+        need.
+        """
         if not call.transforms and call.lead <= 0:
             return max(self.min_ns, self.read_from_ns), self.max_ns
         lead_ns = call.lead_buckets * self.interval_ns if self.min_ns <= self.max_ns else 0
@@ -285,15 +289,16 @@ class SelectPlan(msgspec.Struct, frozen=True):
         ]
 
     def call_ranges(self, call: CallPlan) -> list[tuple[int, int]]:
-        """Return the inclusive time ranges that a call reads, in ascending order."""
+        """Return the inclusive time ranges that a function call of the query reads, in ascending order."""
         place = self.calls.index(call)
         return [part.call_range(part.calls[place]) for part in self.by_time()]
 
     def for_owners(self) -> SelectPlan:
         """Return the plan in the form that is sent to shard owners.
 
-        Owners only need to know how many extra buckets the transformations require. Earlier versions assume one per
-        transformation, so the transformations are replaced with that number of placeholders.
+        Owners only need to know how many extra time buckets transformations such as ``derivative`` require. Earlier
+        DSDB versions assume one per transformation, so the transformations are replaced with that number of
+        placeholders.
         """
         if all(call.lead_buckets == call.counted_lead for call in self.calls):
             return self

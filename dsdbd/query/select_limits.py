@@ -61,7 +61,10 @@ class PointBudget(msgspec.Struct):
 
 
 class CountingReader(msgspec.Struct, frozen=True):
-    """A ``ShardReader`` that adds scanned values to a shared count, and enforces the limit ``most`` on that count."""
+    """A ``ShardReader`` that enforces ``max-select-point`` by counting the values that a query scans.
+
+    All readers of the query share the count, and ``most`` is the limit.
+    """
 
     reader: ShardReader
     budget: PointBudget
@@ -72,7 +75,7 @@ class CountingReader(msgspec.Struct, frozen=True):
         return self.reader.measurements()
 
     def summary(self, measurement: str) -> MeasurementSummary:
-        """Return a measurement's fields, tag keys and extents. An unknown measurement has no fields."""
+        """Return a measurement's fields, tag keys and size estimates. An unknown measurement has no fields."""
         return self.reader.summary(measurement)
 
     def series(self, measurement: str, predicate: TagPredicate) -> SeriesSet:
@@ -85,7 +88,7 @@ class CountingReader(msgspec.Struct, frozen=True):
         return None if found is None else CountingReader(found, self.budget, self.most)
 
     def scan(self, request: ScanRequest) -> Iterator[ScanChunk]:
-        """Yield the requested rows in chunks. Raises RequestError instead of yielding a chunk that hits the limit."""
+        """Yield the requested rows in chunks. Raises RequestError instead if a chunk reaches ``max-select-point``."""
         for chunk in self.reader.scan(request):
             self.budget.take(len(chunk) * max(len(chunk.fields), 1), self.most)
             yield chunk

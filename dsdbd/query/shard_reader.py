@@ -20,7 +20,7 @@ class ShardReader(Protocol):
         """Return the names of the measurements that have points."""
 
     def summary(self, measurement: str) -> MeasurementSummary:
-        """Return a measurement's fields, tag keys and extents. An unknown measurement has no fields."""
+        """Return a measurement's fields, tag keys and size estimates. An unknown measurement has no fields."""
 
     def series(self, measurement: str, predicate: TagPredicate) -> SeriesSet:
         """Return the series of a measurement that match the predicate, or an empty set if it is unknown."""

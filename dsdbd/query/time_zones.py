@@ -20,9 +20,15 @@ from dsdbd.model.columns import Int64s
 SECOND_NS = 1_000_000_000
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _BLOCK_S = 1 << 29
-"""The length of a cached block of offset transitions in seconds, about 17 years."""
+"""The time span, in seconds, for which a time zone's UTC offset transitions are computed and cached together.
+
+It is about 17 years.
+"""
 _STEP_S = 3 * 86_400
-"""The sampling interval. No time zone has ever changed its offset and changed it back within this time."""
+"""The interval at which a time zone's UTC offset is sampled to find its transitions.
+
+No time zone has ever changed its offset and changed it back within this time.
+"""
 _CACHED_BLOCKS = 1024
 _CANDIDATES = 4096
 _INT64_LIMIT = 1 << 63

@@ -30,11 +30,12 @@ Larger results must first be checked against query limits.
 def lay_out_local_rows(
     plan: SelectPlan, ranges: Sequence[tuple[int, int]], table: Table
 ) -> tuple[Int64s, Int64s, Int64s]:
-    """Compute the output rows of ``fill()`` for time buckets in a local time zone, as three int64 arrays.
+    """Compute the output rows of ``fill()`` for irregular time buckets, such as those of ``tz()``.
 
-    For each output row, the arrays hold the original row index (-1 for an added row), the first row of the group, and
-    the bucket start. Buckets are visited in order, as in InfluxDB 1.x: a row fills the next bucket's slot even if it
-    precedes that bucket, which happens when the local clock is set back by less than the interval.
+    The result is three int64 arrays. For each output row, they hold the original row index (-1 for an added row), the
+    first row of the group, and the bucket start. Buckets are visited in order, as in InfluxDB 1.x: a row fills the next
+    bucket's slot even if it precedes that bucket, which happens when the local clock is set back by less than the
+    interval.
     """
     starts = run_starts(table.group)
     lengths = run_lengths(starts, len(table))

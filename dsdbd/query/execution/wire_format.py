@@ -19,7 +19,7 @@ from dsdbd.query.tables.table import Table
 
 
 class _Wire(msgspec.Struct, array_like=True, forbid_unknown_fields=True):
-    """Encoded aggregate states or an encoded table.
+    """The aggregate states or one table of points of a partial result, encoded as Arrow streams.
 
     ``groups`` holds the dictionary codes of the measurement and tags. ``texts`` holds the dictionaries: one Arrow
     stream for the measurements and one for each tag.

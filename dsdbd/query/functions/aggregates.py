@@ -93,7 +93,10 @@ def returns_point(plan: SelectPlan) -> bool:
 
 
 def merge(plan: SelectPlan, call: CallPlan, table: Table) -> Table:
-    """Merge concatenated partial results, sorting by group and bucket, and by time and series if necessary."""
+    """Merge one function call's points from several partial results, which are concatenated in ``table``.
+
+    The result is sorted by GROUP BY group and time bucket, and by time and series if the function needs that order.
+    """
     if partial_form(plan, call) == "selected_point":
         table = sort_table(table)
         starts = table.starts()
@@ -112,7 +115,10 @@ def merge(plan: SelectPlan, call: CallPlan, table: Table) -> Table:
 
 
 def finish(plan: SelectPlan, call: CallPlan, table: Table) -> Table:
-    """Compute the final column ``value`` from merged rows; selected points keep their other columns."""
+    """Compute a function call's final result from its merged points, and store it in the column ``value``.
+
+    Points chosen by a selector keep their other columns.
+    """
     function = call.function
     if len(table) == 0:
         kind = result_type(function, call.ref.field_type)
@@ -129,7 +135,10 @@ def finish(plan: SelectPlan, call: CallPlan, table: Table) -> Table:
 
 
 Criterion = tuple[Callable[[Int64s], Any], bool]
-"""A selection criterion: a function that returns the sort keys of given rows, and whether the largest key wins."""
+"""One criterion by which a selector such as ``max`` chooses a point.
+
+It consists of a function that returns the sort keys of given rows, and a flag that is True if the largest key wins.
+"""
 
 
 def selection_criteria(function: str, value: Column, time: Int64s, series: Int32s | None = None) -> list[Criterion]:
@@ -156,10 +165,10 @@ def selection_criteria(function: str, value: Column, time: Int64s, series: Int32
 
 
 def select_rows(rows: Int64s, run: Int64s, criteria: Sequence[Criterion]) -> tuple[Int64s, Int64s]:
-    """Select the best rows in each run according to the criteria, and return those rows and their runs.
+    """Select the row that best meets a selector's criteria in each set of candidate rows.
 
-    ``run`` holds the run of each entry in ``rows``, in ascending order. A run keeps several rows only if they tie on
-    all criteria.
+    ``run`` holds the number of the set to which each entry of ``rows`` belongs, in ascending order. Returns the
+    selected rows and their set numbers. A set keeps several rows only if they tie on all criteria.
     """
     for numbers, largest_wins in criteria:
         starts = run_starts(run)
@@ -202,7 +211,7 @@ def _median_or_percentile(call: CallPlan, table: Table) -> Table:
 
 
 def _sorted_runs(values: Any, starts: Int64s, lengths: Int64s) -> Any:
-    """Sort the values of each run."""
+    """Sort each of the consecutive ranges of ``values`` that ``starts`` and ``lengths`` describe."""
     if len(starts) * _MIN_ROWS_TO_SORT_PER_RUN > len(values):
         return values[np.lexsort((values, np.repeat(np.arange(len(starts)), lengths)))]
     values = values.copy()
@@ -213,13 +222,19 @@ def _sorted_runs(values: Any, starts: Int64s, lengths: Int64s) -> Any:
 
 
 def _nearest_rank(lengths: Int64s, percent: float) -> tuple[Int64s, Any]:
-    """Return the index of the nearest rank, floor(n·p/100 + 0.5), in each run, and whether it is within the run."""
+    """Return the position of a percentile in sorted lists of the given lengths, and whether it is within each list.
+
+    The nearest-rank method is used: the rank is floor(n·p/100 + 0.5).
+    """
     index = np.floor(lengths * percent / 100.0 + 0.5).astype(np.int64) - 1
     return index, (index >= 0) & (index < lengths)
 
 
 def _percentile(table: Table, percent: float) -> Table:
-    """Return each bucket's point at the nearest rank, omitting buckets in which that rank is out of range."""
+    """Return the point at the given percentile of each time bucket, using the nearest-rank method.
+
+    Buckets in which that rank is out of range are omitted.
+    """
     ordered = _sort_by_value(table)
     starts = ordered.starts()
     index, inside = _nearest_rank(run_lengths(starts, len(ordered)), percent)
@@ -273,7 +288,10 @@ def _mode(table: Table, _: float) -> Table:
 
 
 def _resolve_mode_ties(starts: Int64s, first_ns: Int64s, last_ns: Int64s, may: Bools) -> Int64s:
-    """Break ties for the mode in each run of tied values. Only entries marked in ``may`` can replace an earlier one."""
+    """Choose the result of ``mode()`` among equally frequent values, and return the index of each bucket's winner.
+
+    ``starts`` holds the first candidate of each bucket. Only candidates marked in ``may`` can replace an earlier one.
+    """
     winners: list[int] = starts.tolist()
     run = np.repeat(np.arange(len(starts)), run_lengths(starts, len(may)))
     # Each step depends on the previous step. The loop is short because few values tie for the highest frequency.

@@ -110,7 +110,10 @@ def _operation(op: str, lhs: Expr, rhs: Expr, lookup: Lookup) -> Vector:
 
 
 def _missing_as_false(result: Vector, op: str, operand: Vector, missing: Vector) -> Vector:
-    """Set ``result`` to ``operand op false`` in rows where ``operand`` has a value but ``missing`` is null."""
+    """Re-evaluate a boolean operation in the rows where one operand is null, treating the null as false.
+
+    ``result`` is set to ``operand op false`` in rows where ``operand`` has a value but ``missing`` is null.
+    """
     rows = operand.valid
     if missing.type is not None:
         if missing.valid is None:

@@ -27,19 +27,19 @@ from dsdbd.query.tables.sorting import run_lengths, run_starts
 from dsdbd.query.tables.table import Table
 
 _INITIAL_GUESSES = (0.3, 0.7)
-"""The initial guesses that the search tries for each of alpha, beta, gamma and phi."""
+"""The initial guesses that are tried for each Holt-Winters parameter (alpha, beta, gamma and phi)."""
 _EPSILON = 1.0e-4
 _HALF = 0.5
 _MIN_VECTOR_POWERS = 64
-"""The minimum number of powers for which computing them with NumPy is faster than scalar arithmetic."""
+"""The minimum number of powers of the damping factor at which NumPy is faster than scalar arithmetic."""
 _PARAMETERS_WITHOUT_SEASON = 6
-"""The number of parameters in a non-seasonal model."""
+"""The number of parameters in a non-seasonal Holt-Winters model."""
 _PRECISION_BITS = 56
 """The number of significant bits in a float, plus a safety margin."""
 
 
 _Steps = Iterable[tuple[float, float]]
-"""The trend damping factor and the observed value for each step of a fit."""
+"""The trend damping factor and the observed value for each time step of a Holt-Winters fit."""
 
 
 def forecasts(
@@ -134,7 +134,10 @@ def _best_fit(series: list[float], season: int, ahead: int, cancelled: Callable[
 def search(
     series: list[float], start: list[float], epsilon: float, most_steps: int, check: Callable[[], None]
 ) -> tuple[float, list[float]]:
-    """Find the parameters with the smallest squared error. This is the Python fallback for ``minimise_error``."""
+    """Find the Holt-Winters parameters that fit a series with the smallest squared error.
+
+    This is the Python fallback for the compiled ``minimise_error``.
+    """
     rest = series[1:]
 
     def distance(parameters: list[float], bound: float) -> float:
@@ -171,7 +174,10 @@ def _seasonal_start(series: list[float], season: int) -> list[float]:
 
 
 def _forecast(parameters: list[float], first: float, size: int) -> list[float]:
-    """Return ``size`` model values starting with ``first``. Modifies ``parameters`` in place, as ``_fit`` does."""
+    """Return ``size`` values predicted by the Holt-Winters model, starting with ``first``.
+
+    ``parameters`` is modified in place, as in ``_fit``.
+    """
     fitted = [first]
     _fit(parameters, first, [math.nan] * (size - 1), math.nan, fitted)
     return fitted
@@ -251,7 +257,7 @@ def _fit_with_season(
 
 
 def _season_factors(season: int) -> Iterator[tuple[int, int]]:
-    """Return, for each step, the indices of the seasonal factor to update and of the factor to forecast with."""
+    """Return two indices for each Holt-Winters step: the seasonal factor to update and the one to forecast with."""
     return cycle(_season_cycle(season))
 
 
@@ -261,7 +267,7 @@ def _season_cycle(season: int) -> list[tuple[int, int]]:
 
 
 def _damping(phi: float, size: int) -> list[float]:
-    """Return the ``size`` - 1 cumulative damping factors phi, phi + phi, phi + phi + phi², and so on."""
+    """Return the ``size`` - 1 cumulative Holt-Winters damping factors: phi, phi + phi, phi + phi + phi², etc."""
     count = size - 2
     distinct = count
     if 0 < phi < 1:

@@ -61,7 +61,7 @@ def integral(plan: SelectPlan, call: CallPlan, table: Table) -> Table:
 
 
 def _bucket_edges(plan: SelectPlan, time: Int64s, kind: FieldType) -> tuple[Int64s, Int64s]:
-    """Return, for each point, the timestamp of its bucket's result row and the far edge of the bucket."""
+    """Return two timestamps for each point's time bucket: that of its result row, and that of its opposite edge."""
     if plan.interval_ns:
         begin, end = plan.bucket_bounds(time)
         return (begin, end) if plan.ascending else (end, begin)

@@ -14,7 +14,10 @@ from operator import add
 
 MAX_STEPS = 1000
 _UNBOUNDED = math.nan
-"""The bound that disables early termination. It is NaN, so no value reaches it, not even infinity."""
+"""The bound to pass to the objective function if it must not stop its evaluation early.
+
+It is NaN, so no value reaches it, not even infinity.
+"""
 Function = Callable[[list[float], float], float]
 
 

@@ -62,7 +62,11 @@ def select_points(
 
 
 def _candidates(call: CallPlan, weight: Any, runs: Int64s) -> Int64s:
-    """Return the indices of the candidate points, pruning points in long runs that cannot be selected."""
+    """Return the indices of the points that ``top``, ``bottom`` or ``sample`` could still select.
+
+    ``runs`` holds the first point of each series and time bucket. Long runs are pruned to their best points, to save
+    sorting them.
+    """
     max_points = 1 if call.apart else int(call.arg)
     lengths = run_lengths(runs, len(weight))
     long = np.flatnonzero(lengths > max(_MIN_ROWS_TO_PRUNE_RUN, 4 * max_points))
@@ -75,7 +79,10 @@ def _candidates(call: CallPlan, weight: Any, runs: Int64s) -> Int64s:
 
 
 def merge(call: CallPlan, table: Table) -> Table:
-    """Repeat the selection on concatenated partial results, and sort the points by group, bucket and time."""
+    """Merge partial results of ``top``, ``bottom`` or ``sample`` by selecting again from their combined points.
+
+    The result is sorted by group, bucket and time.
+    """
     apart = [_string_codes(table.columns[f"b{place}"]) for place in range(len(call.apart))]
     value = table.columns["value"]
     rows = select_points(call, table.group, table.bucket, table.time, table.series, table.series_keys, value, apart)
@@ -92,7 +99,7 @@ def sort_points(call: CallPlan, table: Table, rank: Int64s) -> Table:
 
 
 def _value_weights(call: CallPlan, value: Column) -> Any:
-    """Return sort keys that order the values from best to worst."""
+    """Return sort keys that put the smallest value first for ``bottom``, and the largest value first for ``top``."""
     if call.function == "bottom":
         return value.values
     return ~value.values if value.values.dtype == np.int64 else -value.values

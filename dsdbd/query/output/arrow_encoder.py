@@ -47,7 +47,10 @@ class ArrowDocument:
         """Save the start of a statement's rows as the rollback position for ``back``."""
 
     def back(self) -> None:
-        """Roll back to the position saved by ``mark``. The caller must discard the output written since then."""
+        """Roll the encoder back to the position saved by ``mark``, after a statement has failed.
+
+        The caller must discard the output written since then.
+        """
         self._writer = self._schema = None
         self._take()
 
@@ -77,7 +80,7 @@ class ArrowDocument:
         yield b""
 
     def _open(self, schema: Any) -> None:
-        """Start a new stream, unless the current stream has the same schema."""
+        """Start a new Arrow IPC stream, unless the current stream has the same schema."""
         if self._writer is not None and schema.equals(self._schema, check_metadata=True):
             return
         self._close()

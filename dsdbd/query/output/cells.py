@@ -123,7 +123,7 @@ class CellFormatter:
 
 
 def float_parts(values: Any, *, exponents: bool = True) -> list[Part]:
-    """Format floats as fixed-width columns of the text matrix, with the same output as ``format_floats``."""
+    """Format floats as arrays of fixed-width text for ``join_rows``, with the same output as ``format_floats``."""
     parts, others = short_decimal_parts(values)
     if others is None:
         return parts

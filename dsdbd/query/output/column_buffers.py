@@ -13,15 +13,19 @@ from dsdbd.model.field_type import FieldType
 from dsdbd.query.tables.column_ops import is_dictionary
 
 Buffers = tuple[str, Any, Any, Any, Any, int, int]
-"""The buffers of one column, in the format that ``compiled_rows.RowWriter`` documents."""
+"""The memory buffers of one result column, in the format that the C++ JSON writer reads.
+
+``compiled_rows.RowWriter`` documents the format.
+"""
 _STRING = pa.string()
 _NO_TEXT = np.zeros(1, dtype=np.int32)
 
 
 def buffers_of(data: Sequence[Column], time_column: int | None, unit_ns: int | None) -> list[Buffers] | None:
-    """Return the buffers of all columns, or None if a column is unsupported, such as a list column from SHOW.
+    """Return the memory buffers of all result columns for the C++ JSON writer.
 
-    ``unit_ns`` is the unit of integer timestamps, or None for RFC 3339.
+    Returns None if a column is unsupported, such as a list column from SHOW. ``unit_ns`` is the unit of integer
+    timestamps, or None for RFC 3339.
     """
     found: list[Buffers] = []
     for position, column in enumerate(data):

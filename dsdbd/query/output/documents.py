@@ -73,7 +73,10 @@ class JsonDocument:
         """Save the start of a statement's rows as the rollback position for ``back``."""
 
     def back(self) -> None:
-        """Roll back to the position saved by ``mark``. The caller must discard the output written since then."""
+        """Roll the encoder back to the position saved by ``mark``, after a statement has failed.
+
+        The caller must discard the output written since then.
+        """
         self._series, self._held = False, b""
 
     def part(self, part: ResultPart) -> Iterator[bytes]:
@@ -96,7 +99,10 @@ class JsonDocument:
         return self._hold_back_end(separator, pieces)
 
     def _take_series_end(self) -> bytes:
-        """Return the withheld closing bytes of the last series. A series that was interrupted is closed as partial."""
+        """Return the JSON that closes the last series, which was withheld in case more rows followed.
+
+        A series that was interrupted is closed as partial.
+        """
         held, self._held = self._held, b""
         if held and not held.endswith(b"}"):
             return held.removesuffix(b",") + _PARTIAL_END
@@ -142,7 +148,7 @@ def _has_long_series(series: InterleavedSeries) -> bool:
 
 
 def _split_after_long_series(series: Iterable[SeriesRows | SeriesBlock]) -> Iterator[SeriesRows | SeriesBlock]:
-    """Split blocks after each series that is marked ``partial``."""
+    """Split multi-series result blocks after each series that is long enough to be marked ``partial`` in JSON."""
     for rows in series:
         if isinstance(rows, SeriesRows) or rows.time_column is None or len(rows) <= PARTIAL_MARK_ROWS:
             yield rows
@@ -186,7 +192,10 @@ class CsvDocument:
         self._marked = copy(self._writer)
 
     def back(self) -> None:
-        """Roll back to the position saved by ``mark``. The caller must discard the output written since then."""
+        """Roll the encoder back to the position saved by ``mark``, after a statement has failed.
+
+        The caller must discard the output written since then.
+        """
         self._writer = self._marked
 
     def part(self, part: ResultPart) -> Iterator[bytes]:

@@ -21,17 +21,18 @@ _INTEGER_POWERS = np.array([10**power for power in range(18)], dtype=np.int64)
 _POWERS = _INTEGER_POWERS.astype(np.float64)
 _EXTENDED_POWERS = _INTEGER_POWERS.astype(np.longdouble)
 _ERROR_17, _ERROR_16 = 2.0**-8, 2.0**-10
-"""The error bounds of a 17-digit and a 16-digit product, in units of the last digit.
+"""The error bounds of a float scaled to 17 and to 16 integer digits, in units of the last digit.
 
-The integer part takes 57 or 54 of the 64 bits, and the error is at most half of the last bit. The second bound is
-doubled, because values derived from the product have the same error.
+The integer part takes 57 or 54 of the 64 mantissa bits, and the error is at most half of the last bit. The second bound
+is doubled, because values derived from the scaled float have the same error.
 """
 
 
 def shortest_digits(values: Any) -> tuple[Int64s, Int64s, Bools]:
-    """Return the integer part and 16-digit fraction of each positive float, and a mask of those needing a fallback.
+    """Return the shortest round-trip decimal of each positive float, as an integer part and a 16-digit fraction.
 
-    A float needs the slower fallback if it is out of range or requires more precision.
+    The third result is a mask of the floats that must be formatted by a slower method, because they are out of range or
+    require more precision.
     """
     if not _EXTENDED:
         zeros = np.zeros(len(values), dtype=np.int64)

@@ -28,7 +28,10 @@ try:
 except ImportError:
     _compiled = None
 _SERIES_START = b',{"name":'
-"""The bytes that precede each series in a block's JSON. They cannot occur in a string, where quotes are escaped."""
+"""The bytes that start each series in JSON output, used to split the output by series.
+
+They cannot occur in a string, where quotes are escaped.
+"""
 _CHUNK_BYTES = 1 << 22
 _COMMAS = np.full(ENCODE_ROWS, ord(","), dtype=np.uint8)
 
@@ -147,7 +150,10 @@ def encode_interleaved(series: InterleavedSeries, unit_ns: int | None) -> Iterat
 
 
 def _fragments(block: SeriesBlock, unit_ns: int | None) -> Iterator[tuple[int, bool, bytes]]:
-    """Yield a block's JSON split at ``_SERIES_START``, as (series index, whether the series starts here, bytes)."""
+    """Encode a block of series as JSON, and yield the output split at series boundaries.
+
+    Each item is (series index, whether the series starts in this fragment, bytes).
+    """
     number = -1
     for chunk in encode_series(block, unit_ns):
         rest, *started = (chunk if number >= 0 else b"," + chunk).split(_SERIES_START)
@@ -170,7 +176,7 @@ def series_header(name: str, tags: Mapping[str, str] | None, columns: Sequence[s
 
 
 def _block_headers(block: SeriesBlock) -> Callable[[int, int], list[bytes]]:
-    """Return a function that builds the JSON that precedes the values for a range of the block's series."""
+    """Return a function that builds the opening JSON (name, tags and columns) for a range of a block's series."""
     groups = block.groups
     end = f'"columns":[{",".join(json_strings_of_list(list(block.columns)))}],"values":['
 

@@ -14,11 +14,11 @@ class Indenter:
         self._depth, self._last_token = self._marked = (0, b"")
 
     def mark(self) -> None:
-        """Save the current state so that ``back`` can restore it."""
+        """Save the indentation state, so that ``back`` can restore it if a failed statement's output is discarded."""
         self._marked = (self._depth, self._last_token)
 
     def back(self) -> None:
-        """Restore the state that ``mark`` saved."""
+        """Restore the indentation state that ``mark`` saved, after a failed statement's output has been discarded."""
         self._depth, self._last_token = self._marked
 
     def text(self, chunk: bytes) -> bytes:

@@ -84,7 +84,7 @@ class MsgpackDocument:
         self._count = 0
         self._done_bytes = 0
         self.size_bytes = 0
-        """The number of bytes buffered so far."""
+        """The number of bytes of the MessagePack response that are buffered so far."""
 
     def begin(self, statement_id: int, messages: Sequence[tuple[str, str]] = ()) -> bytes:
         """Start the result of a statement. Produces no output yet."""
@@ -96,7 +96,7 @@ class MsgpackDocument:
         """Save the start of a statement's rows as the rollback position for ``back``."""
 
     def back(self) -> None:
-        """Discard the rows buffered since the marked position."""
+        """Discard the rows buffered since ``mark`` was called, after a statement has failed."""
         self._series = []
         self.size_bytes = self._done_bytes
 

@@ -23,7 +23,7 @@ ZERO_BYTE = b"\xff"
 """The placeholder for a real zero byte in a string. This byte never occurs in valid UTF-8."""
 _RESTORE_ZERO_BYTES = bytes.maketrans(ZERO_BYTE, b"\0")
 Part = Any
-"""A column of the text matrix: constant bytes, or a NumPy array with one fixed-width item per row."""
+"""A piece of text in each output row: constant bytes, or a NumPy array with one fixed-width item per row."""
 _GROUP = 10_000
 _DECIMALS = 10_000.0
 _MAX_EXACT_DECIMAL = 1e15
@@ -31,7 +31,7 @@ _MAX_EXACT_DECIMAL = 1e15
 
 
 def join_rows(parts: Sequence[Part], rows: int) -> bytes:
-    """Concatenate the columns of a text matrix row by row, and remove the padding."""
+    """Build output rows by concatenating fixed-width pieces of text side by side and removing their padding."""
     width = sum(len(part) if isinstance(part, bytes) else part.dtype.itemsize for part in parts)
     buffer = bytearray(rows * width)
     matrix = np.frombuffer(buffer, dtype=np.uint8).reshape(rows, width)
@@ -48,7 +48,10 @@ def join_rows(parts: Sequence[Part], rows: int) -> bytes:
 
 
 def blank_cells(parts: Sequence[Part], mask: Bools, instead: bytes) -> list[Part]:
-    """Replace the cells in the masked rows with the bytes ``instead``. All parts must be arrays."""
+    """Replace a formatted column's text in the masked rows with the bytes ``instead``, such as ``null``.
+
+    ``parts`` holds the column's fixed-width pieces of text, which must all be arrays.
+    """
     blanked = []
     for part in parts:
         emptied = part.copy()
@@ -61,9 +64,9 @@ def blank_cells(parts: Sequence[Part], mask: Bools, instead: bytes) -> list[Part
 
 
 def overwrite_cells(parts: Sequence[Part], mask: Bools, texts: Sequence[bytes]) -> list[Part]:
-    """Replace the cells in the masked rows with the corresponding entries of ``texts``.
+    """Replace a formatted column's text in the masked rows with the corresponding entries of ``texts``.
 
-    All parts must be arrays, and they are modified in place.
+    ``parts`` holds the column's fixed-width pieces of text, which must all be arrays and are modified in place.
     """
     rows = np.flatnonzero(mask)
     table = np.array([b"", *texts])
@@ -85,7 +88,7 @@ def overwrite_cells(parts: Sequence[Part], mask: Bools, texts: Sequence[bytes]) 
 
 
 def fixed_width(texts: Any) -> Part:
-    """Convert an Arrow string array without nulls into a text matrix column as wide as its longest string."""
+    """Convert an Arrow string array without nulls to a NumPy array of strings padded to the longest one."""
     rows = len(texts)
     buffers = texts.buffers()
     offsets = np.frombuffer(buffers[1], dtype=np.int32)[texts.offset : texts.offset + rows + 1].astype(np.int64)

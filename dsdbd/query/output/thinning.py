@@ -30,9 +30,9 @@ _MAX_CELLS_PER_BUCKET = 8
 More cells bring the number of buckets closer to the target, but require more buffered rows.
 """
 _BUFFERED_ROWS_FACTOR = 16
-"""The number of rows to buffer per series, as a multiple of ``max_rows``.
+"""The number of rows to buffer per series before downsampling it early, as a multiple of ``max_rows``.
 
-This is twice the number of rows that can remain after downsampling per cell.
+This is twice the number of rows that can remain after that early pass, which uses power-of-two time intervals.
 """
 
 
@@ -47,9 +47,9 @@ class SeriesDownsampler:
         """True if rows were removed from any returned series."""
         self._max_rows = max_rows
         self._held: list[SeriesBlock] = []
-        """The most recent part, which is buffered because its last series may continue."""
+        """The most recent chunk of the query result, which is buffered because its last series may continue."""
         self._is_thinned = False
-        """True if the buffer holds a single series that has already been downsampled to time cells."""
+        """True if the buffer holds a single incomplete series that has already been downsampled to save memory."""
 
     def part(self, part: ResultPart) -> list[SeriesRows | SeriesBlock]:
         """Add the next part of the result, and return the downsampled series that are now complete."""
@@ -132,7 +132,11 @@ def _take(rows: SeriesBlock, kept: Bools) -> SeriesBlock:
 
 
 def _rows_to_keep(rows: SeriesBlock, max_rows: int, *, by_cells: bool = False) -> Bools:
-    """Return a mask of the rows to keep when downsampling each series to buckets (time cells if ``by_cells``)."""
+    """Return a mask of the rows to keep when downsampling each series to about ``max_rows`` rows.
+
+    If ``by_cells`` is true, the rows are chosen per power-of-two time interval instead of per final bucket, as is
+    needed for an incomplete series.
+    """
     columns = [column for place, column in enumerate(rows.data) if place != rows.time_column]
     bucket = _bucket_of_rows(rows, _bucket_counts(rows, columns, max_rows), by_cells=by_cells)
     starts = run_starts(bucket)
@@ -164,7 +168,7 @@ def _rows_to_keep(rows: SeriesBlock, max_rows: int, *, by_cells: bool = False) -
 
 
 def _mark_extremes(kept: Bools, values: Any, valid: Bools | None, bucket: Int64s, starts: Int64s) -> None:
-    """Mark the first occurrence of the minimum and of the maximum in each bucket."""
+    """Mark in ``kept`` the first rows with the minimum and with the maximum value in each downsampling bucket."""
     if values.dtype == np.bool_:
         values = values.view(np.uint8)
     lengths = run_lengths(starts, len(values))
@@ -182,7 +186,7 @@ def _mark_first(kept: Bools, found: Bools, bucket: Int64s) -> None:
 
 
 def _bucket_counts(rows: SeriesBlock, columns: Sequence[Column], max_rows: int) -> Int64s:
-    """Return the number of buckets for each series: as many as ``max_rows`` allows, but at least one."""
+    """Return the number of downsampling buckets for each series: as many as ``max_rows`` allows, but at least one."""
     rows_per_bucket = np.zeros(len(rows.starts), dtype=np.int64)
     for column in columns:
         rows_each = 1 if column.type is FieldType.STRING else 2
@@ -194,7 +198,11 @@ def _bucket_counts(rows: SeriesBlock, columns: Sequence[Column], max_rows: int) 
 
 
 def _bucket_of_rows(rows: SeriesBlock, counts: Int64s, *, by_cells: bool) -> Int64s:
-    """Return the index of each row's bucket (or cell, if ``by_cells``), numbered across all series."""
+    """Return the index of each row's downsampling bucket, numbered across all series.
+
+    If ``by_cells`` is true, return the index of the row's cell instead, which is a power-of-two time interval within a
+    bucket.
+    """
     assert rows.time_column is not None
     times = rows.data[rows.time_column].values
     low, high = np.minimum.reduceat(times, rows.starts), np.maximum.reduceat(times, rows.starts)

@@ -12,7 +12,7 @@ from dsdbd.query.logical_plan import SelectPlan
 from dsdbd.query.paging.steps import Emit, Fetch, RowEstimate, Steps
 
 _GROWTH = 4
-"""The factor by which each time slice is wider than the previous one."""
+"""The factor by which each fetched time range is wider than the previous one, until LIMIT is satisfied."""
 
 
 def can_stop_early(plan: SelectPlan) -> bool:
@@ -63,7 +63,7 @@ def bucket_slices(plan: SelectPlan, estimate: RowEstimate, *, final: bool = True
 
 
 def _rows(plan: SelectPlan, partial: PartialResult, position: int) -> int:
-    """Return the number of rows that a call produces in the plan's time range, including filled buckets."""
+    """Return the number of result rows of a function call in the plan's time range, including filled buckets."""
     buckets = _buckets(plan, partial, position)
     if buckets is None or len(buckets) == 0 or plan.fill == "none":
         return 0 if buckets is None else len(buckets)
@@ -72,7 +72,7 @@ def _rows(plan: SelectPlan, partial: PartialResult, position: int) -> int:
 
 
 def _buckets(plan: SelectPlan, partial: PartialResult, position: int) -> Any:
-    """Return the start times of the buckets in which a call has a value."""
+    """Return the start times of the GROUP BY time buckets in which a function call has a value."""
     if partial_form(plan, plan.calls[position]) == "states":
         states = partial.states
         return None if states is None else states.bucket[states.counts(position) > 0]

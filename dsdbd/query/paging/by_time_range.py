@@ -11,37 +11,37 @@ from dsdbd.query.logical_plan import SelectPlan
 from dsdbd.query.paging.steps import Emit, Fetch, RowEstimate
 
 MAX_OVERSHOOT = 2
-"""The factor by which a time slice may exceed its target row count before it is split and fetched again."""
+"""The factor by which a page of a query may exceed its target row count before it is split and fetched again."""
 _MAX_CORRECTION = 8
-"""The maximum factor by which a row estimate is corrected after one slice."""
+"""The maximum factor by which the row estimate of a paged query is corrected after each page."""
 _SMALLEST_SHARE = 1e-12
 
 
 class _SliceWidth(msgspec.Struct):
-    """The maximum duration of a time slice, learnt from oversized slices. It is unlimited until one occurs."""
+    """The maximum time span of one page of a query. It is unlimited until a page has had too many rows."""
 
     goal_rows: int
     max_width_ns: int | None = None
     dense_until: int | None = None
-    """The end of the most recent time range that had too many rows."""
+    """The end of the most recent time range that had too many rows for one page of the query."""
     dense_rows: int = 0
 
     def slice_end(self, at: int, until: int) -> int:
-        """Return the end of the slice from ``at`` to ``until``, capped at the maximum duration.
+        """Return the end of the page that covers the time from ``at`` to ``until``, capped at the maximum time span.
 
-        The slice may run forwards or backwards in time.
+        The query may run forwards or backwards in time.
         """
         if self.max_width_ns is None or abs(until - at) < self.max_width_ns:
             return until
         return at + self.max_width_ns - 1 if until > at else at - self.max_width_ns + 1
 
     def shrink(self, at: int, until: int) -> None:
-        """Reduce the maximum duration after a slice had too many rows."""
+        """Reduce the maximum time span per page after a page of the query had too many rows."""
         self.max_width_ns = max((abs(until - at) + 1) // _MAX_CORRECTION, 1)
         self.dense_until, self.dense_rows = until, 0
 
     def grow(self, at: int, until: int, rows: int) -> None:
-        """Adjust the maximum duration based on the row count of the slice that was just fetched."""
+        """Adjust the maximum time span per page based on the row count of the page that was just fetched."""
         if self.max_width_ns is None:
             return
         # Always widen after an empty slice; otherwise a gap could be crossed one nanosecond at a time.
@@ -70,7 +70,7 @@ def row_count(partial: PartialResult) -> int:
 
 
 def correct_share(share: float, rows: int, estimated: float) -> float:
-    """Return the ratio of actual to estimated rows, updated with the row count of the latest slice."""
+    """Return the ratio of actual to estimated rows of a paged query, updated with the latest page's row count."""
     observed = rows / estimated if estimated > 0 else share
     return max(min(max(observed, share / _MAX_CORRECTION), share * _MAX_CORRECTION), _SMALLEST_SHARE)
 

@@ -22,17 +22,18 @@ from dsdbd.query.paging.steps import Emit, Fetch, RowEstimate, Steps
 from dsdbd.query.schema import Schemas
 
 _MAX_SLICES_TO_TRY = 16
-"""The maximum estimated slice count at which a query with selective filters is first attempted in one fetch."""
+"""The maximum estimated page count at which a query with selective filters is first tried in a single fetch."""
 
 _MAX_ROWS_FOR_SINGLE_AGGREGATE_FETCH = 16_384
 """The number of rows that can be aggregated in the time that one additional fetch would take."""
 
 
 def paginate(plan: SelectPlan, schemas: Schemas, goal_rows: int = 0) -> Steps:
-    """Yield the fetch and emit steps of a SELECT for the caller to perform.
+    """Yield the steps that execute a SELECT page by page, for the caller to perform.
 
-    ``schemas`` holds the schemas of the plan's measurements, whose extents provide the row estimates. ``goal_rows`` is
-    the target number of rows per slice, or 0 for the default.
+    A ``Fetch`` step reads from the shards, and an ``Emit`` step delivers a part of the result. ``schemas`` holds the
+    schemas of the plan's measurements, which provide the row estimates. ``goal_rows`` is the target number of rows per
+    page, or 0 for the default.
     """
     if plan.parts:
         yield from _merged_parts(plan)
@@ -84,7 +85,7 @@ def _merged_parts(plan: SelectPlan) -> Steps:
 
 
 def _extents(plan: SelectPlan, schemas: Schemas) -> dict[str, list[Extent]]:
-    """Return the extents of each measurement, with the measurements in result order."""
+    """Return the row counts and time ranges of each measurement's shards, with the measurements in result order."""
     extents: dict[str, list[Extent]] = {}
     for source in plan.sources:
         for measurement in source.measurements:

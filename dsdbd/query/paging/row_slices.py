@@ -23,12 +23,12 @@ class RowSlices:
         self._choose_end()
 
     def take_whole(self) -> None:
-        """Extend the current slice to the end of the time range, to try reading all rows in one request."""
+        """Extend the current time slice to the end of the scan, so that all remaining rows are requested together."""
         self.last_ns = self._estimate.max_ns
 
     @property
     def done(self) -> bool:
-        """True once all slices have been read."""
+        """True once all time slices of the scan have been read."""
         return self.first_ns > self._estimate.max_ns
 
     @property
@@ -37,7 +37,7 @@ class RowSlices:
         return 2 * self._goal_rows if self.last_ns > self.first_ns else 0
 
     def advance(self, rows: int | None) -> None:
-        """Move to the next slice after reading ``rows`` rows.
+        """Move to the scan's next time slice after reading ``rows`` rows.
 
         Pass None if the slice exceeded ``most_rows``; a shorter slice with the same start is then tried.
         """

@@ -93,7 +93,7 @@ class RowEstimate:
         return self._total[at - 1] + share * (self._total[at] - self._total[at - 1])
 
     def slice_end(self, from_ns: int, rows: float, *, ascending: bool) -> int:
-        """Return the inclusive end of a slice from ``from_ns`` that holds up to about ``rows`` rows."""
+        """Return the inclusive end of a time range that starts at ``from_ns`` and holds up to about ``rows`` rows."""
         if ascending:
             end_row = self._rows_before(from_ns) + rows
             return (

@@ -91,11 +91,11 @@ def _own_kind(name: str, schema: MeasurementSchema, whole: MeasurementSchema) ->
 
 
 class _Retyping:
-    """Rewrites a select list so that references use their measurement-specific type from ``own``, if possible.
+    """Rewrites a select list so that fields are read with the type that they have in particular measurements.
 
-    Other references keep the type that is common to all measurements, so that ``mean(value)`` returns nothing for a
-    measurement in which ``value`` is a string. ``marked`` holds the name and the aggregate ("" for none) of each
-    rewritten reference.
+    ``own`` maps names to those types. A reference for which that is not possible keeps the type that is common to all
+    measurements, so that ``mean(value)`` returns nothing for a measurement in which ``value`` is a string. ``marked``
+    holds the name and the aggregate ("" for none) of each rewritten reference.
     """
 
     def __init__(self, planner: Planner, own: Mapping[str, str]) -> None:
@@ -122,7 +122,10 @@ class _Retyping:
         return expr
 
     def _kind(self, ref: ast.VarRef) -> str | None:
-        """Return the measurement-specific type of a reference, or None if there is none or a cast excludes it."""
+        """Return the measurement-specific type of a field or tag reference.
+
+        Returns None if there is no such type, or if an explicit cast in the query excludes it.
+        """
         kind = self._own.get(ref.name)
         return kind if ref.type is None or (ref.type == "field" and kind != _TAG) else None
 
@@ -140,7 +143,10 @@ class _Retyping:
 
 
 def _mark_argument(expr: ast.Expr) -> tuple[ast.VarRef, ast.Expr]:
-    """Return the field argument of nested calls, and a copy of the calls with that field cast to ``OWN_TYPE``."""
+    """Return the innermost field of nested function calls, and a copy of the calls that casts it to ``OWN_TYPE``.
+
+    That cast makes the planner use the type that the field has in each measurement.
+    """
     if isinstance(expr, ast.Distinct):
         expr = ast.Call("distinct", (ast.VarRef(expr.name),))
     if isinstance(expr, ast.Call):
@@ -153,7 +159,8 @@ def _mark_argument(expr: ast.Expr) -> tuple[ast.VarRef, ast.Expr]:
 class _Level:
     """The field types used at one nesting level, which is the top-level statement or one of its subqueries.
 
-    ``uses`` maps each ambiguous name and type to the aggregates that accept that type ("" for a plain column).
+    For each name that has several types, ``uses`` maps each type to the aggregates that accept it ("" for a plain
+    column).
     """
 
     def __init__(self, planner: Planner) -> None:
@@ -167,7 +174,7 @@ class _Level:
                 self.uses.setdefault(name, {}).setdefault(kind, set()).add(function)
 
     def kinds(self, schema: MeasurementSchema) -> dict[str, str]:
-        """Return the type in which the statement reads each of a measurement's names whose type is ambiguous."""
+        """Return the type in which the statement reads each field or tag of a measurement that has several types."""
         whole = self.planner.source_schema
         return {
             name: kind if kind in accepted else whole.fields[name].value
@@ -234,7 +241,10 @@ def _signature(levels: Sequence[_Level], found: Sequence[tuple[int, MeasurementS
 
 
 def _matching_class(classes: list[tuple[dict[object, object], set[str]]], signature: dict[object, object]) -> set[str]:
-    """Return the names in the first set of measurements that matches a type signature, adding a set if none does."""
+    """Return the set of measurements that can share a plan with a measurement that has the given field types.
+
+    The first compatible set in ``classes`` is used. If there is none, an empty set is added.
+    """
     for agreed, names in classes:
         if all(agreed.get(key, value) == value for key, value in signature.items()):
             agreed.update(signature)

@@ -92,7 +92,7 @@ def check_input_type(call: CallPlan) -> CallPlan:
 
 
 def unsupported_step(call: CallPlan) -> str:
-    """Return the name of the first function in a call that does not accept its input type, or "" if all do."""
+    """Return the name of the first function in a nested call that does not accept its input type, or "" if all do."""
     if call.ref.type in ("unknown", "tag"):
         return ""
     kind = call.ref.field_type

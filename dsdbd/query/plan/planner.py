@@ -46,7 +46,10 @@ from dsdbd.query.plan.validation import check_select, group_by_time
 from dsdbd.query.schema import MeasurementSchema, Schemas, SubqueryColumns, matching_names, merge_schema
 
 OWN_TYPE = "own"
-"""An internal cast that gives a reference the measurement-specific type listed in ``Planner.own_types``."""
+"""An internal cast that makes the planner read a field with the type that it has in specific measurements.
+
+``Planner.own_types`` lists those types.
+"""
 _NUMBERS = (FieldType.FLOAT, FieldType.INTEGER)
 _BYTES_PER_ENCODED_BYTE = 10
 """The estimated memory use of a plan or syntax tree per byte of its MessagePack encoding."""
@@ -82,7 +85,7 @@ def _matches(source: ast.Measurement, names: Collection[str]) -> list[str]:
 
 
 def _identity(schema: MeasurementSchema) -> tuple[int, ...]:
-    """Return a key that is equal for schemas that share their fields and tags, regardless of their extents."""
+    """Return a key that is equal for schemas that share their fields and tags, regardless of their size estimates."""
     return id(schema.fields), id(schema.tags), id(schema.subquery), id(schema.mixed_fields)
 
 
@@ -102,13 +105,17 @@ class _SelectList(NamedTuple):
 
 
 _select_lists: BoundedCache[Hashable, _SelectList] = BoundedCache(MAX_STATEMENT_CACHE_BYTES)
-"""Cached select lists. The key includes the fields and tags, so a schema change simply leads to a new entry."""
+"""A cache of planned select lists, so that similar SELECT statements are not planned repeatedly.
+
+The cache key includes the fields and tags, so a schema change simply leads to a new entry.
+"""
 
 
 def _select_list_key(select: ast.Select, schema: MeasurementSchema) -> Hashable | None:
-    """Return the cache key for a ``_SelectList``, or None if it cannot be cached because a name has several types.
+    """Return the key under which a planned select list is cached, or None if a field or tag has several types.
 
-    Statements of the same shape share their select list and dimension objects, so those are compared by identity.
+    Statements that the parser recognizes as having the same shape share their select list and GROUP BY objects, so
+    those are compared by identity.
     """
     if schema.mixed_fields or not schema.tags.isdisjoint(schema.fields):
         return None
@@ -135,7 +142,7 @@ class Planner:
         self.source_schema = _NO_SCHEMA
         """The union of the schemas of all measurements that the statement references."""
         self.own_types: Mapping[str, str] = {}
-        """Type overrides for the names whose type in ``measurements`` differs from their type in ``source_schema``."""
+        """The types of the fields and tags whose type in the planned measurements differs from the merged schema."""
         self._in_subquery = False
         """True when planning a subquery, in which a type mismatch yields missing values instead of an error."""
         self._refs: list[Ref] = []
@@ -214,7 +221,7 @@ class Planner:
             self.fields = add_top_bottom_columns(self.fields)
 
     def narrowed(self, names: Collection[str], subquery_schemas: Sequence[Mapping[str, MeasurementSchema]]) -> Planner:
-        """Return a planner with the same resolved names that reads only the measurements in ``names``."""
+        """Return a copy of the planner that reads only the measurements in ``names``, with the same result columns."""
         other = Planner(self._schemas, self._now_ns, subquery_schemas)
         other.source_schema, other.dimensions = self.source_schema, self.dimensions
         other.fields, other._listed_fields = self.fields, self._listed_fields
@@ -439,7 +446,10 @@ class Planner:
         return Slot("call", place)
 
     def plan_call(self, call: ast.Call | ast.Distinct) -> CallPlan:
-        """Plan a call. Raises RequestError if a function does not accept the type of its field."""
+        """Plan a function call in the select list.
+
+        Raises RequestError if a function does not accept its field's type.
+        """
         transforms: list[Transform] = []
         while type(call) is ast.Call and call.name in TRANSFORMS:
             transforms.insert(0, plan_transform(call))

@@ -158,7 +158,10 @@ def _is_tag_column(plan: SelectPlan, expr: Expr) -> bool:
 
 
 class _ColumnSubset:
-    """Rewrites the expressions of a subset of a plan's columns, renumbering the references and calls they use."""
+    """Rewrites a plan's column expressions after unused columns have been removed.
+
+    The field references and function calls that remain are collected and renumbered.
+    """
 
     def __init__(self, plan: SelectPlan) -> None:
         self._plan = plan

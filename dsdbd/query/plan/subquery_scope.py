@@ -35,7 +35,7 @@ def condition_schema(schema: MeasurementSchema, dimensions: Iterable[str]) -> Me
 
 
 ConditionInTime: TypeAlias = tuple[ast.Expr | None, int, int]
-"""A tag and field condition and the inclusive time range in which it applies."""
+"""A WHERE condition on tags and fields, and the inclusive time range in which it applies."""
 
 
 class OuterScope(msgspec.Struct, frozen=True):
@@ -49,7 +49,10 @@ class OuterScope(msgspec.Struct, frozen=True):
 
     @staticmethod
     def of(plan: SelectPlan) -> OuterScope:
-        """Return the scope for a plan's subqueries, including the extra buckets that its transformations read."""
+        """Return the time ranges, grouping and sort order that a plan's subqueries inherit.
+
+        The time ranges include the extra buckets that the plan's transformations read.
+        """
         ranges = tuple(map(read_range, plan.by_time()))
         tags = {*plan.dimensions, *(tag for call in plan.calls for tag in call.apart if tag)}
         return OuterScope(ranges, plan.interval_ns, plan.offset_ns, tuple(sorted(tags)), plan.ascending)
@@ -68,9 +71,10 @@ class OuterScope(msgspec.Struct, frozen=True):
         return sorted({*dimensions, *self.dimensions})
 
     def apply_to(self, plan: SelectPlan) -> SelectPlan:
-        """Apply the scope to a subquery plan whose dimensions have already been set with ``merge_dimensions``.
+        """Make a subquery's plan inherit the time buckets and sort order of the outer statement.
 
-        Empty buckets would become rows without values, so they are omitted unless fill() assigns them a value.
+        The plan's GROUP BY tags must already have been set with ``merge_dimensions``. Empty buckets would become rows
+        without values, so they are omitted unless fill() assigns them a value.
         """
         own = plan.interval_ns > 0
         return replace(

@@ -22,7 +22,10 @@ from dsdbd.storage import CatalogReader
 
 _EQUALITIES = ("=", "!=", "=~", "!~")
 KEY, MATCH = "k", "m"
-"""The flags recorded for each comparison: whether the measurement has the tag key, and whether any series matches."""
+"""The flags that SHOW MEASUREMENTS records for each tag comparison in its WHERE clause.
+
+``KEY`` means that the measurement has the tag key, and ``MATCH`` means that a series has a matching value.
+"""
 
 
 def listing_predicate(condition: ast.Expr | None, measurement: str) -> TagPredicate:
@@ -61,9 +64,9 @@ def series_to_count(
 def matching_tags(
     reader: ShardReader, measurement: str, predicate: TagPredicate, accepts: Callable[[str], bool]
 ) -> Iterable[SeriesSet]:
-    """Return the matching series as sets, which may overlap.
+    """Return the series of a measurement that match a tag predicate, as sets that may overlap.
 
-    The sets may omit the series keys, and any tags that the caller did not select.
+    The sets may omit the series keys, and any tags that ``accepts`` does not select.
     """
     if isinstance(reader, CatalogReader):
         return reader.tags(measurement, predicate, accepts)
@@ -79,7 +82,11 @@ def take_series(series: SeriesSet, rows: Any) -> SeriesSet:
 def _rewrite_comparisons(
     expr: ast.Expr, measurement: str, comparison: Callable[[ast.BinaryExpr], ast.Expr]
 ) -> ast.Expr:
-    """Evaluate comparisons on ``_name``, and apply ``comparison`` to those with another name on the left side."""
+    """Rewrite a SHOW condition for one measurement.
+
+    Comparisons on the measurement name (``_name``) become true or false. Comparisons with any other name on the left
+    side are passed to the function ``comparison``.
+    """
     match expr:
         case ast.ParenExpr(inner):
             return ast.ParenExpr(_rewrite_comparisons(inner, measurement, comparison))
@@ -199,7 +206,11 @@ def comparisons(condition: ast.Expr) -> Iterator[ast.BinaryExpr]:
 
 
 def measurement_facts(condition: ast.Expr, reader: ShardReader, measurement: str) -> dict[str, list[str]]:
-    """Return a shard's ``KEY`` and ``MATCH`` flags for a measurement, keyed by the index of each comparison."""
+    """Evaluate the tag comparisons of a SHOW MEASUREMENTS condition for one measurement in a shard.
+
+    The result maps each comparison's index to flags: ``KEY`` if the measurement has the tag key, and also ``MATCH`` if
+    a series has a matching value.
+    """
     keys = reader.summary(measurement).tags
     facts: dict[str, list[str]] = {}
     for number, comparison in enumerate(comparisons(condition)):

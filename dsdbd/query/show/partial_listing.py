@@ -21,11 +21,14 @@ from dsdbd.storage.index.series_index import SeriesIndex
 from dsdbd.system import query_memory
 
 _MAX_PLAIN_LIST = 4_096
-"""The maximum number of strings that are sent as a plain list instead of a compressed Arrow stream."""
+"""The maximum number of strings in a SHOW result that are sent to another node as a plain list.
+
+More strings are sent as a compressed Arrow stream.
+"""
 _STRING_BYTES = 64
 """The estimated memory usage of one string in a list."""
 _SET_BYTES = 32 << 10
-"""The fixed cost of merging one measurement's series, expressed as the equivalent number of bytes of strings."""
+"""The fixed memory cost that is assumed for merging one measurement's series in a SHOW result, in bytes."""
 _ROWS_PER_BATCH = 1 << 16
 _EncodedStrings: TypeAlias = list[str] | bytes
 Strings: TypeAlias = Any
@@ -43,14 +46,14 @@ class NameListing:
     """
 
     def __init__(self, limit: int = 0) -> None:
-        """Create a listing that encodes at most ``limit`` strings per measurement, or all strings if it is 0."""
+        """Create an empty partial SHOW result that encodes at most ``limit`` strings per measurement (0 for all)."""
         self._limit = limit
         self._first: dict[str, Groups] = {}
         self._later: dict[str, list[Groups]] = {}
         self._size_bytes = 0
 
     def add(self, name: str, groups: Groups) -> None:
-        """Add distinct strings to the groups of a measurement."""
+        """Add one measurement's distinct strings to the SHOW result, in groups such as the values of each tag key."""
         self.add_all({name: groups})
 
     def add_all(self, measurements: Mapping[str, Groups]) -> None:
@@ -65,11 +68,11 @@ class NameListing:
         query_memory.reserve(size_bytes)
 
     def add_names(self, names: Iterable[str]) -> None:
-        """Add measurements without groups."""
+        """Add measurement names to the SHOW result, without any tags, fields or series."""
         self._first = dict.fromkeys(names, _NO_GROUPS) | self._first
 
     def merge(self, other: NameListing | bytes) -> None:
-        """Merge another listing, which may be encoded. Raises CorruptData if the encoding is invalid."""
+        """Merge another partial SHOW result, which may be encoded. Raises CorruptData if the encoding is invalid."""
         if isinstance(other, NameListing):
             self.add_all(other.measurements())
             return
@@ -81,11 +84,14 @@ class NameListing:
         self.add_all(found)
 
     def size_bytes(self) -> int:
-        """Return the approximate memory use of the listing in bytes."""
+        """Return the approximate memory use of this partial SHOW result in bytes."""
         return self._size_bytes + _STRING_BYTES * len(self._first)
 
     def measurements(self) -> Mapping[str, Groups]:
-        """Return the distinct strings of each measurement and group. Nothing is sorted, and a group can be empty."""
+        """Return the SHOW result's distinct strings by measurement and group, such as the values of each tag key.
+
+        Nothing is sorted, and a group can be empty.
+        """
         for name, later in self._later.items():
             parts: dict[str, list[Strings]] = {}
             for groups in (self._first[name], *later):
@@ -96,7 +102,7 @@ class NameListing:
         return self._first
 
     def encode(self) -> bytes:
-        """Encode the listing as MessagePack."""
+        """Encode this partial SHOW result as MessagePack."""
         content: dict[str, dict[str, _EncodedStrings]] = {}
         for name, groups in self.measurements().items():
             left = self._limit
@@ -112,7 +118,10 @@ class NameListing:
 
 
 class SeriesListing:
-    """The distinct series of each measurement, identified by their tags so that no series keys are built or sent."""
+    """The partial result of a SHOW cardinality statement that counts series: each measurement's distinct series.
+
+    Series are identified by their tags, so that no series keys are built or sent.
+    """
 
     def __init__(self) -> None:
         self._sets: dict[str, SeriesSet] = {}
@@ -152,7 +161,7 @@ class SeriesListing:
         return sum(_SET_BYTES + _STRING_BYTES * len(one) * (1 + len(one.tags)) for one in self._sets.values())
 
     def encode(self) -> bytes:
-        """Encode the listing as MessagePack with embedded Arrow streams."""
+        """Encode this partial SHOW result as MessagePack with embedded Arrow streams."""
         content: dict[str, tuple[int, dict[str, tuple[_EncodedStrings, bytes]]]] = {}
         for name, series in self._sets.items():
             tags = {
@@ -163,7 +172,7 @@ class SeriesListing:
         return msgspec.msgpack.encode(content)
 
     def merge(self, other: SeriesListing | bytes) -> None:
-        """Merge another listing, which may be encoded. Raises CorruptData if the encoding is invalid."""
+        """Merge another partial SHOW result, which may be encoded. Raises CorruptData if the encoding is invalid."""
         if isinstance(other, SeriesListing):
             for name, series in other._sets.items():
                 self.add(name, series)

@@ -44,11 +44,11 @@ class SeriesInTime(msgspec.Struct, frozen=True):
         return take_series(pieces[0].series, found)
 
     def measurements(self) -> list[str]:
-        """Return the measurements of the shards, regardless of the range."""
+        """Return all measurements of the underlying shards, ignoring this reader's time range."""
         return self.reader.measurements()
 
     def summary(self, measurement: str) -> MeasurementSummary:
-        """Return the summary of a measurement, regardless of the range."""
+        """Return a measurement's fields, tag keys and size estimates, ignoring this reader's time range."""
         return self.reader.summary(measurement)
 
     def scan(self, request: ScanRequest) -> Iterator[ScanChunk]:

@@ -57,7 +57,7 @@ _MAX_SMALL_ARRAY = 256
 """The maximum length of an Arrow array to sort as Python strings, which is faster for short arrays."""
 _SMALL_LISTING_BYTES = 256 << 10
 _EXPANSION = 16
-"""The approximate maximum ratio of a listing's memory use to its encoded size."""
+"""The approximate maximum ratio of a partial SHOW result's memory use to its encoded size."""
 _MEASUREMENTS = (show.ShowMeasurements, show.ShowMeasurementCardinality)
 _TAG_KEYS = (show.ShowTagKeys, show.ShowTagKeyCardinality)
 _TAG_VALUES = (show.ShowTagValues, show.ShowTagValuesCardinality)
@@ -212,9 +212,10 @@ def _groups(
     condition: ast.Expr | None,
     accepts: Callable[[str], bool],
 ) -> Iterator[Groups]:
-    """Yield a measurement's groups of strings for a SHOW result in batches, or nothing if no series matches.
+    """Yield the strings that a SHOW statement lists for one measurement, or nothing if no series matches.
 
-    ``accepts`` selects the tag keys.
+    The strings arrive in batches, and are grouped by tag key or field key if the statement lists tag values or field
+    types. ``accepts`` selects the tag keys.
     """
     if isinstance(statement, _FIELD_KEYS):
         if condition is None or len(series_to_count(reader, name, condition)):
@@ -238,7 +239,7 @@ def _groups_of_series(
     condition: ast.Expr | None,
     accepts: Callable[[str], bool],
 ) -> Iterator[Groups]:
-    """Select the matching series of a measurement, and yield their groups of strings for a SHOW result."""
+    """Select the matching series of a measurement, and yield the strings that a SHOW statement lists for them."""
     parts: Iterable[SeriesSet]
     if isinstance(statement, Cardinality):
         of_values = isinstance(statement, show.ShowTagValuesCardinality)
@@ -311,7 +312,7 @@ def _listing(statement: show.SchemaStatement, listing: NameListing) -> Iterator[
 def _small_tables(
     names: Iterator[str], found: Mapping[str, Groups], titles: tuple[str, ...], limit: int, offset: int
 ) -> tuple[SeriesBlock | None, str | None]:
-    """Collect consecutive small per-measurement tables into one block, which is much faster to encode.
+    """Combine the small SHOW result tables of consecutive measurements into one block, which is faster to encode.
 
     Collection stops at the first large table. Return the block (None if it has no rows) and the name of the large
     table's measurement (None if all measurements were consumed).
@@ -349,7 +350,7 @@ def _small_tables(
 
 
 def _key_value_chunks(groups: Groups) -> Iterator[tuple[Any, ...]]:
-    """Yield a measurement's listing as sorted (key, value) column pairs, one pair per group."""
+    """Yield a measurement's SHOW rows as a sorted key column and value column, one pair per tag or field key."""
     for group in sorted(groups):
         texts = sort_strings(as_array(groups[group]))
         yield pa.repeat(pa.scalar(group, pa.large_string()), len(texts)), texts

@@ -23,7 +23,10 @@ from dsdbd.query.tables.sorting import (
 _MAX_SERIES_WITHOUT_ARROW = 64
 _STRING = pa.string()
 _CACHED_NAMES = 256
-"""The size of the cache of measurement name arrays. Creating an Arrow array is slower than grouping a few series."""
+"""The number of measurement names whose single-element Arrow arrays are cached.
+
+Creating an Arrow array is slower than grouping a few series.
+"""
 
 
 class GroupKey(NamedTuple):

@@ -19,7 +19,10 @@ from dsdbd.query.tables.sorting import merge_sorted_dictionaries, number_distinc
 _KEY_BYTES = 24
 """The bytes per row for the group, bucket, timestamp and series columns."""
 _MAX_KEYS_BUILT_INDIVIDUALLY = 8
-"""The maximum number of series keys to build individually. One bulk call costs as much as building about ten keys."""
+"""The maximum number of series keys to build one at a time instead of in bulk.
+
+One bulk call costs as much as building about ten keys.
+"""
 NO_SERIES_KEYS = pa.array([b""], pa.binary())
 """The placeholder series keys for tables in which the series of a row is irrelevant."""
 
@@ -76,7 +79,7 @@ class Table(msgspec.Struct, frozen=True):
         return Table(self.groups, self.series_keys, self.group, self.bucket, self.time, self.series, columns)
 
     def starts(self) -> Int64s:
-        """Return the first row of each run of rows with the same group and bucket."""
+        """Return the index of the first row of each GROUP BY group and time bucket in a sorted table."""
         return run_starts(self.group, self.bucket)
 
 
