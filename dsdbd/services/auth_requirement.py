@@ -47,7 +47,10 @@ async def _declare(node: LocalNode, *, enabled: bool) -> None:
 
 
 async def _warn_of_empty_password(node: LocalNode, checked: set[str]) -> None:
-    """Check the next version 0.1.0 password hash for an empty password. Each check takes about 50 ms."""
+    """Log a warning if the next unchecked user whose password was set by version 0.1.0 has an empty password.
+
+    Each check takes about 50 ms.
+    """
     users = node.metadata.state.users.values()
     user = next((user for user in users if user.hash not in checked and may_be_empty(user.hash)), None)
     if user is None or not login_required(node):

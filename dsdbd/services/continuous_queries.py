@@ -46,7 +46,7 @@ if TYPE_CHECKING:
 log = structlog.get_logger("continuous-queries")
 _RECORD_INTERVAL_S = 1.0
 _MAX_RECORDED_RUNS = 200
-"""The maximum number of runs recorded in one metadata command, which keeps the command small."""
+"""The maximum number of continuous query runs recorded in one metadata command, which keeps the command small."""
 _BACKOFF = Backoff(1.0, 60.0)
 
 
@@ -127,7 +127,7 @@ class ContinuousQueries(LeaderJob):
         self._failures = {key: failure for key, failure in self._failures.items() if key in existing}
 
     def _without_clock_jumps(self, found: list[DueQuery], now_ns: int) -> list[DueQuery]:
-        """Filter out queries whose last run is far from now, until the clock has been stable for ten minutes."""
+        """Skip continuous queries whose last run is far from now, until the clock has been stable for ten minutes."""
         stands = self._stable_clock.look(now_ns, elapsed_s()) >= CLOCK_SETTLE_S
         left = [due for due in found if stands or not due.is_far_from_last_run]
         waits = len(left) < len(found)
@@ -152,7 +152,7 @@ class ContinuousQueries(LeaderJob):
                 yield database.name, query
 
     def _due(self, now_ns: int) -> Iterator[DueQuery]:
-        """Yield the queries that are due, except those that are backing off after a failure."""
+        """Yield the continuous queries that are due, except those that are backing off after a failure."""
         now_s = self._node.clock.monotonic_s()
         for database, query in self._queries():
             statement = _statement(query.query)
@@ -166,7 +166,7 @@ class ContinuousQueries(LeaderJob):
                 yield DueQuery(database, query.name, query.query, statement, run, odd)
 
     async def _run_query(self, due: DueQuery) -> bool:
-        """Run one query, and return False if the same time range must be retried."""
+        """Run a continuous query once, and return False if the same time range must be retried."""
         if due.run.start_ns >= due.run.end_ns:
             return True
         key, clock = (due.database, due.name), self._node.clock
@@ -188,7 +188,7 @@ class ContinuousQueries(LeaderJob):
         return True
 
     def _note_failure(self, due: DueQuery, reason: str, *, again: bool) -> bool:
-        """Count and log a failed run, and return True if the query should proceed to its next run."""
+        """Count and log a failed continuous query run, and return True if the query should proceed to its next run."""
         key = (due.database, due.name)
         self.counters["queryFail"] += 1
         log.warning("continuous query failed", **_log_fields(due), reason=reason, again=again)
@@ -200,7 +200,7 @@ class ContinuousQueries(LeaderJob):
         return not again
 
     async def _select_into(self, due: DueQuery) -> int:
-        """Execute one run, and return the number of points written. Raises DSDBError."""
+        """Execute a continuous query's SELECT INTO, and return the number of points written. Raises DSDBError."""
         node, queries, cancelled = self._node, self._running, Cancellation()
         now_ns = node.clock.now_ns()
         select = select_for_run(due.statement.source, due.run, now_ns)
@@ -224,7 +224,10 @@ class ContinuousQueries(LeaderJob):
         return written
 
     async def _write_stats(self, due: DueQuery, written: int, took_s: float) -> None:
-        """Write a point with the statistics of a run. An error is logged and does not fail the query."""
+        """Write a point with the statistics of a continuous query run.
+
+        An error is logged and does not fail the query.
+        """
         values = {
             "durationNs": round(took_s * 1e9),
             "pointsWrittenOK": written,
@@ -251,6 +254,6 @@ def _statement(text: str) -> ast.CreateContinuousQuery | None:
 
 
 def _log_fields(due: DueQuery) -> dict[str, object]:
-    """Return the log fields that identify a run."""
+    """Return the log fields that identify a continuous query run."""
     start, end = time_text(due.run.start_ns), time_text(due.run.end_ns)
     return {"database": due.database, "name": due.name, "start": start, "end": end}

@@ -41,12 +41,12 @@ class Schedule(msgspec.Struct, frozen=True):
 
     @property
     def run_interval_ns(self) -> int:
-        """The interval between consecutive runs."""
+        """The interval between consecutive runs of the continuous query."""
         return self.every_ns or self.interval_ns
 
     @property
     def lookback_ns(self) -> int:
-        """The length of the time range that each run selects."""
+        """The length of the time range that each run of the continuous query selects."""
         return self.for_ns or max(self.interval_ns, self.run_interval_ns)
 
 
@@ -55,9 +55,10 @@ _MAX_CATCH_UP_NS = 366 * 24 * 3600 * 10**9
 
 
 class Run(NamedTuple):
-    """A due run, which selects ``start_ns`` <= time < ``end_ns`` and then records ``last_run_ns``.
+    """One execution of a continuous query, which selects ``start_ns`` <= time < ``end_ns``.
 
-    If the time range is empty, the run only records ``last_run_ns``.
+    Afterwards, ``last_run_ns`` is recorded as the query's progress. If the time range is empty, the run only records
+    ``last_run_ns``.
     """
 
     start_ns: int
@@ -66,7 +67,7 @@ class Run(NamedTuple):
 
 
 def due_run(schedule: Schedule, last_run_ns: int | None, now_ns: int) -> Run | None:
-    """Return the run that is due, or None if no run is due.
+    """Return the next run of a continuous query if one is due, or None.
 
     ``last_run_ns`` is None if the query has never run. After a long outage, the query catches up in steps of at most
     MAX_CONTINUOUS_QUERY_WINDOWS windows. A last run that is more than one run interval in the future, or more than a
@@ -93,7 +94,7 @@ def due_run(schedule: Schedule, last_run_ns: int | None, now_ns: int) -> Run | N
 
 
 def is_far_from_last_run(schedule: Schedule, last_run_ns: int | None, now_ns: int) -> bool:
-    """Return True if the current time is far from the last run, which indicates an outage or a wrong clock."""
+    """Return True if now is far from a continuous query's last run, which indicates an outage or a wrong clock."""
     return last_run_ns is not None and abs(now_ns - last_run_ns) > schedule.run_interval_ns + _CLOCK_JUMP_THRESHOLD_NS
 
 
@@ -120,7 +121,10 @@ def parse_query(text: str) -> ast.CreateContinuousQuery:
 
 
 def select_for_run(select: ast.Select, run: Run, now_ns: int) -> ast.Select:
-    """Return the SELECT with its time conditions replaced by the run's time range. Raises RequestError."""
+    """Return a continuous query's SELECT with its time conditions replaced by the time range of one run.
+
+    Raises RequestError.
+    """
     condition, _ = split_condition(select.condition, now_ns)
     time = ast.VarRef("time")
     times: ast.Expr = ast.BinaryExpr(
@@ -134,7 +138,7 @@ def select_for_run(select: ast.Select, run: Run, now_ns: int) -> ast.Select:
 
 
 def _following(last_ns: int, run_interval_ns: int, zone: Zone) -> int:
-    """Return the time of the next run, adjusted for any change in the time zone's UTC offset."""
+    """Return the time of a continuous query's next run, adjusted for any change in the time zone's UTC offset."""
     next_ns = last_ns + run_interval_ns
     moved = zone(last_ns - 1) - zone(next_ns - 1)
     return next_ns + moved if abs(moved) < run_interval_ns else next_ns

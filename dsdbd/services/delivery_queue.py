@@ -21,7 +21,7 @@ _SERIES_BYTES = 64
 
 
 class AcceptedWrite:
-    """The points of a stored write. Several delivery queues can share one instance."""
+    """The points of a stored write that are to be sent to subscriptions. Delivery queues can share an instance."""
 
     def __init__(self, points: Sequence[Points]) -> None:
         self.points = points
@@ -41,14 +41,17 @@ class AcceptedWrite:
 
 
 class DroppedWrites(msgspec.Struct, frozen=True):
-    """The number of writes and points that a full queue dropped."""
+    """The number of writes and points that a subscription's full delivery queue dropped."""
 
     writes: int
     points: int
 
 
 class DeliveryQueue:
-    """A bounded queue of writes. Writes that are being sent count toward the byte limit until ``done`` is called."""
+    """A bounded queue of writes to forward to a subscription destination.
+
+    Writes that are being sent count toward the byte limit until ``done`` is called.
+    """
 
     def __init__(self, most_writes: int, most_bytes: int) -> None:
         self._most_writes = most_writes

@@ -30,15 +30,19 @@ _LONG_OVERDUE_S = 24 * 3600.0
 """If a dropped object is overdue for purging by this long, a cluster outage or an incorrect clock is assumed."""
 _DISK_CHECK_INTERVAL_S = 1.0
 _MAX_EXPIRED_DISK_SHARE = 0.1
-"""The maximum fraction of the disk used by expired but restorable shard groups of short retention policies."""
+"""The maximum fraction of the disk that expired shard groups may use while they are kept for UNDROP.
+
+The limit applies only to retention policies whose duration is shorter than ``[data] keep-dropped``.
+"""
 
 
 def is_short_lived(entry: DroppedObject) -> bool:
-    """Return True for shard groups of a short retention policy that expired during a short outage.
+    """Return True if the dropped object consists of expired shard groups that are not worth keeping for UNDROP.
 
-    "Short" means shorter than the period for which dropped data remains restorable. A disk sized for such a retention
-    policy has no room for these groups. Even if an incorrect clock expired them early, they would have expired soon
-    anyway. Returns False for groups that expired because the retention duration was reduced.
+    That is the case if both their retention duration and the delay in deleting them, for example due to an outage, were
+    shorter than the period for which dropped data remains restorable. A disk sized for such a retention policy has no
+    room for these groups. Even if an incorrect clock expired them early, they would have expired soon anyway. Returns
+    False for groups that expired because the retention duration was reduced.
     """
     keep_ns = entry.until_ns - entry.dropped_ns
     return entry.kind is DroppedKind.GROUPS and all(
@@ -51,7 +55,10 @@ def is_short_lived(entry: DroppedObject) -> bool:
 
 
 class DroppedAges:
-    """Tracks the age of dropped objects, using both the wall clock and the time since this node first saw them."""
+    """Tracks the age of dropped databases, retention policies and shards, to decide when to purge them.
+
+    Both the wall clock and the time since this node first saw each object are used.
+    """
 
     def __init__(self) -> None:
         self._seen_s: dict[int, float] = {}
@@ -120,7 +127,10 @@ class DroppedCleanup(LeaderJob):
             freed = entry if entry is not None and await self._free_for_space(entry, is_full=is_full) else None
 
     async def _oversized(self) -> DroppedObject | None:
-        """Return the oldest dropped entry from a short retention policy, if such entries use too much disk space."""
+        """Return the oldest expired shard groups that are kept for UNDROP, if such groups use too much disk space.
+
+        Only groups of short retention policies are considered (see ``is_short_lived``).
+        """
         store, disk = self._storage.opened, self._node.disks.disks.get("data")
         entries = [one for one in self._node.metadata.state.dropped if is_short_lived(one) and self._holds(one)]
         if store is None or disk is None or not entries:

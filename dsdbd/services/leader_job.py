@@ -24,7 +24,10 @@ if TYPE_CHECKING:
 log = structlog.get_logger("services")
 _BARRIER_TIMEOUT_S = 5.0
 _RETRY_DELAY_S = 10.0
-"""The delay after a failed run. It is shorter than most job intervals, because the work is already due."""
+"""The delay before a failed background job is retried.
+
+It is shorter than most job intervals, because the work is already due.
+"""
 _HAND_OVER_S = 2.0
 
 

@@ -18,7 +18,10 @@ if TYPE_CHECKING:
 
 log = structlog.get_logger("monitor")
 _SLEW_S = 0.02
-"""A margin for clock slewing. Without it, the timer could wake early and store the same interval twice."""
+"""A delay added to the metrics timer to allow for clock slewing.
+
+Without it, the timer could wake early and store the metrics of the same interval twice.
+"""
 _NO_HISTORY = frozenset(
     ("detector", "dropped", "goneCoordinators", "replication", "retention", "rowReads", "shardPrecreation")
 )
@@ -54,7 +57,7 @@ class Monitor:
                 log.info("figures of this node are " + ("not stored" if reason else "stored again"), reason=reason)
 
     def _skip_reason(self) -> str:
-        """Return the reason to skip the current sample, or an empty string."""
+        """Return the reason not to store the node's metrics in this interval, or an empty string."""
         if not self._node.metadata.has_leader():
             return "the meta nodes have no leader"
         if any(self._node.disks.is_short(name) for name in ("data", "wal")):

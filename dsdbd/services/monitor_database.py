@@ -38,7 +38,7 @@ class MonitorDatabase:
         self._writer = writer
         self._name = node.config.monitor.store_database
         self._keys: dict[_SeriesId, bytes] = {}
-        """The series keys of the previous sample, cached because most of them recur."""
+        """The series keys of the previously stored metrics, cached because most of them recur."""
         self._tags = {"hostname": socket.gethostname(), "nodeID": node.addresses.tcp}
 
     async def store(self, metrics: Sequence[StatisticsRow], time_ns: int) -> None:

@@ -31,11 +31,11 @@ if TYPE_CHECKING:
 log = structlog.get_logger("subscriber")
 _THREADS = 2
 _BODY_BYTES = 1 << 20
-"""The maximum in-memory size of the writes that are combined into one request."""
+"""The maximum in-memory size of the writes that are combined into one request to a subscription destination."""
 _DATAGRAM_BYTES = 1_400
-"""The maximum datagram size, chosen to fit in one network frame."""
+"""The maximum size of a UDP datagram sent to a subscription destination, chosen to fit in one network frame."""
 _DRAIN_S = 2.0
-"""How long the daemon continues to send queued writes during shutdown."""
+"""How long the daemon continues to send queued writes to subscription destinations during shutdown."""
 
 
 class _SubscriptionKey(NamedTuple):

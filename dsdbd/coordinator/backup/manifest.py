@@ -122,10 +122,7 @@ class Contents(msgspec.Struct, frozen=True):
     """The original on-disk database and retention policy names of shards that were renamed by UNDROP … AS."""
 
     def never_knew(self, shard_id: int) -> bool:
-        """Return True if the cluster metadata never contained this shard ID.
-
-        A backup uses this to distinguish a shard that the metadata does not know from a shard that was dropped.
-        """
+        """Return True if the cluster metadata never contained this shard ID, so the shard cannot have been dropped."""
         is_newer = self.max_shard_id is not None and shard_id > self.max_shard_id
         return is_newer or any(first <= shard_id < end for first, end in self.skipped_shard_ids)
 

@@ -120,7 +120,10 @@ def free_transfer_slots(state: MetaState, down: Collection[int], per_node: int =
 
 
 def transfers_to_assign(sizes: Sequence[int], room: int) -> int:
-    """Return how many planned transfers to schedule now: at least ``room``, or more if the shards are small."""
+    """Return how many of the planned shard transfers to schedule now, given their sizes.
+
+    The result is at least ``room``, the number of free transfer slots, and is higher if the shards are small.
+    """
     total, count = 0, 0
     for size_bytes in sizes[: room * _SMALL_FACTOR]:
         total += size_bytes

@@ -41,14 +41,21 @@ _MAX_SUGGESTED_REPLICAS = 3
 
 
 class _Rejection(NamedTuple):
-    """The reason why a retention policy rejected a shard's points. ``expired`` is True if they were too old."""
+    """The reason why a retention policy rejected the points of a lost shard that was being restored.
+
+    ``expired`` is True if the points were too old.
+    """
 
     reason: str
     expired: bool
     policy: RetentionPolicy
 
     def applies_to(self, policy: RetentionPolicy) -> bool:
-        """Return True if the retention duration and field types are unchanged, so a retry would be rejected too."""
+        """Return True if the retention policy would reject the lost shard's points again.
+
+        That is the case if its duration is unchanged and, unless the points were too old, its field types are unchanged
+        too.
+        """
         return policy.duration_ns == self.policy.duration_ns and (self.expired or policy.schema is self.policy.schema)
 
 

@@ -42,7 +42,7 @@ class Votes(LeaderJob):
         return self._next_change() is not None
 
     async def run_once(self) -> None:
-        """Promote or demote the next node."""
+        """Make the next change to the Raft voter set by promoting or demoting one node."""
         change, raft = self._next_change(), self._voters.raft_if_leader()
         if change is None or raft is None:
             return
