@@ -136,7 +136,7 @@ class CallPlan(msgspec.Struct, array_like=True, frozen=True):
 
     @property
     def lead_buckets(self) -> int:
-        """The number of extra buckets to read before the time range."""
+        """The number of time buckets to read before the time range, for functions such as ``derivative``."""
         return self.counted_lead if self.lead < 0 else self.lead
 
     @property
@@ -245,8 +245,7 @@ class SelectPlan(msgspec.Struct, frozen=True):
     def call_range(self, call: CallPlan) -> tuple[int, int]:
         """Return the inclusive time range that a function call reads.
 
-        This is the statement's range, extended by the preceding buckets that transformations such as ``derivative``
-        need.
+        This is the statement's range, extended by the extra buckets that transformations such as ``derivative`` need.
         """
         if not call.transforms and call.lead <= 0:
             return max(self.min_ns, self.read_from_ns), self.max_ns

@@ -44,7 +44,7 @@ class ArrowDocument:
         return b""
 
     def mark(self) -> None:
-        """Save the start of a statement's rows as the rollback position for ``back``."""
+        """Save the output position, so that ``back`` can remove the rows that follow if the statement fails."""
 
     def back(self) -> None:
         """Roll the encoder back to the position saved by ``mark``, after a statement has failed.

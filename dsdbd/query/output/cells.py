@@ -61,7 +61,7 @@ class Cells(Protocol):
         """Return the estimated size in bytes of the widest cell in rows ``start`` to ``stop``."""
 
     def parts(self, start: int, stop: int) -> list[Part]:
-        """Format the cells in rows ``start`` to ``stop`` as fixed-width columns of the text matrix."""
+        """Format the column's values in rows ``start`` to ``stop`` as arrays of fixed-width text."""
 
 
 class CellFormatter:
@@ -91,7 +91,7 @@ class CellFormatter:
         return 6 * longest_text(values.dictionary if is_dictionary(self._column) else values) + 8
 
     def parts(self, start: int, stop: int) -> list[Part]:
-        """Format the cells in rows ``start`` to ``stop`` as fixed-width columns of the text matrix."""
+        """Format the column's values in rows ``start`` to ``stop`` as arrays of fixed-width text."""
         column, style = self._column, self._style
         if self._list_cells is not None:
             return [self._list_cells[start:stop]]

@@ -70,7 +70,7 @@ class JsonDocument:
         return f'{opening}{{"statement_id":{statement_id}{message_list}'.encode()
 
     def mark(self) -> None:
-        """Save the start of a statement's rows as the rollback position for ``back``."""
+        """Save the output position, so that ``back`` can remove the rows that follow if the statement fails."""
 
     def back(self) -> None:
         """Roll the encoder back to the position saved by ``mark``, after a statement has failed.
@@ -188,7 +188,7 @@ class CsvDocument:
         return b""
 
     def mark(self) -> None:
-        """Save the current position as the rollback position for ``back``."""
+        """Save the output position, so that ``back`` can remove the rows that follow if the statement fails."""
         self._marked = copy(self._writer)
 
     def back(self) -> None:

@@ -93,7 +93,7 @@ class MsgpackDocument:
         return b""
 
     def mark(self) -> None:
-        """Save the start of a statement's rows as the rollback position for ``back``."""
+        """Save the output position, so that ``back`` can remove the rows that follow if the statement fails."""
 
     def back(self) -> None:
         """Discard the rows buffered since ``mark`` was called, after a statement has failed."""

@@ -33,7 +33,7 @@ class RowSlices:
 
     @property
     def most_rows(self) -> int:
-        """The row count above which the current slice must be shortened, or 0 if it cannot be any shorter."""
+        """The row count above which the scan's current time slice must be shortened, or 0 if it cannot be."""
         return 2 * self._goal_rows if self.last_ns > self.first_ns else 0
 
     def advance(self, rows: int | None) -> None:

@@ -57,7 +57,7 @@ class NameListing:
         self.add_all({name: groups})
 
     def add_all(self, measurements: Mapping[str, Groups]) -> None:
-        """Add distinct strings to the groups of several measurements."""
+        """Add several measurements' distinct strings to the SHOW result, in groups such as one per tag key."""
         first, size_bytes = self._first, self._size_bytes
         for name, groups in measurements.items():
             if first.setdefault(name, groups) is not groups and groups:
@@ -118,7 +118,7 @@ class NameListing:
 
 
 class SeriesListing:
-    """The partial result of a SHOW cardinality statement that counts series: each measurement's distinct series.
+    """The distinct series of each measurement, as the partial result of a SHOW … CARDINALITY statement.
 
     Series are identified by their tags, so that no series keys are built or sent.
     """
