@@ -10,7 +10,10 @@ from typing import NamedTuple
 
 PASS, WARN, FAIL = "pass", "warn", "fail"
 NOTICE = "notice"
-"""The status of an expected condition, such as a consequence of a pause. It does not affect the node's health."""
+"""The health check status for an expected condition, such as a node that is paused for maintenance.
+
+This status does not affect the node's health.
+"""
 
 
 class Check(NamedTuple):
@@ -41,5 +44,5 @@ class HealthRegistry:
         return sorted(found, key=lambda check: check.status != FAIL)
 
     def notices(self) -> list[str]:
-        """Return the messages about expected conditions."""
+        """Return the informational health messages, which describe expected conditions and are not failures."""
         return [check.message for checks in self._checks for check in checks() if check.status == NOTICE]

@@ -18,7 +18,7 @@ _MAX_REMEMBERED = 64
 
 
 class JoinProgress(msgspec.Struct):
-    """The reason why the node is waiting, as shown in ``/health``, ``/cluster/hello`` and the daemon log."""
+    """The reason why a starting node has not joined a cluster yet, for ``/health``, ``/cluster/hello`` and the log."""
 
     waiting: str = "starting"
     heard: frozenset[str] = frozenset()
@@ -26,9 +26,10 @@ class JoinProgress(msgspec.Struct):
     _said_s: dict[str, float] = msgspec.field(default_factory=dict)
 
     def say(self, message: str) -> None:
-        """Report why the node is waiting, logging each message immediately and then at most every 30 s.
+        """Report why the node cannot join a cluster yet, logging each message at most once every 30 s.
 
-        The limit applies per message, because a node that contacts three peers gets three reasons in every round.
+        A new message is logged immediately. The limit applies per message, because a node that contacts three peers
+        gets three reasons in every round.
         """
         now_s = asyncio.get_running_loop().time()
         if message != self.waiting:

@@ -121,9 +121,10 @@ class LocalNode(msgspec.Struct, dict=True):
         await self.save_identity()
 
     async def save_identity(self, **changes: object) -> None:
-        """Store the current ``identity``; ``changes`` apply only to the file. Raises OSError.
+        """Write this node's identity to ``node.json``. Raises OSError.
 
-        Concurrent calls are serialized, and each reads the identity under the lock, so the newest state is stored last.
+        ``changes`` overrides fields in the file only, not in memory. Concurrent calls are serialized, and each reads
+        the identity under the lock, so the newest state is stored last.
         """
         async with self._saving_identity:
             assert self.identity is not None

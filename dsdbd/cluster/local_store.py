@@ -46,7 +46,7 @@ class LocalStore:
 
     @property
     def refusal(self) -> str:
-        """The error text for requests that need the engine while ``opened`` is None."""
+        """The error message for requests that need the storage engine while it is not open."""
         return self.waiting or "this node is not a data node and does not store points"
 
     def require(self) -> Store:
@@ -76,7 +76,7 @@ class LocalStore:
                 yield Check("storage", WARN, problem)
 
     def _loss_warnings(self) -> Iterator[str]:
-        """Yield a message for each unacknowledged loss, ignoring shards that were dropped or have expired."""
+        """Yield a warning for each data loss that no administrator has acknowledged, except in deleted shards."""
         if self._node.data_id is None:
             return  # the administrator has removed the data role, and with it every replica of this node
         losses = self.losses

@@ -23,11 +23,11 @@ _POLL_INTERVAL_S = 0.05
 
 
 async def reach_index(node: LocalNode, index: int, timeout_s: float) -> None:
-    """Wait until the local metadata has reached ``index``, the index of the requesting node.
+    """Wait until the local metadata is as recent as the requesting node's, which is at the Raft index ``index``.
 
     With older metadata, this node could wrongly consider itself an owner, or mistake a new shard for a dropped one.
-    Raises ShardUnavailable after ``timeout_s``; nothing has been done, and another owner or a retry may succeed. Pass
-    less than the request timeout, so that the requesting node receives this error.
+    Raises ShardUnavailable after ``timeout_s``; the request has then had no effect, and another owner or a retry may
+    succeed. Pass less than the request timeout, so that the requesting node receives this error.
     """
     metadata = node.metadata
     if not await metadata.wait_index(index, timeout_s):
@@ -44,7 +44,10 @@ class MetadataCatchUp:
         self._node = node
         self._detector = detector
         self._caught_up: int | None = None
-        """The value of the detector's absence counter when this node last caught up."""
+        """How many times peers had considered this node down when its metadata last caught up.
+
+        A higher count means that the metadata must catch up again.
+        """
         self._knows_time = False
         self._tried_s = float("-inf")
 
@@ -71,7 +74,10 @@ class MetadataCatchUp:
         self._caught_up = caught_up
 
     async def _catch_up_metadata(self) -> int | None:
-        """Try to catch up; return the detector's absence counter on success, otherwise None."""
+        """Try to bring the local metadata up to date, and return None on failure.
+
+        On success, return the number of times that peers have considered this node down (``FailureDetector.absence``).
+        """
         node, now_s = self._node, asyncio.get_running_loop().time()
         if now_s - self._tried_s < _RETRY_DELAY_S and node.metadata.state.index and not node.metadata.leader():
             return None
@@ -86,7 +92,7 @@ class MetadataCatchUp:
         return absence
 
     async def _barrier(self, timeout_s: float) -> None:
-        """Apply every change committed so far, waiting for a leader to become known if necessary.
+        """Apply every metadata change committed so far, waiting for a leader to become known if necessary.
 
         Raises NoLeader and DiskFull.
         """
@@ -101,7 +107,7 @@ class MetadataCatchUp:
             await asyncio.sleep(_POLL_INTERVAL_S)
 
     async def newer(self) -> bool:
-        """Apply every change committed so far, and return True if there were any. Raises NoLeader."""
+        """Apply every metadata change committed so far; return True if any was new to this node. Raises NoLeader."""
         before = self._node.metadata.state.index
         await self._node.metadata.barrier(_CONFIRM_TIMEOUT_S)
         return self._node.metadata.state.index > before

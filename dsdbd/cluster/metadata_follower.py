@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 
 log = structlog.get_logger("follower")
 LONG_POLL_S = 5.0
-"""How long a meta node keeps a poll open while neither the metadata nor the leader changes."""
+"""How long a meta node keeps a long poll for metadata open while neither the metadata nor the leader changes."""
 EXECUTE_TIMEOUT_S = 5.0
 """How long a meta node tries to commit a command before it responds."""
 NO_VOTE = "does not vote on the metadata"
@@ -66,7 +66,7 @@ class MetadataFollower:
         self.last_contact_s: float | None = None
 
     async def start(self) -> None:
-        """Publish the cached state if it is newer than the current state, and start polling."""
+        """Load the metadata cached on disk if it is newer than the metadata in memory, and start polling."""
         state = read_cache(self._cache)
         if state is not None and state.index > self._metadata.state.index:
             self._metadata.publish(state)
@@ -114,7 +114,7 @@ class MetadataFollower:
         raise ProposalFailed("; ".join(reasons) or "no meta node is known", outcome_unknown=outcome_unknown)
 
     async def barrier(self, timeout_s: float) -> int:
-        """Return an index that was committed after this call started. Raises ProposalFailed."""
+        """Return a Raft index that was committed after this call started. Raises ProposalFailed."""
         reasons: list[str] = []
         for address in self._nodes():
             try:
@@ -171,7 +171,7 @@ class MetadataFollower:
         await asyncio.to_thread(self._save, state)
 
     def _save(self, state: MetaState) -> None:
-        """Cache the state for the next startup; a failure is only logged."""
+        """Cache the metadata on disk for the next startup; a failure is only logged."""
         try:
             write_cache(self._cache, state)
         except OSError as error:

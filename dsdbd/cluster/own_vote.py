@@ -64,9 +64,9 @@ class OwnVote:
         self._offered_s = float("-inf")
 
     async def start(self, listener: RaftListener) -> None:
-        """Start in the role that the identity records; the stored metadata is loaded when this returns.
+        """Start as a Raft voter, learner or metadata follower, as recorded in this node's identity file.
 
-        Raises StorageCorrupt and StartError.
+        The stored metadata is loaded when this method returns. Raises StorageCorrupt and StartError.
         """
         self._listener = listener
         identity, is_member = self._identity, self._identity.phase is Phase.MEMBER
@@ -158,9 +158,10 @@ class OwnVote:
             await follower.start()
 
     async def yield_to_recovery(self, recovered_ns: int) -> None:
-        """Move the Raft log aside and become a follower if the metadata was recovered on another node.
+        """Move this node's Raft log aside and stop voting if ``dsdbd recover`` was run on another node.
 
-        This also runs before Raft starts, so that the previous voters do not elect a separate leader.
+        The node then follows the recovered metadata. This check also runs before Raft starts, so that the previous
+        voters do not elect a separate leader.
         """
         async with self._changing:
             identity, node = self._identity, self._node

@@ -11,11 +11,17 @@ if TYPE_CHECKING:
     from collections.abc import Collection
 
 TOLERANCE_NS = 60 * 10**9
-"""The maximum difference between clocks that are considered to agree. Decisions based on them span hours or days."""
+"""The maximum difference between node clocks that are considered to agree on the time.
+
+A minute is precise enough, because decisions based on the agreed time, such as retention, span hours or days.
+"""
 CLOCK_SETTLE_S = 600.0
 """The time after which a clock that was wrong at boot is assumed to have been synchronized."""
 _WRONG_NS, _RIGHT_NS = 10**9, 10**8
-"""The clock offsets above which correction starts and below which it stops. The gap prevents flapping."""
+"""The offsets from the cluster time above which a node starts, and below which it stops, correcting its clock.
+
+The gap between the two thresholds prevents flapping.
+"""
 
 
 class AgreedTime(NamedTuple):
@@ -64,5 +70,8 @@ def agreed_time(clocks_ns: Collection[int], members: int) -> AgreedTime | None:
 
 
 def correction_ns(off_ns: int, current_ns: int) -> int:
-    """Return the correction for a clock that is ``off_ns`` behind its peers, given the current correction."""
+    """Return the correction to apply to a clock that is ``off_ns`` behind its peers, or 0 if the offset is small.
+
+    The threshold is lower while a correction (``current_ns``) is already in effect, which prevents flapping.
+    """
     return off_ns if abs(off_ns) > (_RIGHT_NS if current_ns else _WRONG_NS) else 0

@@ -14,17 +14,21 @@ if TYPE_CHECKING:
     from collections.abc import Collection
 
 RESERVE_NS = 2_000_000_000
-"""How far the stored ceiling is ahead of the newest version. After a crash, versions resume at the ceiling."""
-BEHIND_NS = 3_000_000_000
-"""How far a new write's version may lag behind the newest version that an owner has seen.
+"""How far ahead of the newest write version the clock's upper bound (its ceiling) is stored on disk.
 
-The allowance ends once the owner has known the newer version for this long. With correct clocks, a batch waits less
-than this for its coordinator's disk (one second) and for a connection.
+After a crash, the clock resumes at the stored ceiling, so write versions never go backwards.
+"""
+BEHIND_NS = 3_000_000_000
+"""How far the version (timestamp) of a new write may lag behind the newest version that a shard owner has seen.
+
+The owner rejects a write that lags further. The allowance ends once the owner has known the newer version for this
+long. With correct clocks, a write is delayed less than this by its coordinator's disk (one second) and by connecting to
+the owner.
 """
 _STEP_S = 0.25
-"""The resolution at which the arrival times of versions are recorded."""
+"""The resolution at which a node records when it first saw each newer write version."""
 AHEAD_NS = 5_000_000_000
-"""How far a version may be ahead of the wall clock before a warning is logged.
+"""How far a write version may be ahead of the wall clock before a warning is logged.
 
 The limit exceeds the jump that a restart after a crash causes, so a larger lead means that some node's clock was ahead.
 Such versions are harmless and need no action once that clock has been corrected.
@@ -35,7 +39,10 @@ FAR_NS = 24 * 3_600 * 10**9
 All later writes would otherwise inherit the clock error.
 """
 NO_VERSION = (1 << 63) - 1
-"""The sentinel returned when no version may be issued. It is higher than any ceiling."""
+"""The sentinel that the clock returns instead of a write version when it must not issue one.
+
+The value exceeds any upper bound that the clock stores on disk, so it is never sent with a write.
+"""
 
 
 class HybridLogicalClock:
@@ -54,13 +61,14 @@ class HybridLogicalClock:
 
     @property
     def last(self) -> int:
-        """The newest version issued or observed."""
+        """The newest write version that this clock has issued or received from another node."""
         return self._last
 
     def next(self, now_ns: int, node: int = 0) -> int:
-        """Return a version for a batch that ``node`` coordinates, at most 1 us before the wall-clock time ``now_ns``.
+        """Return the version (hybrid logical timestamp) for a new write that ``node`` coordinates.
 
-        Only the lowest ten bits of ``node`` are used.
+        The version is at most 1 us before the wall-clock time ``now_ns``. It includes only the lowest ten bits of the
+        node ID.
         """
         tick = max((self._last >> NODE_BITS) + 1, now_ns >> NODE_BITS)
         self._last = tick << NODE_BITS | node & NODES - 1
@@ -74,17 +82,17 @@ class HybridLogicalClock:
         self._last = max(self._last, version)
 
     def is_reserved(self, version: int) -> bool:
-        """Return True if ``version`` does not exceed the version ceiling on stable storage."""
+        """Return True if a write version is within the upper bound stored on disk, and so may be sent."""
         return version <= self._ceiling
 
     def wanted_ceiling(self) -> int | None:
-        """Return the next ceiling to store, or None if the current ceiling is still far enough ahead."""
+        """Return the next upper bound on write versions to store on disk, or None if the stored bound suffices."""
         if self._last + RESERVE_NS // 2 <= self._ceiling:
             return None
         return self._last + RESERVE_NS
 
     def reserve(self, ceiling: int) -> None:
-        """Record that ``ceiling`` has been written to stable storage."""
+        """Record that ``ceiling``, an upper bound on the write versions to be issued, is now on stable storage."""
         self._ceiling = max(self._ceiling, ceiling)
 
 
@@ -100,20 +108,21 @@ def is_far_ahead(readings: Collection[tuple[float, float]], jumped_s: float) -> 
 
 
 class VersionFloor:
-    """Tracks the lowest version that an owner accepts for a new write.
+    """Tracks the lowest version (hybrid logical timestamp) that a shard owner accepts for a new write.
 
-    The owners that acknowledged a write have seen its version. Regardless of the clocks, at least one owner therefore
-    rejects a later write whose version is lower by more than BEHIND_NS, or lower at all once the higher version has
-    been known for BEHIND_NS. All times are monotonic.
+    This keeps a coordinator with a slow clock from ordering a new write before an acknowledged one. The owners that
+    acknowledged a write have seen its version. Regardless of the clocks, at least one owner therefore rejects a later
+    write whose version is lower by more than BEHIND_NS, or lower at all once the higher version has been known for
+    BEHIND_NS. All times are monotonic.
     """
 
     def __init__(self, seen: int) -> None:
-        """Initialize the floor with ``seen``, an upper bound on the versions seen before startup."""
+        """Start tracking from ``seen``, an upper bound on the write versions that this node saw before startup."""
         self._before = seen
         self._lately: deque[tuple[float, int]] = deque()
 
     def note(self, now_s: float, last: int) -> None:
-        """Record the newest version issued or observed; call this whenever that version increases."""
+        """Record the newest write version issued or observed; call this whenever that version increases."""
         if self._lately and now_s - self._lately[-1][0] < _STEP_S:
             self._lately[-1] = (self._lately[-1][0], last)
             return
@@ -121,7 +130,7 @@ class VersionFloor:
         self._lately.append((now_s, last))
 
     def look(self, now_s: float) -> int:
-        """Return the lowest acceptable version at the monotonic time ``now_s``."""
+        """Return the lowest version that a new write may have at the monotonic time ``now_s``."""
         self._forget(now_s)
         return max(self._before, self._lately[-1][1] - BEHIND_NS) if self._lately else self._before
 
@@ -131,17 +140,20 @@ class VersionFloor:
 
 
 class SettledVersions:
-    """Finds the version below which all writes are at least ``settle_s`` old, even if the wall clock is wrong."""
+    """Finds a write version such that all writes with lower versions are at least ``settle_s`` seconds old.
+
+    Such writes are no longer in flight, so repair can compare them. The result holds even if the wall clock is wrong.
+    """
 
     def __init__(self, settle_s: float) -> None:
         self._settle_s = settle_s
         self._seen: deque[tuple[float, int]] = deque()
 
     def look(self, now_s: float, now_ns: int, last: int) -> int:
-        """Return the version below which all writes are at least ``settle_s`` seconds old.
+        """Return a write version such that all writes with lower versions are at least ``settle_s`` seconds old.
 
         ``last`` is the newest version issued or observed, and ``now_s`` is the monotonic time. Call this method
-        frequently.
+        frequently, because it samples ``last`` over time.
         """
         if not self._seen or now_s - self._seen[-1][0] >= self._settle_s / 4:
             self._seen.append((now_s, last))

@@ -1,7 +1,8 @@
-"""Issues versions for writes and deletes from a hybrid logical clock whose ceiling is stored in a small file.
+"""Issues versions for writes and deletes from a hybrid logical clock that never goes back after a restart.
 
-The ceiling is written before the versions are used, so after a crash it is above every version issued. The file has two
-checksummed slots that are written alternately, so a torn write leaves one slot intact.
+An upper bound on the versions, the ceiling, is written to a small file before the versions are used, so after a crash
+it is above every version issued. The file has two checksummed slots that are written alternately, so a torn write
+leaves one slot intact.
 """
 
 from __future__ import annotations
@@ -38,12 +39,14 @@ log = structlog.get_logger("write")
 _FILE = "versions"
 _SLOT = struct.Struct("<QI")
 _SLOT_BYTES = 512
-"""The size of a slot in the ceiling file. Each slot has its own sector, so a torn write cannot corrupt both."""
-_WAIT_S = 1.0
-"""How long a write waits for the ceiling to be stored.
+"""The size of each of the two slots in the file that stores the upper bound on write versions.
 
-After this timeout the write proceeds without it, which matters only if the host clock is set back while the daemon is
-down.
+Each slot has its own sector, so a torn write cannot corrupt both.
+"""
+_WAIT_S = 1.0
+"""How long a write waits for the clock to store a new upper bound on write versions on disk.
+
+After this timeout the write proceeds anyway, which matters only if the host clock is set back while the daemon is down.
 """
 _CLOCK_AHEAD_MESSAGE = (
     "this host's clock is more than a day ahead of all reachable nodes: writes are rejected, because every later "
@@ -52,24 +55,27 @@ _CLOCK_AHEAD_MESSAGE = (
 
 
 class PeerClocks(Protocol):
-    """The source of clock readings and versions from other nodes."""
+    """The interface through which this node learns the wall-clock times and newest write versions of its peers."""
 
     def clock_readings(self) -> list[tuple[float, float]]:
-        """Return each peer's last clock reading time (monotonic) and its lead over this node in seconds."""
+        """Return, for each peer, when its clock was last read (monotonic) and how many seconds it is ahead."""
 
     def on_version(self, callback: Callable[[int], None]) -> None:
-        """Register a callback that receives the newest version reported by a peer."""
+        """Register a callback that receives the newest write version reported by a peer."""
 
 
 class CeilingFile:
-    """The file that stores the version ceiling. Not thread-safe."""
+    """The file that stores the ceiling, an upper bound on the write versions issued so far. Not thread-safe."""
 
     def __init__(self, path: Path) -> None:
         self._path = path
         self._turn = 0
 
     def load(self) -> int:
-        """Return the highest ceiling with a valid checksum, or 0 if there is none. Raises OSError."""
+        """Return the stored upper bound on write versions, or 0 if there is none. Raises OSError.
+
+        Of the file's two slots, the higher value with a valid checksum is used.
+        """
         try:
             data = self._path.read_bytes()
         except FileNotFoundError:
@@ -86,7 +92,10 @@ class CeilingFile:
         return max(found)
 
     def store(self, ceiling: int) -> None:
-        """Write ``ceiling`` to stable storage; a crash leaves either the new or the old value. Raises OSError."""
+        """Durably store a new upper bound on write versions. Raises OSError.
+
+        A crash leaves either the new or the old value.
+        """
         raw = ceiling.to_bytes(8, "little")
         record = raw + zlib.crc32(raw).to_bytes(4, "little")
         if not self._path.exists():
@@ -125,7 +134,7 @@ class VersionClock:
 
     @property
     def last(self) -> int:
-        """The newest version issued or observed."""
+        """The newest write version that this node has issued or received from another node."""
         return self._clock.last
 
     def floor(self) -> int:
@@ -133,9 +142,11 @@ class VersionClock:
         return self._floor.look(self._node.clock.monotonic_s())
 
     def next(self) -> int:
-        """Return a version for a new write; send it only once ``is_reserved`` returns True.
+        """Return a version (hybrid logical timestamp) for a new write.
 
-        Returns UNGIVEN, which is never reserved, if this host's clock is far ahead of all peers.
+        Send the version only once ``is_reserved`` confirms that the clock's upper bound on disk covers it. If this
+        host's clock is far ahead of all peers, the result is the sentinel UNGIVEN, for which ``is_reserved`` is never
+        True.
         """
         now_ns = self._node.clock.now_ns()
         if now_ns - self._clock.last > FAR_NS and self._is_clock_far_ahead(now_ns):
@@ -147,7 +158,7 @@ class VersionClock:
         return version
 
     async def next_reserved(self) -> int:
-        """Return a new version after waiting for the stored ceiling to cover it. Raises Unavailable."""
+        """Return a new write version, waiting until the clock's upper bound on disk covers it. Raises Unavailable."""
         version = self.next()
         if version == NO_VERSION:
             raise Unavailable(_CLOCK_AHEAD_MESSAGE)
@@ -160,7 +171,7 @@ class VersionClock:
         return version
 
     def is_reserved(self, version: int) -> bool:
-        """Return True if the stored ceiling covers ``version``, so that it can be sent immediately."""
+        """Return True if a write version is within the upper bound stored on disk, and so can be sent now."""
         return self._clock.is_reserved(version)
 
     def observe(self, version: int) -> None:
@@ -171,7 +182,7 @@ class VersionClock:
             self._floor.note(self._node.clock.monotonic_s(), version)
 
     async def keep(self, version: int) -> None:
-        """Raise the stored version ceiling to approximately ``version``, which another coordinator issued.
+        """Raise the clock's upper bound on disk to about ``version``, a write version from another coordinator.
 
         This lets the node keep rejecting much older writes after a crash. The call waits for the disk only if the
         version is far ahead of the wall clock; otherwise the wall clock is a sufficient lower bound after a restart.
@@ -183,12 +194,12 @@ class VersionClock:
             await asyncio.wait({waiting}, timeout=_WAIT_S)
 
     def problems(self) -> list[str]:
-        """Return a /health warning if the clock is too far ahead to issue versions."""
+        """Return a /health warning if this host's clock is so far ahead that the node cannot version new writes."""
         now_ns = self._node.clock.now_ns()
         return [_CLOCK_AHEAD_MESSAGE] if now_ns - self._clock.last > FAR_NS and self._is_clock_far_ahead(now_ns) else []
 
     def _log_if_ahead(self, version: int, before: int) -> None:
-        """Log a warning when versions start to run ahead of the wall clock."""
+        """Log a warning when write versions start to run ahead of the wall clock."""
         ahead_ns = version - self._node.clock.now_ns()
         if ahead_ns > AHEAD_NS and ahead_ns - (version - before) <= AHEAD_NS:
             log.warning(
@@ -198,7 +209,11 @@ class VersionClock:
             )
 
     def has_jumped(self) -> bool:
-        """Return True if the host clock jumped recently, or was far from the stored ceiling at a recent startup."""
+        """Return True if the host clock jumped recently.
+
+        A recent startup also counts as a jump if the host clock was far from the time that the previous run stored on
+        disk.
+        """
         self._look_for_jump(self._node.clock.now_ns())
         return self._node.clock.monotonic_s() - self._jumped_s < CLOCK_SETTLE_S
 
@@ -230,7 +245,7 @@ class VersionClock:
         return self._storing
 
     async def _store(self) -> None:
-        """Store the ceiling. After a failure, the next issued version triggers a retry."""
+        """Write the upper bound on write versions to disk. After a failure, the next version issued retries."""
         while (ceiling := self._clock.wanted_ceiling()) is not None:
             try:
                 await asyncio.to_thread(self._file.store, ceiling)
@@ -240,7 +255,7 @@ class VersionClock:
             self._clock.reserve(ceiling)
 
     async def close(self) -> None:
-        """Store the exact newest version, so that the next startup does not skip several seconds ahead."""
+        """Store the newest write version exactly, so that the clock does not skip seconds ahead after a restart."""
         if self._storing is None:
             return
         await asyncio.wait({self._storing})

@@ -23,9 +23,12 @@ import msgspec
 from dsdbd.text.import_command import import_command
 
 MARK_FILE = "node-disk.json"
-"""The marker file in each of the data, WAL and hint directories."""
+"""The name of the file in each data, WAL and hint directory that identifies the node to which it belongs."""
 RECORD_FILE = "disks.json"
-"""The file in the metadata directory that records the markers. Version 0.1.0 ignores both files."""
+"""The file in the metadata directory that records what each storage directory's marker file should contain.
+
+Version 0.1.0 ignores both this file and the marker files.
+"""
 FLAG = "-accept-lost-data"
 
 
@@ -41,7 +44,7 @@ SETTINGS = {Kind.DATA: "[data] dir", Kind.WAL: "[data] wal-dir", Kind.HH: "[hint
 
 
 class Mark(msgspec.Struct, frozen=True):
-    """The contents of a directory's marker file."""
+    """The contents of a storage directory's marker file, which identifies its node and reveals an outdated copy."""
 
     cluster_id: str
     uuid: str
@@ -51,7 +54,10 @@ class Mark(msgspec.Struct, frozen=True):
 
 
 class RememberedPeer(msgspec.Struct, frozen=True):
-    """A peer's address and the highest generation number that the peer has reported."""
+    """A peer's address and the highest generation number that the peer has reported for its directories.
+
+    A peer that later starts with a lower number has been restored from an outdated copy.
+    """
 
     address: str
     number: int
@@ -79,21 +85,22 @@ class Record(msgspec.Struct, frozen=True):
 
     @property
     def number(self) -> int:
-        """The highest generation number of this node's directories."""
+        """The highest generation number (a counter that reveals outdated copies) among this node's directories."""
         return max(self.numbers.values(), default=0)
 
     @property
     def public_number(self) -> int:
-        """The generation number reported to peers; a peer that remembers a higher one reveals a stale copy.
+        """The directory generation number that this node reports to its peers.
 
-        It advances to ``number`` only after a peer has responded. Otherwise a stale copy that restarts a few times in
-        isolation would reach the number that its peers remember.
+        If a peer remembers a higher number, this node's directories are an outdated copy. The reported number advances
+        to ``number`` only after a peer has responded. Otherwise an outdated copy that restarts a few times in isolation
+        would reach the number that its peers remember.
         """
         return self.published or self.number
 
 
 class DirectoryContent(NamedTuple):
-    """A directory's marker, and whether the directory contains any rows or hints (``has_points``)."""
+    """What was found in a storage directory: its marker file, and whether it holds rows or hints (``has_points``)."""
 
     mark: Mark | None
     has_points: bool
@@ -118,10 +125,11 @@ ACCEPTABLE = frozenset((Situation.EMPTY, Situation.OLDER, Situation.NEWER))
 def classify_directory(
     kind: Kind, seen: DirectoryContent, cluster_id: str, uuid: str, number: int | None, *, had_points: bool
 ) -> Situation:
-    """Classify a directory for the node ``uuid``, which recorded the generation ``number`` for it.
+    """Determine whether a storage directory belongs to the node ``uuid`` and is current.
 
-    ``number`` is None if none was ever recorded, and 0 if the directory was missing before it was first marked.
-    ``had_points`` means that version 0.1.0, which wrote no markers, must have left data in the directory.
+    ``number`` is the generation number that the node last recorded for the directory. It is None if none was ever
+    recorded, and 0 if the directory was missing before its first marker file was written. ``had_points`` means that
+    version 0.1.0, which wrote no marker files, must have left data in the directory.
     """
     mark = seen.mark
     if mark is not None and (mark.cluster_id, mark.uuid, mark.directory) != (cluster_id, uuid, kind.value):
@@ -137,15 +145,19 @@ def classify_directory(
 
 
 def is_accepted(situation: Situation, number: int, accepted: frozenset[int]) -> bool:
-    """Return True if ``-accept-lost-data`` applies to a directory in this state with this generation number.
+    """Return True if the operator has accepted the loss of a directory with ``-accept-lost-data``.
 
-    A flag that is left over from an earlier loss has an old generation number and does not apply.
+    The flag must give the directory's generation number, so a flag that is left over from an earlier loss does not
+    apply.
     """
     return situation in ACCEPTABLE and number in accepted
 
 
 def problem(paths: Mapping[Kind, str], situation: Situation, mark: Mark | None, number: int, uuid: str) -> str:
-    """Return the problem and remedy for directories in the same situation, or "" if they are usable."""
+    """Return a message that explains why storage directories are unusable and what to do, or "" if they are usable.
+
+    All directories in ``paths`` must have the same problem, ``situation``.
+    """
     where, many = _listed(paths), len(paths) > 1
     flag = f"start once with {FLAG}={number} (for a package installation, add it to DSDB_OPTS in /etc/default/dsdb)"
     match situation:
@@ -185,7 +197,7 @@ def problem(paths: Mapping[Kind, str], situation: Situation, mark: Mark | None, 
 
 
 def _import_advice(paths: Mapping[Kind, str], start: str) -> str:
-    """Return a sentence with the import command for the directories, or "" for hints, which cannot be imported."""
+    """Return advice on importing the points in the given directories, or "" if they hold only hints."""
     if Kind.DATA in paths:
         command = import_command(paths[Kind.DATA], paths.get(Kind.WAL))
     elif Kind.WAL in paths:

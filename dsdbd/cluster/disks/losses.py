@@ -1,6 +1,6 @@
-"""Persists the unresolved consequences of an accepted disk loss in a file in the metadata directory.
+"""Records which shards are affected after an operator accepts a lost disk with ``-accept-lost-data``.
 
-Earlier releases ignore the file.
+The record is a file in the metadata directory, which earlier releases ignore.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ LOSSES_FILE = "losses.json"
 
 
 class _Content(msgspec.Struct, frozen=True):
-    """The content of the file; see ``Losses``."""
+    """The JSON content of the file that lists the shards affected by a lost disk; see ``Losses``."""
 
     incomplete: frozenset[int] = frozenset()
     set_aside: tuple[str, ...] = ()
@@ -31,10 +31,13 @@ class _Content(msgspec.Struct, frozen=True):
 
 
 class Losses:
-    """The unresolved data losses of this node. Thread-safe; mutators block and can raise OSError."""
+    """The shards on this node that are still affected by a lost or outdated disk, stored in a file.
+
+    The class is thread-safe. Methods that change the record block and can raise OSError.
+    """
 
     def __init__(self, meta_dir: Path) -> None:
-        """Read the file, if it exists. Raises StartError."""
+        """Load the recorded data losses from disk, if there are any. Raises StartError."""
         self._path = meta_dir / LOSSES_FILE
         self._lock = threading.Lock()
         try:
@@ -72,7 +75,7 @@ class Losses:
         set_aside: Collection[str] = (),
         older: Mapping[int, tuple[int, ...]] | None = None,
     ) -> None:
-        """Record further losses."""
+        """Durably record additional shards that are affected by a lost or outdated disk."""
         with self._lock:
             known = self._content
             self._save(
@@ -90,7 +93,10 @@ class Losses:
             self._save(msgspec.structs.replace(self._content, older=older))
 
     def acknowledge(self) -> None:
-        """Clear the losses that an administrator has acknowledged; shards awaiting handover remain recorded."""
+        """Clear the data loss warnings, because an administrator has acknowledged them.
+
+        Outdated shards whose rows must still be transferred to a current owner remain recorded.
+        """
         with self._lock:
             self._save(_Content(older=self._content.older))
 

@@ -65,11 +65,11 @@ async def _drop(node: LocalNode, shard_id: int) -> None:
 
 
 def hold_older_copy(node: LocalNode, store: Store, losses: Losses) -> None:
-    """Separate the shards of an older copy from the cluster's replicas; call this before the store is used.
+    """Take the shards of an outdated data directory out of service; call this before the store is used.
 
-    Shards that other nodes own wait for handover to an owner (``replication.transfer.older_copies``). Shards that the
-    metadata does not list are quarantined, except for shards lost in a metadata recovery, whose points are rewritten.
-    Blocks; raises OSError and DSDBError.
+    Shards that other nodes own wait until an owner has pulled their rows (``replication.transfer.older_copies``).
+    Shards that the metadata does not list are quarantined, except for shards lost in a metadata recovery, whose points
+    are rewritten. Blocks; raises OSError and DSDBError.
     """
     state = node.metadata.state
     waiting: dict[int, tuple[int, ...]] = {}

@@ -54,7 +54,10 @@ log = structlog.get_logger("disks")
 
 
 class DiskMarks:
-    """Checks and marks this node's storage directories. Methods block unless noted otherwise.
+    """Detects missing, foreign and outdated storage directories with marker files.
+
+    Each marker file holds a generation number that increases over time, so an outdated copy has a lower number. Methods
+    block unless noted otherwise.
 
     ``accepted`` holds the generation numbers passed to ``-accept-lost-data``. ``problems`` maps each unusable directory
     kind to the reason. ``others`` holds the remembered peers by UUID and is updated by the event loop. ``unwritable``
@@ -88,7 +91,7 @@ class DiskMarks:
 
     @property
     def refill(self) -> bool:
-        """Whether data loss was accepted and this node must still drop the replicas that other nodes also hold."""
+        """Whether this node must still give up its replicated shards after the operator accepted a lost disk."""
         return self._record is not None and self._record.refill
 
     @property
@@ -148,25 +151,29 @@ class DiskMarks:
 
     @property
     def number(self) -> int:
-        """The generation number reported to peers, or 0 before the directories are checked. Thread-safe."""
+        """The generation number of this node's directories, which peers remember to detect an outdated copy.
+
+        The value is 0 before the directories are checked. Thread-safe.
+        """
         return 0 if self._record is None else self._record.public_number
 
     @property
     def addresses(self) -> tuple[str, ...]:
-        """The addresses of the peers whose generation numbers this node has recorded."""
+        """The addresses of the peers known from earlier runs, which are asked if this node's disks are outdated."""
         return tuple(other.address for other in self.others.values())
 
     def load(self, identity: Identity) -> None:
-        """Load the directory record, which lists the peers to contact at startup. Raises StartError."""
+        """Load the saved state of the storage directories and the peers to contact at startup. Raises StartError."""
         self._record = self._load(identity)
         if self._record is not None:
             self.others.update(self._record.others)
 
     def open(self, identity: Identity, remembered: int = 0) -> None:
-        """Check the directories, mark those that belong to this node, and list unusable ones in ``problems``.
+        """Check the storage directories, and list the unusable ones in ``problems``.
 
-        ``remembered`` is the highest generation number that peers remember for this node. The method can be called
-        again to recheck unusable directories. Raises StartError.
+        The marker files of the directories that belong to this node are updated. ``remembered`` is the highest
+        directory generation number that peers remember for this node; a lower local number reveals an outdated copy.
+        The method can be called again to recheck unusable directories. Raises StartError.
         """
         with self._lock:
             self._open(identity, remembered)
@@ -244,7 +251,7 @@ class DiskMarks:
         numbers: Mapping[str, int],
         uuid: str,
     ) -> None:
-        """Fill ``problems`` with the reasons why directories are unusable, with one message for each situation."""
+        """Fill ``problems`` with the reasons why directories are unusable; equal causes share one message."""
         alike: dict[tuple[Situation, int, Mark | None], dict[Kind, str]] = {}
         for kind, situation in refused.items():
             mark = seen[kind].mark if situation is Situation.FOREIGN else None
@@ -258,18 +265,25 @@ class DiskMarks:
         self.problems = problems
 
     def renew(self) -> None:
-        """Increment the generation numbers after data was stored, so that earlier copies are detected as stale."""
+        """Increment the generation number in each directory's marker file after data was stored.
+
+        A copy of a directory that was made earlier can then be recognized as outdated.
+        """
         with self._lock:
             if self._record is not None and self._taken and not self._gone():
                 self._mark(sorted(self._taken))
 
     @property
     def has_news(self) -> bool:
-        """Whether there are unsaved generation numbers for ``save_news`` to write. Does not block."""
+        """Whether the directory generation numbers of this node or its peers need saving. Does not block."""
         return self._record is not None and self._with_news(self._record) != self._record
 
     def save_news(self) -> None:
-        """Save the numbers that peers have reported, and publish this node's number if a peer has confirmed it."""
+        """Save the directory generation numbers that peers have reported, which later reveal outdated copies.
+
+        If a peer has confirmed that this node's directories are current, also advance the number that this node
+        reports.
+        """
         with self._lock:
             if self._record is not None and self._taken and not self._gone():
                 record = self._with_news(self._record)

@@ -11,7 +11,10 @@ if TYPE_CHECKING:
 
 
 class ByteBudget:
-    """Counts bytes against a limit; ``what`` describes them in error messages. Use it on one event loop."""
+    """Limits the memory that in-flight requests hold. Use it on one event loop.
+
+    ``what`` describes the counted bytes in error messages.
+    """
 
     def __init__(self, limit_bytes: int, what: str) -> None:
         self._limit_bytes = limit_bytes
@@ -19,7 +22,7 @@ class ByteBudget:
         self.held_bytes = 0
 
     def fit_into(self, memory: MemoryBudget, share: Share) -> None:
-        """Count the bytes towards a share of the memory budget, and limit them to half of that share."""
+        """Charge the reserved bytes to one share of the node's memory budget, and cap them at half that share."""
         self._limit_bytes = min(self._limit_bytes, memory.limit_bytes(share, 0.5))
         memory.track(share, lambda: self.held_bytes)
 
@@ -41,7 +44,10 @@ class ByteBudget:
         self.held_bytes -= size_bytes
 
     def held(self) -> Hold:
-        """Return a reservation that grows with ``Hold.grow`` and is released at the end of a ``with`` block."""
+        """Return a memory reservation for one request, which is released at the end of a ``with`` block.
+
+        The reservation grows with ``Hold.grow``.
+        """
         return Hold(self)
 
 

@@ -70,11 +70,17 @@ _CHANGE_TIMEOUT_S = 10.0
 _FORWARD_TIMEOUT_S = 30.0
 _SWEEP_S = 2.0
 _ABANDONED_S = 120.0
-"""How long a voter may remain unregistered: ten times the maximum join duration, to allow for a restart."""
+"""How long a Raft voter may be missing from the metadata's node list before the leader removes it.
+
+The value is ten times the maximum duration of a join, so that a joining node has time to restart.
+"""
 
 _NOBODY = "", float("-inf")
 _SETTLE_S = 2.0
-"""How long a removed leader waits for its successor to replicate the removal; it may be disconnected first."""
+"""How long a former leader that is being removed from the cluster waits to see the removal in its metadata.
+
+The wait is limited because the new leader may disconnect the node first.
+"""
 
 
 def refusal(state: MetaState, request: JoinRequest) -> DSDBError | None:
@@ -125,7 +131,10 @@ def vote_loss(status_voters: tuple[str, ...], connected: frozenset[str], leaving
 
 
 def votes_without_registration(state: MetaState, voters: Iterable[str]) -> dict[str, bool]:
-    """Return the voters that are not registered as meta nodes, each mapped to True if its node was removed."""
+    """Return the Raft voters that are not registered as meta nodes in the metadata.
+
+    Each voter maps to True if its node was removed from the cluster.
+    """
     registered = {meta.tcp_addr for meta in state.meta_nodes}
     removed = {stone.tcp_addr for stone in state.tombstones if stone.role is Role.META}
     return {voter: voter in removed for voter in voters if voter not in registered}
@@ -181,7 +190,7 @@ class Admission:
         )
 
     async def prepare(self, body: bytes, *, forwarded: bool) -> bytes:
-        """Call the joining node back, then return the cluster ID and the current voters."""
+        """Check that a joining node is reachable at its address, then return the cluster ID and the Raft voters."""
         request = _decode(body, JoinRequest)
         raft = self._voters.raft_if_leader()
         if raft is None:
@@ -298,7 +307,10 @@ class Admission:
         return encode(LeaveResponse(self._node.metadata.state.index))
 
     async def sweep(self) -> None:
-        """On the leader, remove unregistered voters and raise the feature level; runs until cancelled."""
+        """On the leader, clean up Raft voters that are not registered nodes; runs until cancelled.
+
+        The loop also raises the cluster's feature level once a rolling upgrade is complete.
+        """
         loop = asyncio.get_running_loop()
         unregistered: dict[str, float] = {}
         while True:
@@ -444,7 +456,7 @@ class Admission:
             )
 
     async def _hand_over(self, raft: RaftNode, meta: MetaNode, request: LeaveRequest) -> bytes:
-        """Remove the leader itself: transfer leadership, then ask the new leader to perform the removal."""
+        """Remove this node, the leader, from the cluster: transfer leadership, then ask the new leader to do it."""
         self._check_quorum_remains(raft, meta, force=request.force)
         try:
             await raft.transfer_leadership(_CHANGE_TIMEOUT_S)

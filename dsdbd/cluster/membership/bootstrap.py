@@ -62,7 +62,7 @@ _JOIN_TIMEOUT_S = 30.0
 _FIRST_PAUSE_S = 0.1
 _LONGEST_PAUSE_S = 1.0
 _PAUSE_PER_ADDRESS_S = 0.05
-"""The retry delay per address in the join list.
+"""The delay between attempts to find a cluster to join, per address in the ``-join`` list.
 
 The total delay grows with the list, so small clusters form quickly and large clusters are not flooded with requests.
 """
@@ -114,9 +114,10 @@ class Bootstrap:
         self._answers: dict[str, Answer] = {}
 
     async def choose(self) -> Identity:
-        """Bootstrap a cluster or prepare to join one, and return the stored identity, whose phase shows which.
+        """Decide whether to bootstrap a new cluster or join an existing one, and store the decision.
 
-        Waits until a decision is possible. Raises IdentityError, RemovedError or SecretError if retrying cannot help.
+        Returns the node's identity, whose phase records the decision. Waits until a decision is possible. Raises
+        IdentityError, RemovedError or SecretError if retrying cannot help.
         """
         pause_s = _FIRST_PAUSE_S
         ask = self._me.join
@@ -267,7 +268,7 @@ class Bootstrap:
         )
 
     def _copy_secret(self, refusal: SecretRejected) -> bytes:
-        """Copy and return the secret of a member on the same host; return b"" if the file cannot be read."""
+        """Copy and return the cluster secret of a member on the same host, or b"" if its file is unreadable."""
         try:
             secret = copy_secret(Path(refusal.file), self._meta_dir)
         except SecretError as error:
@@ -291,7 +292,7 @@ class Bootstrap:
 
 
 def _longer(pause_s: float, addresses: int) -> float:
-    """Return the delay before the next round of requests."""
+    """Return the increased delay before the next attempt to contact the nodes in the join list."""
     return min(pause_s * 1.5, max(_FIRST_PAUSE_S, _PAUSE_PER_ADDRESS_S * addresses), _LONGEST_PAUSE_S)
 
 

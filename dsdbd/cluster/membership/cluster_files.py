@@ -37,7 +37,7 @@ class ClusterFiles:
         return difference({self._node.addresses.tcp: self.digest, **self._detector.cluster_files()})
 
     async def run(self) -> None:
-        """Read the file again when it changes, and log a difference; runs until cancelled."""
+        """Reread the cluster file when it changes, and log if peers have a different file; runs until cancelled."""
         said, seen = "", 0
         file = self._node.config.cluster_file
         while True:
@@ -57,7 +57,7 @@ class ClusterFiles:
 
 
 def difference(digests: Mapping[str, str]) -> str:
-    """Return a warning that lists the nodes whose digest differs from the most common one, or "" if all match."""
+    """Return a warning that lists the nodes whose cluster file differs from most nodes', or "" if all match."""
     groups: dict[str, list[str]] = {}
     for address, digest in sorted(digests.items()):
         if digest:

@@ -23,10 +23,11 @@ _RETRY_DELAY_S = 1.0
 
 
 class PeerMemory(NamedTuple):
-    """What peers remember about this node; the values are zero or empty if no peer is reachable.
+    """What peers remember about this node, which reveals at startup whether its disks are an outdated copy.
 
     ``number`` is the highest generation number that peers remember for its directories, ``recovered_ns`` is the time of
-    the latest metadata recovery, and ``addresses`` are the addresses under which peers know this node.
+    the latest metadata recovery, and ``addresses`` are the addresses under which peers know this node. The values are
+    zero or empty if no peer is reachable.
     """
 
     number: int
@@ -35,7 +36,10 @@ class PeerMemory(NamedTuple):
 
 
 async def query_peer_memory(node: LocalNode, marks: DiskMarks) -> PeerMemory:
-    """Collect what peers remember about this node; call this before opening a directory or voting."""
+    """Ask the peers for their records of this node, to detect that its disks are an outdated copy.
+
+    Call this before opening a storage directory or voting in a Raft election.
+    """
     known = {*marks.addresses, *(() if node.identity is None else node.identity.voters)} - {node.addresses.tcp}
     answers = [one for one in await asyncio.gather(*(_ask(node, one) for one in known)) if one is not None]
     return PeerMemory(
@@ -46,7 +50,7 @@ async def query_peer_memory(node: LocalNode, marks: DiskMarks) -> PeerMemory:
 
 
 async def catch_up(node: LocalNode, marks: DiskMarks) -> None:
-    """If the metadata directory is an older copy, wait until it has caught up and then resume voting."""
+    """Resume Raft voting once a metadata directory that was restored from an outdated copy has caught up."""
     while marks.has_old_metadata:
         try:
             await node.metadata.barrier(_BARRIER_TIMEOUT_S)

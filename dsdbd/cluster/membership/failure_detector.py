@@ -47,9 +47,9 @@ log = structlog.get_logger("detector")
 _TICK_S = 0.2
 _MIN_PROBE_INTERVAL_S = 0.05
 _DOWN_PROBE_S = 1.0
-"""The probe timeout for a node that is down and has sent nothing; the next probe follows immediately."""
+"""The timeout for probing a peer that is down and has sent no traffic; the next probe follows immediately."""
 _ELECTION_S = 10.0
-"""How long after losing the leader a new one is still expected.
+"""How long after losing the Raft leader a node still expects a new leader to be elected.
 
 An election takes up to three seconds, and restarting the only meta node takes longer.
 """
@@ -58,7 +58,7 @@ _START_S = 5.0
 
 
 class WatchedPeer(msgspec.Struct):
-    """The state of one probed peer. Use it on the event loop."""
+    """The failure detector's state for one peer. Use it on the event loop."""
 
     uuid: str
     address: str
@@ -76,7 +76,10 @@ class WatchedPeer(msgspec.Struct):
     kept_for_s: float = NOT_REPORTED_S
     clock_read_s: float = float("-inf")
     clock_begin_ns: int = 0
-    """The peer's clock reading extrapolated to ``elapsed_s`` = 0, so that local clock jumps do not affect it."""
+    """The peer's wall-clock time, extrapolated back to the zero point of the local ``elapsed_s`` clock.
+
+    In this form, the reading is not affected by jumps of the local wall clock.
+    """
     limit: asyncio.Timeout | None = None
     """The timeout of the probe in progress."""
     downs: int = 0
@@ -99,7 +102,7 @@ class WatchedPeer(msgspec.Struct):
 
     @property
     def may_restrict_series(self) -> bool:
-        """Whether the peer can reject new series. This is assumed until it responds to the first probe."""
+        """Whether the peer may reject writes that create new series; assumed until its first probe response."""
         return bool(self.restricts_series) or not (self.started_ns or self.state.is_down)
 
     def figures(self, now_s: float) -> dict[str, float]:
@@ -155,24 +158,30 @@ class FailureDetector:
         return {number for number, watched in self._by_data_id.items() if watched.is_full}
 
     def restricting_series(self) -> set[int]:
-        """Return the IDs of the other data nodes that can reject new series, or have not reported yet."""
+        """Return the IDs of the other data nodes that may reject writes that create new series.
+
+        Nodes that have not responded to a probe yet are included.
+        """
         self._follow_members()
         return {number for number, watched in self._by_data_id.items() if watched.may_restrict_series}
 
     def accepts_batch_lists(self, data_id: int) -> bool:
-        """Return whether a data node has reported that it accepts several batches in one request."""
+        """Return whether a data node has reported that it accepts several batches of points in one write request."""
         watched = self._by_data_id.get(data_id)
         return watched is not None and watched.accepts_batch_lists
 
     def series_check_address(self, data_id: int) -> str | None:
-        """Return the address of a data node, or None if it is down or its version has no series check."""
+        """Return the address at which to ask a data node whether it accepts new series.
+
+        Returns None if the node is down or runs a release that does not support this request.
+        """
         watched = self._by_data_id.get(data_id)
         if watched is None or watched.state.is_down:
             return None
         return watched.address if watched.may_restrict_series or watched.restricts_series is not None else None
 
     def was_paused(self) -> bool:
-        """Return True if this process was just paused and the detector has not yet noticed. Thread-safe."""
+        """Return True if this process just resumed from a stall that is not yet accounted for. Thread-safe."""
         return self._ticks.was_paused(elapsed_s())
 
     def absence(self) -> int | None:
@@ -205,20 +214,23 @@ class FailureDetector:
         return time.monotonic() - watched.state.since_s
 
     def is_clean(self, data_id: int) -> bool:
-        """Return True if a data node is up and last reported open storage and consistent replicas."""
+        """Return True if a data node is up and last reported that its storage is open and its replicas are in sync."""
         watched = self._by_data_id.get(data_id)
         return watched is None or (watched.serves and watched.settled and not watched.state.is_down)
 
     def clear_indexes(self) -> dict[int, int]:
-        """Return the last ``StaleReplicas.clear_index`` reported by each reachable data node."""
+        """Return, for each reachable data node, a metadata index at which it had no files of shards it does not own.
+
+        The values are the ``StaleReplicas.clear_index`` results from the latest probe responses.
+        """
         return {
             number: watched.clear_index for number, watched in self._by_data_id.items() if not watched.state.is_down
         }
 
     def max_hint_age_s(self, uuids: Iterable[str]) -> float:
-        """Return the highest maximum hint age reported by the given nodes, or 0 if there are no nodes.
+        """Return the longest time for which any of the given nodes retains hints, or 0 if there are no nodes.
 
-        Returns NOT_REPORTED_S if any of the nodes has not reported yet. Thread-safe.
+        Returns NOT_REPORTED_S if any of the nodes has not reported its setting yet. Thread-safe.
         """
         watched = [self._watched.get(uuid) for uuid in uuids]
         told = [NOT_REPORTED_S if one is None else one.kept_for_s for one in watched]
@@ -231,7 +243,7 @@ class FailureDetector:
         return min([FEATURE_LEVEL, *levels])
 
     def newest_recovery_ns(self) -> int:
-        """Return the time of the latest metadata recovery that any peer has reported."""
+        """Return the time of the latest recovery from a lost Raft quorum that any peer has reported."""
         return max((one.recovered_ns for one in self._watched.values()), default=0)
 
     def leaderless_s(self) -> float:
@@ -319,9 +331,9 @@ class FailureDetector:
         self._correct_clock()
 
     def clock_readings(self) -> list[tuple[float, float]]:
-        """Return each live peer's last clock reading time and its lead over this node in seconds.
+        """Return, for each live peer, when its clock was last read and how many seconds it is ahead.
 
-        The lead is measured against this node's corrected clock.
+        The offset is measured against this node's corrected clock.
         """
         corrected_s = self._node.clock.correction_ns / 1e9
         return [
@@ -380,7 +392,10 @@ class FailureDetector:
         self._on_process_lost.append(callback)
 
     def on_version(self, callback: Callable[[int], None]) -> None:
-        """Register a callback that receives, on the event loop, the newest version in each probe response."""
+        """Register a callback that receives the newest write version that a peer reports in a probe response.
+
+        The callback runs on the event loop.
+        """
         self._on_version.append(callback)
 
     # --- probing
@@ -420,7 +435,7 @@ class FailureDetector:
             await asyncio.gather(*tasks, return_exceptions=True)
 
     def _sum_up_reports(self) -> None:
-        """Aggregate what the live peers report about this node."""
+        """Update whether any live peer considers this node down, or holds writes that this node has missed."""
         others = [one for one in self._watched.values() if not one.state.is_down]
         was_left_out, self._is_excluded = self._is_excluded, any(one.excludes_us for one in others)
         self._absences += self._is_excluded and not was_left_out
@@ -587,7 +602,10 @@ class FailureDetector:
                 self._notify(self._on_serving, watched)
 
     def _remember(self, watched: WatchedPeer, answer: ProbeResponse) -> None:
-        """Record a peer's directory generation, and stop this node if the peer reveals that it is stale."""
+        """Record the generation number of a peer's directories, which is used to detect outdated copies.
+
+        If the peer's response shows that this node's own directories are outdated, stop this node.
+        """
         marks = self._marks
         known = marks.others.get(watched.uuid)
         marks.others[watched.uuid] = RememberedPeer(

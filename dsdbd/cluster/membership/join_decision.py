@@ -38,7 +38,7 @@ class Hello(msgspec.Struct, frozen=True):
 
 
 class NoResponse(msgspec.Struct, frozen=True):
-    """The reason why an address returned no usable response."""
+    """The reason why an address in the join list returned no usable response to a discovery request."""
 
     reason: str
 
@@ -64,7 +64,7 @@ class Conflict(msgspec.Struct, frozen=True):
 
 
 class Wait(msgspec.Struct, frozen=True):
-    """The decision to query the nodes again later; ``reason`` is the message to log."""
+    """The decision to neither join nor bootstrap a cluster yet, and to retry later; ``reason`` is logged."""
 
     reason: str
 
@@ -130,16 +130,20 @@ def _describe_silent(answers: Mapping[str, Answer]) -> list[str]:
 
 
 def heard_by(me: LocalCandidate, answers: Mapping[str, Answer]) -> frozenset[str]:
-    """Return the UUIDs of all discovered nodes, including this node, or an empty set until all have responded."""
+    """Return the UUIDs of the nodes discovered through the join lists, including this node.
+
+    The set is empty until all listed nodes have responded.
+    """
     if _unasked(me, answers) or any(isinstance(answer, NoResponse) for answer in answers.values()):
         return frozenset()
     return frozenset(answer.uuid for answer in answers.values() if isinstance(answer, Hello)) | {me.uuid}
 
 
 def addresses_to_query(me: LocalCandidate, answers: Mapping[str, Answer]) -> tuple[str, ...]:
-    """Return the addresses to query next: this node's join list, then the lists of the nodes that responded.
+    """Return the addresses to contact next while looking for a cluster to join.
 
-    An address that is no longer in any list is dropped, so correcting another node's list ends the wait for it.
+    These are this node's join list, followed by the join lists of the nodes that responded. An address that is no
+    longer in any list is dropped, so correcting another node's list ends the wait for it.
     """
     addresses = dict.fromkeys(me.join)
     for answer in answers.values():

@@ -60,7 +60,10 @@ class JoinRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_
 
 
 class PrepareResponse(msgspec.Struct, frozen=True):
-    """The cluster that a node may join: its ID, its voters' Raft addresses and its last recovery time."""
+    """The response to ``POST /cluster/prepare``, which describes the cluster that a node may join.
+
+    It holds the cluster ID, the voters' Raft addresses and the time of the last recovery from a lost quorum.
+    """
 
     cluster_id: str
     voters: tuple[str, ...]
@@ -105,10 +108,10 @@ class VoteOffer(msgspec.Struct, frozen=True):
 
 
 class LeaveRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_defaults=True):
-    """The body of ``POST /leave``, which drops registration ``id``; ``role`` is ``meta``, ``data`` or empty.
+    """The body of ``POST /leave``, which removes the meta node or data node with the given ``id`` from the cluster.
 
-    An empty role matches either. ``may_return`` lets the node register in this role again, because only its
-    configuration has changed. Nodes at feature level 0 do not support that field.
+    ``role`` is ``meta``, ``data``, or empty to match either. ``may_return`` lets the node register in this role again,
+    because only its configuration has changed. Nodes at feature level 0 do not support that field.
     """
 
     id: int
@@ -118,7 +121,7 @@ class LeaveRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit
 
 
 class LeaveResponse(msgspec.Struct, frozen=True):
-    """The response to ``POST /leave``; ``index`` is a metadata index at which the registration is gone."""
+    """The response to ``POST /leave``; ``index`` is a metadata index that includes the node's removal."""
 
     index: int
 
@@ -149,7 +152,10 @@ class SlowQuery(msgspec.Struct, frozen=True):
     started_ns: int
     duration_s: float
     ended: str
-    """``done``, ``killed``, ``timed out``, or ``broken off`` if the client did not receive the whole response."""
+    """How the query ended: ``done``, ``killed``, ``timed out`` or ``broken off``.
+
+    ``broken off`` means that the client did not receive the whole response.
+    """
 
 
 class WriteRate(msgspec.Struct, frozen=True):
@@ -165,7 +171,7 @@ class NodeActivity(msgspec.Struct, frozen=True):
 
     uptime_s: float
     points: float
-    """Points that clients sent to this node."""
+    """The number of points per second that clients sent to this node."""
     writes: float
     queries: float
     processor: float
@@ -204,7 +210,7 @@ class StatusResponse(msgspec.Struct, frozen=True):
     notices: tuple[str, ...] = ()
     """Informational messages for administrators that do not fail any health check."""
     activity: NodeActivity | None = None
-    """The node's activity, if requested with ``?activity=1``. Version 0.1.0 does not send it."""
+    """The node's current queries and load, if requested with ``?activity=1``. Version 0.1.0 does not send them."""
     kept_for: dict[int, int] = {}
     """The size of the queued hints, keyed by target data node ID."""
     encrypts: bool | None = None
@@ -253,11 +259,14 @@ class ProbeResponse(msgspec.Struct, frozen=True):
     known_at: str = ""
     restricts_series: bool | None = None
     expects_leader: bool = True
-    """Whether the node is a voter that has a leader or expects one shortly. Earlier versions do not send this."""
+    """Whether the node is a Raft voter that has a leader or expects one shortly. Earlier releases omit this field."""
     protections: dict[str, bool] = {}
     """The node's encryption settings, as returned by ``own_protections``."""
     accepts_batch_lists: bool = False
-    """Whether the node accepts batches for several shards and writes in one request. Earlier versions do not."""
+    """Whether the node accepts the points of several shards and writes in a single request.
+
+    Earlier releases do not.
+    """
 
 
 def encode(message: msgspec.Struct) -> bytes:

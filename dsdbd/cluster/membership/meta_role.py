@@ -43,7 +43,7 @@ def is_forgotten(state: MetaState, uuid: str) -> bool:
 
 
 async def follow_setting(node: LocalNode, membership: Admission) -> None:
-    """Keep this node's registration in sync with ``[meta] enabled``; runs until cancelled.
+    """Add or remove this node's meta role in the cluster to match ``[meta] enabled``; runs until cancelled.
 
     A voter continues to vote until the cluster has applied the change.
     """

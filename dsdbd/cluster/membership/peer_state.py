@@ -24,15 +24,15 @@ WEDGED_S = 5.0
 MAX_REFUSED_CONNECTIONS = 2
 """The number of consecutive refused connections after which a peer is immediately considered down."""
 PAUSED_S = SILENT_S - PROBE_PERIOD_S
-"""The length of a process pause after which peers may have considered this node down and written without it."""
+"""How long this process must stall before peers may have considered the node down and stopped writing to it."""
 LAG_S = 0.3
 """The timer delay above which the process is assumed to have been paused or starved of CPU."""
 NOT_REPORTED_S = -1.0
-"""The sentinel for a maximum hint age that the node has not reported yet."""
+"""The placeholder for a peer's hint retention time until the peer has reported its setting."""
 UNKNOWN = -1
-"""The ``clear_index`` of a node that is not known to be free of stale replicas.
+"""The ``clear_index`` of a node that may still have files of shards that it no longer owns.
 
-The node either holds a stale replica, has not opened its storage, or has not yet responded to a probe.
+The node either has such files, has not opened its storage, or has not yet responded to a probe.
 """
 CLOCK_WARN_S = 1.0
 """The clock skew above which a warning is raised. Retention, shard groups and write order depend on the clocks."""
@@ -81,7 +81,7 @@ class PeerState(msgspec.Struct):
         self.refused = self.refused + 1 if refused else 0
 
     def paused(self, gap_s: float, now_s: float) -> None:
-        """Discount a pause of the local process, during which no responses could be received."""
+        """Exclude a stall of the local process from the peer's timeout, since no response could be received."""
         self.seen_s = max(self.seen_s, min(self.seen_s + gap_s, now_s))
         self.heard_s = max(self.heard_s, min(self.heard_s + gap_s, now_s))
 
@@ -108,7 +108,7 @@ class Ticks(msgspec.Struct):
     elapsed_s: float = float("inf")
 
     def late_s(self, now_s: float) -> float:
-        """Return the seconds by which the current tick is overdue."""
+        """Return the seconds by which the periodic timer is overdue, which indicates a stall of the process."""
         return now_s - self.ticked_s - self.period_s
 
     def was_paused(self, elapsed_s: float) -> bool:
@@ -116,7 +116,7 @@ class Ticks(msgspec.Struct):
         return elapsed_s - self.elapsed_s > PAUSED_S
 
     def tick(self, now_s: float, elapsed_s: float) -> None:
-        """Record a tick at the given clock readings."""
+        """Record that the periodic timer has fired at the given clock readings."""
         self.ticked_s, self.elapsed_s = now_s, elapsed_s
 
 

@@ -13,7 +13,10 @@ if TYPE_CHECKING:
     from dsdbd.meta.raft import RaftNode
 
 _LEARNER_LAG = 16
-"""The maximum number of entries by which a learner may lag when promoted; one round trip delivers them."""
+"""The maximum number of Raft log entries by which a learner may lag when it is promoted to voter.
+
+One round trip delivers this many entries.
+"""
 CATCH_UP_S = 25.0
 _CHANGE_TIMEOUT_S = 10.0
 
@@ -42,7 +45,7 @@ class Voters:
 
     @staticmethod
     async def prepare_learner(raft: RaftNode, address: str) -> tuple[str, ...]:
-        """Return the voters with which a new learner starts Raft. Raises Unavailable."""
+        """Return the list of Raft voters with which a joining node initializes its log. Raises Unavailable."""
         try:
             return await raft.prepare_learner(address, _CHANGE_TIMEOUT_S)
         except NotCommitted as error:

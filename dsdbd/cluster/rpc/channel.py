@@ -35,7 +35,7 @@ class Lane(enum.Enum):
     CONTROL = "control"
     """Membership, metadata and status requests, which are rare and are sent even if the peer is down."""
     WRITE = "write"
-    """Point batches. The lane carries nothing else, so the receiver can bypass its general-purpose HTTP server."""
+    """Writes of points. This lane carries nothing else, so the receiver can bypass its general-purpose HTTP server."""
     DELETE = "delete"
     READ = "read"
     BULK = "bulk"
@@ -43,7 +43,10 @@ class Lane(enum.Enum):
 
 
 _WITH_BREAKER = frozenset((Lane.WRITE, Lane.DELETE, Lane.READ, Lane.BULK))
-"""The lanes with a circuit breaker. Probes and control requests have none, so they can detect a recovery."""
+"""The kinds of node-to-node traffic that have a circuit breaker.
+
+Probes and control requests have none, so they can detect that a peer has recovered.
+"""
 _IDLE_S = 60.0
 """The maximum idle time of a reusable connection. Firewalls may have dropped a connection that was idle longer."""
 _PREFIXES = (
@@ -58,7 +61,7 @@ _PREFIXES = (
 
 
 def lane_of(path_qs: str) -> Lane:
-    """Return the default lane for a request path."""
+    """Return the default traffic class (lane) for a request path."""
     for prefix, lane in _PREFIXES:
         if path_qs.startswith(prefix):
             return lane
@@ -80,7 +83,7 @@ class PeerUnreachable(ShardUnavailable):
 
 
 class Channel:
-    """Carries the requests to one peer in one lane. Use it on one event loop."""
+    """A connection pool for one kind of traffic (lane) to one peer. Use it on one event loop."""
 
     def __init__(self, address: str, lane: Lane, connections: int, security: LinkSecurity) -> None:
         self.address = address
@@ -159,13 +162,16 @@ class Channel:
         return Request(self, timeout_s)
 
     async def begin(self, limit: asyncio.Timeout, timeout_s: float) -> None:
-        """Take a slot for a request whose ``limit`` expires when the peer goes down. Always call ``end`` later."""
+        """Wait for a free connection slot for a request. Always call ``end`` later.
+
+        ``limit`` is the request's timeout, which is made to expire immediately if the peer goes down.
+        """
         self.busy += 1
         self._in_flight.add(limit)
         await self._acquire_slot(timeout_s)
 
     def end(self, limit: asyncio.Timeout, error: BaseException | None, *, has_slot: bool) -> None:
-        """Release the slot of a request, and report its outcome to the circuit breaker."""
+        """Release a request's connection slot, and report the request's outcome to the circuit breaker."""
         self.busy -= 1
         self._in_flight.discard(limit)
         if has_slot:

@@ -22,7 +22,7 @@ _BACKOFF = Backoff(FIRST_PAUSE_S, LONGEST_PAUSE_S)
 
 
 class CircuitBreaker(msgspec.Struct):
-    """The circuit breaker for one peer and lane.
+    """The circuit breaker for one kind of traffic to one peer.
 
     When closed it passes all requests, when open it passes none, and when half-open it passes one trial request.
     """
@@ -53,7 +53,7 @@ class CircuitBreaker(msgspec.Struct):
         return not self.is_closed and (self.trial or now_s < self.open_until_s)
 
     def left_s(self, now_s: float) -> float:
-        """Return the seconds until the next trial, or 0 if a request may be sent."""
+        """Return the seconds until the open circuit allows a trial request, or 0 if a request may be sent now."""
         return 0.0 if self.is_closed else max(0.0, self.open_until_s - now_s)
 
     def succeeded(self) -> None:

@@ -38,7 +38,7 @@ class ErrorBody(msgspec.Struct, omit_defaults=True):
     code: str = ""
     node_id: int | None = None
     seen: int = 0
-    """The newest version that the peer has seen; set only for VersionBehind."""
+    """The newest write version that the peer has seen; set only for a VersionBehind error."""
     file: str = ""
     """The path of the peer's secret file; set only for SecretRejected."""
 
@@ -83,12 +83,15 @@ def error_from_body(status: int, body: bytes, peer: str) -> DSDBError:
 
 
 KEPT_ALIVE = "application/x-dsdb-kept-alive"
-"""The content type of a slow response: zero bytes as keep-alives, then a tag byte and the body."""
+"""The content type of a node-to-node response that is kept alive while the peer computes the result.
+
+The response consists of NUL bytes as keep-alives, then a byte that indicates success or an error, and then the body.
+"""
 TAG_ALIVE, TAG_ANSWER, TAG_ERROR = b"\0", b"\1", b"\2"
 _HELD_BACK = frozenset((Lane.WRITE, Lane.DELETE, Lane.BULK))
-"""Lanes in which requests to a peer that is down fail immediately, unless they are a last resort."""
+"""The kinds of traffic whose requests to a peer that is down fail immediately, unless they are a last resort."""
 _PROBE_TIMEOUT_S = 1.0
-"""The timeout of the probe that precedes a last-resort request to a peer that is down."""
+"""The timeout for probing a peer that is down before sending it a request that no other node can serve."""
 _CLOSED = (ConnectionError, aiohttp.ServerDisconnectedError, aiohttp.ClientPayloadError)
 """The exceptions that indicate that the peer has closed or reset the connection."""
 _AWAY_S = 2.0
@@ -98,7 +101,10 @@ _MOVED_S = 10.0
 
 
 class PeerClient:
-    """Sends requests to other nodes, with one channel per peer and lane. Use it on one event loop."""
+    """Sends requests to other nodes, with one connection pool per peer and kind of traffic.
+
+    Use it on one event loop.
+    """
 
     def __init__(
         self,
@@ -183,13 +189,16 @@ class PeerClient:
         return sum(not breaker.is_closed for breaker in found), sum(breaker.openings for breaker in found)
 
     def readings(self, address: str, *lanes: Lane) -> list[LinkReading]:
-        """Return the kernel's TCP statistics for the connections to a peer in the given lanes."""
+        """Return the kernel's TCP statistics for the connections to a peer in the given traffic classes."""
         lines = [line for lane in lanes if (line := self._channels.get((address, lane))) is not None]
         found = [tcp_info.read(sock) for line in lines for sock in line.sockets()]
         return [reading for reading in found if reading is not None]
 
     def renew(self, address: str, lane: Lane) -> None:
-        """Make the next request in a lane use a new connection. No request may be in flight in that lane."""
+        """Make the next request of one traffic class (lane) to a peer use a new connection.
+
+        No request may be in flight in that lane.
+        """
         line = self._channels.get((address, lane))
         if line is not None:
             line.close()
@@ -268,7 +277,7 @@ class PeerClient:
             return answer.body
 
     def _note_verdict(self, address: str, secrets: tuple[bytes, ...], *, accepted: bool) -> None:
-        """Record whether a peer accepted ``secrets``, unless a renewal has replaced them during the request."""
+        """Record whether a peer accepted this node's cluster secret, unless it was rotated during the request."""
         if secrets is self.security.secrets:
             self.secret_verdicts.note(address, accepted=accepted)
 

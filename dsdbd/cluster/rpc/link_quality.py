@@ -16,7 +16,10 @@ WINDOW_S = 2.5
 LEAST_RESENT = 2
 SOON_S = 1.0
 LEAST_RESENT_SOON = 3
-"""The number of retransmissions within ``SOON_S`` that counts as packet loss, even after loss-free traffic."""
+"""The number of TCP retransmissions within ``SOON_S`` seconds at which a link is reported as lossy.
+
+This threshold applies even if earlier traffic had no losses.
+"""
 RESENT_SHARE = 0.05
 """The fraction of packets that must be retransmitted to report loss; healthy networks also lose a few."""
 LATE_S = 0.02
@@ -24,7 +27,7 @@ LATE_S = 0.02
 LATE_FACTOR = 4.0
 """The factor by which a round trip must exceed the usual round-trip time to count as slow."""
 LATE_LEAST = 2
-"""The number of consecutive new connections that must be slow before the link is reported."""
+"""The number of consecutive new connections to a peer that must be slow before the link is reported as slow."""
 CONFIRMING_RTT_S = 0.1
 """The round-trip time at which a single new connection confirms a slow link, without waiting for more probes."""
 DOUBT_S = 0.01
@@ -34,7 +37,7 @@ Kernels may delay an acknowledgement by 40 ms while a process is busy, whereas a
 immediately.
 """
 _USUAL_DOUBLES_S = 3600.0
-"""The minimum time in which the baseline round-trip time can double. Decreases take effect immediately."""
+"""The minimum time in which a link's baseline round-trip time can double. Decreases take effect immediately."""
 _LEAST_USUAL_S = 1e-5
 
 
@@ -68,7 +71,10 @@ class LinkQuality:
         """The round-trip time of the newest connection."""
 
     def look(self, now_s: float, pulse: Sequence[LinkReading], others: Sequence[LinkReading] = ()) -> None:
-        """Process readings from the probe connections (``pulse``) and from the other connections to the peer."""
+        """Update the packet loss and latency estimates from the TCP statistics of the connections to the peer.
+
+        ``pulse`` holds the statistics of the failure detector's connections.
+        """
         known, self._known = self._known, {}
         resent = sent = 0
         for reading in (*pulse, *others):

@@ -9,9 +9,12 @@ from __future__ import annotations
 from collections.abc import Callable, Collection
 
 _OVER_S = 150.0
-"""How long a recorded rejection is kept: a little over two of the one-minute reporting intervals."""
+"""How long a rejected connection from or to a peer is remembered.
+
+An ongoing rejection is recorded once a minute, and this value is a little over two such intervals.
+"""
 _VERDICT_S = 10.0
-"""How long a peer's acceptance or rejection of the secret is remembered. Peers are contacted every few seconds."""
+"""How long to remember whether a peer accepted this node's cluster secret. Peers are contacted every few seconds."""
 
 
 class SecretVerdicts:
@@ -22,7 +25,7 @@ class SecretVerdicts:
         self._verdicts: dict[str, tuple[bool, float]] = {}
 
     def note(self, peer: str, *, accepted: bool) -> None:
-        """Record the outcome of a request to a peer."""
+        """Record whether a peer accepted or rejected this node's cluster secret."""
         if peer not in self._verdicts:
             self._expire()
         self._verdicts[peer] = accepted, self._now_s()
@@ -45,7 +48,10 @@ class SecretVerdicts:
 
 
 class RefusedPeers:
-    """Maps each rejected or rejecting peer to the latest reason. Use it on the event loop."""
+    """Tracks the peers whose connections this node rejects, or that reject this node, with the latest reason.
+
+    Use it on the event loop.
+    """
 
     def __init__(self, now_s: Callable[[], float]) -> None:
         self._now_s = now_s

@@ -32,7 +32,7 @@ class PeerResponse(NamedTuple):
 NO_CONTENT = b"HTTP/1.1 204 No Content\r\n\r\n"
 _NO_CONTENT_ANSWER = PeerResponse(204, "", b"", keeps_open=True)
 _USUAL_HEAD = re.compile(rb"HTTP/1\.1 200 OK\r\nContent-Type: ([a-z/]+)\r\nContent-Length: ([0-9]{1,12})\r\n\r\n")
-"""Matches the headers of most responses from other nodes, apart from ``NO_CONTENT``."""
+"""Matches the usual headers of a ``200 OK`` response from another node, as a fast path for parsing."""
 
 
 class ResponseReader:

@@ -63,7 +63,10 @@ def link_security(config: Config, secret: bytes) -> LinkSecurity:
 
 
 def own_secret_file(config: Config) -> str:
-    """Return the path of the secret that other loopback nodes may copy, or "" if the operator supplies it."""
+    """Return the path of the cluster secret file that other nodes on this host may copy.
+
+    Returns "" if the operator supplies the secret.
+    """
     mine = config.meta.cluster_secret_file is None and is_on_loopback(config)
     return str(config.meta.dir / FILE_NAME) if mine else ""
 
@@ -153,7 +156,7 @@ def store_secret(meta_dir: Path, secret: bytes) -> None:
 
 
 def store_secrets(meta_dir: Path, secrets: Sequence[bytes]) -> None:
-    """Store the first of ``secrets`` as this node's secret, and all of them as accepted from peers.
+    """Store the first of ``secrets`` as this node's cluster secret, and accept any of them from peers.
 
     After a crash partway through, the node accepts all of the secrets.
     """
@@ -165,7 +168,7 @@ def store_secrets(meta_dir: Path, secrets: Sequence[bytes]) -> None:
 
 
 def _accepted_line(secret: bytes) -> bytes:
-    """Return a secret as one token. It is hex-encoded if it contains whitespace or looks hex-encoded."""
+    """Format a secret for the file of accepted secrets, hex-encoding it if it has whitespace or looks hex-encoded."""
     is_plain = len(secret.split()) == 1 and not _HEX_SECRET.fullmatch(secret)
     return (secret if is_plain else b"hex:" + secret.hex().encode()) + b"\n"
 

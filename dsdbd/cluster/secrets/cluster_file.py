@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from dsdbd.config import ClusterFile
 
 _ADOPTED_NAME = "cluster.secret.adopted"
-"""A hash of the last secret that this node has adopted from a cluster file."""
+"""The name of the file that holds a hash of the last secret that this node adopted from a cluster file."""
 
 
 def is_new_to_node(file: ClusterFile, meta_dir: Path) -> bool:
@@ -32,7 +32,10 @@ def is_new_to_node(file: ClusterFile, meta_dir: Path) -> bool:
 
 
 def adopt_secret(file: ClusterFile, meta_dir: Path, *, is_new_node: bool) -> None:
-    """Store the file's secret on a node that does not belong to a cluster with other members. Raises SecretError."""
+    """Store the secret from the cluster file as this node's cluster secret. Raises SecretError.
+
+    Use this only on a node that does not belong to a cluster with other members.
+    """
     if not file.secret:
         return
     secret = file.secret.encode()
@@ -57,7 +60,7 @@ def _hash(file: ClusterFile) -> bytes:
 
 
 def current_file_secret(file: ClusterFile) -> str:
-    """Return the secret that the file contains now, or the secret it had at startup if it cannot be read."""
+    """Return the secret that the cluster file contains now, or the secret read at startup if it is unreadable."""
     try:
         return cluster_file_secret(file.path)
     except ConfigError:

@@ -38,23 +38,26 @@ class Invitation(msgspec.Struct, frozen=True):
     join: str
     invitation: str
     seconds: int
-    """The lifetime of the invitation."""
+    """How long the invitation to join the cluster remains valid."""
 
 
 class Grant(msgspec.Struct, frozen=True):
-    """The secrets that an invited node receives. During a renewal there are several, and the node uses the first."""
+    """The cluster secrets that a node receives in exchange for an invitation to join.
+
+    While the secret is being rotated there are several, and the node uses the first.
+    """
 
     secrets: tuple[bytes, ...]
     cluster_id: str = ""
     """The cluster ID; empty if the member runs version 0.2.0, which sends only its secret."""
 
     def encode(self) -> bytes:
-        """Encode the grant as the response body for a node that sent ``?grant=1``."""
+        """Encode the secrets and cluster ID as the response to an invited node that sent ``?grant=1``."""
         return _GRANT_PREFIX + encode(self)
 
 
 class Invitations:
-    """Issues and redeems this node's single-use invitations."""
+    """Issues and redeems single-use invitations, with which other nodes obtain the cluster secret."""
 
     def __init__(self, node: LocalNode) -> None:
         self._node = node
@@ -93,7 +96,10 @@ class Invitations:
 
 
 async def request_grant(invitation: str, addresses: Sequence[str]) -> Grant:
-    """Redeem an invitation at the member that issued it, which is one of ``addresses``. Raises SecretError."""
+    """Obtain the cluster secret in exchange for an invitation. Raises SecretError.
+
+    The member that issued the invitation must be one of ``addresses``.
+    """
     code, _, digest = invitation.strip().partition(".")
     peers = PeerClient(LinkSecurity(mode=Mode.ALWAYS, only_digest=digest), lambda: ("", ""), write_connections=1)
     reasons = []

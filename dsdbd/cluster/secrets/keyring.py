@@ -1,4 +1,4 @@
-"""Applies the steps of a secret renewal to this node's secrets. ``renewal`` describes the protocol."""
+"""Applies the steps of a cluster secret rotation on this node. The ``renewal`` module describes the protocol."""
 
 from __future__ import annotations
 
@@ -26,22 +26,28 @@ _REPEAT = 'run "dsdb node renew-secret" again'
 
 
 class Step(enum.Enum):
-    """A step of the renewal protocol. Version 0.2.0 cannot decode these values and responds with a RequestError."""
+    """A step of the protocol that rotates the cluster secret.
+
+    Version 0.2.0 cannot decode these values and responds with a RequestError.
+    """
 
     SURVEY = "survey"
-    """Report whether the node can take part in a renewal."""
+    """Report whether the node can take part in a rotation of the cluster secret."""
     BEGIN = "begin"
-    """Reject all further steps from earlier secret renewals."""
+    """Start a rotation of the cluster secret, and reject any further steps of earlier rotations."""
     USE = "prefer"
-    """Use the given secret, and continue to accept the node's other secrets."""
+    """Authenticate with the given cluster secret, and continue to accept the node's other secrets from peers."""
     SET = "set"
-    """Use the first of the given secrets, and accept only these secrets."""
+    """Authenticate with the first of the given cluster secrets, and accept only these secrets from peers."""
     COPY = "copy"
-    """Like SET, but outside a renewal: the leader sends its secrets to a node that it is admitting."""
+    """Set the cluster secrets of a node that the leader is admitting. Unlike SET, this is not part of a rotation."""
 
 
 class StepRequest(msgspec.Struct, frozen=True):
-    """Body of ``POST /cluster/secret`` between nodes. ``process`` is the value that the node reported to SURVEY."""
+    """The body of ``POST /cluster/secret``, which asks a node to run one step of a cluster secret rotation.
+
+    ``process`` identifies the node's process, as reported in the first step (SURVEY).
+    """
 
     step: Step
     renewal: int = 0
@@ -50,7 +56,10 @@ class StepRequest(msgspec.Struct, frozen=True):
 
 
 class StepResponse(msgspec.Struct, frozen=True):
-    """The result of SURVEY. ``cluster_file`` is the path of the node's cluster file if that file contains a secret."""
+    """A node's response to SURVEY, the first step of a cluster secret rotation.
+
+    ``cluster_file`` is the path of the node's cluster file if that file contains a secret.
+    """
 
     process: str = ""
     cluster_file: str = ""
@@ -58,14 +67,14 @@ class StepResponse(msgspec.Struct, frozen=True):
 
 
 class Keyring:
-    """Applies the steps of a secret renewal to this node's secrets, one at a time. Use it on the event loop."""
+    """Applies the steps of a cluster secret rotation on this node, one at a time. Use it on the event loop."""
 
     def __init__(self, node: LocalNode) -> None:
         self._node = node
         self._process = uuid.uuid4().hex
         self._stepping = asyncio.Lock()
         self._renewal = 0
-        """The highest renewal ID for which this process has accepted BEGIN."""
+        """The ID of the newest cluster secret rotation that this process has started (with the step BEGIN)."""
         self._cancelled_by = ""
         """The address of the node whose admission to the cluster cancelled the current secret renewal."""
         self._admitting: list[str] = []
@@ -78,7 +87,10 @@ class Keyring:
 
     @contextlib.contextmanager
     def coordinating(self) -> Iterator[None]:
-        """Reject SURVEY steps within the block, so that client retries cannot keep superseding a renewal."""
+        """Prevent another cluster secret rotation from starting while this node coordinates one in the block.
+
+        Its first step (SURVEY) is rejected, so that client retries cannot keep superseding the running rotation.
+        """
         self._coordinating += 1
         try:
             yield
@@ -87,9 +99,9 @@ class Keyring:
 
     @contextlib.asynccontextmanager
     async def admitting(self, address: str, node_uuid: str) -> AsyncIterator[None]:
-        """Prevent a renewal from skipping a node that the leader registers within the block.
+        """Prevent a cluster secret rotation from skipping a node that the leader admits within the block.
 
-        The new node receives the leader's secrets, and the leader rejects the remaining steps of the current renewal.
+        The new node receives the leader's secrets, and the leader rejects the remaining steps of the current rotation.
         Both nodes are then in the state of a member that has missed a step. Raises Unavailable.
         """
         node, security = self._node, self._node.peers.security
@@ -117,14 +129,17 @@ class Keyring:
             self._admitting.remove(address)
 
     async def send(self, address: str, request: StepRequest) -> StepResponse:
-        """Run a step on the node at ``address``, which can be this node. Raises DSDBError."""
+        """Run a step of a secret rotation on the node at ``address``, which can be this node. Raises DSDBError."""
         if address == self._node.addresses.tcp:
             return await self._apply(request)
         body = await self._node.peers.call(address, "POST", PATH, encode(request), timeout_s=TIMEOUT_S)
         return decode_response(body, StepResponse, address)
 
     async def receive(self, body: bytes) -> bytes:
-        """Run a step for another node and return the encoded response. Raises MembershipRejected or Unavailable."""
+        """Run a step of a cluster secret rotation at another node's request, and return the encoded response.
+
+        Raises MembershipRejected or Unavailable.
+        """
         try:
             request = decode_request(body, StepRequest)
         except RequestError as error:
@@ -175,7 +190,7 @@ class Keyring:
                 await self._store(request.secrets)
 
     def _check_order(self, request: StepRequest) -> None:
-        """Raise MembershipRejected unless the step belongs to the newest renewal and that renewal may continue."""
+        """Raise MembershipRejected if a step belongs to a secret rotation that was superseded or cancelled."""
         here = self._node.addresses.tcp
         if request.process != self._process:
             raise MembershipRejected(f"{here} has restarted during the renewal; {_REPEAT}")
@@ -186,7 +201,7 @@ class Keyring:
             raise MembershipRejected(f'{joining} is joining the cluster; when "dsdb node list" shows it, {_REPEAT}')
 
     async def _store(self, secrets: tuple[bytes, ...]) -> None:
-        """Store the secrets, then use them."""
+        """Write the cluster secrets to disk, then start to authenticate with them."""
         meta_dir, security = self._node.config.meta.dir, self._node.peers.security
         try:
             await asyncio.to_thread(store_secrets, meta_dir, secrets)

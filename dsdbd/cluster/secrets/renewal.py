@@ -41,7 +41,10 @@ log = structlog.get_logger("membership")
 
 
 class StaleClusterFile(msgspec.Struct, frozen=True):
-    """A cluster file that contains a previous secret, and the file on the same node that has the current secret."""
+    """A cluster file that still contains the previous cluster secret after a rotation.
+
+    The record also names the file on the same node that has the current secret.
+    """
 
     node: str
     path: str
@@ -93,7 +96,7 @@ def _members(node: LocalNode) -> set[str]:
 
 
 def _check_cluster(node: LocalNode, keyring: Keyring) -> None:
-    """Raise RequestError or MembershipRejected if this node cannot coordinate a renewal."""
+    """Raise RequestError or MembershipRejected if this node cannot coordinate a rotation of the cluster secret."""
     if not node.peers.security.secret:
         raise RequestError("this cluster has no secret: its nodes can be reached only from this host")
     if node.metadata.state.feature_level < 2:
@@ -106,7 +109,10 @@ def _check_cluster(node: LocalNode, keyring: Keyring) -> None:
 
 
 async def _run(keyring: Keyring, requests: Mapping[str, StepRequest], outcome: str) -> dict[str, StepResponse]:
-    """Run one renewal step on all members. ``outcome`` describes the state of the cluster if the step fails."""
+    """Run one step of a secret rotation on all members.
+
+    ``outcome`` describes, for the error message, the state of the cluster if the step fails.
+    """
     addresses = sorted(requests)
     results = await asyncio.gather(*(keyring.send(one, requests[one]) for one in addresses), return_exceptions=True)
     responses = {}
@@ -120,7 +126,7 @@ async def _run(keyring: Keyring, requests: Mapping[str, StepRequest], outcome: s
 
 
 def _explain(address: str, error: DSDBError, outcome: str) -> DSDBError:
-    """Return the error to show the operator when a renewal step fails on a member."""
+    """Return the error to show the operator when a step of a secret rotation fails on a member."""
     if isinstance(error, RequestError):
         return MembershipRejected(
             f"{address} runs an earlier version, which cannot renew the secret safely; {outcome}. Upgrade all nodes, "

@@ -30,7 +30,10 @@ _ANNOUNCE_TIMEOUT_S = 5.0
 async def announce(
     peers: PeerClient, change: AddressChange, addresses: Iterable[str]
 ) -> dict[str, AddressChangeResponse]:
-    """Announce an address change and return the responses. Raises MembershipRejected if a node rejects it."""
+    """Tell peers about this node's new address, and return their responses.
+
+    Raises MembershipRejected if a peer rejects the change.
+    """
 
     async def tell_one(address: str) -> AddressChangeResponse | None:
         try:

@@ -1,4 +1,4 @@
-"""Moves a running member's Raft voter to its new address and announces that address to peers."""
+"""Changes a running member's address in the Raft configuration, and announces the new address to peers."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ class Renaming:
         self._own_vote = own_vote
         self._bootstrap = bootstrap
         self._reason = "no other member has responded yet"
-        """The reason why the node still votes under its previous address."""
+        """The reason why the Raft configuration still lists this node under its previous address."""
 
     async def run(self) -> None:
         """Run until the registrations, the Raft configuration and all peers use this node's current address."""
@@ -53,7 +53,7 @@ class Renaming:
                 group.create_task(self._change_vote())
 
     async def _announce(self, change: AddressChange) -> None:
-        """Repeat the announcement until the metadata on every peer has the new address."""
+        """Keep announcing this node's new address until the metadata on every peer has it."""
         node, pause_s = self._node, _FIRST_PAUSE_S
         knowing: set[str] = set()
         while True:
@@ -100,7 +100,7 @@ class Renaming:
                 pause_s = min(pause_s * 1.5, _LONGEST_PAUSE_S)
 
     async def _change_vote_once(self, raft: RaftNode) -> None:
-        """Replace the voter at the previous address with a voter at the new address. Raises DSDBError."""
+        """Make one attempt to change this node's address in the Raft configuration. Raises DSDBError."""
         node = self._node
         assert node.identity is not None
         if raft.status().role == "leader":
@@ -113,7 +113,10 @@ class Renaming:
         log.warning("node address changed", address=self._vote, former=former)
 
     async def _hand_over(self, raft: RaftNode) -> None:
-        """Transfer leadership so that another node can move this voter, once no peer is waiting to be moved."""
+        """Transfer Raft leadership, so that the new leader can change this node's voter address.
+
+        Raises Unavailable while this node, as the leader, must still change the address of another voter.
+        """
         peers = self._node.peers
         waiting = [
             one.address for one in raft.status().peers if one.connected and peers.current(one.address) != one.address

@@ -24,7 +24,7 @@ _LONGEST_PAUSE_S = 1.0
 
 
 def outdated(state: MetaState, node: LocalNode) -> list[Registration]:
-    """Return the commands that update this node's registrations to its current addresses."""
+    """Return the metadata commands that update this node's registered addresses to its current addresses."""
     addresses = node.addresses
     registered: dict[Role, Registration] = {
         Role.META: CreateMetaNode(node.uuid, addresses.meta_http, addresses.tcp),

@@ -53,10 +53,10 @@ async def take_address(
     security: LinkSecurity,
     join: Sequence[str] = (),
 ) -> Identity:
-    """Return the identity with which a node starts at ``tcp_addr``.
+    """Handle a changed node address at startup, and return the node identity to use at ``tcp_addr``.
 
-    The identity keeps the previous address if the voter can only be moved later. Raises IdentityError and
-    StorageCorrupt.
+    The identity keeps the previous address if the Raft configuration can only be updated once the node is running.
+    Raises IdentityError and StorageCorrupt.
     """
     if identity.tcp_addr == tcp_addr and not is_being_renamed(identity):
         return identity
