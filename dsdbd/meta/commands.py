@@ -195,9 +195,10 @@ class UpdateRetentionPolicy(_NamedInDatabase, frozen=True):
 
 
 class RaiseReplication(_Command, frozen=True):
-    """Raise automatic replication factors to the number of data nodes, up to ``cap`` (0 means unlimited).
+    """Raise the replication factor of each retention policy that uses the default, as data nodes are added.
 
-    A replication factor is never lowered. Existing shard groups get their additional replicas through BeginMoves.
+    The new factor is the number of data nodes, up to ``cap`` (0 means unlimited). A replication factor is never
+    lowered. Existing shard groups get their additional replicas through BeginMoves.
     """
 
     cap: Int64
@@ -253,7 +254,7 @@ class DropShard(_Command, frozen=True):
 
 
 class Undrop(_Command, frozen=True):
-    """Restore a dropped object. Returns Undropped.
+    """Restore a dropped database, retention policy, shard or shard groups. Returns Undropped.
 
     ``name`` is a new name for the database or retention policy, or "" to keep the original name. If an object with
     points has since been created under that name, it is renamed to ``beside``, which must be an unused name; otherwise

@@ -71,7 +71,10 @@ class Identity(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_def
 
     @property
     def raft_cluster(self) -> str:
-        """The cluster name used by Raft. A recovery changes it, so that unrecovered nodes are rejected."""
+        """The cluster name used in Raft handshakes.
+
+        ``dsdbd recover`` changes the name, so that nodes with a Raft log from before the recovery are rejected.
+        """
         return f"{self.cluster_id}, recovered at {self.recovered_ns}" if self.recovered_ns else self.cluster_id
 
 

@@ -56,7 +56,7 @@ class Backend(Protocol):
         ...
 
     async def barrier(self, timeout_s: float) -> int:
-        """Return an index that was committed after this call started. Raises ProposalFailed."""
+        """Return a Raft index that was committed after this call started. Raises ProposalFailed."""
         ...
 
     def leader(self) -> str:
@@ -86,7 +86,10 @@ class Metadata:
         self._listeners.append(listener)
 
     def publish(self, state: MetaState) -> None:
-        """Publish ``state`` as the latest state. Thread-safe, and cheap enough for thousands of calls a second."""
+        """Make ``state`` the metadata that readers on this node see.
+
+        Thread-safe, and cheap enough for thousands of calls a second.
+        """
         wake = self._published is None
         self._published = state
         if wake:
@@ -167,7 +170,7 @@ class Metadata:
         return result
 
     async def propose_encoded(self, envelope: bytes, *, timeout_s: float) -> bytes:
-        """Commit an encoded envelope and return the encoded result, even if the command was rejected.
+        """Commit an already encoded metadata command, and return its encoded result even if it was rejected.
 
         Raises NoLeader, DiskFull and OutcomeUnknown as ``propose`` does.
         """

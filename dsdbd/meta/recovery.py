@@ -32,19 +32,22 @@ if TYPE_CHECKING:
 _SKIPPED_SHARDS = 1_000_000
 _SHARD_ID_EPOCH_NS = 1_767_225_600 * 10**9
 _NS_PER_SHARD_ID = 10**7
-"""The interval used to derive a lower bound for shard IDs from the time of a metadata recovery.
+"""The interval used to derive a lower bound for new shard IDs from the time of a ``dsdbd recover`` run.
 
-After a recovery, shard IDs start at no less than the number of these intervals since 2026. A recovery therefore also
-skips the IDs assigned after an earlier recovery that the surviving node never learned of.
+After a recovery, shard IDs start at no less than the number of these intervals since 2026. This prevents the reuse of
+IDs that were assigned after an earlier recovery that the surviving node never learned of.
 """
 _SKIPPED_NODES = 16
-"""The number of node IDs that a recovery skips. It is small because write versions hold only ten bits of the ID."""
+"""The number of node IDs that ``dsdbd recover`` skips, because the lost voters may have assigned them.
+
+The number is small because write versions hold only ten bits of the node ID.
+"""
 
 _NOTICE_DURATION_NS = 7 * 86_400 * 10**9
 
 
 class Witness(msgspec.Struct, frozen=True):
-    """The metadata status that another member reported during a recovery survey."""
+    """The metadata status that another member reports when ``dsdbd recover`` checks if a recovery is safe."""
 
     applied_index: int
     recovered_ns: int = 0
@@ -54,9 +57,10 @@ class Witness(msgspec.Struct, frozen=True):
 
 
 class Survey(msgspec.Struct, frozen=True):
-    """The input to a recovery decision: a stopped node's own state and its peers' responses, keyed by address.
+    """The facts from which ``dsdbd recover`` decides whether to proceed.
 
-    ``own_voters`` is empty if the node is not a voter.
+    These are the stopped node's own metadata and its peers' responses, keyed by address. ``own_voters`` is empty if the
+    node is not a voter.
     """
 
     tcp_addr: str
@@ -67,14 +71,14 @@ class Survey(msgspec.Struct, frozen=True):
 
     @property
     def voters(self) -> frozenset[str]:
-        """The voters known to this node or a peer; if none are known, the unreachable meta nodes."""
+        """The Raft voters as known to this node or a peer; if none are known, the unreachable meta nodes."""
         told = next((answer.voters for answer in self.answers.values() if answer.voters), ())
         silent = {node.tcp_addr for node in self.state.meta_nodes} - self.answers.keys() - {self.tcp_addr}
         return self.own_voters or frozenset(told) or frozenset(silent)
 
     @property
     def given_up(self) -> tuple[str, ...]:
-        """The other voters that are unreachable, which the recovery removes."""
+        """The unreachable Raft voters, which ``dsdbd recover`` removes from the Raft configuration."""
         return tuple(sorted(self.voters - {self.tcp_addr} - self.answers.keys()))
 
 
@@ -106,7 +110,10 @@ def refusal(survey: Survey) -> str:
 
 
 def consequences(survey: Survey, written_ns: int) -> str:
-    """Describe the effects of a recovery for the operator; ``written_ns`` is the last metadata write time."""
+    """Describe the effects of ``dsdbd recover`` for the operator.
+
+    ``written_ns`` is the time at which this node's metadata was last written.
+    """
     state, lost = survey.state, ", ".join(survey.given_up)
     answering = {survey.tcp_addr, *survey.answers}
     owners = {node.id for node in state.data_nodes if node.tcp_addr in answering}
@@ -128,7 +135,7 @@ Their points are kept: "dsdb status" lists the shards that this node does not kn
 
 
 def recovered(survey: Survey, now_ns: int) -> MetaState:
-    """Return the metadata that results from a recovery on this node."""
+    """Return the metadata as it will be after ``dsdbd recover`` has made this node the only voter."""
     state = survey.state
     now_ns = max(now_ns, state.recovered_ns + 1)
     first_shard = state.max_shard_id + 1
@@ -145,12 +152,15 @@ def recovered(survey: Survey, now_ns: int) -> MetaState:
 
 
 def is_given_up(state: MetaState, shard_id: int) -> bool:
-    """Return True if a shard ID is in a range that a recovery skipped, and so was assigned by the lost voters."""
+    """Return True if a shard ID was assigned by voters that were lost before a ``dsdbd recover`` run.
+
+    These are the IDs in the range that the recovery skipped.
+    """
     return any(one.first_shard <= shard_id < one.end_shard for one in state.recoveries)
 
 
 def notices(state: MetaState, now_ns: int) -> list[str]:
-    """Return a notice for each recovery in the last week, so that administrators can check for lost changes."""
+    """Return a notice for each ``dsdbd recover`` run in the last week, since it may have lost metadata changes."""
     return [
         (
             f"the cluster was recovered from a lost quorum at {one.tcp_addr} on {utc(one.at_ns)}: the voters "

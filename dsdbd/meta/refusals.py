@@ -75,7 +75,7 @@ def policy_not_found(name: str) -> Refusal:
 
 
 def policy_named_by_alias(name: str, real: str) -> Refusal:
-    """Return the error for a DROP that refers to a retention policy by its alias."""
+    """Return the error for a DROP that refers to the retention policy ``autogen`` by its alias ``default``."""
     return Refusal(
         "retention_policy_not_found",
         f'retention policy not found: {name}: the policy that this name stands for is called "{real}"; '

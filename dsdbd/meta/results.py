@@ -32,7 +32,10 @@ class CoveringShardGroups(_Value, frozen=True, tag="ShardGroupsAre"):
 
 
 class ShardsOrphaned(_Value, frozen=True):
-    """The shards that lost their last replica, each with its new, empty owner (None if the group was deleted)."""
+    """The result of DropDataNode: the shards that lost their last replica.
+
+    Each shard is paired with the node on which it restarts empty, or with None if its shard group was deleted.
+    """
 
     shards: tuple[tuple[int, int | None], ...] = ()
 
@@ -47,7 +50,7 @@ class FieldConflict(msgspec.Struct, frozen=True, array_like=True):
 
 
 class FixedFieldTypes(_Value, frozen=True, tag="FieldTypesAre"):
-    """The type of every requested field, and the fields whose type differs from the requested one."""
+    """The result of CreateFields: the type of every requested field, and any conflicts with existing types."""
 
     fields: dict[str, dict[str, FieldType]]
     conflicts: tuple[FieldConflict, ...] = ()

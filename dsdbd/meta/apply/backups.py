@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 
 def record_backup(state: MetaState, command: RecordBackup, _context: Context) -> Applied:
-    """Record a backup run, unless another backup has started since the proposer read the state."""
+    """Record the start or end of a scheduled backup, unless another node has started a backup in the meantime."""
     if command.previous_ns != (0 if state.backup is None else state.backup.begun_ns):
         raise refusal("backup_begun")
     return replace(state, backup=command.run), None

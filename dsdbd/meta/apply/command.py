@@ -115,7 +115,10 @@ def _execute(state: MetaState, index: int, request: Envelope) -> tuple[MetaState
 
 
 def with_result(recent: RecentResults, request_id: str, result: bytes) -> RecentResults:
-    """Return ``recent`` with a result added, evicting the oldest chunk of results if there are too many chunks."""
+    """Add a command's result to the cache that detects retried requests, and return the new cache.
+
+    Results are stored in chunks, and the oldest chunk is evicted if there are too many.
+    """
     chunks = recent.chunks
     full = chunks and (
         len(chunks[-1]) >= _RESULTS_PER_CHUNK or recent.newest_bytes + len(result) > REQUEST_DEDUPE_CHUNK_BYTES

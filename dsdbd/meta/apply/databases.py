@@ -31,7 +31,10 @@ if TYPE_CHECKING:
 MIN_DURATION_NS = HOUR_NS
 """The shortest finite duration of a retention policy."""
 SAME_CHANGE_NS = 24 * HOUR_NS
-"""The interval within which a second change of a retention duration is treated as a correction of the first."""
+"""The interval within which a second change of a retention duration is treated as a correction of the first.
+
+UNDROP then restores the duration from before the first change.
+"""
 
 
 def create_database(state: MetaState, command: CreateDatabase, _context: Context) -> Applied:
@@ -126,7 +129,10 @@ def update_retention_policy(state: MetaState, command: UpdateRetentionPolicy, co
 
 
 def raise_replication(state: MetaState, command: RaiseReplication, _context: Context) -> Applied:
-    """Raise automatic replication factors to the number of data nodes, without exceeding the given maximum."""
+    """Raise the replication factor of each retention policy that uses the default, as data nodes are added.
+
+    The new factor is the number of data nodes, up to the maximum given in the command.
+    """
     for database in state.databases.values():
         changed = database
         for policy in database.policies.values():

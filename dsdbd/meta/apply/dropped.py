@@ -23,18 +23,18 @@ if TYPE_CHECKING:
     from dsdbd.meta.state import MetaState, Privilege, RetentionPolicy, Shard, ShardGroup
 
 SAME_EVENT_NS = 3600 * 10**9
-"""The interval within which dropped shard groups of one retention policy share an entry in the dropped list."""
+"""The interval within which dropped shard groups of one retention policy are combined into one UNDROP entry."""
 
 
 def is_retained(state: MetaState, keep_ns: int) -> bool:
-    """Return True if a dropped object is retained for UNDROP, which requires ``keep_ns`` and feature level 1."""
+    """Return True if a dropped object is kept for UNDROP, which needs a positive ``keep_ns`` and feature level 1."""
     return keep_ns > 0 and state.feature_level >= 1
 
 
 def retain_database(
     state: MetaState, context: Context, keep_ns: int, database: Database, privileges: Mapping[str, Privilege]
 ) -> MetaState:
-    """Add a database to the dropped list, together with each user's privileges on it."""
+    """Keep a dropped database, with each user's privileges on it, so that UNDROP can restore it."""
     return _retain(state, context, keep_ns, DroppedKind.DATABASE, database, privileges=dict(privileges))
 
 
@@ -54,7 +54,10 @@ def retain_shard(
     group: ShardGroup,
     position: int,
 ) -> MetaState:
-    """Add a shard to the dropped list; ``group`` contains only that shard, originally at ``position``."""
+    """Keep a dropped shard so that UNDROP can restore it.
+
+    ``group`` is its shard group reduced to that shard, and ``position`` is the shard's original index in the group.
+    """
     content = _with_policy_only(database, with_groups_only(policy, (group,)))
     return _retain(state, context, keep_ns, DroppedKind.SHARD, content, position=position)
 
@@ -62,7 +65,10 @@ def retain_shard(
 def retain_group(
     state: MetaState, context: Context, keep_ns: int, database: Database, policy: RetentionPolicy, group: ShardGroup
 ) -> MetaState:
-    """Add a shard group to the dropped list, extending a recent entry for its retention policy if possible."""
+    """Keep a dropped shard group so that UNDROP can restore it.
+
+    If other groups of the same retention policy were dropped recently, they are combined into one restorable object.
+    """
     for entry in state.dropped:
         known = entry.content.policies.get(policy.name)
         if (
@@ -113,7 +119,7 @@ def sole_replica_shards(state: MetaState, node_id: int) -> list[int]:
 
 
 def free_dropped(state: MetaState, command: FreeDropped, _context: Context) -> Applied:
-    """Remove entries from the dropped list, after which the nodes delete the files."""
+    """Make dropped objects unavailable to UNDROP, after which the nodes delete their files."""
     left = tuple(entry for entry in state.dropped if entry.id not in command.ids)
     return (state if len(left) == len(state.dropped) else replace(state, dropped=left)), None
 
@@ -124,7 +130,7 @@ def with_groups_only(policy: RetentionPolicy, groups: tuple[ShardGroup, ...]) ->
 
 
 def with_shards(content: Database, change: Callable[[Shard, ShardGroup], Shard]) -> Database:
-    """Return ``content`` with ``change`` applied to every shard and previously deleted groups removed."""
+    """Return the database ``content`` with ``change`` applied to every shard, and without its deleted shard groups."""
     policies = {}
     for name, policy in content.policies.items():
         groups = tuple(
@@ -150,7 +156,7 @@ def _retain(
     privileges: dict[str, Privilege] | None = None,
     position: int = -1,
 ) -> MetaState:
-    """Add an entry to the dropped list, evicting the oldest entries if the list exceeds its limits."""
+    """Add an object to the list that UNDROP can restore, evicting the oldest objects if the list is too large."""
     until_ns = context.now_ns + keep_ns
     items = _item_count(content)
     content = _without_moves(content)

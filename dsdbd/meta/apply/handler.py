@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 
 class Context(msgspec.Struct, frozen=True):
-    """The Raft index of the entry being applied, and the proposer's timestamp."""
+    """The context for applying a metadata command: its Raft log index, and the proposing node's timestamp."""
 
     index: int
     now_ns: int

@@ -54,7 +54,10 @@ def undrop(state: MetaState, command: Undrop, _context: Context) -> Applied:
 
 
 def _with_owners(content: Database, node_ids: Sequence[int]) -> tuple[Database, tuple[int, ...]]:
-    """Assign an owner to every ownerless shard; return the updated object and the IDs of those (empty) shards."""
+    """Assign an owner to every shard of a restored database that has none.
+
+    Returns the updated database and the IDs of these shards, which are now empty.
+    """
     lost: list[int] = []
 
     def with_owner(shard: Shard, group: ShardGroup) -> Shard:
@@ -101,9 +104,10 @@ def _restore_database(
 
 
 def _merge_databases(old: Database, live: Database) -> tuple[Database, Database]:
-    """Merge a live database into a restored database; return the result and the part that could not be merged.
+    """Merge a database that UNDROP restores with the live database of the same name.
 
-    That part consists of the live retention policies that also exist in the restored database and have new points.
+    Returns the merged database, and a database with the live retention policies that could not be merged, because they
+    also exist in the restored database and have new points.
     """
     policies = dict(old.policies)
     for name, policy in live.policies.items():
@@ -184,7 +188,10 @@ def _restore_groups(
 
 
 def _free_policy_name(database: Database, command: Undrop, name: str) -> str:
-    """Return the name of the retention policy for points written since the drop; raise Refusal if it is taken."""
+    """Return the name under which UNDROP keeps the points written since the drop.
+
+    The name is for a new retention policy. Raises Refusal if it is missing or already in use.
+    """
     if not command.beside or command.beside in database.policies:
         raise name_taken("retention policy", name)
     check_name(command.beside)
@@ -194,7 +201,10 @@ def _free_policy_name(database: Database, command: Undrop, name: str) -> str:
 def _with_shard_restored(
     live: Groups, group: ShardGroup, shard: Shard, position: int, free_id: int
 ) -> tuple[Groups, Groups]:
-    """Return the shard groups with ``shard`` restored, and a new group for the shard that it displaces."""
+    """Put a dropped shard back into its shard group, in place of the shard that replaced it.
+
+    Returns the updated shard groups, and a new group that holds the replacement shard.
+    """
     shards = list(group.shards)
     newer = replace(group, id=free_id, shards=(shards[position],))
     shards[position] = shard
@@ -203,7 +213,10 @@ def _with_shard_restored(
 
 
 def _with_groups_restored(live: Groups, restored: Groups) -> tuple[Groups, Groups]:
-    """Return the shard groups including ``restored``, and the newer overlapping groups that are displaced."""
+    """Put dropped shard groups back among the live groups.
+
+    Returns the resulting groups, and the newer groups that had to be taken out because their time ranges overlap.
+    """
     newer = tuple(group for group in live if overlaps(group, restored))
     kept = (group for group in live if group not in newer)
     return tuple(sorted((*kept, *restored), key=lambda group: group.start_ns)), newer

@@ -83,9 +83,10 @@ def declare_authentication(state: MetaState, command: DeclareAuthentication, _co
 
 
 def _keep_administrator(before: MetaState, changed: MetaState) -> MetaState:
-    """Return ``changed``, or raise Refusal if it removes the last administrator with authentication enabled.
+    """Return the new metadata ``changed``, or raise Refusal if it removes the last administrator.
 
-    Without an administrator, any unauthenticated client could create one.
+    The check applies only if authentication is enabled. Without an administrator, any unauthenticated client could
+    create one.
     """
     if before.feature_level >= 1 and authentication.is_enabled(before) and has_admin(before) and not has_admin(changed):
         raise refusal("last_administrator")

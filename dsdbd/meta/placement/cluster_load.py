@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 BYTES, COPIES = 0, 1
 MEASURES = (BYTES, COPIES)
-"""The two load measures, bytes and replica count, in the order used to index load pairs."""
+"""The two measures of a node's load, bytes and replica count, as indexes into a (bytes, replicas) pair."""
 
 
 class PlannedShard:
@@ -42,7 +42,7 @@ class PlannedShard:
         self.staying = [owner for owner in shard.owners if owner not in replaced]
         """The owners that are not being replaced, whose replicas a plan may move."""
         self.arriving = [copy.node for copy in shard.incoming]
-        """The nodes that are receiving a replica."""
+        """The nodes to which a replica of this shard is being transferred."""
         self.occupied = {*lookups.write_targets(shard)}
         """The nodes that already have or are receiving a replica, and so cannot receive another."""
 
@@ -71,7 +71,7 @@ class ClusterLoad:
         self.draining = {node.id for node in state.data_nodes if node.draining}
         self.down = self.nodes & {*down}
         self.serving = sorted(self.nodes - self.draining - self.down)
-        """The nodes that share the load: all data nodes that are neither draining nor down."""
+        """The data nodes across which replicas are balanced: all that are neither draining nor down."""
         self.receivers = [node_id for node_id in self.serving if node_id not in closed]
         """The nodes that may receive replicas."""
         self.shards = {
@@ -83,7 +83,7 @@ class ClusterLoad:
         self.load = (dict.fromkeys(self.nodes, 0), dict.fromkeys(self.nodes, 0))
         """The bytes per node and the replica count per node."""
         self.copies_on: dict[int, dict[int, PlannedShard]] = {node_id: {} for node_id in self.nodes}
-        """The movable replicas, keyed by node ID and shard ID."""
+        """The replicas that a plan may move, keyed by node ID and then by shard ID."""
         self.in_group: Counter[tuple[int, int]] = Counter()
         """The replica count for each pair of node and shard group."""
         self.arriving: Counter[int] = Counter()
@@ -98,7 +98,10 @@ class ClusterLoad:
         self.mean = tuple(max(1e-9, sum(load[node_id] for node_id in self.serving) / serving) for load in self.load)
         self._zones = zones.zones_of(state.data_nodes) if zones.are_set(state.data_nodes) else None
         self.target = self._targets()
-        """The target bytes and replica count of each serving node, which are equal for all nodes if zones allow."""
+        """The fair share of bytes and replicas for each node that is up and not draining.
+
+        The shares are equal unless the zones differ in size.
+        """
         self.moves: list[ShardMove] = []
         self.removals: list[tuple[int, int]] = []
         """The shard ID and owner of each replica that is removed without a replacement."""
@@ -126,7 +129,10 @@ class ClusterLoad:
         return found
 
     def crowding(self, shard: PlannedShard, node_id: int, leaving: int = 0) -> int:
-        """Return the number of a shard's replicas in a node's zone, excluding that node and ``leaving``."""
+        """Return how many other replicas of a shard are in the same zone as the node ``node_id``.
+
+        The replica on ``leaving``, the owner that is being replaced, is not counted.
+        """
         if self._zones is None:
             return 0
         zone = self._zones[node_id]
@@ -140,7 +146,7 @@ class ClusterLoad:
         self.in_group[node_id, shard.group_id] += sign
 
     def relative_load(self, node_id: int) -> float:
-        """Return the sum of a node's bytes and replica count, each as a fraction of its target."""
+        """Return a node's load score: its bytes plus its replica count, each as a fraction of its fair share."""
         found = self._relative.get(node_id)
         if found is None:
             parts = zip(self.load, self.target, strict=True)
@@ -148,7 +154,7 @@ class ClusterLoad:
         return found
 
     def excess(self, measure: int, node_id: int) -> float:
-        """Return the amount by which a serving node's load exceeds its target."""
+        """Return how far a node's bytes or replica count (selected by ``measure``) exceeds its fair share."""
         return self.load[measure][node_id] - self.target[measure][node_id]
 
     def all_owners_down(self, shard: PlannedShard) -> bool:
@@ -156,7 +162,7 @@ class ClusterLoad:
         return self.down.issuperset(shard.owners)
 
     def can_spare(self, shard: PlannedShard, owner: int) -> bool:
-        """Return True if the shard has another live owner that is not being replaced."""
+        """Return True if the shard has a reachable owner other than ``owner`` that is not being replaced."""
         return any(other != owner and other not in self.down for other in shard.staying)
 
     def move(self, shard: PlannedShard, receiver: int, replaces: int = 0) -> None:

@@ -54,7 +54,7 @@ class MovePlan(NamedTuple):
         return sum(self.sizes)
 
     def first(self, count: int) -> MovePlan:
-        """Return the plan truncated to its first ``count`` moves; a later plan covers the remaining moves."""
+        """Return a plan with only the first ``count`` shard transfers; a later plan covers the remaining ones."""
         return self._replace(moves=self.moves[:count], sizes=self.sizes[:count])
 
     def commands(self) -> Iterator[BeginMoves]:
@@ -318,7 +318,7 @@ def _balance(cluster: ClusterLoad, measure: int) -> bool:
 
 
 def _move_best_copy(cluster: ClusterLoad, measure: int, donor: int, receiver: int) -> bool:
-    """Move the replica that best balances the source and target nodes; return False if no move improves balance."""
+    """Plan the replica move that best balances two nodes; return False if no move improves the balance."""
     fitting = min(cluster.excess(measure, donor), -cluster.excess(measure, receiver))
     apart_bytes, apart_copies = (cluster.excess(one, donor) - cluster.excess(one, receiver) for one in MEASURES)
     mean_bytes, mean_copies = cluster.mean

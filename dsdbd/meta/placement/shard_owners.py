@@ -14,9 +14,10 @@ if TYPE_CHECKING:
 
 
 def group_seed(database: str, policy: str, start_ns: int, group_duration_ns: int) -> int:
-    """Return the seed that rotates the owners of a new shard group; consecutive groups get consecutive seeds.
+    """Return the seed that varies which nodes own a new shard group; consecutive groups get consecutive seeds.
 
-    The names are hashed in, so that retention policies with equal durations do not all start at the same node.
+    The seed includes a hash of the database and retention policy names, so that retention policies with equal durations
+    do not all start at the same node.
     """
     return start_ns // group_duration_ns + zlib.crc32(f"{database}/{policy}".encode())
 

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from dsdbd.meta.state import DataNode
 
 _SAMPLE = 240
-"""The number of shards simulated to estimate each zone's share."""
+"""The number of shard placements that are simulated to estimate each zone's share of the replicas."""
 
 
 def are_set(nodes: Iterable[DataNode]) -> bool:
@@ -34,7 +34,10 @@ def zones_of(nodes: Iterable[DataNode]) -> dict[int, str]:
 def plan_in_zones(
     node_ids: Sequence[int], zones: Mapping[int, str], copies: int, shards: int
 ) -> Iterator[tuple[int, ...]]:
-    """Yield ``copies`` distinct owners for each of ``shards`` shards; the order of ``node_ids`` breaks ties."""
+    """Yield the owners of each of ``shards`` new shards: ``copies`` distinct nodes, spread across zones.
+
+    The order of ``node_ids`` breaks ties.
+    """
     members: dict[str, list[int]] = {}
     for node_id in node_ids:
         members.setdefault(zones[node_id], []).append(node_id)

@@ -25,7 +25,7 @@ class StateMachine(Protocol):
         ...
 
     def load(self, blob: bytes) -> None:
-        """Replace the whole state with a dump, which may come from another node."""
+        """Replace the whole state with the output of ``dump``, which may come from another node."""
         ...
 
 

@@ -26,7 +26,7 @@ from dsdbd.meta.raft.prevote import PreVote, Step
 from dsdbd.meta.raft.transport.messages import Message, drop_known_entries
 
 _INITIAL_INDEX: Final = 1
-"""Index of the no-op entry that the library writes into every new log."""
+"""The index of the no-op entry that pysyncobj writes into every new Raft log."""
 log = structlog.get_logger("raft")
 
 COMPACT_ENTRIES: Final = 5000
@@ -68,7 +68,10 @@ class RaftCore(library.SyncObj):  # type: ignore[misc]  # the library is untyped
         self.journal = journal
         self.fatal: DSDBError | None = None
         self.abstains = False
-        """Whether the node abstains from elections, because a stale directory could make it vote twice or wrongly."""
+        """Whether the node abstains from Raft elections because its directory was restored from an outdated copy.
+
+        Such a node could otherwise vote twice in one term, or for a candidate that lacks committed entries.
+        """
         self.on_role: Callable[[int, int], None] | None = None
         self._network: Any = transport
         self.disk_space = disk_space
@@ -108,7 +111,10 @@ class RaftCore(library.SyncObj):  # type: ignore[misc]  # the library is untyped
     # --- commands
 
     def submit(self, command: bytes, callback: Callback) -> None:
-        """Queue a command. An empty command is a barrier: it is not applied, and its result is its u64 log index."""
+        """Queue a command for the Raft log.
+
+        An empty command is a read barrier: it is committed but not applied, and its result is its log index as a u64.
+        """
         if self.is_leader and not self.disk_space.admits(command):
             callback(None, DISK_FULL)
             return
@@ -119,7 +125,10 @@ class RaftCore(library.SyncObj):  # type: ignore[misc]  # the library is untyped
         self._applyCommand(encode_change(change), callback, library.ENTRY_MEMBERSHIP)
 
     def forget(self, callback: Callback) -> None:
-        """Drop the callback of a forwarded command whose response was lost, which the library would leak."""
+        """Discard the callback of a command that was forwarded to the leader but got no response.
+
+        pysyncobj would otherwise keep the callback forever.
+        """
         waiting = self._SyncObj__commandsWaitingReply
         for request_id in [key for key, value in waiting.items() if value is callback]:
             del waiting[request_id]
@@ -131,7 +140,7 @@ class RaftCore(library.SyncObj):  # type: ignore[misc]  # the library is untyped
             callback(None, FAIL_REASON.MISSING_LEADER)
 
     def _SyncObj__doApplyCommand(self, command: bytes) -> Any:  # noqa: N802
-        """Apply a committed entry, catching errors because the library would retry a failing command forever."""
+        """Apply a committed Raft entry, catching errors because pysyncobj would retry a failing command forever."""
         if command[0] != library.ENTRY_COMMAND:
             # A membership change takes effect when it is appended; the library's code versions are never used.
             return None
@@ -170,7 +179,10 @@ class RaftCore(library.SyncObj):  # type: ignore[misc]  # the library is untyped
         return True
 
     def _SyncObj__loadDumpFile(self, clearJournal: bool) -> None:  # noqa: N802, N803
-        """Load the stored snapshot, treating a failure as fatal; the library would ignore it and acknowledge."""
+        """Load the stored Raft snapshot, and treat a failure as fatal.
+
+        pysyncobj would ignore the failure and still acknowledge the snapshot to the leader.
+        """
         if clearJournal and self._ack_snapshot is not None:
             return
         self._load_complete = False
@@ -190,7 +202,7 @@ class RaftCore(library.SyncObj):  # type: ignore[misc]  # the library is untyped
         self._fail_waiting([index for index in waiting if index <= applied])
 
     def _SyncObj__onSetCodeVersion(self, version: int) -> None:  # noqa: N802
-        """Record that a snapshot was loaded; the library calls this method as the last step of loading."""
+        """Record that a snapshot was loaded; pysyncobj calls this method as the last step of loading."""
         self._load_complete = True
         super()._SyncObj__onSetCodeVersion(version)
 
@@ -240,7 +252,7 @@ class RaftCore(library.SyncObj):  # type: ignore[misc]  # the library is untyped
     # --- elections
 
     def _SyncObj__connectedToAnyone(self) -> bool:  # noqa: N802
-        """Return True to start an election; the library calls this exactly when the election timer fires."""
+        """Return True to start an election; pysyncobj calls this method exactly when the election timer fires."""
         if not self._leader_alive():
             # Do this even on a node that cannot campaign, which would otherwise report its last leader forever.
             self._lose_leader()
@@ -262,7 +274,7 @@ class RaftCore(library.SyncObj):  # type: ignore[misc]  # the library is untyped
         return step is Step.CAMPAIGN
 
     def _lose_leader(self) -> None:
-        """Forget an unresponsive leader, to which the library would keep forwarding commands."""
+        """Forget an unresponsive leader, to which pysyncobj would otherwise keep forwarding commands."""
         if self._SyncObj__raftLeader is not None:
             self._SyncObj__raftLeader = None
             self._SyncObj__onLeaderChanged()
@@ -303,7 +315,10 @@ class RaftCore(library.SyncObj):  # type: ignore[misc]  # the library is untyped
             self.on_role(old, new)
 
     def _fail_waiting(self, indexes: list[int]) -> None:
-        """Fail the commands at ``indexes`` with an unknown outcome; the library would leave their callers waiting."""
+        """Fail the proposals at the given log indexes with an unknown outcome.
+
+        pysyncobj would leave their callers waiting.
+        """
         for index in indexes:
             for _, callback in self._SyncObj__commandsWaitingCommit.pop(index):
                 callback(None, FAIL_REASON.UNKNOWN_OUTCOME)
@@ -333,7 +348,7 @@ class RaftCore(library.SyncObj):  # type: ignore[misc]  # the library is untyped
         return message
 
     def incoming(self, node: Node, message: Message) -> bool:
-        """Handle a validated message, and return True if the library should also process it."""
+        """Handle a validated Raft message, and return True if pysyncobj should also process it."""
         if self.fatal is not None:
             return False
         match message["type"]:
@@ -401,9 +416,10 @@ class RaftCore(library.SyncObj):  # type: ignore[misc]  # the library is untyped
         return None if entry is None else entry.term
 
     def _acknowledge_known(self, node: Node, message: Message) -> None:
-        """Acknowledge an append that has no new entries, without truncating the entries that follow it.
+        """Acknowledge an AppendEntries message whose entries this node already has, without truncating the log.
 
-        The library receives it as an empty heartbeat whose commit index is capped at the verified part of the log.
+        pysyncobj receives the message as an empty heartbeat, with the commit index capped at the last entry that is
+        known to match the leader's log.
         """
         verified = message["prevLogIdx"]
         kept = {key: message[key] for key in ("type", "term", "rt")}
@@ -413,7 +429,7 @@ class RaftCore(library.SyncObj):  # type: ignore[misc]  # the library is untyped
         self._network.send(node, answer)
 
     def _take_acknowledgement(self, node: Node, message: Message) -> None:
-        """Pass an acknowledgement to the library, and stop it from resending entries that are in flight."""
+        """Pass a follower's acknowledgement to pysyncobj, without letting it resend entries that are in flight."""
         next_index = self._SyncObj__raftNextIndex
         sent = next_index.get(node, 0)
         self._SyncObj__onMessageReceived(node, message)
@@ -571,7 +587,7 @@ class RaftCore(library.SyncObj):  # type: ignore[misc]  # the library is untyped
         return self.voters_at(self.raftCommitIndex)
 
     def is_isolated(self) -> bool:
-        """Return True if no leader has contacted this node for so long that its peers may not know about it."""
+        """Return True if no leader has contacted this node for so long that the other voters may not know it."""
         since_s = max(self._leader_contact_s, self._started_s)
         return not self.is_leader and monotonic_s() - since_s > self.timings.dead_after_s
 
@@ -588,18 +604,21 @@ class RaftCore(library.SyncObj):  # type: ignore[misc]  # the library is untyped
         return None if held is None or held <= _INITIAL_INDEX else max(0, self.journal.last.log_index - held)
 
     def progress(self, node: Node) -> tuple[object, ...]:
-        """Return a fingerprint that changes whenever a message from ``node`` creates work for the next tick."""
+        """Return a summary of the replication state, to compare before and after a message from ``node``.
+
+        If the summary has changed, the message created work and the Raft loop needs to run.
+        """
         commit_index = self._SyncObj__raftCommitIndex
         # Acknowledgements below the commit index cannot commit anything new, so they must not change the fingerprint.
         held = max(self._SyncObj__raftMatchIndex.get(node, 0), commit_index)
         return self.journal.last, self._sent_index, commit_index, held, self.fatal
 
     def has_work(self) -> bool:
-        """Return True if a tick is due now, to apply committed entries or to sync the leader's appends."""
+        """Return True if the Raft loop must run now, to apply committed entries or to sync the leader's log."""
         return self.raftLastApplied < self.raftCommitIndex or (self.is_leader and self.journal.has_unsynced)
 
     def tick_delay_s(self) -> float:
-        """Return the idle time until the next tick, which sends a heartbeat or checks the election timer."""
+        """Return how long an idle node may wait before it must send a heartbeat or check the election timer."""
         period_s = self.timings.append_period_s
         if not self.is_leader:
             return period_s
@@ -615,10 +634,11 @@ class RaftCore(library.SyncObj):  # type: ignore[misc]  # the library is untyped
         self.voters = tuple(sorted([*addresses, self.self_address] if self.is_voter else addresses))
 
     def _is_new_learner(self) -> bool:
-        """Return whether this node is a learner that has not received any entry yet.
+        """Return whether this node is a Raft learner that has not received any log entry yet.
 
-        No leader has added such a node (see ``lag_of``). A candidate that asks for its vote has an outdated
-        configuration, with an earlier node at the same address, and could win against the real leader.
+        No leader can have made such a node a voter (see ``lag_of``), so it must not vote. A candidate that asks for its
+        vote has an outdated configuration, with an earlier node at the same address, and could win against the real
+        leader.
         """
         return not self.is_voter and self.journal.last.log_index <= _INITIAL_INDEX
 

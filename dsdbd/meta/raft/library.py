@@ -52,23 +52,26 @@ LONG_AGO_S: Final = -1e9
 ENTRY_COMMAND: Final = 0
 ENTRY_NO_OP: Final = 1
 ENTRY_MEMBERSHIP: Final = 2
-"""The type byte of a log entry. A new leader starts with a no-op; type 3 (code versions) is never used."""
+"""The type byte of a Raft log entry.
+
+A new leader starts with a no-op. pysyncobj's type 3, which switches code versions, is never used.
+"""
 
 _FAIL_NAMES: Final = {value: name for name, value in vars(FAIL_REASON).items() if isinstance(value, int)}
 
 
 def monotonic_s() -> float:
-    """Return the library's monotonic time, so that all Raft code uses the same clock."""
+    """Return pysyncobj's monotonic time, so that all Raft code uses the same clock."""
     return float(_syncobj.monotonicTime())
 
 
 def fail_reason_name(reason: int) -> str:
-    """Return the name of a library failure code, such as ``MISSING_LEADER``."""
+    """Return the name of a pysyncobj failure code, such as ``MISSING_LEADER``."""
     return str(_FAIL_NAMES.get(reason, f"UNKNOWN_{reason}"))
 
 
 def make_configuration(timings: RaftTimings, *, compact_entries: int, chunk_bytes: int) -> Any:
-    """Build the library's configuration, with its own threads, forking and password support disabled."""
+    """Build the pysyncobj configuration, which disables its background thread, forking and password encryption."""
     timings.validate()
     return SyncObjConf(
         autoTick=False,
@@ -104,21 +107,24 @@ def _load(file: BinaryIO) -> Any:
 
 
 class _Forbidden:
-    """A stub that replaces the pickle module inside the library, so that any overlooked use fails."""
+    """A stub that replaces the pickle module inside pysyncobj, so that any overlooked use of pickle fails."""
 
     def __getattr__(self, name: str) -> NoReturn:
         raise RuntimeError(f"pysyncobj tried to use pickle.{name}, which DSDB does not allow")
 
 
 class _NoPoller:
-    """A no-op poller that saves a system call per tick, since the library's own sockets are never used."""
+    """A no-op replacement for pysyncobj's socket poller, which saves a system call in each iteration of its loop.
+
+    pysyncobj's own sockets are never used.
+    """
 
     def poll(self, _timeout_s: float) -> None:
         """Return immediately, because there are no sockets to poll."""
 
 
 def _install() -> None:
-    """Patch the library's functions, including the names that its modules bind with ``from … import``."""
+    """Replace pysyncobj's serialisation functions, including the names bound with ``from … import``."""
     for name, function in (("dumps", _dumps), ("loads", codec.decode), ("dump", _dump), ("load", _load)):
         setattr(_pickle, name, function)
     _pickle.pickle = _Forbidden()

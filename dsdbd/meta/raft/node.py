@@ -33,7 +33,10 @@ _MAX_REMEMBERED: Final = 256
 _T = TypeVar("_T")
 
 CAUGHT_UP_ENTRIES: Final = 16
-"""The maximum number of entries by which a learner may lag when promoted, so that commits are not stalled."""
+"""The maximum number of log entries by which a learner may lag when it is promoted to voter.
+
+A voter that lags further could stall commits.
+"""
 _POLL_S: Final = 0.02
 _CERTAIN: Final = frozenset(
     (
@@ -45,17 +48,17 @@ _CERTAIN: Final = frozenset(
         DISK_FULL,
     )
 )
-"""The failures after which a command is guaranteed never to commit."""
+"""The pysyncobj failure codes that guarantee that a proposed command will never commit."""
 
 
 class ReportLimiter:
-    """A rate limiter that allows each distinct report once a minute and caps the number of distinct reports."""
+    """Limits repeated warnings: each distinct message is allowed once a minute, and their number is capped."""
 
     def __init__(self) -> None:
         self._reported_s: dict[Hashable, float] = {}
 
     def allow(self, key: Hashable, now_s: float) -> bool:
-        """Return True if ``key`` may be reported at ``now_s``, and record the report."""
+        """Return True if the warning identified by ``key`` may be reported at ``now_s``, and record the report."""
         told_s = self._reported_s.get(key)
         if told_s is not None and now_s - told_s < REPEAT_AFTER_S:
             return False
@@ -70,9 +73,10 @@ class ReportLimiter:
 
 
 class ReplyQueue:
-    """Collects the results of one Raft tick and delivers them with a single wake-up per event loop.
+    """Collects the results of proposals on the Raft thread, and delivers them with one wake-up per event loop.
 
-    Results are delivered after the tick, when the applied index in the node's status is consistent with them.
+    Results are delivered after each iteration of the Raft loop, when the applied index in the node's status is
+    consistent with them.
     """
 
     def __init__(self) -> None:
@@ -127,11 +131,12 @@ class RaftNode:
         abstains: bool = False,
         locate: Callable[[str], str] = lambda address: address,
     ) -> None:
-        """Configure the node without starting it.
+        """Configure the Raft node without starting it.
 
-        ``abstains`` withholds the vote until ``vote_again``, because the directory is an older copy. ``locate`` maps a
-        voter's address to its current address and may be called on any thread. A node that has moved participates under
-        its previous address until the Raft configuration is updated.
+        If ``abstains`` is set, the node does not vote until ``vote_again`` is called, because its directory was
+        restored from an outdated copy. ``locate`` maps a voter's address to its current address and may be called on
+        any thread. A node whose address has changed participates under its previous address until the Raft
+        configuration is updated.
         """
         self.timings = timings or RaftTimings()
         self.timings.validate()

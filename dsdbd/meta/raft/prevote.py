@@ -36,7 +36,8 @@ class PreVote:
     def poll(self, now_s: float, pause_s: float) -> Step:
         """Return the next step for a node whose election timer has fired.
 
-        ASK starts a new round. The next round starts no earlier than ``pause_s`` later, which should be randomized.
+        ASK starts a new round of pre-vote requests. The next round starts no earlier than ``pause_s`` later, which
+        should be randomized.
         """
         if self.transferring or now_s < self._won_until_s:
             self._won_until_s = 0.0
@@ -65,7 +66,7 @@ class PreVote:
             self._granted = set()
 
     def ask_again(self) -> None:
-        """Allow the next round to start without delay."""
+        """Allow the next round of pre-vote requests to start without delay."""
         self._next_round_s = 0.0
 
     def reset(self) -> None:

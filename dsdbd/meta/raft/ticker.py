@@ -1,4 +1,4 @@
-"""Drives the Raft core's tick from events and timers, and measures the timer's lag."""
+"""Runs the Raft core's periodic work (its tick) on events and timers, and measures how late the timer fires."""
 
 from __future__ import annotations
 
@@ -18,7 +18,10 @@ LAG_WINDOW_S: Final = 10.0
 
 
 class Ticker:
-    """Schedules ticks on the Raft thread, calling ``after_tick`` after each and ``on_fatal`` on a fatal error."""
+    """Schedules the iterations (ticks) of the Raft core on the Raft thread.
+
+    ``after_tick`` is called after each tick, and ``on_fatal`` after a fatal error.
+    """
 
     def __init__(self, core: Any, after_tick: Callable[[], None], on_fatal: Callable[[], None]) -> None:
         self._core = core
@@ -35,7 +38,7 @@ class Ticker:
 
     @property
     def lag_max_s(self) -> float:
-        """The longest delay of the periodic tick in the current and previous measurement windows."""
+        """The longest recent delay of the Raft thread's timer, over the current and previous measurement windows."""
         return max(self._lag_s, self._previous_lag_s)
 
     def start(self) -> None:
@@ -51,7 +54,7 @@ class Ticker:
                 timer.cancel()
 
     def kick(self) -> None:
-        """Schedule a tick as soon as the loop is free; repeated calls are coalesced."""
+        """Run the Raft core's tick as soon as the event loop is free; repeated calls are coalesced."""
         if not self._kicked and not self._stopped:
             self._kicked = True
             asyncio.get_running_loop().call_soon(self._tick)

@@ -9,9 +9,9 @@ from dsdbd.errors import CorruptData
 from dsdbd.meta.state.meta_state import FEATURE_LEVEL, MetaState
 
 SNAPSHOT_FORMAT = 1
-"""The format number of an encoded state at feature level 0.
+"""The format number of serialized metadata in a cluster at feature level 0.
 
-Each level adds one, so that an older version rejects the state instead of silently dropping unknown fields.
+Each feature level adds one, so that an older release rejects the metadata instead of silently dropping unknown fields.
 """
 
 

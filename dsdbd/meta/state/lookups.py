@@ -165,7 +165,8 @@ def restorable_policies(state: MetaState, database_name: str) -> Iterator[Retent
 def policies_with_dropped(state: MetaState, owner: Database) -> list[RetentionPolicy]:
     """Return a database's live retention policies, followed by its dropped shards that UNDROP can restore.
 
-    The dropped shards are grouped into retention policies. A delete applies to the whole result.
+    The dropped shards are grouped into retention policies. They are included so that DELETE also applies to points that
+    may be restored later.
     """
     return [*owner.policies.values(), *restorable_policies(state, owner.name)]
 
@@ -184,7 +185,7 @@ def find_shard(state: MetaState, shard_id: int) -> ShardPlace | None:
 
 
 def current_places(state: MetaState, places: Iterable[ShardPlace]) -> Iterator[ShardPlace]:
-    """Yield the current version of each given shard, skipping shards that have since been dropped."""
+    """Look up each given shard in the newer metadata ``state``, skipping shards that have since been dropped."""
     for place in places:
         owner = state.databases.get(place.database.name)
         chosen = None if owner is None else owner.policies.get(place.policy.name)

@@ -210,7 +210,7 @@ class ContinuousQuery(msgspec.Struct, frozen=True, array_like=True, gc=False):
     name: str
     query: str
     last_run_ns: int | None = None
-    """The end of the last computed interval, or None before the first run.
+    """The end of the last time interval that the continuous query has computed, or None before its first run.
 
     See ``dsdbd.services.continuous_query_schedule``.
     """
@@ -337,18 +337,24 @@ class MetaState(msgspec.Struct, frozen=True, array_like=True):
     meta_nodes: tuple[MetaNode, ...] = ()
     data_nodes: tuple[DataNode, ...] = ()
     tombstones: tuple[Tombstone, ...] = ()
-    """The removed nodes, oldest first, limited to limits.MAX_TOMBSTONES."""
+    """The nodes that were removed from the cluster, oldest first; at most limits.MAX_TOMBSTONES are kept."""
     databases: dict[str, Database] = {}
     users: dict[str, User] = {}
     recent_results: RecentResults = RecentResults()
     feature_level: int = 0
-    """The version of the rules by which commands are applied (RaiseFeatureLevel)."""
+    """The cluster's feature level: the version of the rules by which metadata commands are applied.
+
+    RaiseFeatureLevel raises it after an upgrade.
+    """
     authentication: Authentication = Authentication()
     dropped: tuple[DroppedObject, ...] = ()
     """Objects that UNDROP can restore, oldest drop first; bounded by limits.MAX_DROPPED_OBJECTS and
     MAX_DROPPED_OBJECT_ITEMS."""
     recoveries: tuple[Recovery, ...] = ()
-    """The quorum recoveries, oldest first. The time of the last one distinguishes current from previous voters."""
+    """The recoveries from a lost Raft quorum (``dsdbd recover``), oldest first.
+
+    Nodes compare the time of the last recovery to recognize voters whose Raft log predates it.
+    """
     query_nodes: tuple[QueryNode, ...] = ()
     backup: BackupRun | None = None
     """The latest scheduled backup, or None until a node with ``[backup] destination`` has started one."""

@@ -13,7 +13,10 @@ from dsdbd.meta.raft.library import LONG_AGO_S, monotonic_s
 
 CHECK_PERIOD_S: Final = 1.0
 BALLAST_BYTES: Final = 4 << 20
-"""The size of the ballast file, which is enough for thousands of drop commands."""
+"""The size of the file that reserves disk space for the Raft log, which is deleted when the disk is full.
+
+The space is enough for thousands of drop commands.
+"""
 
 
 class BallastFile:
@@ -54,7 +57,7 @@ class DiskSpace:
         self._free_bytes, self._checked_s = 0, LONG_AGO_S
 
     def has(self, needed_bytes: int = limits.MIN_RAFT_FREE_BYTES) -> bool:
-        """Return True if ``needed_bytes`` are free; the default is the minimum required for any entry."""
+        """Return True if the Raft log's disk has ``needed_bytes`` free; the default is the minimum for any entry."""
         if monotonic_s() - self._checked_s >= CHECK_PERIOD_S:
             self.ran_out()
             with contextlib.suppress(OSError):
@@ -71,7 +74,10 @@ class DiskSpace:
             self._free_bytes = self._read_free_bytes()
 
     def admits(self, command: bytes) -> bool:
-        """Return True if there is enough space for the leader to accept ``command`` (empty for a barrier)."""
+        """Return True if the disk has enough space for the leader to append ``command`` to the Raft log.
+
+        The command is empty for a read barrier.
+        """
         return self.has(limits.MIN_METADATA_FREE_BYTES) or (self.has() and not (command and self._creates(command)))
 
     def ran_out(self) -> None:

@@ -168,7 +168,7 @@ class Journal:
         self._entries = []
 
     def deleteEntriesFrom(self, position: int) -> None:  # noqa: N802  the library's name
-        """Keep the first ``position`` entries."""
+        """Truncate the Raft log to its first ``position`` entries."""
         self._append(RecordType.TRUNCATE, records.count_payload(position))
         del self._entries[position:]
 

@@ -23,7 +23,7 @@ class Change(NamedTuple):
 
 
 def encode_change(change: Change) -> bytes:
-    """Return the library's membership command without its type byte."""
+    """Encode the addition or removal of a voter as a pysyncobj log command, without the leading type byte."""
     return codec.encode((change.operation, change.address))
 
 
@@ -61,7 +61,7 @@ def members_at(base: Iterable[str], entries: Iterable[LogEntry]) -> set[str]:
 
 
 def members_before(members: Iterable[str], newest_first: Iterable[LogEntry]) -> set[str]:
-    """Return the voters before the given entries (newest first) took effect."""
+    """Return the voter set that results from undoing the membership changes in ``entries`` (newest first)."""
     result = set(members)
     for entry in newest_first:
         change = parse_change(entry.command)

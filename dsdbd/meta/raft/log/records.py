@@ -158,7 +158,10 @@ def replay(data: bytes) -> JournalContent:
 
 
 def _witness_of_corruption(data: bytes, corrupt_offset: int, salt: int) -> int | None:
-    """Return the offset of a record proving that the bad bytes were synced, or None for a torn tail."""
+    """Return the offset of a later record which proves that an unreadable record had been synced to disk.
+
+    Such a record means that the journal is corrupt. Returns None if there is none, as after a torn write.
+    """
     offset = corrupt_offset + 1
     while offset + _HEADER.size <= len(data):
         record = parse_record(data, offset, salt) if data[offset + 16] in _TYPES else None
@@ -172,22 +175,22 @@ def _witness_of_corruption(data: bytes, corrupt_offset: int, salt: int) -> int |
 
 
 def entry_payload(entry: LogEntry) -> bytes:
-    """Return the payload of an ENTRY record."""
+    """Encode a Raft log entry as the payload of an ENTRY journal record."""
     return _ENTRY.pack(entry.log_index, entry.term) + entry.command
 
 
 def count_payload(value: int) -> bytes:
-    """Return the payload of a TRUNCATE or COMMIT record."""
+    """Encode an entry count or a commit index as the payload of a TRUNCATE or COMMIT journal record."""
     return _U64.pack(value)
 
 
 def vote_payload(term: int, vote: str | None) -> bytes:
-    """Return the payload of a VOTE record."""
+    """Encode the Raft term and vote as the payload of a VOTE journal record."""
     return codec.encode((term, vote))
 
 
 def members_payload(members: Sequence[str]) -> bytes:
-    """Return the payload of a MEMBERS record."""
+    """Encode the initial Raft voters as the payload of a MEMBERS journal record."""
     return codec.encode(list(members))
 
 

@@ -133,7 +133,10 @@ class SnapshotStore:
         return SERIALIZER_STATE.SUCCESS, self._log_id
 
     def serialize(self, data: tuple[Any, Any, Any, Any], log_id: int) -> None:
-        """Start a snapshot at the entry ``data[1]``; the library removes the log up to ``log_id`` afterwards."""
+        """Start writing a snapshot up to the log entry ``data[1]``.
+
+        pysyncobj afterwards removes the log entries up to ``log_id``.
+        """
         if self._worker is not None or monotonic_s() < self._not_before_s:
             return
         entry, previous = LogEntry(*data[1]), LogEntry(*data[2])

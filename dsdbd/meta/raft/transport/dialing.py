@@ -30,7 +30,7 @@ KEEP_ALIVE_S: Final = 1.0
 
 
 class DialLoop:
-    """Opens the links that the transport needs, on the Raft thread's loop.
+    """Opens outgoing connections to other Raft nodes, on the Raft thread's event loop.
 
     ``locate`` maps a voter's address to its current address.
     """
@@ -51,7 +51,7 @@ class DialLoop:
         self._reported: dict[str, str] = {}
 
     def start(self) -> None:
-        """Start dialing, or dial new peers immediately if already started."""
+        """Start connecting to Raft peers, or connect to newly added peers immediately if already started."""
         if self._timer is not None:
             self._timer.cancel()
         self._turn()

@@ -88,7 +88,7 @@ class Credentials:
         return derive_key(self.secret, self.cluster_id)
 
     def proved_key(self, label: bytes, transcript: bytes, proof: bytes) -> bytes | None:
-        """Return the key that produced ``proof``, or None if it matches no accepted secret."""
+        """Return the key with which a peer computed its handshake proof, or None if no accepted secret matches."""
         for secret in (self.secret, *self.others):
             key = derive_key(secret, self.cluster_id)
             if hmac.compare_digest(proof, _mac(key, label, transcript)):
@@ -186,7 +186,7 @@ class Dialer:
         derive_key(self._ours.secret, self._ours.cluster_id)
 
     def receive(self, body: bytes) -> tuple[bytes, Session]:
-        """Process the acceptor's frame, and return the reply and the session.
+        """Process the accepting node's handshake frame, and return the reply and the authenticated session.
 
         Raises HandshakeRefused, or ValueError for a frame that is not part of a handshake.
         """

@@ -1,4 +1,4 @@
-"""Validates the structure of Raft messages from authenticated peers before the library sees them.
+"""Validates the structure of Raft messages from authenticated peers before pysyncobj processes them.
 
 This module performs no I/O.
 """
@@ -34,7 +34,7 @@ _ENTRY_TYPES: Final = frozenset((0, 1, 2))
 
 
 def check_message(value: object) -> Message:
-    """Return ``value`` as a message, or raise ValueError if the library could not process it safely."""
+    """Return ``value`` as a Raft message, or raise ValueError if pysyncobj could not process it safely."""
     if not isinstance(value, dict):
         raise ValueError("a Raft message must be a map")  # noqa: TRY004  a peer's fault, not a caller's
     kind = value.get("type")
@@ -56,11 +56,11 @@ def check_message(value: object) -> Message:
 
 
 def drop_known_entries(message: Message, term_at: Callable[[int], int | None]) -> bool:
-    """Strip already known entries from an append; return True if none remain and the log has later entries.
+    """Remove the entries that the local Raft log already contains from an AppendEntries message.
 
-    ``term_at`` returns the term of the entry at an index, or None. Raft deletes entries only if they conflict, but the
-    library deletes everything after the previous index and appends it again, so a crash in between would lose
-    acknowledged entries.
+    Returns True if no entries remain in the message and the local log has later entries. ``term_at`` returns the term
+    of the entry at an index, or None. Raft deletes entries only if they conflict, but pysyncobj deletes everything
+    after the previous index and appends it again, so a crash in between would lose acknowledged entries.
     """
     previous = message["prevLogIdx"]
     if previous is None or term_at(previous) != message["prevLogTerm"]:

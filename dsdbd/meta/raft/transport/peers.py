@@ -25,7 +25,7 @@ from dsdbd.meta.raft.transport.messages import Message, check_message
 
 _DUPLICATE_WINDOW_S: Final = 2.0
 _REACH_S: Final = 3.0
-"""How long an address continues to be dialed after the last call to ``reach``."""
+"""How long this node keeps trying to connect to a Raft node outside its configuration after a call to ``reach``."""
 _FROM_LEARNER_NODE: Final = frozenset(("next_node_idx", "apply_command", "apply_command_response"))
 
 _HEARTBEAT: Final = frozenset(("append_entries", "next_node_idx"))
@@ -74,7 +74,7 @@ class PeerTransport(Transport):  # type: ignore[misc]  # the library is untyped
         self.nodes = set(others)
 
     def role(self) -> PeerRole:
-        """Return the role that this node claims in a handshake.
+        """Return the Raft role, voter or learner, that this node announces in a connection handshake.
 
         An uncommitted promotion does not count, because other nodes may not know of it, and only a learner receives the
         entries that roll it back.
@@ -160,7 +160,7 @@ class PeerTransport(Transport):  # type: ignore[misc]  # the library is untyped
     # --- for the links
 
     def opened(self, link: Link) -> None:
-        """Assign an authenticated link to its peer, or close it."""
+        """Start using a newly authenticated connection for its Raft peer, or close it if it is not wanted."""
         node = TCPNode(link.peer)
         if node in self.nodes or (link.peer_role == "voter" and not self.core.is_leader):
             self._serve_voter(link, node)
