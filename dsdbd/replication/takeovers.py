@@ -22,12 +22,12 @@ if TYPE_CHECKING:
 
 
 class PendingTakeover(msgspec.Struct):
-    """The state of one shard takeover. ``shard`` still lists the previous owners.
+    """The state of a shard that this node is becoming an owner of, but cannot serve until it has the last writes.
 
-    ``replaces`` is the owner that this node replaces, or 0. ``since_versions`` maps each previous owner to the version
-    below which this node already has its rows. ``synced`` holds the previous owners whose newer rows have also been
-    pulled since this node became an owner. ``overdue`` is True if pulls from a previous owner have been failing for a
-    long time.
+    ``shard`` still lists the previous owners. ``replaces`` is the owner that this node replaces, or 0.
+    ``since_versions`` maps each previous owner to the write version below which this node already has its rows.
+    ``synced`` holds the previous owners whose newer rows have also been fetched since this node became an owner.
+    ``overdue`` is True if fetching from a previous owner has been failing for a long time.
     """
 
     shard: Shard
@@ -40,7 +40,10 @@ class PendingTakeover(msgspec.Struct):
 
 
 class PendingTakeovers:
-    """The pending shard takeovers of a node, by shard ID. Must be used on the event loop, except where noted."""
+    """The shards, by ID, that this node cannot serve until it has fetched the previous owners' last writes.
+
+    Must be used on the event loop, except where noted.
+    """
 
     def __init__(self, node: LocalNode) -> None:
         self._node = node
@@ -51,7 +54,7 @@ class PendingTakeovers:
         return shard_id in self.by_shard
 
     def overdue(self) -> list[int]:
-        """Return the shards whose takeover has been waiting a long time for a previous owner. Thread-safe."""
+        """Return the newly owned shards that have long been waiting for a previous owner's writes. Thread-safe."""
         return sorted(shard_id for shard_id, takeover in tuple(self.by_shard.items()) if takeover.overdue)
 
     async def wait_for(self, places: Iterable[ShardPlace], timeout_s: float) -> None:
@@ -70,7 +73,7 @@ class PendingTakeovers:
             ) from None
 
     def finish(self, shard_id: int) -> None:
-        """Finish a takeover, because the local replica is complete or this node will not become an owner."""
+        """Stop delaying reads of a transferred shard: its replica is complete, or this node will not own it."""
         takeover = self.by_shard.pop(shard_id, None)
         if takeover is not None:
             takeover.finished.set()

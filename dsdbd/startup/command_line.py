@@ -94,7 +94,7 @@ class Invocation(msgspec.Struct, frozen=True):
     has_empty_join: bool = False
     """Whether ``-join`` or ``-cluster`` was given without a value, which usually comes from an unset shell variable."""
     is_config_discovered: bool = False
-    """Whether ``config_path`` was discovered from the packaged service instead of being specified by the caller."""
+    """Whether ``config_path`` was taken from the installed system service instead of being specified by the caller."""
 
 
 def parse(argv: Sequence[str]) -> Invocation:

@@ -18,7 +18,10 @@ _AUTHORITIES = ("SSL_CERT_FILE", "SSL_CERT_DIR")
 _GC_THRESHOLD = 50_000
 """The garbage collection threshold. A write allocates thousands of objects, and almost none are cyclic garbage."""
 _HIDDEN = ("cryptography", "rich")
-"""Optional dependencies to hide during startup. Other libraries import them only if they are installed."""
+"""Installed packages that are hidden during startup to make it faster.
+
+Other libraries would import them for optional features that the daemon does not use.
+"""
 _DESCRIPTIONS = "pyarrow.vendored.docscrape"
 
 
@@ -43,7 +46,7 @@ class _MaskedArrays(ModuleType):
 
 
 class _EmptyDocstring(dict[str, tuple[()]]):
-    """A stub for pyarrow's docstring parser, in which every section is empty."""
+    """A stub for pyarrow's docstring parser that reports every section as empty, which makes pyarrow load faster."""
 
     def __init__(self, _: str) -> None:
         super().__init__()

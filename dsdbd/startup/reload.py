@@ -30,11 +30,11 @@ class ConfigReloader:
         self._wanted = asyncio.Event()
 
     def request(self) -> None:
-        """Schedule a reload. Several requests may be coalesced into one reload."""
+        """Schedule a reload of the configuration. Several requests may be coalesced into one reload."""
         self._wanted.set()
 
     async def run(self) -> None:
-        """Perform the requested reloads until cancelled."""
+        """Reload the configuration whenever a reload is requested, until cancelled."""
         while True:
             await self._wanted.wait()
             self._wanted.clear()

@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 log = structlog.get_logger("daemon")
 _DISK_POLL_INTERVAL_S = 1.0
 _MARK_RENEWAL_INTERVAL_S = 60.0
-"""How often the directory marker files are renewed. They are used to detect an older copy of a directory."""
+"""How often the marker file in each storage directory is updated, so that an outdated copy can be detected."""
 
 
 async def open_handoff(services: Services) -> None:
@@ -96,7 +96,7 @@ async def open_store(services: Services) -> None:
 
 
 def _may_have_lost_types(state: MetaState) -> bool:
-    """Return True if recovery may have lost field types and all nodes support fields with multiple types."""
+    """Return True if ``dsdbd recover`` may have lost field types and all nodes support mixed-type fields."""
     return state.recovered_ns > 0 and state.feature_level >= 1
 
 
@@ -135,7 +135,7 @@ async def monitor_disks(services: Services) -> None:
 
 
 async def _accept_loss(services: Services) -> None:
-    """Accept the data loss: drop this node's ownership of replicated shards and mark the others incomplete."""
+    """Continue after a lost disk: give up the shards that have other replicas, and mark the rest as incomplete."""
     node, storage = services.node, services.storage
     storage.progress = "dropping the local replicas of shards that other nodes also own"
     lost = await drop_replicas(node)
@@ -145,7 +145,7 @@ async def _accept_loss(services: Services) -> None:
 
 
 async def _finish_accepting_loss(services: Services, store: Store) -> None:
-    """Set aside shards from an outdated copy of the data directory, retrying while a disk is full or failing."""
+    """Take the shards of an outdated data directory out of service, retrying while a disk is full or failing."""
     node, marks, storage = services.node, services.marks, services.storage
     while True:
         try:
@@ -160,7 +160,10 @@ async def _finish_accepting_loss(services: Services, store: Store) -> None:
 
 
 def _exit_immediately(reason: str) -> NoReturn:
-    """Exit without writing anything. Data written under the mount point would be hidden once the disk returns."""
+    """Exit without writing anything after a disk has disappeared.
+
+    Data written under the empty mount point would be hidden once the disk is mounted again.
+    """
     log.error("disk is gone, stopping at once", reason=reason)
     service_manager.explain(reason, os.environ)
     os._exit(1)

@@ -22,13 +22,19 @@ if TYPE_CHECKING:
     from dsdbd.storage import ShardKey
 
 MAX_MERGED_RECORD_BYTES = 64 << 10
-"""The maximum size of a hint that is eligible for merging. For larger hints, per-request overhead is negligible."""
+"""The maximum size of a hint that may be merged with others into one request.
+
+For larger hints, the per-request overhead is negligible.
+"""
 MAX_CONCURRENT_REQUESTS = 16
 """The maximum number of concurrent hint delivery requests to one owner."""
 
 
 class MergedHints(NamedTuple):
-    """A merged hint, sent as one request. ``places`` holds the indexes of the hints merged into ``record``."""
+    """One or more hints that are merged into ``record`` and delivered in a single request.
+
+    ``places`` holds the positions of these hints in the input of ``merge_hints``.
+    """
 
     places: tuple[int, ...]
     record: Record
@@ -58,7 +64,7 @@ def merge_hints(records: Sequence[Record], most: int) -> list[MergedHints]:
 
 
 def _small_batch(record: Record) -> Batch | None:
-    """Return a record's decoded batch if the record can be merged with others, and None otherwise."""
+    """Return the decoded points of a hint if the hint can be merged with others, and None otherwise."""
     if record.kind is not RecordKind.WRITE or len(record.payload) > MAX_MERGED_RECORD_BYTES:
         return None
     try:
@@ -71,7 +77,7 @@ def _small_batch(record: Record) -> Batch | None:
 
 
 def merge_batches(batches: Sequence[Batch]) -> Batch:
-    """Merge batches into one batch, preserving the version of each row."""
+    """Merge several batches of points into one batch, preserving the write version of each row."""
     alike: dict[tuple[object, ...], list[Points]] = {}
     for batch in batches:
         for points in batch.points:

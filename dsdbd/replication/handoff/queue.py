@@ -30,9 +30,12 @@ from dsdbd.system.free_space import Disks
 _CURSOR = "cursor"
 _QUARANTINE_FILE = "aside.wal"
 MAX_QUARANTINE_BYTES = 16 << 20
-"""The size limit for rejected hints retained for inspection. Above it, only the hint's shard is recorded."""
+"""The size limit for hints that an owner rejected and that are kept on disk for inspection.
+
+Above the limit, a rejected hint is discarded and only its shard is recorded for repair.
+"""
 FILE_AGE_S = 3600.0
-"""The age at which a queue file is rotated. A file expires as a whole, based on the age of its newest record."""
+"""The age at which a hint queue starts a new file. A file expires as a whole, based on the age of its newest hint."""
 
 
 class QueueFull(Overloaded):
@@ -86,9 +89,9 @@ class HandoffQueue:
         return not self._sizes
 
     def oldest_s(self) -> float:
-        """Return the age in seconds of the oldest file's first record, or 0 if the queue is empty. Performs no I/O.
+        """Return the age in seconds of the first hint in the oldest queue file, or 0 if the queue is empty.
 
-        For a file written before the last restart, the age of its last record is used.
+        For a file written before the last restart, the age of its last hint is used. Performs no I/O.
         """
         oldest = min(tuple(self._since_s.values()), default=None)
         return 0.0 if oldest is None else max(0.0, time.time() - oldest)
@@ -138,12 +141,12 @@ class HandoffQueue:
             return []
 
     def delivered(self, position: Position) -> None:
-        """Advance the cursor past the record at ``position``. The next call to ``save`` persists the cursor."""
+        """Mark the hints up to the one at ``position`` as delivered. The next call to ``save`` persists this."""
         with self._lock:
             self._cursor = max(self._cursor, position)
 
     def save(self) -> None:
-        """Persist the cursor, and delete fully delivered files."""
+        """Persist the delivery position, and delete the queue files whose hints have all been delivered."""
         with self._lock:
             for number in [one for one in self._sizes if one < self._cursor[0]]:
                 self._drop_file(number)
@@ -153,7 +156,7 @@ class HandoffQueue:
             durable_files.write_atomic(self.directory / _CURSOR, msgspec.json.encode(self._cursor))
 
     def quarantine(self, record: Record) -> None:
-        """Quarantine a record that its owner rejects permanently. The record is saved if the size limit allows."""
+        """Quarantine a hint that its target node rejects permanently. The hint is saved if the size limit allows."""
         with self._lock:
             self.quarantined += 1
             self.lost_shards.add(record.key)
@@ -165,7 +168,7 @@ class HandoffQueue:
                 self.quarantined_bytes += len(data)
 
     def quarantine_oldest_file(self) -> None:
-        """Move the oldest file, which is unreadable, to ``corrupt``, so that later files can be delivered."""
+        """Move the oldest queue file, which is unreadable, to ``corrupt``, so that later hints can be delivered."""
         with self._lock:
             if not self._sizes:
                 return
@@ -197,13 +200,13 @@ class HandoffQueue:
             return len(doomed)
 
     def close(self) -> None:
-        """Persist the cursor and close the queue files."""
+        """Persist the delivery position and close the queue files."""
         self.save()
         with self._lock:
             self._log.close()
 
     def _read(self, number: int) -> Iterable[tuple[int, Record]]:
-        """Return the valid records of a file. They are cached until a different file is read."""
+        """Return the valid hints in a queue file. They are cached until a different file is read."""
         size = self._sizes.get(number, 0)
         if self._records is None or self._records[0] != number or self._records[2] != size:
             path = self.directory / f"{number:08d}.wal"

@@ -51,12 +51,12 @@ _BARRIER_TIMEOUT_S = 5.0
 _MAX_FAILURES_BEFORE_QUARANTINE = 10
 """The number of consecutive failures after which a rejected hint or an unreadable queue file is quarantined."""
 _TIME_CHECKS, _TIME_CHECK_INTERVAL_S = 100, 0.1
-"""The number of startup checks for cluster clock agreement, and the interval between them.
+"""How many times, and at what interval, hinted handoff checks at startup that the node clocks agree.
 
 If the clocks still disagree after the last check, hint delivery starts anyway.
 """
 _POLL_S = 0.5
-"""How often a sender that is backing off checks whether the owner is reachable again."""
+"""How often hint delivery, while backing off after a failure, checks whether the target node is reachable again."""
 _MAX_CONCURRENT = 256
 """The maximum number of hints in flight to an owner. Sending them one by one would cost a WAL sync per hint."""
 _COUNTED = ("kept", "delivered", "refused", "dropped", "expired", "lostShards", "bytes", "oldestSeconds", "asideBytes")
@@ -70,7 +70,7 @@ class _Target(msgspec.Struct):
     waiting: list[tuple[Record, asyncio.Future[None]]] = msgspec.field(default_factory=list)
     flushing: bool = False
     woken: asyncio.Event = msgspec.field(default_factory=asyncio.Event)
-    """Set when the owner has just responded to another request."""
+    """Set when the target node has just responded to another request, so that hint delivery retries immediately."""
     concurrent: int = 1
     """The number of hints to send concurrently. Starts at one and doubles each time all hints are accepted."""
     read_failures: int = 0
@@ -182,13 +182,17 @@ class HintedHandoff:
         self._update_gauges()
 
     def lost_hints(self) -> dict[int, dict[ShardKey, int]]:
-        """Return the shards with lost hints by owner, each with a sequence number that increases on every loss."""
+        """Return, for each node, the shards that need repair because hints for that node were lost.
+
+        Each shard has a sequence number that increases on every loss, so that a loss during a repair can be detected.
+        """
         return {owner: dict(keys) for owner, keys in self._lost_hints.items() if keys}
 
     def mark_repaired(self, owner: int, keys: Mapping[ShardKey, int]) -> None:
-        """Clear the lost-hint marks of repaired shards, unless more hints were lost during the repair.
+        """Record that an owner's shards were repaired after hints for them were lost.
 
-        ``keys`` is the owner's entry from a call to ``lost_hints`` before the repair.
+        ``keys`` is the owner's entry from a call to ``lost_hints`` before the repair. A shard for which more hints were
+        lost during the repair still needs another repair.
         """
         known = self._lost_hints.get(owner, {})
         done = [key for key, number in keys.items() if known.get(key) == number]
@@ -223,9 +227,9 @@ class HintedHandoff:
             target.woken.set()
 
     def may_miss_points(self, owner: int, shard_id: int | None = None) -> bool:
-        """Return True if an owner has queued hints, or lost hints for ``shard_id`` (None for any shard).
+        """Return True if an owner may be missing points, because hints for it are queued or were lost.
 
-        Thread-safe.
+        Lost hints count only if they were for ``shard_id`` (None for any shard). Thread-safe.
         """
         target = self._targets.get(owner)
         if target is not None and not target.queue.empty:
@@ -322,9 +326,10 @@ class HintedHandoff:
         return size
 
     async def _send_group(self, target: _Target, records: Sequence[tuple[Position, Record]]) -> int:
-        """Deliver the leading records concurrently, and return how many were completed. Raises the first error.
+        """Deliver the first hints in ``records`` concurrently, and return how many were completed.
 
-        Records that follow a failed record are resent with it, which is harmless if they were already stored.
+        Raises the first error. Hints that follow a failed hint are resent with it, which is harmless if they were
+        already stored.
         """
         group = records[: target.concurrent]
         hints = await self._run_in_thread(merge_hints, [record for _, record in group], target.concurrent)
@@ -375,7 +380,7 @@ class HintedHandoff:
         self.note_lost_hints(target.owner, [record.key])
 
     async def _next(self, target: _Target) -> list[tuple[Position, Record]]:
-        """Return the oldest records of a queue. Raises OSError, and quarantines a file after repeated I/O errors."""
+        """Return the oldest hints in a queue. Raises OSError, and quarantines a file after repeated I/O errors."""
         try:
             records = await self._run_in_thread(target.queue.next, _SEND_BYTES)
         except OSError as error:

@@ -73,7 +73,10 @@ def totals_of(grids: Mapping[str, Grid]) -> dict[str, int]:
 
 
 def differing_cells(own: Grid | None, theirs: Grid) -> npt.NDArray[np.uint16]:
-    """Return the non-empty cells of the remote digest grid that differ from the local grid."""
+    """Return the cells (buckets of time and series) in which a remote replica has different data.
+
+    The replicas are compared by the digest of each cell. Cells that are empty in the remote replica are omitted.
+    """
     if own is None:
         return theirs.places
     differ: npt.NDArray[np.bool_] = theirs.sums != own.cells[theirs.places]
@@ -81,10 +84,11 @@ def differing_cells(own: Grid | None, theirs: Grid) -> npt.NDArray[np.uint16]:
 
 
 class PulledCells:
-    """Tracks digest grid cells that still differ after a pull because the local replica has additional values.
+    """Prevents anti-entropy repair from fetching the same rows repeatedly.
 
-    Such a cell is not pulled again until it changes in either replica. The cache is bounded, so an evicted cell may be
-    pulled again.
+    Replicas are compared in cells, which are buckets of time and series. A cell still differs after its rows were
+    fetched if the local replica has additional values. Such a cell is not fetched again until it changes in either
+    replica. The cache is bounded, so an evicted cell may be fetched again.
     """
 
     def __init__(self) -> None:
@@ -92,7 +96,10 @@ class PulledCells:
         self._count = 0
 
     def cells_to_pull(self, pair: Pair, measurement: str, own: Grid | None, theirs: Grid) -> npt.NDArray[np.uint16]:
-        """Return the digest grid cells that differ, excluding those already pulled and unchanged since."""
+        """Return the cells (buckets of time and series) whose rows must be fetched from the remote replica.
+
+        These are the cells whose digests differ, except those that were already fetched and have not changed since.
+        """
         places = differing_cells(own, theirs)
         known = self._known.get((*pair, measurement))
         if not known or own is None:
@@ -102,7 +109,10 @@ class PulledCells:
         return places[np.array(keep, dtype=np.bool_)]
 
     def note_pulled(self, pair: Pair, measurement: str, own: Grid | None, theirs: Grid) -> None:
-        """Record that all cells of ``theirs`` were pulled. ``own`` is the local digest grid after the pull."""
+        """Record that a repair has fetched all rows that the remote digests ``theirs`` cover.
+
+        ``own`` holds the local replica's digests after the repair.
+        """
         self.forget(pair, measurement)
         if own is None:
             return
@@ -116,7 +126,7 @@ class PulledCells:
             self._count += len(known)
 
     def forget(self, pair: Pair, measurement: str) -> None:
-        """Discard the record of which digest grid cells were pulled for a measurement."""
+        """Forget which parts of a measurement earlier repairs have fetched from a remote replica."""
         self._count -= len(self._known.pop((*pair, measurement), ()))
 
 

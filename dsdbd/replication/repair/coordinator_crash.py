@@ -38,12 +38,15 @@ if TYPE_CHECKING:
 log = structlog.get_logger("repair")
 _TICK_S = 1.0
 _MARGIN_S = 3.0
-"""The extra time by which the repair looks back before a coordinator's crash.
+"""The safety margin by which the repair after a coordinator's crash extends its search for recent writes.
 
 It allows for the one-second check interval, clock propagation between nodes, and process pauses.
 """
 _REMEMBERED_S = 120.0
-"""How long recent writes are remembered. If a node was unreachable for longer, all replicas are compared."""
+"""How long a node remembers which shards were written, for the repair after a coordinator's crash.
+
+If the coordinator was unreachable for longer, all replicas are compared instead.
+"""
 _MAX_FAST_PATH_SHARDS = 1024
 """The maximum number of shards to repair immediately after a coordinator crash, most recently written first.
 
@@ -55,7 +58,10 @@ _METADATA_TIMEOUT_S = 2.0
 
 
 class RecentWrites:
-    """Tracks when each local shard was last written, and the newest version over time. Times are monotonic."""
+    """Tracks recent writes, so that they can be repaired if their coordinator crashes.
+
+    It records when each local shard was last written, and a history of the newest write version. Times are monotonic.
+    """
 
     def __init__(self) -> None:
         self._written_s: dict[int, float] = {}
@@ -66,7 +72,7 @@ class RecentWrites:
         self._written_s[shard_id] = now_s
 
     def record_version(self, newest_version: int, now_s: float) -> None:
-        """Record the newest version assigned or observed, and discard old entries. Call once per second."""
+        """Add the newest write version to the history, and discard old history. Call this once per second."""
         self._versions.append((now_s, newest_version))
         while self._versions[0][0] < now_s - 2 * _REMEMBERED_S:
             self._versions.popleft()
@@ -78,10 +84,11 @@ class RecentWrites:
         return [shard for _, shard in sorted(found, reverse=True)]
 
     def version(self, since_s: float) -> int:
-        """Return a lower bound for the versions assigned since ``since_s`` by nodes in contact with this node.
+        """Return a lower bound for the versions of the writes that started after the time ``since_s``.
 
-        The bound does not depend on wall clocks, because each node assigns versions higher than any it has seen. For
-        times before the first recorded version, versions are assumed to increase with time.
+        The bound covers all coordinators in contact with this node. It does not depend on wall clocks, because each
+        node assigns versions higher than any it has seen. For times before the first recorded version, versions are
+        assumed to increase with time.
         """
         first_s, first = self._versions[0] if self._versions else (since_s, 0)
         before = first - int((first_s - since_s) * 1e9)
@@ -89,7 +96,10 @@ class RecentWrites:
 
 
 def nodes_by_shard(found: Mapping[int, Sequence[int]]) -> dict[int, list[int]]:
-    """Convert ``found`` from shards by node to source nodes by shard, most recently written shard first."""
+    """Invert a mapping from node IDs to their recently written shards, and return the nodes for each shard.
+
+    The most recently written shards come first.
+    """
     ranked: dict[int, list[int]] = {}
     for rank in range(max(map(len, found.values()), default=0)):
         for node_id, shards in found.items():
@@ -99,10 +109,10 @@ def nodes_by_shard(found: Mapping[int, Sequence[int]]) -> dict[int, list[int]]:
 
 
 class _Check(msgspec.Struct):
-    """The repair state for one failed coordinator, whose writes since ``since_s`` may be missing.
+    """The state of the repair after one coordinator failed; its writes since ``since_s`` may be missing here.
 
-    Until ``asked`` is set, any shard may be affected; afterwards, only the shards in ``open`` are. Reads do not wait
-    beyond ``until_s``.
+    ``asked`` is set once the peers have reported which shards were written. Until then any shard may be affected;
+    afterwards, only the shards in ``open`` are. Reads do not wait for the repair beyond ``until_s``.
     """
 
     number: int
@@ -113,7 +123,10 @@ class _Check(msgspec.Struct):
     open: dict[int, asyncio.Event] = msgspec.field(default_factory=dict)
 
     def waits_for(self, shard_id: int) -> asyncio.Event | None:
-        """Return the event that a read of the shard must wait for, or None if it need not wait. Thread-safe."""
+        """Return the event that a read must wait for while a shard is repaired after a coordinator's crash.
+
+        Returns None if the read need not wait. Thread-safe.
+        """
         return self.open.get(shard_id) if self.asked.is_set() else self.asked
 
     def end(self) -> None:
@@ -127,14 +140,14 @@ class Pull(Protocol):
     """A callable that pulls part of a shard from another node into the local replica."""
 
     def __call__(self, place: ShardPlace, from_node: int, part: Range) -> Awaitable[object]:
-        """Pull ``part`` of the shard from ``from_node``. Raises DSDBError."""
+        """Fetch the rows in ``part`` of a shard that the local replica lacks from ``from_node``. Raises DSDBError."""
 
 
 class Suspect(Protocol):
     """A callable that schedules an early, full comparison of replicas."""
 
     def __call__(self, *, node: int | None = None, shards: Collection[int] | None = None) -> None:
-        """Schedule a comparison of ``shards`` with ``node``. None means all shards or all nodes."""
+        """Schedule an anti-entropy comparison of ``shards`` with ``node``. None means all shards or all nodes."""
 
 
 class CrashedCoordinators:
@@ -182,7 +195,7 @@ class CrashedCoordinators:
     # --- for other nodes
 
     async def serve_recent_writes(self, body: bytes) -> bytes:
-        """Handle a RecentWritesRequest."""
+        """Tell a peer which shards were written recently, so that it can repair them after a coordinator's crash."""
         request = decode_request(body, RecentWritesRequest)
         places = self._node.shards.all()
         touched = self._recent_writes.shards(self._now_s() - request.ago_s)

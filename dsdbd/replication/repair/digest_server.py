@@ -57,7 +57,7 @@ log = structlog.get_logger("repair")
 _Args = ParamSpec("_Args")
 _Result = TypeVar("_Result")
 _MAX_GRIDS_PER_RESPONSE = 64
-"""The maximum number of measurements per response. Each measurement's digest grid is at most 8 kB."""
+"""The maximum number of measurements in one anti-entropy digest response. Each takes at most 8 kB."""
 _KEEPALIVE_INTERVAL_S = 1.0
 _METADATA_TIMEOUT_S = 5.0
 
@@ -71,7 +71,7 @@ class ReplicaContent(NamedTuple):
 
 
 class ReplicaTotals(NamedTuple):
-    """A replica's value and tombstone digests, as in ``Summary``, with its tombstone IDs and the CPU time spent."""
+    """The digests of all values and all tombstones in a replica, with its tombstone IDs and the CPU time spent."""
 
     total: int
     tombstones: int
@@ -80,9 +80,10 @@ class ReplicaTotals(NamedTuple):
 
 
 class _CachedTotals(NamedTuple):
-    """A shard's cached total digests, covering write versions lower than ``below`` (0 for all versions).
+    """The cached digests of a whole replica, for anti-entropy comparisons.
 
-    The entry is valid while the shard's change count for those versions and its tombstone count are unchanged.
+    The digests cover write versions lower than ``below`` (0 for all versions). They are valid while the shard's change
+    count for those versions and its tombstone count are unchanged.
     """
 
     shard: Shard
@@ -111,10 +112,13 @@ class DigestServer:
         self._is_closed = False
         self._cached: dict[int, _CachedTotals] = {}
         self._totals_locks: defaultdict[int, asyncio.Lock] = defaultdict(asyncio.Lock)
-        """Per-shard locks, so that concurrent comparisons with several nodes compute the totals only once."""
+        """Per-shard locks, so that concurrent comparisons with several nodes compute a shard's digests only once."""
 
     def run(self, function: Callable[_Args, _Result], *args: _Args.args, **kwargs: _Args.kwargs) -> Future[_Result]:
-        """Run a function in a thread reserved for foreground requests. Raises ShardUnavailable after ``close``."""
+        """Run a function in a thread that is reserved for repairs for which a client or peer is waiting.
+
+        Raises ShardUnavailable after ``close``.
+        """
         return self._submit(self._foreground, partial(function, *args, **kwargs))
 
     def _submit(self, threads: ThreadPoolExecutor, work: Callable[[], _Result]) -> Future[_Result]:
@@ -149,9 +153,10 @@ class DigestServer:
             raise ShardUnavailable(f"cannot read the local replica of shard {place.shard.id}: {error}") from error
 
     async def totals(self, place: ShardPlace, below: int) -> ReplicaTotals:
-        """Return the local replica's total digests, cached while the replica is unchanged. Raises ShardUnavailable.
+        """Return one digest of the local replica's values and one of its tombstones. Raises ShardUnavailable.
 
-        A cached result has a ``took_s`` of 0, unless it is specific to the version bound ``below``.
+        A nonzero ``below`` limits the digests to lower write versions. The result is cached while the replica is
+        unchanged. A cached result reports no CPU time (``took_s``) unless ``below`` is nonzero.
         """
         shard_id = place.shard.id
         async with self._totals_locks[shard_id]:
@@ -181,7 +186,7 @@ class DigestServer:
                 del self._totals_locks[shard_id]
 
     async def summaries(self, body: bytes) -> bytes:
-        """Handle a SummariesRequest. Shards that are unknown or unreadable on this node are omitted."""
+        """Return the digests of the shards in a peer's SummariesRequest, omitting unknown or unreadable shards."""
         request = decode_digest_request(body, SummariesRequest)
         await reach_index(self._node, request.metadata_index, _METADATA_TIMEOUT_S)
         found = []
@@ -198,7 +203,10 @@ class DigestServer:
         return encode(SummariesResponse(found, self._handoff.queued_bytes(request.data_id)))
 
     async def digests(self, body: bytes) -> bytes:
-        """Handle a DigestsRequest. Raises ShardUnavailable."""
+        """Return the detailed digests of the measurements in which a peer's replica differs from the local one.
+
+        Raises ShardUnavailable.
+        """
         request = decode_digest_request(body, DigestsRequest)
         place = await self._place(request.shard_id, request.metadata_index)
         content = await self.content(place, request.part)
@@ -218,7 +226,10 @@ class DigestServer:
         return encode(DigestsResponse(grids, tombstones, more=len(names) > len(grids)))
 
     async def export(self, body: bytes) -> AsyncGenerator[bytes, None]:
-        """Yield the response frames for an ExportRequest. Raises ShardUnavailable only before the first frame."""
+        """Stream the rows that a peer requests to repair its replica, as response frames.
+
+        Raises ShardUnavailable only before the first frame.
+        """
         request = decode_digest_request(body, ExportRequest)
         place = await self._place(request.shard_id, request.metadata_index)
         replica = self.replica(place)

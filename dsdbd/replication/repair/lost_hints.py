@@ -44,12 +44,12 @@ class RetryTimes:
         return now_s >= self._retry_at_s.get(owner, float("-inf"))
 
     def failed(self, owner: int, now_s: float) -> None:
-        """Record a failed attempt."""
+        """Record a failed repair of an owner, which increases the delay before the next attempt."""
         failures = self._failures[owner] = self._failures.get(owner, 0) + 1
         self._retry_at_s[owner] = now_s + self._backoff.pause_s(failures)
 
     def succeeded(self, owner: int) -> None:
-        """Record a successful attempt."""
+        """Record a successful repair of an owner, which resets its retry delay."""
         self._failures.pop(owner, None)
         self._retry_at_s.pop(owner, None)
 

@@ -28,9 +28,9 @@ _DigestRequest = TypeVar("_DigestRequest", "SummariesRequest", "DigestsRequest",
 
 
 class SummariesRequest(msgspec.Struct, frozen=True, array_like=True):
-    """A request for the total digest of each listed shard.
+    """An anti-entropy request for one digest of each listed shard, to find the replicas that differ.
 
-    ``shards`` pairs each shard ID with an exclusive upper bound on versions (0 for no bound). ``data_id`` is the
+    ``shards`` pairs each shard ID with an exclusive upper bound on write versions (0 for no bound). ``data_id`` is the
     requesting node, and ``metadata_index`` is the index of the metadata in which it looked up the shards.
     """
 
@@ -56,11 +56,12 @@ class SummariesResponse(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Range(msgspec.Struct, frozen=True, kw_only=True):
-    """The part of a shard to compare.
+    """The part of a shard that an anti-entropy repair compares between two replicas.
 
     ``measurements`` is None for all measurements, and the time range is inclusive. ``below`` is an exclusive upper
-    bound on versions (0 for no bound). If ``since`` is nonzero, it is an inclusive lower bound on versions and
-    ``below`` must be 0; a nonzero ``coordinator`` then selects only the versions assigned by the node with that ID.
+    bound on write versions (0 for no bound). If ``since`` is nonzero, it is an inclusive lower bound on write versions
+    and ``below`` must be 0; a nonzero ``coordinator`` then selects only the writes that the node with that ID
+    coordinated.
     """
 
     measurements: Collection[str] | None = None
@@ -72,12 +73,12 @@ class Range(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def is_all(self) -> bool:
-        """True if the range covers the whole shard, apart from any upper bound on versions."""
+        """True if the range covers the whole shard, apart from any upper bound on write versions."""
         return self.measurements is None and self.min_ns == MIN_NS and self.max_ns == MAX_NS and not self.since
 
 
 class DigestsRequest(msgspec.Struct, frozen=True, array_like=True):
-    """A request for the digest grids of the measurements in which two replicas differ.
+    """An anti-entropy request for detailed digests, by time and series, of the measurements that differ.
 
     ``totals`` holds the requester's digest for each measurement, and ``tombstones`` is the digest of its tombstones.
     ``after`` is the last measurement name in the previous response, for pagination. The remaining fields select the
@@ -99,7 +100,7 @@ class DigestsRequest(msgspec.Struct, frozen=True, array_like=True):
 
     @property
     def part(self) -> Range:
-        """The part of the shard that is compared."""
+        """The measurements, time range and write versions of the shard that this request compares."""
         return Range(
             measurements=self.measurements,
             min_ns=self.min_ns,
@@ -111,9 +112,9 @@ class DigestsRequest(msgspec.Struct, frozen=True, array_like=True):
 
 
 class WireGrid(msgspec.Struct, frozen=True, array_like=True):
-    """The wire format of a digest ``Grid``.
+    """The wire format of a ``Grid``, which holds a measurement's digests in buckets of time and series.
 
-    ``places`` holds the cell indexes as little-endian u16, and ``sums`` holds their digests as little-endian u64.
+    ``places`` holds the bucket indexes as little-endian u16, and ``sums`` holds their digests as little-endian u64.
     """
 
     measurement: str
@@ -122,10 +123,10 @@ class WireGrid(msgspec.Struct, frozen=True, array_like=True):
 
 
 class DigestsResponse(msgspec.Struct, frozen=True, array_like=True):
-    """The grids of the measurements whose totals differ, sorted by name.
+    """The digests, by time and series, of each measurement in which two replicas differ, sorted by name.
 
     ``more`` is True if further measurements follow the last name. If the only differences are measurements that exist
-    solely on the requester, an empty grid for one of them signals that the replicas differ. ``tombstones`` holds all
+    solely on the requester, empty digests for one of them signal that the replicas differ. ``tombstones`` holds all
     tombstones, encoded as in a shard's tombstone file, or is empty if both replicas have the same tombstones.
     """
 
@@ -135,11 +136,12 @@ class DigestsResponse(msgspec.Struct, frozen=True, array_like=True):
 
 
 class ExportRequest(msgspec.Struct, frozen=True, array_like=True):
-    """A request for the rows in the given cells (little-endian u16 indexes) of a measurement.
+    """An anti-entropy request for a measurement's rows in the buckets of time and series whose digests differ.
 
-    The response is a stream of frames. ``FRAME_ROWS`` is followed by a four-byte little-endian length and an encoded
-    batch. ``FRAME_ALIVE`` is a keepalive sent while the next batch is prepared. The stream ends with ``FRAME_END``, or
-    with ``FRAME_ERROR`` followed by a length and an error body.
+    The buckets (cells) are given as little-endian u16 indexes. The response is a stream of frames. ``FRAME_ROWS`` is
+    followed by a four-byte little-endian length and an encoded batch of rows. ``FRAME_ALIVE`` is a keepalive sent while
+    the next batch is prepared. The stream ends with ``FRAME_END``, or with ``FRAME_ERROR`` followed by a length and an
+    error body.
     """
 
     metadata_index: int

@@ -1,4 +1,4 @@
-"""Tracks running and recently finished repair pulls, for SHOW REPAIRS."""
+"""Tracks running and recently finished replica repairs, for SHOW REPAIRS."""
 
 from __future__ import annotations
 
@@ -14,11 +14,18 @@ _MAX_FINISHED_PULLS = 100
 
 RUNNING, DONE, FAILED = "running", "done", "failed"
 Row = tuple[int, str, str, str, int | None, int | None, str, int, int, int, str]
-"""A row of shard, database, retention policy, kind, from, to, state, rows, bytes, start time (Unix ns) and error."""
+"""A row of SHOW REPAIRS.
+
+The columns are shard, database, retention policy, kind, source node, target node, state, rows, bytes, start time (Unix
+ns) and error.
+"""
 
 
 class RepairProgress(msgspec.Struct):
-    """The progress of one pull from another owner. ``rows``, ``bytes`` and ``tombstones`` count received data."""
+    """The progress of one repair, which fetches missing data from another replica.
+
+    ``rows``, ``bytes`` and ``tombstones`` count the data received.
+    """
 
     shard_id: int
     database: str
@@ -34,7 +41,7 @@ class RepairProgress(msgspec.Struct):
 
     @classmethod
     def begin(cls, place: ShardPlace, from_node: int, to_node: int, now_ns: int) -> RepairProgress:
-        """Create the progress record for a pull that starts at ``now_ns``."""
+        """Create the progress record for a replica repair that starts at ``now_ns``."""
         return cls(place.shard.id, place.database.name, place.policy.name, from_node, to_node, now_ns)
 
     @property
@@ -43,7 +50,7 @@ class RepairProgress(msgspec.Struct):
         return bool(self.rows or self.bytes or self.tombstones)
 
     def row(self) -> Row:
-        """Return the SHOW REPAIRS row for this pull."""
+        """Return the SHOW REPAIRS row for this repair."""
         return (
             self.shard_id,
             self.database,
@@ -60,24 +67,27 @@ class RepairProgress(msgspec.Struct):
 
 
 class RecentRepairs:
-    """The running pulls, and the most recent finished pulls that received data or failed."""
+    """The replica repairs that SHOW REPAIRS lists.
+
+    These are the running repairs, and the most recent finished repairs that received data or failed.
+    """
 
     def __init__(self) -> None:
         self._running: list[RepairProgress] = []
         self._ended: deque[RepairProgress] = deque(maxlen=_MAX_FINISHED_PULLS)
 
     def begin(self, one: RepairProgress) -> None:
-        """Register a pull that is starting."""
+        """Register a replica repair that is starting."""
         self._running.append(one)
 
     def end(self, one: RepairProgress, error: str = "") -> None:
-        """Mark a pull as finished. A successful pull that received nothing is discarded."""
+        """Mark a replica repair as finished. A successful repair that received no data is not kept."""
         self._running.remove(one)
         one.state, one.error = (FAILED, error) if error else (DONE, "")
         if one.received_data or error:
             self._ended.append(one)
 
     def rows(self) -> list[Row]:
-        """Return the SHOW REPAIRS rows for pulls that received data or failed, oldest first."""
+        """Return the SHOW REPAIRS rows for the repairs that received data or failed, oldest first."""
         running = [one for one in self._running if one.received_data]
         return [one.row() for one in sorted([*self._ended, *running], key=lambda one: one.started_ns)]

@@ -55,17 +55,23 @@ if TYPE_CHECKING:
 _TIMEOUT_S = 10.0
 """The idle timeout for a peer, which sends keepalives while it computes a response."""
 _MAX_CONCURRENT_MEASUREMENTS = 8
-"""The number of measurements to pull concurrently. Agents write hundreds of small ones, so latency dominates."""
+"""The number of measurements that a repair fetches concurrently.
+
+Monitoring agents write hundreds of small measurements, so request latency dominates the duration of a repair.
+"""
 _CHUNK_BYTES = 1 << 20
 _MAX_FRAME_BYTES = 64 << 20
 _ROUNDS = 4
-"""The maximum number of comparisons per pull. Receiving tombstones can change which rows differ."""
+"""The maximum number of times that one repair compares two replicas.
+
+A repair may need to compare again because the tombstones that it receives can change which rows differ.
+"""
 _MAX_OVERLOAD_ATTEMPTS = 20
 _OVERLOAD_RETRY_DELAY_S = 0.5
 
 
 class Pulled(NamedTuple):
-    """The result of a pull.
+    """The result of repairing a local replica from another node.
 
     ``equal`` is True if the final comparison found no differences. ``shared_tombstones`` holds the IDs of the local
     tombstones that the remote replica also has. ``took_s`` is the CPU time spent computing local digests.
@@ -77,7 +83,10 @@ class Pulled(NamedTuple):
 
 
 class Puller:
-    """Pulls rows into local replicas, optionally with a rate limit. Must be used on the event loop."""
+    """Repairs local replicas by fetching missing rows from other nodes, optionally with a rate limit.
+
+    Must be used on the event loop.
+    """
 
     def __init__(
         self,
@@ -97,19 +106,19 @@ class Puller:
         self._last_resort = False
 
     def at_rate(self, rate: RateLimiter) -> Puller:
-        """Return a copy of this puller whose pulls share the given byte rate limit."""
+        """Return a copy of this object whose repairs share the given limit on bytes per second."""
         rated = copy.copy(self)
         rated._rate = rate
         return rated
 
     def for_reads(self) -> Puller:
-        """Return a puller that also tries recently failed owners, as a last resort for a read."""
+        """Return a copy of this object for read repair, which also tries recently failed owners as a last resort."""
         puller = copy.copy(self)
         puller._last_resort = True
         return puller
 
     async def pull(self, place: ShardPlace, from_node: int, part: Range, progress: RepairProgress) -> Pulled:
-        """Pull everything that ``from_node`` has in part of a shard into the local replica.
+        """Fetch the rows and tombstones that the local replica lacks in part of a shard from ``from_node``.
 
         Raises ShardUnavailable, PeerUnreachable or the remote node's error, or RequestError if a row is rejected
         locally.
@@ -196,7 +205,7 @@ class Puller:
         replica: Replica,
         progress: RepairProgress,
     ) -> None:
-        """Pull the rows of one measurement that fall in the differing cells of its digest grid."""
+        """Fetch one measurement's rows in the buckets of time and series whose digests differ between replicas."""
         pair = place.shard.id, from_node
         theirs = _grid(wire.places, wire.sums)
         cells = self._pulled_cells.cells_to_pull(pair, wire.measurement, own.grids.get(wire.measurement), theirs)
@@ -289,7 +298,7 @@ def _shared_tombstones(own: Sequence[Tombstone], theirs: Sequence[Tombstone], ho
 
 
 def _grid(places: bytes, sums: bytes) -> Grid:
-    """Decode a digest grid received from another node. The grid's total is not needed, so it is set to 0."""
+    """Decode a measurement's digests from another node. Their total is not needed, so it is set to 0."""
     return Grid(np.frombuffer(places, "<u2").astype(np.uint16), np.frombuffer(sums, "<u8").astype(np.uint64), 0)
 
 
@@ -307,7 +316,10 @@ def _missing_rows(replica: Replica, body: bytes) -> Batch | None:
 
 
 async def frames(pieces: AsyncIterator[bytes], peer: str) -> AsyncGenerator[bytes, None]:
-    """Yield the encoded batches in a stream of frames. Raises the remote node's error or ShardUnavailable."""
+    """Yield the encoded batches of rows from a peer's repair response.
+
+    Raises the remote node's error or ShardUnavailable.
+    """
     buffer = bytearray()
     async for piece in pieces:
         buffer += piece

@@ -16,7 +16,10 @@ if TYPE_CHECKING:
 
 
 class QuarantineCheck:
-    """The part of the ``storage`` health check that depends on repair. Use it on the event loop."""
+    """Reports quarantined files, and whether repair has restored their rows, in the ``storage`` health check.
+
+    Use it on the event loop.
+    """
 
     def __init__(self, node: LocalNode, storage: LocalStore, is_clean: Callable[[int], bool]) -> None:
         """Initialize the check.
@@ -29,7 +32,7 @@ class QuarantineCheck:
         self._repaired: set[Path] = set()
 
     def __call__(self) -> Iterator[Check]:
-        """Yield a check for each quarantined file."""
+        """Yield a health check result for each quarantined file."""
         store = self._storage.opened
         files = [one for one in ([] if store is None else store.problems()) if isinstance(one, Quarantined)]
         # Remember repaired files, so that a later outage of another owner does not make them appear unrepaired.

@@ -72,7 +72,7 @@ class ReadRepair:
             await self._request_repair(owner, shards, None, MIN_NS, MAX_NS, everyone=True)
 
     async def answer(self, body: bytes) -> bytes:
-        """Handle a CompleteRequest. Raises NotOwner or ShardUnavailable."""
+        """Repair the local replicas that a peer lists in a CompleteRequest. Raises NotOwner or ShardUnavailable."""
         request = decode_request(body, CompleteRequest)
         await reach_index(self._node, request.metadata_index, _METADATA_TIMEOUT_S)
         places = []
@@ -97,7 +97,7 @@ class ReadRepair:
                     raise result
 
     async def _complete_one(self, place: ShardPlace, part: Range, *, everyone: bool) -> None:
-        """Pull from all other owners concurrently, until enough pulls have succeeded."""
+        """Repair one local replica from all other owners concurrently, until enough of them have succeeded."""
         owners = place.shard.owners
         others = [owner for owner in owners if owner != self._node.data_id]
         needed = len(others) if everyone else peers_for_majority(owners)

@@ -18,23 +18,32 @@ if TYPE_CHECKING:
 MAX_VERSION = (1 << 63) - 1
 """An upper bound on all write versions."""
 COST_SHARE = 400
-"""The minimum delay before a comparison is repeated, as a multiple of its CPU time.
+"""The minimum delay before anti-entropy compares two replicas again, as a multiple of the last CPU time spent.
 
 With three replicas, a node computes digests for its two peers and serves both of their requests, so this limits
 comparisons to 1% of one CPU.
 """
 PAIRS_PER_S = 100
-"""The maximum rate of routine comparisons. A node with many replica pairs lengthens the interval to meet it."""
+"""The maximum number of routine anti-entropy comparisons per second.
+
+A node with many replicas compares each of them less often to stay within this limit.
+"""
 LOW_PRIORITY_INTERVAL_FACTOR = 30
-"""The comparison interval multiplier for shards that change too often to be worth comparing frequently."""
+"""The factor by which the anti-entropy interval is longer for shards that change too often to compare frequently."""
 _SOON_COST_SHARE = 10
 _SOON_TURNS = 3
-"""How many comparisons use the shorter delay (``_SOON_COST_SHARE``) after a difference is found."""
+"""How many anti-entropy comparisons run at a shorter interval after two replicas were found to differ.
+
+``_SOON_COST_SHARE`` determines the shorter interval.
+"""
 HANDOFF_TURNS = 10
-"""The maximum number of times that a repair is deferred to a peer whose hint queue is not shrinking."""
+"""How many times anti-entropy postpones a repair because a peer has hints for this node but is not delivering them."""
 _MAX_HANDOFF_DEFERRALS = 600
 INITIAL_RETRY_DELAY_S = 1.0
-"""The initial delay after a comparison that failed or found pending hints. Failures double it, up to the interval."""
+"""The initial delay before anti-entropy retries a replica comparison that failed or found undelivered hints.
+
+Each failure doubles the delay, up to the regular comparison interval.
+"""
 _MAX_BACKOFF_S = 1024.0
 
 
@@ -92,9 +101,10 @@ class RepairSchedule:
         self._is_initialized = False
 
     def set_pairs(self, others: Mapping[int, Sequence[int]], now_s: float, seldom: Collection[int] = ()) -> None:
-        """Set the local shards, each with its other owners. The first call must use up-to-date metadata.
+        """Set the replicas to compare: the local shards, each with its other owners.
 
-        ``seldom`` lists the shards that are compared less often while their replicas are equal.
+        The first call must use up-to-date metadata. ``seldom`` lists the shards that are compared less often while
+        their replicas are equal.
         """
         self._seldom = seldom
         wanted = [(shard, node) for shard, nodes in others.items() for node in nodes]
@@ -121,10 +131,10 @@ class RepairSchedule:
     def suspect(
         self, now_s: float, *, shards: Collection[int] | None = None, node: int | None = None, lightly: bool = False
     ) -> None:
-        """Mark replica pairs as suspect and schedule an immediate comparison.
+        """Record that local replicas may differ from those of other owners, and schedule an immediate comparison.
 
-        ``shards`` and ``node`` restrict the pairs, and None means all. If ``lightly`` is true, the local replica is
-        still considered complete until the comparison.
+        ``shards`` and ``node`` select the shards and the other owner, and None means all. If ``lightly`` is true, the
+        local replica is still considered complete until the comparison.
         """
         for (shard, other), state in self._states.items():
             if (shards is None or shard in shards) and node in (None, other):
@@ -151,17 +161,27 @@ class RepairSchedule:
         state.is_suspect = True
 
     def suspicions(self, pair: Pair) -> int:
-        """Return how often a replica pair was marked as suspect. ``record_result`` uses the count to detect races."""
+        """Return how many events have suggested that a local replica may differ from another owner's replica.
+
+        ``record_result`` uses the count to detect such an event during a comparison.
+        """
         state = self._states.get(pair)
         return 0 if state is None else state.suspicions
 
     def needs_full_comparison(self, pair: Pair) -> bool:
-        """Return True if the next comparison must include the newest values, because recent writes may be missing."""
+        """Return True if the next comparison of two replicas must include the newest writes.
+
+        Routine comparisons skip these writes because they may be in flight. They are included if some may have been
+        missed.
+        """
         state = self._states.get(pair)
         return state is None or state.is_suspect
 
     def record_result(self, pair: Pair, result: ComparisonResult, now_s: float) -> None:
-        """Record the result of a comparison. A replica pair marked as suspect in the meantime remains suspect."""
+        """Record the result of comparing a local replica with another owner's replica.
+
+        If a new sign of a difference appeared during the comparison, the replicas must still be compared again.
+        """
         state = self._states.get(pair)
         if state is None:
             return
@@ -242,13 +262,13 @@ class RepairSchedule:
         return all(map(self.is_clean, self._others))
 
     def unequal_count(self) -> int:
-        """Return the number of replica pairs that are not known to be equal."""
+        """Return the number of (shard, other owner) pairs whose replica is not known to equal the local replica."""
         return sum(not state.equal for state in self._states.values())
 
     def settled_tombstone_version(self, shard: int, known: Iterable[Tombstone]) -> int:
-        """Return the version up to which every other owner has the local replica's tombstones, or 0 if unknown.
+        """Return the write version up to which a shard's tombstones are known to exist on all other owners.
 
-        This method is thread-safe.
+        Newer tombstones must not be purged yet. Returns 0 if unknown. This method is thread-safe.
         """
         others = self._others.get(shard)
         if others is None:

@@ -47,7 +47,7 @@ if TYPE_CHECKING:
 
 log = structlog.get_logger("repair")
 _SETTLE_S = 2.0
-"""The minimum age of values to compare in a shard that is receiving writes. Newer values may be in flight."""
+"""The minimum age of the writes that anti-entropy compares in an active shard. Newer writes may be in flight."""
 _MAX_SHARDS_PER_REQUEST = 128
 """The maximum number of shards whose digests are fetched in one request."""
 _TIMEOUT_S = 10.0
@@ -60,7 +60,8 @@ _BARRIER_TIMEOUT_S = 5.0
 class _Comparison(NamedTuple):
     """A replica comparison in progress.
 
-    Holds the part of the shard being compared, and how often the replicas had been marked as suspect at the start.
+    It holds the part of the shard being compared, and the initial count of events that suggested a difference between
+    the replicas, so that further events during the comparison can be detected.
     """
 
     part: Range
@@ -146,10 +147,10 @@ class AntiEntropy:
         return self._all_clean and not self._detector.may_have_missed_writes() and not self._takeovers.overdue()
 
     def settled_tombstone_version(self, shard_id: int) -> int:
-        """Return the version up to which every owner is known to have the local replica's tombstones. Thread-safe.
+        """Return the write version up to which a shard's tombstones are known to exist on all owners.
 
-        The result is 0 during a transfer of the shard, and while a previous owner may still have files, because those
-        replicas may lack the tombstones.
+        Newer tombstones must not be purged yet. The result is 0 during a transfer of the shard, and while a previous
+        owner may still have files, because those replicas may lack the tombstones. Thread-safe.
         """
         if not self._enabled:
             return MAX_VERSION
@@ -159,7 +160,7 @@ class AntiEntropy:
         return 0 if shard is None else self._schedule.settled_tombstone_version(shard_id, shard.tombstones())
 
     def suspect_after_failed_write(self, *shards: int) -> None:
-        """Mark replicas as suspect because they rejected a write or delete that other owners may have stored."""
+        """Schedule a repair of replicas that rejected a write or delete that other owners may have stored."""
         for shard_id in shards:
             self._schedule.suspect_after_failed_write(shard_id, self._now_s())
         self._all_clean = self._schedule.all_clean()
@@ -170,7 +171,7 @@ class AntiEntropy:
         self._changed.set()
 
     def progress(self) -> list[Row]:
-        """Return the SHOW REPAIRS rows for this node's running and recently finished pulls."""
+        """Return the SHOW REPAIRS rows for this node's running and recently finished repairs."""
         return self._recent.rows()
 
     # --- pulling from one peer
@@ -277,7 +278,7 @@ class AntiEntropy:
         return may_forget_tombstones(others, self._detector.clear_indexes(), self._owned_index)
 
     async def _compare_all(self, node_id: int, shards: Sequence[int]) -> None:
-        """Compare shards with one peer, in sequential batches. Never raises."""
+        """Compare the replicas of the given shards with one peer, a limited number per request. Never raises."""
         try:
             for some in in_groups(shards, _MAX_SHARDS_PER_REQUEST):
                 try:
@@ -326,7 +327,7 @@ class AntiEntropy:
     async def _local_totals(
         self, node_id: int, places: Sequence[ShardPlace], comparisons: Mapping[int, _Comparison]
     ) -> dict[int, ReplicaTotals]:
-        """Return the total digests of the local replicas, skipping any replica that cannot be read."""
+        """Return the whole-shard digests of the local replicas, skipping any replica that cannot be read."""
         found = {}
         for place in places:
             try:
@@ -368,7 +369,7 @@ class AntiEntropy:
         self._schedule.record_result(pair, result, self._now_s())
 
     def _suspect_corrupt(self, shards: Iterable[int]) -> None:
-        """Mark replicas as suspect if corrupt files were found in them since the last call."""
+        """Schedule a repair of the replicas in which corrupt files were found since the last call."""
         for shard_id in shards:
             damages = self._corruptions(shard_id)
             if damages is not None and self._known_corruptions.get(shard_id) != damages:
@@ -386,7 +387,10 @@ class AntiEntropy:
         return _Comparison(Range(below=below), self._schedule.suspicions(pair))
 
     def _version_bound(self, shard_id: int) -> int:
-        """Return the exclusive upper bound on versions to compare, or 0 (no bound) if the shard is idle."""
+        """Return the write version below which a shard's replicas are compared, to skip writes in flight.
+
+        Returns 0 (no bound) if the shard is idle.
+        """
         store, now_s = self._storage.opened, self._now_s()
         shard = None if store is None else store.shard(shard_id)
         if shard is None:
@@ -403,7 +407,7 @@ class AntiEntropy:
         return settled - settled % max(1, int(self._config.check_interval_s * 1e9))
 
     def _settled_version(self) -> int:
-        """Return the version below which every write has either reached its owners or failed."""
+        """Return a write version such that all older writes have either reached their owners or failed."""
         return self._settled.look(self._now_s(), self._node.clock.now_ns(), self._clock.last)
 
     def _on_node_up(self, node_id: int) -> None:
@@ -413,7 +417,10 @@ class AntiEntropy:
         self.suspect(node=node_id, lightly=reports)
 
     def suspect(self, *, node: int | None = None, shards: Collection[int] | None = None, lightly: bool = False) -> None:
-        """Schedule an immediate comparison of ``shards`` with ``node``. None means all shards or all nodes."""
+        """Schedule an immediate comparison of the replicas of ``shards`` with those on ``node``.
+
+        None means all shards or all nodes.
+        """
         self._schedule.suspect(self._now_s(), shards=shards, node=node, lightly=lightly)
         # Update the flag now, because reads check it before the next round recomputes it.
         self._all_clean = self._schedule.all_clean()

@@ -25,7 +25,7 @@ _IN_FLIGHT_WINDOW_NS = 2_000_000_000
 
 
 class ShardSync:
-    """Pulls whole shards into the local replicas. Must be used on the event loop."""
+    """Brings whole local replicas up to date from other nodes. Must be used on the event loop."""
 
     def __init__(self, node: LocalNode, clock: VersionClock, puller: Puller) -> None:
         self._node = node
@@ -40,14 +40,20 @@ class ShardSync:
         await self.pull_since(place, from_node, await self.pull_settled(place, from_node))
 
     async def pull_settled(self, place: ShardPlace, from_node: int) -> int:
-        """Pull all rows below a recent version, and return that version. Raises the same errors as ``pull``."""
+        """Fetch a shard's missing rows from another node, except for recent writes that may be in flight.
+
+        Returns the write version below which all rows were fetched. Raises the same errors as ``pull``.
+        """
         # Each node assigns versions above the highest it has seen, so one clock that runs ahead affects all nodes.
         bound = max(self._node.clock.now_ns(), self._clock.last) - _IN_FLIGHT_WINDOW_NS
         await self._pull(place, from_node, Range(below=bound))
         return bound
 
     async def pull_since(self, place: ShardPlace, from_node: int, since: int) -> None:
-        """Pull all rows with version ``since`` or higher. Raises the same errors as ``pull``."""
+        """Fetch a shard's rows with write version ``since`` or higher from another node.
+
+        Raises the same errors as ``pull``.
+        """
         await self._pull(place, from_node, Range(since=since))
 
     async def _pull(self, place: ShardPlace, from_node: int, part: Range) -> None:

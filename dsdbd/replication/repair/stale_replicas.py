@@ -21,7 +21,7 @@ _CHECK_INTERVAL_S = 1.0
 
 
 class StaleReplicas:
-    """Reports whether this node has stale replicas. Must be used on the event loop."""
+    """Reports whether this node still has files of shards that it no longer owns. Use it on the event loop."""
 
     def __init__(self, node: LocalNode, storage: LocalStore) -> None:
         self._node = node
@@ -30,10 +30,11 @@ class StaleReplicas:
         self._next_check_s = float("-inf")
 
     def clear_index(self) -> int:
-        """Return a metadata index at which this node had no stale replicas. The result is cached for one second.
+        """Return a metadata index at which this node had no files of shards that it does not own.
 
-        Returns UNKNOWN if the node has a stale replica or its storage is not open. Any replica that becomes stale
-        afterwards does so at a higher metadata index.
+        Other nodes use the index to decide whether they may purge tombstones. Returns UNKNOWN if the node has such
+        files or its storage is not open. Any shard that the node loses afterwards is lost at a higher metadata index.
+        The result is cached for one second.
         """
         node, now_s = self._node, self._node.clock.monotonic_s()
         if now_s < self._next_check_s:
@@ -49,9 +50,10 @@ class StaleReplicas:
 
 
 def may_forget_tombstones(data_nodes: Collection[int], clear: Mapping[int, int], since_index: int) -> bool:
-    """Return True if no stale replica exists that could bring back points masked by a purged tombstone.
+    """Return True if tombstones may be purged, because no previous owner has files with the deleted points.
 
-    ``data_nodes`` lists all other registered data nodes. ``clear`` holds the latest ``clear_index`` of each reachable
-    node. ``since_index`` is the metadata index at which the shards got their current owners.
+    ``data_nodes`` lists all other registered data nodes. ``clear`` holds, for each reachable node, the latest metadata
+    index at which it had no files of shards that it does not own (``clear_index``). ``since_index`` is the metadata
+    index at which the shards got their current owners.
     """
     return all(clear.get(node_id, UNKNOWN) >= since_index for node_id in data_nodes)

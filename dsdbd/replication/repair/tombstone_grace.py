@@ -17,9 +17,9 @@ if TYPE_CHECKING:
     from dsdbd.cluster.membership.failure_detector import FailureDetector
 
 NEVER_NS = 1 << 62
-"""An effectively infinite grace period, used while writes of any age can still arrive."""
+"""An effectively infinite tombstone grace period, used while writes of any age can still arrive."""
 _MARGIN_S = 3600.0
-"""A safety margin for writes that are delayed by a paused process or a slow clock."""
+"""The margin added to the tombstone grace period for writes that are delayed by a paused process or a slow clock."""
 
 
 def hint_lifetime_s(node: LocalNode) -> float:
@@ -39,7 +39,10 @@ class TombstoneGrace:
         self._detector = detector
 
     def grace_ns(self) -> int:
-        """Return the maximum delay between the assignment of a write's version and the write's arrival."""
+        """Return the tombstone grace period: the longest time that a write can take to reach this node.
+
+        The time is measured from when the coordinator assigns the write's version.
+        """
         others = self._node.members - {self._node.uuid}
         if not others:
             return limits.LATE_BATCH_NS
@@ -49,6 +52,9 @@ class TombstoneGrace:
         return max(limits.LATE_BATCH_NS, int(max(others_s, hint_lifetime_s(self._node)) * 1e9))
 
     def machine_grace_ns(self) -> int:
-        """Return the grace period plus the amount by which the local clock is ahead, for locally measured ages."""
+        """Return the tombstone grace period for use with ages that are measured by this host's clock.
+
+        The period is extended by the amount by which the host's clock is ahead of the cluster time.
+        """
         agreed_ns = self._detector.agreed_now_ns()
         return NEVER_NS if agreed_ns is None else self.grace_ns() + max(0, self._node.clock.host_ns() - agreed_ns)

@@ -37,7 +37,7 @@ _SYNC_BYTES = 16 << 20
 
 @contextlib.asynccontextmanager
 async def listing(peers: PeerClient, address: str, shard_id: int) -> AsyncIterator[Listing]:
-    """List a shard's files on an owner, and hold a lease on them for the duration of the ``with`` block.
+    """List a shard's files on an owner, which keeps them from being deleted during the ``with`` block.
 
     Raises PeerUnreachable or the owner's error.
     """
@@ -145,7 +145,7 @@ class _PartialFile:
 
     @property
     def left_bytes(self) -> int:
-        """The number of bytes still to receive, including the trailing digest."""
+        """The number of bytes still to download, including the digest that follows the file's contents."""
         return self._wanted_bytes - self.size_bytes + DIGEST_BYTES - len(self._rest)
 
     def receives_from(self, address: str, connection: socket.socket | None) -> None:

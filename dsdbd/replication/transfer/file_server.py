@@ -43,11 +43,17 @@ _READERS = 2
 _LISTERS = 2
 """The number of threads that flush a shard's head before it is copied. Reads and writes continue during the flush."""
 _MAX_LISTED_DIGEST_BYTES = 32 << 20
-"""The size limit for row digests in a file listing. The receiver computes any digests that do not fit."""
+"""The size limit for the anti-entropy digests that are sent with the list of a shard's files in a transfer.
+
+The receiver computes any digests that do not fit.
+"""
 
 
 class _OpenListing(msgspec.Struct):
-    """An open file listing. Closing ``held`` releases the files."""
+    """A list of a shard's files that are protected from deletion while another node copies them.
+
+    Closing ``held`` releases the files.
+    """
 
     held: contextlib.ExitStack
     paths: list[Path]
@@ -126,7 +132,7 @@ class FileServer:
         return found.entries[index].size_bytes
 
     async def close(self, token: str) -> None:
-        """Release the files of a listing. An unknown token is ignored."""
+        """Release the shard files that ``list_files`` retained under ``token``. An unknown token is ignored."""
         found = self._open.pop(token, None)
         if found is None:
             return
@@ -150,7 +156,10 @@ class FileServer:
             found.timer = None
 
     def _start_lease(self, token: str, found: _OpenListing) -> None:
-        """Start the lease timer if no read is in progress, so that the files are released if the reader disappears."""
+        """Start the timer that releases a shard's retained files if the node that copies them disappears.
+
+        The timer is not started while a read is in progress.
+        """
         if found.readers or found.closed:
             return
         loop = asyncio.get_running_loop()

@@ -28,23 +28,26 @@ if TYPE_CHECKING:
 log = structlog.get_logger("transfer")
 ABSORB_PATH = "/internal/absorb"
 ABSORB_OLDER_PATH = "/internal/absorb-older"
-"""The endpoint for the final sync of a shard from an outdated data directory (``older_copies``). Added in 0.3.0."""
-_MAX_RESPONSE_DELAY_S = 2.0
-"""The maximum wait before responding to a final sync request.
+"""The endpoint that asks a shard's owner to fetch rows from an outdated data directory. Added in 0.3.0.
 
-If the sync takes longer, it continues in the background and the requester polls again.
+See ``older_copies``.
+"""
+_MAX_RESPONSE_DELAY_S = 2.0
+"""How long a shard's owner waits before responding to a previous owner's request to fetch its remaining rows.
+
+If fetching takes longer, it continues in the background and the requester polls again.
 """
 _REQUEST_TIMEOUT_S = 10.0
 _METADATA_TIMEOUT_S = 5.0
 
 
 class FinalSyncRequest(msgspec.Struct, frozen=True, array_like=True):
-    """The body of ``POST /internal/absorb``, sent by a node that has files of a shard that it no longer owns.
+    """The body of ``POST /internal/absorb``, which asks a shard's owner to fetch a previous owner's remaining rows.
 
-    ``from_node`` is that node's data node ID. ``index`` is the metadata index at which it learned about the move. It
-    has acknowledged no writes to the shard since then, although a write that was in flight to its WAL may still arrive.
-    ``changes`` (``Shard.changes`` in the process that started at ``started_ns``) identifies the shard's contents, so
-    that a sync of earlier contents does not count.
+    ``from_node`` is the previous owner's data node ID. ``index`` is the metadata index at which it learned that the
+    shard had moved. It has acknowledged no writes to the shard since then, although a write that was in flight to its
+    WAL may still arrive. ``changes`` (``Shard.changes`` in the process that started at ``started_ns``) identifies the
+    shard's contents, so that a sync of earlier contents does not count.
     """
 
     shard_id: int
@@ -74,7 +77,7 @@ class FinalSync:
         self._pulls: dict[FinalSyncRequest, asyncio.Task[None]] = {}
 
     async def receive(self, body: bytes) -> bytes:
-        """Handle a final sync request from a previous owner.
+        """Handle a previous owner's request that this node fetch the remaining rows of a shard from it.
 
         Raises ShardUnavailable if this node does not own the shard, or the error that made the sync fail.
         """

@@ -14,10 +14,10 @@ from dsdbd.storage.segment.file_digest import FileDigest, FileSums
 
 
 class WireSums(msgspec.Struct, frozen=True, array_like=True):
-    """An owner's cached digests of a file's contents and of its rows from ``start_ns`` to ``end_ns``.
+    """The anti-entropy digests of a segment file, sent with the file so that the receiver need not compute them.
 
-    ``places`` and ``sums`` encode a ``Grid`` as little-endian uint16 and uint64 values. ``format`` is
-    ``model.digest.DIGEST_FORMAT``.
+    ``file_digest`` covers the file's contents. ``places`` and ``sums`` encode the digests of its rows from ``start_ns``
+    to ``end_ns`` (a ``Grid``) as little-endian uint16 and uint64 values. ``format`` is ``model.digest.DIGEST_FORMAT``.
     """
 
     format: int
@@ -29,10 +29,10 @@ class WireSums(msgspec.Struct, frozen=True, array_like=True):
 
 
 class FileEntry(msgspec.Struct, frozen=True, array_like=True):
-    """A segment file in a listing. Within an owner's shard directory, a name always refers to the same contents.
+    """A segment file that an owner offers for a shard transfer.
 
-    ``modified_ns`` is the Unix time at which the owner wrote the file. ``known`` holds its digests, if the owner has
-    them.
+    Within an owner's shard directory, a name always refers to the same contents. ``modified_ns`` is the Unix time at
+    which the owner wrote the file. ``known`` holds its digests, if the owner has them.
     """
 
     measurement: str

@@ -1,8 +1,8 @@
-"""Hands the shards of an older copy of the data directory over to their owners, after ``-accept-lost-data``.
+"""Passes the rows of an outdated data directory to the shards' current owners, after ``-accept-lost-data``.
 
-An older copy may hold the last replica of some points. It may also hold points that have since been deleted and whose
-tombstones have expired. Each shard is therefore neither read nor replaced by a new replica until one of the following
-happens:
+An outdated directory may hold the last replica of some points. It may also hold points that have since been deleted and
+whose tombstones have expired. Each shard is therefore neither read nor replaced by a new replica until one of the
+following happens:
 
 - An owner with an intact replica pulls the rows that are too recent to be masked by an expired tombstone. Older rows
   that this owner does not have must have been deleted. The shard is then quarantined.
@@ -43,7 +43,10 @@ _MAX_CONCURRENT_SHARDS = 8
 
 
 def trusted_since(node: LocalNode, storage: LocalStore, shard_id: int) -> int:
-    """Return the lowest row version to accept from an outdated replica of a shard, or 0 to accept all rows."""
+    """Return the lowest write version to accept from an outdated replica of a shard, or 0 to accept all rows.
+
+    Older rows may have been deleted by tombstones that have since been purged.
+    """
     if shard_id in storage.losses.incomplete:
         return 0
     # A tombstone is newer than the rows that it masks, and is retained on this node for at least this long.
@@ -52,7 +55,10 @@ def trusted_since(node: LocalNode, storage: LocalStore, shard_id: int) -> int:
 
 
 class OlderCopies:
-    """Hands over the outdated shards that are listed in ``Losses.older``. Must be used on the event loop."""
+    """Has the current owners fetch the rows of shards that come from an outdated data directory.
+
+    ``Losses.older`` lists these shards. Must be used on the event loop.
+    """
 
     def __init__(
         self, node: LocalNode, storage: LocalStore, detector: FailureDetector, on_release: Callable[[], None]
@@ -112,7 +118,10 @@ class OlderCopies:
             await self._release([shard.shard_id for shard in pulled])
 
     def _is_last_replica(self, place: ShardPlace) -> bool:
-        """Return True if this node owns the shard, or all its owners at the time of the loss were removed."""
+        """Return True if an outdated local shard should be used as the shard's replica.
+
+        That is the case if this node owns the shard, or all of its owners at the time of the data loss were removed.
+        """
         state = self._node.metadata.state
         return self._node.data_id in place.shard.owners or not any(
             lookups.data_node(state, owner) for owner in self._losses.older[place.shard.id]

@@ -77,7 +77,10 @@ class StoredShards(msgspec.Struct, frozen=True):
 
 
 class Registrations(msgspec.Struct, frozen=True):
-    """A node's registration for each role, or None. ``left`` is True if its data role has been removed."""
+    """A node's metadata record for each of its roles, or None for a role that it lacks.
+
+    ``left`` is True if its data role has been removed.
+    """
 
     uuid: str
     meta: MetaNode | None
@@ -95,7 +98,7 @@ class _NodeShards(msgspec.Struct):
 
 
 class ShardOperations:
-    """Executes the node operations that are submitted to this node."""
+    """Executes the administrator's requests to add, drain, remove, replace or pause nodes, or to rebalance shards."""
 
     def __init__(self, node: LocalNode, detector: FailureDetector, membership: Admission) -> None:
         self._node = node
@@ -206,7 +209,7 @@ class ShardOperations:
     # --- plans
 
     async def plan(self, request: OperationRequest) -> dict[str, Any]:
-        """Return the JSON-serializable plan of an operation without applying it.
+        """Return the JSON-serializable plan of a node operation, such as a drain, without applying it.
 
         Raises NotFound, RequestError or NoLeader.
         """
@@ -287,7 +290,7 @@ class ShardOperations:
         return [*([alone] if alone else ()), *votes]
 
     def _leaving(self, request: OperationRequest) -> list[tuple[Node, str]]:
-        """Return the node's role registrations (data and meta) that an operation removes when it completes."""
+        """Return the data node and meta node records that a ``remove`` or ``replace`` operation finally deletes."""
         if request.op not in ("remove", "replace"):
             return []
         found = self._registrations(request.node)
@@ -340,7 +343,7 @@ class ShardOperations:
     # --- execution
 
     async def apply(self, request: OperationRequest) -> dict[str, Any]:
-        """Start or resume an operation. ``remove`` also removes the node once it has no shards left.
+        """Start or resume a node operation, such as a drain. ``remove`` also removes the node once it is empty.
 
         Returns the result of ``plan`` plus ``done``, which is True if no work or transfers remain. Raises
         MembershipRejected if the plan is rejected, or any error of a metadata change.

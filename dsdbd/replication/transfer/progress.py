@@ -31,7 +31,7 @@ class MoveProgress(msgspec.Struct):
     _phase_s: float = 0.0
 
     def enter(self, phase: str, now_s: float) -> None:
-        """Record the duration of the current phase, and start the given phase."""
+        """Start the given phase of the shard transfer, and record the duration of the phase that ends."""
         if self._phase_s:
             self.phases_s[self._phase] = self.phases_s.get(self._phase, 0.0) + now_s - self._phase_s
         self._phase, self._phase_s = phase, now_s

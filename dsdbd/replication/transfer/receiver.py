@@ -49,12 +49,12 @@ if TYPE_CHECKING:
 log = structlog.get_logger("transfer")
 _BARRIER_TIMEOUT_S = 5.0
 _COMPARISON_RETRY_DELAY_S = 0.3
-"""The delay between comparisons while a new replica is still incomplete."""
+"""The delay before a shard transfer compares its new replica with the owners again while rows are missing."""
 _MAX_COMPARISONS = 20
-"""The maximum number of unsuccessful comparisons before a transfer restarts from the file copy phase."""
+"""How many comparisons of a new replica with the owners may fail before the shard transfer copies the files again."""
 _FREE_SPACE_CHECK_S = 1.0
 _MAX_FINISHED_TRANSFERS = 50
-"""The number of finished transfers that are still reported."""
+"""The number of finished shard transfers that remain in the progress report."""
 
 
 class ShardReceiver:
@@ -107,7 +107,7 @@ class ShardReceiver:
         return sum(one.done_bytes for one in self._running.values())
 
     def problems(self) -> list[str]:
-        """Return /health warnings for stalled transfers and for takeovers that are waiting for previous owners."""
+        """Return /health warnings for stalled shard transfers and for new replicas that await a previous owner."""
         waiting = [
             (
                 f"this node cannot serve shard {shard_id} yet: too few of the shard's previous owners are reachable, "
@@ -122,7 +122,7 @@ class ShardReceiver:
         ]
 
     def wake(self) -> None:
-        """Start any transfers that were waiting for storage to open or for an outdated shard to be handed over."""
+        """Start the shard transfers that were waiting for storage to open or for an outdated replica to be removed."""
         self._changed.set()
 
     async def run(self) -> None:
@@ -354,10 +354,10 @@ class ShardReceiver:
     # --- missing rows
 
     async def _compare(self, place: ShardPlace, progress: MoveProgress) -> None:
-        """Pull the rows that were not in the copied files, until this node qualifies as an owner.
+        """Fetch the rows that were not in a shard's copied files, until the replica is complete enough to serve.
 
-        Older rows are first compared with all owners concurrently. The newest rows are pulled last, which is fast, so
-        few writes arrive between that pull and the ownership change.
+        Older rows are first compared with all owners concurrently. The newest rows are fetched last, which is fast, so
+        few writes arrive between that step and the ownership change.
         """
         bounds: dict[int, int] = {}
         failure: DSDBError | None = None

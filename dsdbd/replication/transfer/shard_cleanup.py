@@ -115,7 +115,7 @@ class ShardCleanup:
         return key_of(place) == key
 
     def _was_never_known(self, key: ShardKey) -> bool:
-        """Return True if the metadata predates a shard, which therefore cannot have been dropped."""
+        """Return True if a local shard was never in this node's metadata, and so cannot have been dropped."""
         place = self._node.shards.get(key.shard_id)
         return key.shard_id > self._node.metadata.state.max_shard_id if place is None else key_of(place) != key
 
@@ -165,9 +165,9 @@ class ShardCleanup:
         return self._moved
 
     def _keeps_all_but(self, shard: Shard, changes: int) -> Callable[[ShardKey], bool]:
-        """Return a predicate that selects the shards to retain.
+        """Return the filter that tells the storage engine which shards to keep when ``shard`` is removed.
 
-        It selects every shard except ``shard``, which is retained only if it has changed or moved back to this node.
+        The filter keeps all other shards. It also keeps ``shard`` if it has changed or moved back to this node.
         """
 
         def keeps(key: ShardKey) -> bool:

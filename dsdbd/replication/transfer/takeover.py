@@ -36,9 +36,9 @@ if TYPE_CHECKING:
 log = structlog.get_logger("transfer")
 _Result = TypeVar("_Result")
 _PREVIOUS_OWNER_TIMEOUT_S = 10.0
-"""How long a takeover waits for a failing previous owner.
+"""How long a shard's new owner waits for the last writes of a failing previous owner before serving the shard.
 
-Rows that exist only on that owner are pulled when it recovers. The timeout does not apply to writes that a majority
+Rows that exist only on that owner are fetched when it recovers. The timeout does not apply to writes that a majority
 acknowledged.
 """
 _RETRY_S = 0.1
@@ -46,7 +46,10 @@ _OVERDUE_RETRY_S = 1.0
 
 
 class TakeoverRunner:
-    """Runs a node's pending shard takeovers. Must be used on the event loop."""
+    """Fetches the last writes from the previous owners of shards that were transferred to this node.
+
+    Must be used on the event loop.
+    """
 
     def __init__(self, node: LocalNode, detector: FailureDetector, sync: ShardSync, pending: PendingTakeovers) -> None:
         self._node = node
@@ -56,9 +59,10 @@ class TakeoverRunner:
         node.metadata.on_change(self._on_metadata)
 
     def prepare(self, shard: Shard, replaces: int, since_versions: Mapping[int, int]) -> None:
-        """Register a takeover. Call this before proposing the command that makes this node an owner.
+        """Register that this node must fetch a shard's last writes from its previous owners before serving it.
 
-        ``since_versions`` maps each owner to the version below which this node already has its rows.
+        Call this before proposing the command that makes this node an owner. ``since_versions`` maps each owner to the
+        write version below which this node already has its rows.
         """
         takeover = self._pending.by_shard.setdefault(shard.id, PendingTakeover(shard, replaces, since_versions))
         if takeover.task is None:
@@ -66,7 +70,7 @@ class TakeoverRunner:
             takeover.shard, takeover.replaces, takeover.since_versions = shard, replaces, since_versions
 
     async def close(self) -> None:
-        """Cancel all running takeovers."""
+        """Cancel the tasks that are fetching the last writes from previous shard owners."""
         tasks = [takeover.task for takeover in self._pending.by_shard.values() if takeover.task is not None]
         for task in tasks:
             task.cancel()
@@ -121,7 +125,7 @@ class TakeoverRunner:
         )
 
     async def _sync_missing(self, shard_id: int, takeover: PendingTakeover) -> None:
-        """Pull from each reachable previous owner that has not been synced yet."""
+        """Fetch a shard's last writes from each reachable previous owner that has not provided them yet."""
         state, down = self._node.metadata.state, self._detector.down()
         place = lookups.find_shard(state, shard_id)
         asked = [
