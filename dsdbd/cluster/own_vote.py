@@ -276,7 +276,10 @@ class OwnVote:
             )
 
     def _check_recovery_complete(self, identity: Identity) -> None:
-        """Raise StartError if the identity records a recovery that the Raft log does not reflect."""
+        """Raise StartError if ``dsdbd recover`` was interrupted before it replaced the Raft log.
+
+        In that case the identity file records a recovery that the Raft log does not reflect.
+        """
         raft, state = self._node.metadata.raft, self._node.metadata.state
         votes = raft is not None and identity.tcp_addr in raft.status().voters
         if votes and state.recovered_ns < identity.recovered_ns:

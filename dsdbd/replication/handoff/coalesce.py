@@ -41,7 +41,7 @@ class MergedHints(NamedTuple):
 
 
 def merge_hints(records: Sequence[Record], most: int) -> list[MergedHints]:
-    """Merge up to ``most`` leading records into as few requests as possible."""
+    """Merge up to ``most`` hints from the start of ``records`` into as few delivery requests as possible."""
     merged: list[MergedHints] = []
     found: dict[ShardKey, list[tuple[int, Batch]]] = {}
     for place, record in enumerate(records[:most]):

@@ -63,7 +63,7 @@ _COUNTED = ("kept", "delivered", "refused", "dropped", "expired", "lostShards", 
 
 
 class _Target(msgspec.Struct):
-    """The handoff state for one owner: its queue, the writers waiting for the next sync, and the delivery state."""
+    """The hinted handoff state for one target node: its queue, writers awaiting a sync, and delivery progress."""
 
     owner: int
     queue: HandoffQueue

@@ -122,7 +122,7 @@ class ShardReceiver:
         ]
 
     def wake(self) -> None:
-        """Start the shard transfers that were waiting for storage to open or for an outdated replica to be removed."""
+        """Start the shard transfers that were waiting for storage to open or for an outdated replica to be released."""
         self._changed.set()
 
     async def run(self) -> None:
