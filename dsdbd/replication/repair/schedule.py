@@ -37,7 +37,7 @@ _SOON_TURNS = 3
 ``_SOON_COST_SHARE`` determines the shorter interval.
 """
 HANDOFF_TURNS = 10
-"""How many times anti-entropy postpones a repair because a peer has hints for this node but is not delivering them."""
+"""How many times anti-entropy postpones a repair while a peer's hint queue for this node is not shrinking."""
 _MAX_HANDOFF_DEFERRALS = 600
 INITIAL_RETRY_DELAY_S = 1.0
 """The initial delay before anti-entropy retries a replica comparison that failed or found undelivered hints.
