@@ -208,7 +208,10 @@ class Store:
         return sum(digests.size_bytes() for shard in self.shards() if (digests := shard.state.small_digests))
 
     def _forget_digests(self) -> None:
-        """Evict cached digests in excess of the read cache size. Repair must reread a shard to recompute them."""
+        """Evict cached replica comparison digests while their total size exceeds the size of the read cache.
+
+        Anti-entropy repair must reread a shard to recompute its digests.
+        """
         excess_bytes = self._digest_bytes() - self._settings.read_cache_bytes
         for shard in self.shards():
             if excess_bytes > 0 and (digests := shard.state.small_digests):
@@ -381,7 +384,8 @@ class Store:
                         self._accepts_any_type()
                         and (local := shard.with_local_keys(pending.batch)) is not pending.batch
                     ):
-                        # Write the new keys to the WAL, so that replay does not depend on the metadata.
+                        # Write the renamed field columns to the WAL, so that replay does not depend on the cluster
+                        # metadata.
                         pending.batch = local
                         pending.record = Record(RecordKind.WRITE, pending.record.key, encode_batch(local))
                     pending.fields = shard.check_types(pending.batch)
@@ -440,7 +444,10 @@ class Store:
         return self._shards.get(shard_id)
 
     def make_replica(self, key: ShardKey, start_ns: int, end_ns: int) -> Replica:
-        """Return a shard as a ``Replica`` for its shard group's time range, creating the shard if necessary."""
+        """Return a shard's replication interface (``Replica``), creating the shard if necessary.
+
+        The caller supplies the time range of the shard's group.
+        """
         return Replica(self._shard_for(key), start_ns, end_ns, self._on_new_file)
 
     def _on_new_file(self, shard: Shard) -> None:

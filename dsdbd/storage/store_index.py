@@ -46,10 +46,10 @@ class StoreIndex:
         self._cache = cache
         self._lock = threading.Lock()
         self._newest: WeakValueDictionary[tuple[str, str], SeriesCatalog] = WeakValueDictionary()
-        """The catalog assigned to new shards, by retention policy."""
+        """The series catalog assigned to new shards, by retention policy."""
 
     def catalog_for(self, key: ShardKey) -> SeriesCatalog:
-        """Return the catalog that a new shard should use, creating one if necessary."""
+        """Return the series catalog (shared series IDs) that a new shard should use, creating one if necessary."""
         with self._lock:
             catalog = self._newest.get(_policy_of(key))
             # A second catalog duplicates many series, so create one only if there is memory to spare.
@@ -58,7 +58,10 @@ class StoreIndex:
             return catalog
 
     def move_to_new_catalog(self, shards: Sequence[Shard], takes_new_shards: bool = True) -> None:
-        """Flush and unload shards of one retention policy, which then share a new catalog. Raises OSError."""
+        """Flush and unload shards of one retention policy, and give them a new, empty series catalog.
+
+        This allows the memory of their old catalog to be freed. Raises OSError.
+        """
         catalog, policy = SeriesCatalog(self.memory), _policy_of(shards[0].key)
         with self._lock:
             if takes_new_shards and self._newest.get(policy) is shards[0].state.catalog:
@@ -69,7 +72,7 @@ class StoreIndex:
         self.prune_caches()
 
     def prune_caches(self, *, after_drop: bool = False) -> Sequence[Shard]:
-        """Remove the cache entries that keep previous catalogs alive, and return all shards."""
+        """Remove the cache entries that prevent replaced series catalogs from being freed, and return all shards."""
         shards = self._shards()
         if after_drop or any(shard.was_moved for shard in shards):
             self._cache.evict_stale({shard.shard_id: shard.state.catalog for shard in shards})
@@ -84,7 +87,10 @@ class StoreIndex:
             self.release.run_once()
 
     def must_reload(self, shard_id: int) -> bool:
-        """Return True if a shard was unloaded and must be reindexed before its series are accounted for."""
+        """Return True if a shard was unloaded to free memory, so the series index does not yet count its series.
+
+        Such a shard must be indexed again before its series are accounted for.
+        """
         shard = self._find(shard_id) if self.release.releases else None
         return shard is not None and shard.was_moved and not shard.state.is_numbered
 
@@ -113,7 +119,7 @@ class StoreIndex:
         return np.concatenate([np.empty(0, np.bool_), *masks])
 
     def stats(self) -> dict[str, int]:
-        """Return the statistics of the index."""
+        """Return the statistics of the series index."""
         return {
             "series_index_bytes": self.memory.used_bytes(),
             "series_index_full": int(self.memory.is_full),

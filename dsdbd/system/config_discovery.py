@@ -23,13 +23,19 @@ ACCOUNT = "dsdb"
 PATH_VARIABLES = ("DSDB_CONFIG_PATH", "INFLUXDB_CONFIG_PATH")
 _META_DIR_VARIABLES = ("DSDB_META_DIR", "INFLUXDB_META_DIR")
 _INHERITED_FLAGS = ("cluster", "hostname", "join")
-"""The service options that describe the node. One-time flags such as -invitation are not inherited."""
+"""The daemon flags that a command inherits from the options of the packaged service.
+
+These flags describe the node. One-time flags such as -invitation are not inherited.
+"""
 _CREDENTIAL_VARIABLES = re.compile(r"AWS_(ACCESS_KEY_ID|PROFILE|SHARED_CREDENTIALS_FILE|WEB_IDENTITY_TOKEN_FILE)")
 
 
 @dataclass(frozen=True)
 class Service:
-    """The files of a packaged service. ``root`` is the root of the file system."""
+    """The configuration files of a DSDB system service installed by the OS package.
+
+    ``root`` is the root of the file system.
+    """
 
     name: str = "dsdb"
     root: Path = Path("/")
@@ -62,7 +68,10 @@ class Service:
 
 @dataclass(frozen=True)
 class Sources:
-    """The sources of a node's settings. ``variables`` and ``flags`` come from the service, not from the caller."""
+    """The places from which a node's configuration is read.
+
+    ``variables`` and ``flags`` come from the system service's settings file, not from the caller.
+    """
 
     path: Path | None
     service: Service | None = None
@@ -80,14 +89,15 @@ def config_path(path: Path | None, environ: Mapping[str, str]) -> Path | None:
 def find_service(
     path: Path | None, environ: Mapping[str, str], *, for_start: bool = False, root: Path = Path("/")
 ) -> Service | None:
-    """Return the service that a command refers to, or None if the caller means another node. Reads no file.
+    """Return the packaged system service whose node a CLI command refers to, or None for any other node.
+
+    This function reads no file.
 
     Args:
         path: The value of ``-config``.
         environ: The caller's environment.
         for_start: Whether the command starts a node, or prints the configuration that a start would use.
         root: The root of the file system.
-
     """
     main = Service(root=root)
     path = config_path(path, environ)

@@ -21,9 +21,15 @@ FULL_ERRNOS = frozenset({errno.ENOSPC, errno.EDQUOT})
 """The ``errno`` values for a full disk and an exhausted quota."""
 _REFRESH_S = 1.0
 MIN_RESERVE_BYTES = 16 << 20
-"""The minimum disk reserve, even on a tiny disk. It leaves room for WAL records, tombstones and the Raft log."""
+"""The minimum disk space that writes must leave free, even on a tiny disk.
+
+The space lets DELETE and DROP write their WAL records, tombstones and Raft log entries.
+"""
 _RESERVE_DIVISOR = 20
-"""The reserve is capped at the disk size divided by this value, for example 100 MB on a 2 GB card."""
+"""The disk space that writes must leave free is capped at the disk size divided by this value.
+
+For example, the cap is 100 MB on a 2 GB SD card.
+"""
 _WARNING_DIVISOR = 20
 """The free space warning threshold is the disk size divided by this value, but at least twice the reserve."""
 
@@ -36,7 +42,7 @@ class Space(NamedTuple):
 
 
 def reserve_of(total_bytes: int, wanted_bytes: int) -> int:
-    """Return the disk reserve in bytes, which is the configured size, or less on a small disk."""
+    """Return the bytes that writes must leave free on a disk: the configured reserve, or less on a small disk."""
     if not wanted_bytes:
         return 0
     return max(MIN_RESERVE_BYTES, min(wanted_bytes, total_bytes // _RESERVE_DIVISOR))
@@ -116,7 +122,7 @@ class Disks:
             await asyncio.sleep(until_next_period_s(_REFRESH_S))
 
     def refusal(self, size_bytes: int, *names: str) -> str:
-        """Reserve space for points in the named directories; return "" on success, or the reason for rejection.
+        """Reserve disk space for a write in the named directories; return "" on success, or the reason for rejection.
 
         The free space is refreshed before rejecting, so the call may block.
         """
@@ -138,11 +144,11 @@ class Disks:
         return True
 
     def is_short(self, *names: str) -> bool:
-        """Return True if any of the named directories was on a disk below its reserve at the last check."""
+        """Return True if any of the named directories had less free space than the disk reserve at the last check."""
         return any(name in self.disks and self.disks[name].is_short for name in names)
 
     def problems(self, *names: str) -> list[str]:
-        """Return a message for each disk of the named directories that is below its reserve."""
+        """Return a message for each disk of the named directories whose free space is too low to accept writes."""
         return list(dict.fromkeys(str(self.disks[name]) for name in names if self.is_short(name)))
 
     def warnings(self) -> list[str]:

@@ -109,7 +109,7 @@ class _Logger(structlog.make_filtering_bound_logger(logging.DEBUG)):  # type: ig
 
 class _LogHandler(logging.StreamHandler[TextIO]):
     def write_line(self, line: str) -> None:
-        """Write a formatted line, as ``emit`` does for a record."""
+        """Write an already formatted log line, ignoring errors, without creating a ``logging`` record."""
         with contextlib.suppress(Exception), self.lock or contextlib.nullcontext():
             self.stream.write(line + self.terminator)
             self.stream.flush()

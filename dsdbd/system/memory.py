@@ -7,7 +7,7 @@ import os
 from pathlib import Path
 
 _M_TRIM_THRESHOLD, _M_MMAP_THRESHOLD, _M_ARENA_MAX = -1, -3, -8
-"""Parameters of ``mallopt`` in the C library."""
+"""The parameter IDs for ``mallopt``, which tunes the C library's memory allocator."""
 _MAX_RETAINED_BYTES = 64 << 20
 _RETAINED_DIVISOR = 32
 _MAX_ARENAS = 4

@@ -25,18 +25,18 @@ class Share(enum.StrEnum):
     """A portion of the memory budget. The value is used as the ``share`` label in metrics."""
 
     ROWS = "rows"
-    """Unflushed rows, and batches waiting to be written to the WAL."""
+    """The memory for unflushed rows, and for writes that are queued for the WAL."""
     REQUESTS = "requests"
-    """Request bodies, and batches in transit to replicas, hint queues and subscribers."""
+    """The memory for request bodies, and for writes in transit to replicas, hint queues and subscribers."""
     COMPACTION = "compaction"
     """The working memory of flushes and compactions."""
     SERIES = "series"
-    """The series index."""
+    """The memory for the series index."""
     CACHES = "caches"
     QUERIES = "queries"
-    """Intermediate results and buffered responses."""
+    """The memory for intermediate query results and buffered responses."""
     SQL = "sql"
-    """The SQL worker processes."""
+    """The memory for the SQL worker processes."""
 
 
 _PERCENT = {
@@ -53,15 +53,18 @@ PROGRAM_BYTES = 96 << 20
 _HEADROOM_PERCENT, _MIN_HEADROOM_BYTES = 20, 64 << 20
 """The headroom left for running work, program code and the page cache, as a percentage and a minimum size."""
 _RELEASE_PERCENT = 80
-"""Caches and other consumers release memory when usage exceeds this percentage of the exhaustion threshold."""
+"""Caches release memory when usage exceeds this percentage of the level at which new work is rejected.
+
+Other memory consumers that can shrink do the same.
+"""
 _COLLECT_PAUSE_FACTOR = 20
 """The interval between garbage collections under memory pressure, as a multiple of their duration."""
 _MIN_MEASUREMENT_AGE_S, _MAX_MEASUREMENT_AGE_S = 0.005, 0.1
 _MAX_GROWTH_BYTES_PER_S = 8 << 30
 """The assumed maximum rate of memory growth, which determines how often memory use is measured.
 
-Memory is measured again before it could have reached the release threshold at this rate. A measurement costs a tenth as
-much as a small write.
+Memory is measured again before it could, at this rate, have reached the level at which caches must shrink. A
+measurement costs a tenth as much as a small write.
 """
 _RELEASE_INTERVAL_S = 0.1
 _WARNING_S = 5.0
@@ -173,7 +176,7 @@ class MemoryBudget:
         self._measured_s = self._released_s = time.monotonic()
 
     def problems(self) -> list[str]:
-        """Return the warnings for the health check."""
+        """Return warnings about memory exhaustion for the node's health check."""
         if self.total_bytes < MIN_MEMORY_BYTES:
             return [f"the {self} is below the minimum of {MIN_MEMORY_BYTES >> 20} MiB; give the node more memory"]
         if time.monotonic() - self._rejected_s < _WARNING_S:
@@ -181,7 +184,10 @@ class MemoryBudget:
         return []
 
     def rejection(self, what: str, remedy: str = "send fewer requests concurrently") -> Overloaded:
-        """Count a rejected request and return the error to raise. ``what`` describes what happened to the request."""
+        """Count a request that was rejected for lack of memory, and return the error to raise.
+
+        ``what`` describes what happened to the request.
+        """
         self.rejections += 1
         self._rejected_s = time.monotonic()
         return Overloaded(

@@ -83,5 +83,8 @@ def reserve(result_bytes: int) -> None:
 
 
 def slice_bytes() -> int:
-    """Return the maximum size of a result slice. A larger slice is requested again in smaller parts."""
+    """Return the maximum size in bytes of one slice of a large query result that is computed in parts.
+
+    A slice that exceeds this size is requested again in smaller parts.
+    """
     return MAX_SLICE_BYTES if _thread.memory is None else _thread.memory.slice_bytes

@@ -35,7 +35,10 @@ class ServiceSettings:
 
     variables: Mapping[str, str]
     replaced_options: Mapping[str, str]
-    """For each options variable, the last overridden value that contained ``-cluster``."""
+    """The last overridden value containing ``-cluster``, for each flags variable such as ``DSDBD_OPTS``.
+
+    A value is overridden if a later line of the settings file assigns the same variable.
+    """
 
     @property
     def flags(self) -> dict[str, str]:
@@ -44,7 +47,7 @@ class ServiceSettings:
 
     @property
     def replaced_cluster_flags(self) -> dict[str, str]:
-        """The ``-cluster`` and ``-hostname`` flags from lines that a later line overrides.
+        """The ``-cluster`` and ``-hostname`` flags from lines of /etc/default/dsdb that a later line overrides.
 
         They remain in effect, so that appending a line with a one-time flag does not change the node's addresses.
         """
@@ -92,12 +95,12 @@ def read_service_settings(path: Path) -> ServiceSettings:
 
 
 def _flags(options: str) -> dict[str, str]:
-    """Return the flags in an options variable, omitting those whose value requires shell expansion."""
+    """Parse the daemon flags in a variable such as ``DSDBD_OPTS``, omitting values that need shell expansion."""
     return {name: value for name, value in _FLAG_WITH_VALUE.findall(options) if not _SHELL_SYNTAX.search(value)}
 
 
 def _loses_options(earlier: str, later: str) -> bool:
-    """Return whether replacing one value of an options variable with another drops a flag that is still needed."""
+    """Return True if reassigning a variable such as ``DSDBD_OPTS`` drops a daemon flag that is still needed."""
     flags = _flags(earlier)
     retained = _CLUSTER_FLAGS if "cluster" in flags else ()
     # A new invitation replaces a used or expired invitation and the accompanying ``-join`` flag.

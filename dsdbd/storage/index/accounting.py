@@ -45,7 +45,7 @@ class KeyCaches:
         self._lock = threading.RLock()
 
     def add(self, cache: dict[bytes, int], keys: Sequence[bytes], numbers: Sequence[int]) -> None:
-        """Add keys and their series IDs to a cache, unless that would exceed the shared size limit."""
+        """Add series keys and their IDs to a lookup cache, unless all such caches would exceed their size limit."""
         size_bytes = sum(map(len, keys)) + _CACHE_ENTRY_BYTES * len(keys)
         with self._lock:
             if self.size_bytes + size_bytes > self._max_bytes:

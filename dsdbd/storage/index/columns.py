@@ -80,7 +80,7 @@ class SeriesColumns:
         return found
 
     def append(self, table_id: int, codes: Sequence[Int32s], count: int) -> Int64s:
-        """Append ``count`` series to a table, given their tag value codes, and return their IDs."""
+        """Append ``count`` series with the same tag keys, given their encoded tag values, and return their IDs."""
         table = self.tables[table_id]
         for column, values in zip(table.codes, codes, strict=True):
             column.extend(values)

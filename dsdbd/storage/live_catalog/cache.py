@@ -96,7 +96,7 @@ class LiveCatalogs:
         return catalog
 
     def account(self, catalog: LiveCatalog, name: str, size_bytes: int) -> None:
-        """Record that a measurement's entry in ``catalog.contents`` has grown by ``size_bytes``."""
+        """Record that a measurement's cached SHOW metadata (``catalog.contents``) has grown by ``size_bytes``."""
         with self._lock:
             catalog.sizes_bytes[name] = catalog.sizes_bytes.get(name, 0) + size_bytes
             catalog.size_bytes += size_bytes

@@ -58,7 +58,7 @@ class Head:
         self._copies: dict[str, tuple[HeadTable | None, int]] = {}
         """For each measurement, a table with a copy of its values from ``values``, and the position copied up to."""
         self._backlogs: dict[str, tuple[int, Extent | None]] = {}
-        """For each measurement, the number of shared values that ``backlog`` has examined and the cached result."""
+        """For each measurement, the position in ``values`` that ``backlog`` has reached, and its result."""
 
     def add(self, points: Points, version: int, series: ShardSeries) -> None:
         """Append points to their measurement's own in-memory table; see ``HeadTable.add``."""

@@ -222,7 +222,7 @@ class ShardSet:
     def _remaining_shards(
         self, measurements: Sequence[str], tables: Sequence[JoinedShards], missing: Sequence[ShardSpan]
     ) -> dict[str, ShardSet]:
-        """Map each measurement that has rows outside the combined tables to the shards that hold those rows."""
+        """Map each measurement to the shards whose rows for it are missing from the cached multi-shard tables."""
         apart = {name for table in tables for name in table.apart}
         return {
             name: ShardSet([*missing, *self._shards_storing_separately(tables, name)], self._cache)

@@ -250,7 +250,10 @@ class SegmentWriter:
         self._rest(size_bytes)
 
     def _time_arrays(self, time_ns: Int64s) -> list[Any]:
-        """Return the timestamp columns: nanoseconds in the first format, otherwise microseconds plus a remainder."""
+        """Return the Parquet timestamp columns for a row group.
+
+        The oldest file format stores nanoseconds. Later formats store microseconds plus a remainder.
+        """
         if self._format == FIRST_FORMAT:
             return [pa.Array.from_buffers(_FIRST_TIME_TYPE, len(time_ns), [None, pa.py_buffer(_flat(time_ns))])]
         rest = (time_ns % 1000).astype(np.int32)

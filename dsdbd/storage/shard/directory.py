@@ -46,7 +46,7 @@ It is derived from the empty measurement name, which also identifies shared segm
 """
 TOMBSTONES_FILE = "tombstones.json"
 _FREE_SPACE_PER_FILE_SIZE = 8
-"""A flush may use the reserved disk space only if the remaining free space is this many times the new file's size."""
+"""Lets a small segment use reserved disk space, if this multiple of the file's size remains free."""
 
 
 class ShardInfo(msgspec.Struct):

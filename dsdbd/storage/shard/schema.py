@@ -60,9 +60,10 @@ class ShardSchema:
         return names
 
     def series_of_values(self) -> tuple[Int64s, set[str]]:
-        """Return the series of the measurements stored only in value tables, and the names of all other measurements.
+        """Return the series of the shard's small measurements, and the names of all other measurements.
 
-        Each series is a (measurement ID, series ID) pair packed by ``column_numbers``.
+        Small measurements are those stored only in the tables and files that all measurements share. Each series is a
+        (measurement ID, series ID) pair packed by ``column_numbers``.
         """
         state, fields = self.state, self.state.catalog.fields
         with state.lock:
@@ -79,7 +80,10 @@ class ShardSchema:
         return len(series) + sum(one.series.count for one in found if one is not None)
 
     def summary(self, name: str) -> MeasurementSummary:
-        """Return a measurement's fields, tag keys and extent. May raise WouldBlock in a ``nonblocking`` context."""
+        """Return a measurement's fields, tag keys, estimated row count and time range.
+
+        May raise WouldBlock in a ``nonblocking`` context.
+        """
         state, shared = self.state, self.only_shared(name)
         if shared is not None:
             return summary_of_shared(name, state.catalog, [shared])
@@ -102,9 +106,9 @@ class ShardSchema:
         return MeasurementSummary(fields, measurement.index.tag_keys(np.flatnonzero(series)), _extents(parts))
 
     def only_shared(self, name: str) -> Sequence[SharedSegment] | None:
-        """Return the shard's shared segments if the measurement has no rows or tombstones elsewhere, otherwise None.
+        """Return the shard's shared (multi-measurement) segments if only they can hold the measurement's data.
 
-        Raises WouldBlock.
+        Return None if the measurement has rows or tombstones elsewhere. Raises WouldBlock.
         """
         state = self.state
         if not state.loaded:
@@ -123,9 +127,9 @@ class ShardSchema:
         return self.live_contents(name)[0]
 
     def indexed_series(self, name: str) -> tuple[Bools, list[Segment]]:
-        """Return the mask of live series that are already indexed, and the segments that are not indexed yet.
+        """Return a mask of the indexed series that have rows, and the segments whose series are not indexed yet.
 
-        The returned segments are pinned, and the caller must unpin them.
+        The returned segments are pinned against deletion, and the caller must unpin them.
         """
         state = self.state
         with state.lock:
@@ -137,7 +141,7 @@ class ShardSchema:
         return self.live_series(name), []
 
     def live_contents(self, name: str) -> tuple[Bools, Mapping[str, FieldType]]:
-        """Return the mask of live series (see ``live_series``) and the fields that have a non-deleted value."""
+        """Return a mask of the series IDs that have a non-deleted row, and the fields that have a non-deleted value."""
         state = self.state
         while not state.dropped:
             state.number_series(name)

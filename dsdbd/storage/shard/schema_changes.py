@@ -18,17 +18,22 @@ _MEASUREMENT_COST = 20
 
 
 class _HeadSchema(msgspec.Struct):
-    """A head's last seen schema: its value columns, and the series and field counts of its dense measurements."""
+    """A snapshot of the series and fields in a shard's unflushed rows, used to detect new series and fields.
+
+    It holds the (field, series) IDs of the small measurements, and the series and field counts of the measurements that
+    have their own table.
+    """
 
     columns: Int64s
     sizes: dict[str, tuple[int, int]]
 
 
 class SchemaChanges:
-    """Reports a shard's schema changes to its series catalog. Only readers call it, so writes have no overhead.
+    """Reports new or removed series and fields of a shard to its series catalog, to invalidate cached metadata.
 
-    If all changes since the last report are writes to the same head, only the measurements that gained a series or a
-    field are reported. Otherwise, for example after a delete or a flush, all changed measurements are reported.
+    Only readers call it, so writes have no overhead. If all changes since the last report are writes to the same head
+    (in-memory write buffer), only the measurements that gained a series or a field are reported. Otherwise, for example
+    after a delete or a flush, all changed measurements are reported.
 
     Attributes:
         reported: The value of ``ShardState.changes`` at the last report.
@@ -41,7 +46,10 @@ class SchemaChanges:
         self._heads: WeakKeyDictionary[Head, _HeadSchema] = WeakKeyDictionary()
 
     def report(self) -> None:
-        """Load the shard, and report the changes since the last call. Raises OSError, Overloaded, WouldBlock."""
+        """Tell the series catalog which measurements may have gained or lost series or fields since the last call.
+
+        The shard is loaded first. Raises OSError, Overloaded or WouldBlock.
+        """
         state, catalog = self._state, self._state.catalog
         if not state.loaded:
             check_may_read()

@@ -79,14 +79,20 @@ class Shard:
         self.deletes = 0
         """The number of deletes since startup."""
         self.was_moved = False
-        """Whether ``move_to`` has unloaded the shard since startup."""
+        """Whether the shard has been unloaded since startup to free series index memory (``move_to``)."""
         self.writes = self.points = 0
         """The number of batches and points stored since startup."""
         self._sizes: tuple[object, ShardSizes] | None = None
         self._compared_below = 0
-        """The highest version limit used in a replica comparison. Guarded by the state's lock."""
+        """The highest version cutoff of any replica comparison, which covers only rows older than its cutoff.
+
+        Guarded by the state's lock.
+        """
         self._newer_changes = 0
-        """The number of changes that only added rows with versions of at least ``_compared_below``."""
+        """The number of writes that were too new to affect any replica comparison so far.
+
+        Such writes only added rows with versions of at least ``_compared_below``.
+        """
 
     def load(self) -> None:
         """Load the segment footers if they are not loaded yet, quarantining corrupt files. Raises OSError."""
@@ -249,7 +255,10 @@ class Shard:
             self.deletes += 1
 
     def forget_deleted_series(self, measurements: Iterable[str]) -> None:
-        """Clear the series and field types of fully deleted measurements. Only the inserting thread may call this."""
+        """Clear the series and field types of fully deleted measurements.
+
+        Only the thread that inserts writes into the shard may call this.
+        """
         self.state.forget_deleted_series(measurements)
 
     def tombstones(self) -> tuple[Tombstone, ...]:
@@ -267,9 +276,9 @@ class Shard:
     def expire_tombstones(self, horizon: int) -> int:
         """Remove tombstones that can no longer match any row, and return the number remaining. Raises OSError.
 
-        ``horizon`` is the version below which no batch can still arrive from the WAL or from another node. A
-        measurement's tombstones are kept while its directory contains a segment file that the shard does not track,
-        because they do not list that file.
+        ``horizon`` is the version (write timestamp) below which no write can still reach the shard from the WAL or from
+        another node. A measurement's tombstones are kept while its directory contains a segment file that the shard
+        does not track, because they do not list that file.
         """
         with self.state.files_lock:
             state = self.state
@@ -380,7 +389,10 @@ class Shard:
         return self.state.changes
 
     def changes_below(self, version: int) -> int:
-        """Return a change counter that may ignore writes at or above ``version``; 0 counts all changes."""
+        """Return a counter of the shard's changes, for validating cached digests of the rows older than ``version``.
+
+        The counter may ignore writes at or above ``version``. If ``version`` is 0, all changes are counted.
+        """
         state = self.state
         with state.lock:
             if not version:
@@ -424,7 +436,10 @@ def _file_numbers(directory: Path) -> set[tuple[int, int]]:
 
 
 def _unserved_files(state: ShardState, name: str) -> set[tuple[int, int]]:
-    """Return the numbers of a measurement's files that are on disk but not in use. Requires ``files_lock``."""
+    """Return the numbers of a measurement's segment files that are on disk but no longer, or not yet, in use.
+
+    Requires ``files_lock``.
+    """
     with state.lock:
         measurement = state.made.get(name)
         served = set() if measurement is None else {(one.low, one.high) for one in measurement.segments}
@@ -434,5 +449,5 @@ def _unserved_files(state: ShardState, name: str) -> set[tuple[int, int]]:
 
 
 def _may_have_older_rows(batch: Batch) -> bool:
-    """Return True if rows may have a lower version than their batch, which happens with rows from a replica."""
+    """Return True if a batch may hold rows older than its own version, as rows copied from a replica can be."""
     return type(batch.points) is not Samples and any(points.versions is not None for points in batch.points)

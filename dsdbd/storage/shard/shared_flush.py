@@ -1,4 +1,4 @@
-"""Flushes the values of small measurements to shared segments, and compacts shared segments."""
+"""Writes and compacts shared segments, the files that each hold the values of many small measurements."""
 
 from __future__ import annotations
 
@@ -27,45 +27,52 @@ _MAX_COMPACTION_VALUES = 8 << 20
 The size is limited because such a compaction blocks the shard's other file writes.
 """
 _MAX_SHARED_VALUES_PER_FLUSH = 16_384
-"""The maximum number of values of a measurement that one flush writes to a shared segment.
+"""The maximum number of values of one measurement that a flush writes to a shared (multi-measurement) segment.
 
-A larger measurement gets a dedicated segment, whose wide layout is faster to write.
+A larger measurement gets its own segment, with a column per tag and field, which is faster to write.
 """
 _MAX_DEDICATED_FILE_COLUMNS = 1_000
-"""The maximum number of tag keys (or fields, if the measurement has few rows) in a dedicated segment.
+"""The maximum number of tag keys (or of fields, if there are few rows) for a measurement to get its own file.
 
-A wider measurement remains in a shared segment, because writing a column for each tag key or field would be many times
-slower.
+A wider measurement remains in a shared (multi-measurement) segment, because writing a column for each tag key or field
+would be many times slower.
 """
 _MIN_ROWS_FOR_WIDE_FILE = 32
 _LONG_STRING_BYTES = 256
 _MAX_LONG_STRINGS = 64
-"""The number of long strings above which a measurement gets a dedicated segment.
+"""The amount of string data, counted in long strings, above which a measurement may get its own segment file.
 
-Shared segments and their caches are sized by value count, which long strings would make inaccurate.
+This applies only if its values average more than ``_LONG_STRING_BYTES``. Shared (multi-measurement) segments and their
+caches are sized by value count, which long strings would make inaccurate.
 """
 _KEY_COPIES, _KEY_OVERHEAD_BYTES = 4, 200
-"""The memory needed to write a shared segment: the number of copies of each series key, and the overhead per series."""
+"""Factors for estimating the memory needed to write a shared (multi-measurement) segment.
+
+They are the number of copies of each series key, and the overhead per series in bytes.
+"""
 _MIN_SERIES_TO_MOVE = 64
-"""The minimum number of series that a measurement must have to be moved to a dedicated segment to save memory.
+"""The minimum number of series for a measurement to be moved from a shared segment to its own file to save memory.
 
 With fewer series, the open file would use more memory than the move saves.
 """
 
 
 class SharedFlusher:
-    """Writes the shared segments of one shard. The caller must hold the shard's ``files_lock``."""
+    """Writes a shard's shared segments, the files that each hold many small measurements.
+
+    The caller must hold the shard's ``files_lock``.
+    """
 
     def __init__(self, state: ShardState) -> None:
         self._state = state
         self._portion_values = state.settings.portion_values
 
     def dedicated_measurements(self, head: Head) -> list[str]:
-        """Return the measurements of a head that should be flushed to dedicated segments.
+        """Return the measurements whose in-memory rows should be flushed to their own (dedicated) segment files.
 
         These are the measurements that already have dedicated segments or have many values, except those with thousands
-        of tag keys or sparse fields. A single small measurement also gets a dedicated segment if no shared segment
-        exists.
+        of tag keys or sparse fields. All other measurements go to one shared segment. A single small measurement also
+        gets a dedicated segment if no shared segment exists.
         """
         state, numbers = self._state, self._state.catalog.fields
         max_values = state.directory.max_shared_values
@@ -127,7 +134,7 @@ class SharedFlusher:
         return has_short_columns or len(series.tags) > _MAX_DEDICATED_FILE_COLUMNS or is_sparse(rows, fields, values)
 
     def blocks_to_move(self, name: str) -> list[MemoryBlock]:
-        """Return a measurement's rows from shared segments, to be included in its new dedicated segment.
+        """Return a measurement's rows from shared (multi-measurement) segments, to move them to its own new file.
 
         A large shared segment is not rewritten after the move, so its rows exist twice. They are copied only into the
         measurement's first dedicated segment.
@@ -139,9 +146,9 @@ class SharedFlusher:
         return [block for blocks in found for block in blocks]
 
     def flush(self, head: Head, moved: Sequence[str]) -> None:
-        """Flush the remaining rows of a head to one shared segment. Raises OSError.
+        """Flush the in-memory rows of all small measurements to one shared segment. Raises OSError.
 
-        ``moved`` lists the measurements whose rows are now entirely in dedicated segments.
+        ``moved`` lists the measurements whose rows are now entirely in their own segment files.
         """
         state = self._state
         with state.lock:
@@ -201,7 +208,10 @@ class SharedFlusher:
                     yield ValueTable.of_column(number, rows.series, rows.time_ns, rows.version, column)
 
     def _drop_files(self, moved: Mapping[str, Sequence[Segment]]) -> None:
-        """Discard the dedicated segments whose rows were moved. A crash before this leaves harmless duplicates."""
+        """Discard the files of small measurements after their rows were moved to a shared segment.
+
+        A crash before this leaves harmless duplicates.
+        """
         state = self._state
         with state.lock:
             for name, segments in moved.items():
@@ -245,7 +255,10 @@ class SharedFlusher:
         return files[first:]
 
     def _write(self, merged: Sequence[SharedSegment], new: ValueTable, without: Sequence[int] = ()) -> None:
-        """Replace the ``merged`` segments with one that adds ``new`` and omits the fields in ``without``."""
+        """Write one shared segment that replaces the ``merged`` segments and adds the ``new`` values.
+
+        The fields in ``without`` are omitted.
+        """
         state = self._state
         new = new.take(np.argsort(new.column, kind="stable"))
         while merged or len(new):
@@ -268,7 +281,10 @@ class SharedFlusher:
     def _portions(
         self, files: Sequence[SharedSegment], new: ValueTable, without: Sequence[int]
     ) -> Iterator[ValueTable]:
-        """Yield the merged values of ``files`` and ``new`` in file order. ``new`` must be sorted by column."""
+        """Yield the values for a new shared segment in file order, merging existing ``files`` with ``new`` values.
+
+        ``new`` must be sorted by field and series.
+        """
         catalog = self._state.catalog
         fields = np.unique(np.concatenate([*(file.fields for file in files), fields_of(new.column[new.starts()])]))
         fields = fields_in_file_order(fields[~np.isin(fields, without)], catalog)

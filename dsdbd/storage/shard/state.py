@@ -41,11 +41,17 @@ from dsdbd.storage.shard.tombstones import ShardTombstones
 
 _T = TypeVar("_T")
 _MAX_SMALL_MEASUREMENT_DENSE_VALUES = 4_096
-"""A measurement counts as small if its dense in-memory rows hold at most this many values."""
+"""The maximum number of values in a measurement's own in-memory table for it to be read as a small measurement.
+
+Small measurements are read together in a single pass.
+"""
 _UNCHANGED = -1
 """The change counter value of a measurement that exists but has not changed since the shard was loaded."""
 _YIELD_SLEEP_S, _MAX_YIELDS_PER_SEGMENT = 0.01, 50
-"""The pause length and the maximum number of pauses per segment when background indexing yields to SHOW."""
+"""Lets background series indexing pause for running SHOW statements, so that it does not slow them down.
+
+The values are the length of a pause in seconds and the maximum number of pauses per segment.
+"""
 _MEASUREMENT_BYTES, _SEGMENT_BYTES, _RUN_BYTES, _COLUMN_BYTES = 1_500, 4_000, 56, 48
 """Memory used per measurement, per open segment, per series in a segment, and per column of a shared segment."""
 
@@ -71,8 +77,8 @@ class SmallValues(NamedTuple):
 
     Attributes:
         values: The values in arbitrary order. Overwritten versions may be included.
-        apart: The measurements that are excluded because they have dedicated segments, tombstones or many dense rows in
-            memory.
+        apart: The measurements that are excluded because they have their own segment files, tombstones or many rows in
+            their own in-memory table.
     """
 
     values: ValueTable
@@ -139,17 +145,17 @@ class ShardState:
         self._is_retired = False
         self._is_index_awaited = False
         self._successor: ShardState | None = None
-        """The state that replaced this one. Set only if this state was retired before its files were loaded."""
+        """The ``ShardState`` that replaced this one, set only if that happened before this state loaded its files."""
         self.log_id = log_id
         self.head_bytes = 0
         self.changes = 0
         self.write_changes = 0
-        """The number of ``changes`` that only inserted rows into a head."""
+        """How many of the shard's ``changes`` were plain inserts of in-memory rows."""
         self.file_changes = 0
         self.damages = 0
         self._resources = resources
         self._changed = IntegerMap()
-        """For each measurement ID, the value of ``changes`` at its last change, or ``_UNCHANGED``."""
+        """For each measurement ID, the shard's change counter at its last change, or ``_UNCHANGED``."""
         self._shared_rows: dict[str, tuple[SharedRows, ...]] = {}
 
     @property
@@ -243,9 +249,10 @@ class ShardState:
     # --- replacing the state
 
     def retire(self, catalog: SeriesCatalog) -> ShardState:
-        """Retire this state and return its successor, which is unloaded and uses ``catalog``.
+        """Replace this in-memory state of the shard, and return a new, unloaded state that uses ``catalog``.
 
-        The caller must hold ``merge_lock`` and ``files_lock``, must have flushed all rows, and must prevent inserts.
+        Running queries can continue to read the old (retired) state. The caller must hold ``merge_lock`` and
+        ``files_lock``, must have flushed all rows, and must prevent inserts.
         """
         assert not self.heads(), "cannot retire the series catalog while in-memory rows use its series IDs"
         successor = ShardState(self._key, self.directory.path, self._resources, self.log_id, catalog, self.generations)
@@ -269,9 +276,9 @@ class ShardState:
         self.tombstones.inherit(contents.tombstones)
 
     def current_contents(self) -> ShardContents:
-        """Return this state's files and tombstones for use by a retired state that was never loaded.
+        """Return the shard's current files and tombstones, for an older ``ShardState`` that a query still has to load.
 
-        The caller must hold ``files_lock``.
+        The older state was replaced before it had loaded its files. The caller must hold ``files_lock``.
         """
         if self._inherited is None:
             self.load(is_required=True)
@@ -289,7 +296,10 @@ class ShardState:
         )
 
     def _check_may_quarantine(self, error: CorruptData | CorruptBlock) -> None:
-        """Raise ShardUnavailable if this state is retired. A retry quarantines the file in the current state."""
+        """Raise ShardUnavailable if this shard state has been replaced and so must not quarantine a corrupt file.
+
+        A retry quarantines the file in the shard's current state.
+        """
         if self._is_retired:
             raise ShardUnavailable(
                 f"{error.message}; the corruption was detected while reading shard {self.shard_id}; retry the request"
@@ -330,15 +340,18 @@ class ShardState:
         return [self.catalog.fields.measurement_name(number) for number in self._changed.places().tolist()]
 
     def with_tables(self) -> set[str]:
-        """Return the names of the measurements with dense rows, dedicated files or deletes. Requires ``lock``.
+        """Return the measurements that have their own in-memory table or segment files, or deletes. Requires ``lock``.
 
-        All other measurements exist only in the shared value tables.
+        All other measurements exist only in the tables and files that small measurements share.
         """
         dense = {name for head in self.heads() for name in head.dense}
         return dense | {name for name, one in self.made.items() if one.segments or one.deleted_from}
 
     def columns(self) -> Int64s:
-        """Return the column IDs of all shared segments and head values, with duplicates. Requires ``lock``."""
+        """Return the packed (field, series) IDs of the small measurements' values, on disk and in memory.
+
+        The result may contain duplicates. Requires ``lock``.
+        """
         found = [*(file.columns for file in self.shared), *(head.values.columns() for head in self.heads())]
         return np.concatenate(found) if found else np.empty(0, np.int64)
 
@@ -356,19 +369,25 @@ class ShardState:
         self.catalog.note_changes(measurements)
 
     def last_change(self, measurement: Measurement) -> int:
-        """Return the value of ``changes`` at the measurement's last change. Requires ``lock``."""
+        """Return the value of the shard's change counter at the measurement's last change. Requires ``lock``."""
         return self._changed[measurement.series.entry.number_of_measurement]
 
     def changed_since(self, changes: int) -> Int64s:
-        """Return the IDs of the measurements that changed after the given counter value. Requires ``lock``."""
+        """Return the IDs of the measurements changed since the shard's change counter had the given value.
+
+        Requires ``lock``.
+        """
         return self._changed.keys_above(changes)
 
     def add_head_bytes(self, change_bytes: int) -> None:
-        """Adjust the recorded memory usage of the heads by ``change_bytes``. Requires ``lock``."""
+        """Adjust the recorded memory usage of the shard's unflushed rows by ``change_bytes``. Requires ``lock``."""
         self.head_bytes += change_bytes
 
     def heads(self) -> list[Head]:
-        """Return the frozen heads and the active head, oldest first. Requires ``lock``."""
+        """Return the shard's heads (in-memory write buffers), oldest first. Requires ``lock``.
+
+        The heads that are being flushed come before the head that receives new rows.
+        """
         return self.frozen if self.head is None else [*self.frozen, self.head]
 
     def head_tables(self, name: str) -> list[HeadTable]:
@@ -389,12 +408,12 @@ class ShardState:
     # --- segments
 
     def segments(self) -> list[Segment]:
-        """Return all dedicated segments that have been opened."""
+        """Return the shard's opened single-measurement segments, excluding segments shared by several measurements."""
         with self.lock:
             return [segment for measurement in self.made.values() for segment in measurement.segments]
 
     def files(self) -> list[Segment | SharedSegment]:
-        """Return all dedicated and shared segments that have been opened."""
+        """Return all opened segments of the shard, whether they hold one measurement or several."""
         with self.lock:
             return [*self.segments(), *self.shared]
 
@@ -437,10 +456,11 @@ class ShardState:
         return found
 
     def read_shared(self, name: str, read: Callable[[SharedRows], _T]) -> tuple[tuple[SharedRows, ...], list[_T]]:
-        """Apply ``read`` to a measurement's rows in each shared segment, and return the inputs and the results.
+        """Call ``read`` on a measurement's rows in each shared (multi-measurement) segment.
 
-        The caller must then take the lock and retry if ``shared_rows_of`` has changed, because a flush may have moved
-        rows from memory to a file. Raises OSError.
+        Return the ``SharedRows`` that were read and the result of each call. The caller must then take the lock and
+        retry if ``shared_rows_of`` has changed, because a flush may have moved rows from memory to a file. Raises
+        OSError.
         """
         while not self.dropped:
             with self.lock:
@@ -586,7 +606,7 @@ class ShardState:
         return measurement is not None and any(segment.run_series is None for segment in tuple(measurement.segments))
 
     def number_series(self, name: str, *, is_required: bool = False, in_background: bool = False) -> None:
-        """Add the series of a measurement's unindexed segments to the index, reading their run tables once.
+        """Add the series of a measurement's unindexed segments to the index, reading each file's series list once.
 
         Raises OSError. Raises Overloaded if the series index is at its memory limit, unless ``is_required``.
         """
@@ -642,8 +662,8 @@ class ShardState:
         numbers: list[Int64s] = []
         yields_left = _MAX_YIELDS_PER_SEGMENT
         for add_step in measurement.index.steps_of_columns(name, tags):
-            # Pause for SHOW statements. They can read the run tables without the index, but each indexing step would
-            # make them wait for the lock and the GIL.
+            # Pause for SHOW statements. They can read series from the files without the index, but each indexing step
+            # would make them wait for the lock and the GIL.
             while numbers and yields_left and not self._is_index_awaited and self._resources.is_listing():
                 time.sleep(_YIELD_SLEEP_S)
                 yields_left -= 1
@@ -657,7 +677,7 @@ class ShardState:
             self.meter.add(_RUN_BYTES * len(series))
 
     def segment_series(self, measurement: Measurement, name: str, numbers: Int64s) -> SegmentSeries:
-        """Return the key order and deletion masks for a new segment that contains the given series IDs."""
+        """Prepare the given series IDs for writing a segment: sort them by key and find the deletes that apply."""
         with self.lock:
             order, ranks = measurement.key_order(numbers)
             masks = self.tombstones.masks(measurement.index, name, order, MIN_NS, MAX_NS)
@@ -707,8 +727,8 @@ class ShardState:
     def forget_deleted_series(self, names: Iterable[str]) -> None:
         """Clear the series and field types of measurements that were deleted entirely.
 
-        Only the inserting thread may call this, and not between a batch's ``check_types`` and ``insert``, because
-        ``insert`` relies on the types that ``check_types`` registered.
+        Only the thread that inserts writes may call this, and not between a batch's ``check_types`` and ``insert``,
+        because ``insert`` relies on the types that ``check_types`` registered.
         """
         with self.lock:
             for name in names:

@@ -33,9 +33,9 @@ from dsdbd.storage.segment.reader import Segment
 from dsdbd.storage.shard.directory import ShardDirectory
 
 _MIN_TOMBSTONES_TO_APPEND = 1_000
-"""The number of tombstones above which new ones are appended to the file instead of rewriting it.
+"""The number of a shard's tombstones above which new ones are appended to the tombstone file.
 
-Older DSDB versions cannot read a file with appended tombstones.
+Below this number, the whole file is rewritten, because older DSDB versions cannot read a file with appended tombstones.
 """
 
 
@@ -80,7 +80,7 @@ class ShardTombstones:
         self._set(after_restart(tombstones, files))
 
     def inherit(self, tombstones: tuple[Tombstone, ...]) -> None:
-        """Initialize the tombstones from the shard's previous state instead of loading the file."""
+        """Take over the tombstones of the ``ShardState`` that is being replaced, instead of reading them from disk."""
         self._set(tombstones)
         # The file can end with a partial line, so the next change must rewrite it.
         self._appended = len(tombstones)
@@ -128,9 +128,9 @@ class ShardTombstones:
             self._store(after)
 
     def add_file(self, segment: Segment) -> None:
-        """Record a segment that is about to be imported in the file lists of overlapping tombstones.
+        """Before importing a segment, add it to the affected files of each overlapping tombstone.
 
-        Raises OSError.
+        A tombstone is kept until none of its files can contain deleted rows. Raises OSError.
         """
         after = tuple(
             replace(tombstone, files=tombstone.files | {(segment.low, segment.high)})
@@ -142,9 +142,9 @@ class ShardTombstones:
             self._store(after)
 
     def add_shared(self, shared: Sequence[SharedRows]) -> None:
-        """Record a shared segment that is about to be imported in the file lists of overlapping tombstones.
+        """Before importing a multi-measurement segment, add it to the affected files of each overlapping tombstone.
 
-        Raises OSError.
+        A tombstone is kept until none of its files can contain deleted rows. Raises OSError.
         """
         after = tuple(
             replace(one, files=one.files | {SHARED_NUMBERS}) if any(_overlap(one, rows) for rows in shared) else one
@@ -160,9 +160,9 @@ class ShardTombstones:
             self._store(after)
 
     def replace_files(self, applied: Sequence[Tombstone], merged: Sequence[Segment], result: Segment) -> None:
-        """Update the tombstones' file lists after a compaction that applied only the tombstones in ``applied``.
+        """Update the list of segment files that each tombstone affects after a compaction. Raises OSError.
 
-        Raises OSError.
+        The compaction removed only the rows deleted by the tombstones in ``applied``.
         """
         if self.all is not applied:
             files = frozenset((segment.low, segment.high) for segment in merged)
@@ -171,8 +171,8 @@ class ShardTombstones:
     def expire(self, measurement: str, horizon: int, files: Iterable[tuple[int, int]]) -> None:
         """Remove a measurement's tombstones that can no longer match any row. Raises OSError.
 
-        ``files`` holds the numbers of the measurement's segments. No batch with a version below ``horizon`` is in
-        memory or can still arrive.
+        ``files`` holds the numbers of the measurement's segments. The caller guarantees that no write with a version
+        below ``horizon`` is in memory or can still arrive.
         """
         after = without_expired(self.all, measurement, files, horizon)
         if after != self.all:
@@ -230,7 +230,10 @@ class ShardTombstones:
     def masks(
         self, index: SeriesIndex, measurement: str, numbers: Int64s, min_ns: int, max_ns: int
     ) -> Sequence[DeletionMask]:
-        """Return the deletion masks for the given series and inclusive time range. Requires the index's lock."""
+        """Return the deleted time ranges and affected series for the given series and inclusive time range.
+
+        Requires the index's lock.
+        """
         tombstones = self.of(measurement)
         return deletion_masks(tombstones, numbers, index.select, min_ns, max_ns) if tombstones else ()
 

@@ -28,7 +28,7 @@ _FRAME = struct.Struct("<II")
 _MARKER = b"\xd5rec"
 _BODY = struct.Struct("<4sBQHH")
 _RECORD_PREFIX = struct.Struct("<II4sBQ")
-"""The prefix of a record, up to and including its shard ID."""
+"""The fixed-size prefix of a WAL record, up to and including its shard ID."""
 
 
 class RecordKind(enum.IntEnum):
@@ -68,14 +68,14 @@ class CorruptionReport:
     good: list[tuple[int, int]] = field(default_factory=list, compare=False)
 
     def add_good(self, start: int, end: int) -> None:
-        """Record the byte range of a valid record, extending the last range if the two are adjacent."""
+        """Record the byte range of a valid WAL record, extending the last range if the two are adjacent."""
         if self.good and self.good[-1][1] == start:
             self.good[-1] = (self.good[-1][0], end)
         else:
             self.good.append((start, end))
 
     def add_unreadable(self, offsets: tuple[int, ...]) -> None:
-        """Record unreadable offsets as corruption. Even at the end of the file, they are not a torn record."""
+        """Record the unreadable offsets of a WAL file as corruption, never as a torn write, even at its end."""
         if offsets:
             self.corrupt_at = tuple(sorted({*self.corrupt_at, *offsets}))
 
@@ -170,7 +170,7 @@ def decode_body(body: memoryview) -> Record:
 
 
 def find_drops(data: memoryview) -> list[tuple[int, int]] | None:
-    """Return the offset and shard ID of every DROP record, skipping over payloads by their length.
+    """Return the offset and shard ID of each DROP (shard removed) record in a WAL file, without reading payloads.
 
     Returns None if the record lengths do not lead exactly to the end of the file. The caller must then use
     ``read_records``.

@@ -151,9 +151,9 @@ class GroupCommit:
             self._on_roll(None)
 
     def _next_group(self) -> list[PendingRecord] | None:
-        """Wait for and return the next group of records, or None if the store is closing.
+        """Wait for and return the next WAL records to commit together, or None if the store is closing.
 
-        The group is empty if the thread woke only to rotate the WAL or to recheck a full disk.
+        The list is empty if the thread woke only to rotate the WAL or to recheck a full disk.
         """
         with self._work:
             if not self._queue and self._is_open and not self._roll_wanted:
@@ -169,7 +169,7 @@ class GroupCommit:
         return [pending for pending in group if pending.done.set_running_or_notify_cancel()]
 
     def _commit(self, group: Sequence[PendingRecord]) -> None:
-        """Write a group to the WAL, apply its records, and then complete their futures."""
+        """Write a group of records to the WAL with one sync, apply the records, and then complete their futures."""
         accepted = self._accept(group)
         if not accepted:
             return

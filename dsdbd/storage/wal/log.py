@@ -60,7 +60,7 @@ class LogWriter:
         self._good = 0
         self._append_started_s: float | None = None
         self.ends: list[int] = []
-        """The end offset, in the newest file, of each record in the last appended group."""
+        """The end offset, in the newest WAL file, of each record written by the last ``append``."""
         self.full = ""
         """The disk-full error of the last append. Empty if that append succeeded or space has been freed since."""
 
@@ -124,7 +124,7 @@ class LogWriter:
 
     @property
     def fresh(self) -> bool:
-        """Whether the newest file was created by this writer and contains no records."""
+        """Whether the newest WAL file was created by this writer and contains no records."""
         return self._good == HEADER_BYTES
 
     def roll(self) -> None:
@@ -210,7 +210,10 @@ Position = tuple[int, int]
 
 
 def last_drops(directory: Path) -> dict[int, Position]:
-    """Return the position of the last DROP record for each shard ID. Raises OSError if a file cannot be read."""
+    """Return the WAL position of each shard's last DROP record, which marks the removal of the shard.
+
+    Raises OSError if a file cannot be read.
+    """
     found: dict[int, Position] = {}
     files = log_files(directory)
     for number, (sequence, path) in enumerate(files):

@@ -27,12 +27,15 @@ if TYPE_CHECKING:
 
 P = TypeVar("P", bound=asyncio.BaseProtocol)
 PREAMBLE_BYTES = 13
-"""The length in bytes of a connection preamble."""
+"""The length in bytes of the preamble that starts a connection between nodes and identifies its protocol."""
 HANDSHAKE_TIMEOUT_S = 10.0
 
 
 class Purpose(enum.Enum):
-    """A connection's protocol, with its plaintext and TLS preambles. Plain HTTP has no preamble."""
+    """The protocol of a connection between nodes, and the preambles (first bytes) that announce it.
+
+    There is one preamble for plaintext and one for TLS. Plain HTTP has no preamble.
+    """
 
     HTTP = (b"", b"DSDB-NODE/2\r\n")
     RAFT = (b"DSDB-RAFT/1\r\n", b"DSDB-RAFT/2\r\n")
@@ -85,7 +88,7 @@ async def _start_connection(
     purpose: Purpose,
     security: LinkSecurity,
 ) -> P:
-    """Send the preamble, start TLS if required, and attach the protocol to the socket."""
+    """Announce the connection's protocol to the peer, start TLS if required, and attach the asyncio protocol."""
     loop = asyncio.get_running_loop()
     plain, encrypted = purpose.value
     contexts = await security.contexts() if security.encrypts(f"{host}:{port}") else None

@@ -57,7 +57,7 @@ class LinkSecurity:
 
     @property
     def secret(self) -> bytes:
-        """The secret with which this node authenticates, or empty if it has none."""
+        """The cluster secret with which this node authenticates, or empty if it has none."""
         return self.secrets[0] if self.secrets else b""
 
     @property
@@ -71,12 +71,15 @@ class LinkSecurity:
         return self._files is not None
 
     def follow(self, feature_level: int) -> None:
-        """Disable the plaintext fallback once the cluster's feature level shows that all nodes support TLS."""
+        """Disable the fallback to plaintext connections once every node of the cluster supports TLS.
+
+        ``feature_level`` identifies the features that all nodes support.
+        """
         if feature_level >= 2:
             self._never_plain = True
 
     def use(self, *secrets: bytes) -> None:
-        """Authenticate with the first of ``secrets`` from now on, and accept any of them from peers."""
+        """Authenticate with the first of the given cluster secrets from now on, and accept any of them from peers."""
         self.secrets = secrets
         self.renew()
 

@@ -56,7 +56,7 @@ class NodeContexts(NamedTuple):
 
 
 def from_secrets(secrets: Sequence[bytes]) -> NodeContexts:
-    """Return TLS contexts that authenticate with the first of ``secrets`` and accept any of them."""
+    """Return TLS contexts that authenticate with the first of the cluster ``secrets`` and accept any of them."""
     server, client = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     client.check_hostname = False  # any holder of the secret is trusted under any host name
     for context in (server, client):
