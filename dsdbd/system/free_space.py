@@ -152,7 +152,7 @@ class Disks:
         return list(dict.fromkeys(str(self.disks[name]) for name in names if self.is_short(name)))
 
     def warnings(self) -> list[str]:
-        """Return a message for each disk that is below or close to its reserve."""
+        """Return a message for each disk that is so full that writes are rejected, or soon will be."""
         low = [disk for disk in self.disks.values() if disk.space.free < warn_below(disk.space.total, disk.reserve)]
         return list(dict.fromkeys(map(str, low)))
 

@@ -176,7 +176,7 @@ class MemoryBudget:
         self._measured_s = self._released_s = time.monotonic()
 
     def problems(self) -> list[str]:
-        """Return warnings about memory exhaustion for the node's health check."""
+        """Return health check warnings if the memory budget is too small or requests are being rejected."""
         if self.total_bytes < MIN_MEMORY_BYTES:
             return [f"the {self} is below the minimum of {MIN_MEMORY_BYTES >> 20} MiB; give the node more memory"]
         if time.monotonic() - self._rejected_s < _WARNING_S:

@@ -109,7 +109,10 @@ def _loses_options(earlier: str, later: str) -> bool:
 
 
 def lost_settings(environ: Mapping[str, str]) -> Iterator[str]:
-    """Yield a message for each option or setting in the service's file that did not reach ``environ`` intact."""
+    """Yield a message for each flag or setting in /etc/default/dsdb that did not reach the daemon intact.
+
+    The file is compared with the daemon's environment, ``environ``.
+    """
     path = Path(environ.get(FILE_VARIABLE) or "/dev/null")
     try:
         lines = decode_text(path.read_bytes(), comments=COMMENT_LINES).split("\n")

@@ -134,9 +134,9 @@ class Shard:
     # --- writes
 
     def with_local_keys(self, batch: Batch) -> Batch:
-        """Return the batch with each column under the key that this shard uses for its field and type.
+        """Return the batch with each column renamed to the name that this shard uses for its field and type.
 
-        The result passes ``check_types``. It is ``batch`` itself if no key changes.
+        The result passes ``check_types``. It is ``batch`` itself if no name changes.
         """
         state = self.state
         if not state.catalog.fields.has_typed_keys and not has_changed_types(
