@@ -34,5 +34,5 @@ def main(arguments: list[str]) -> int:
 if __name__ == "__main__":
     try:
         sys.exit(main(sys.argv[1:]))
-    except KeyboardInterrupt:  # while the tool's modules were loading
+    except KeyboardInterrupt:  # interrupted while the tool's modules were loading
         sys.exit(EXIT_INTERRUPTED)

@@ -23,7 +23,10 @@ _T = TypeVar("_T")
 
 
 class Call:
-    """Runs the blocking steps of one call in threads. Cancelling a step also cancels its request on the node."""
+    """Runs the blocking steps of one async client call in threads.
+
+    Cancelling a step also cancels its HTTP request on the node.
+    """
 
     def __init__(self, client: Client, threads: ThreadPoolExecutor) -> None:
         self.client = client.twin()

@@ -126,7 +126,7 @@ class Client:
 
     def _influxql(self, text: str, database: str, named: dict[str, object]) -> Result:
         fields = {"q": text, "db": database, "params": _json(named)}
-        # InfluxQL statements may modify the cluster, so they could fail if they were sent twice.
+        # Never resend the request: InfluxQL statements may modify the cluster, so a second execution could fail.
         return self._result("/query", fields, is_repeatable=False)
 
     def _result(self, path: str, fields: dict[str, str], *, is_repeatable: bool) -> Result:

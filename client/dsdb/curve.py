@@ -16,14 +16,15 @@ _LEFT, _LINE = 60, 16
 _COLOURS = ("#1f77b4", "#ff7f0e", "#2ca02c", "#d62728", "#9467bd", "#8c564b", "#e377c2", "#7f7f7f")
 
 Points = list[tuple[int, float, float]]
-"""The x position, minimum value and maximum value of each pixel column that has data."""
+"""The points of one chart line: the x position, minimum value and maximum value of each pixel column with data."""
 
 
 def curve_of(table: Any) -> str:
-    """Return an SVG chart, or an empty string if the table has no numbers or fewer than two distinct timestamps.
+    """Return an SVG line chart of a result table, with time on the x axis.
 
-    Rows with the same string values form one line. If all rows have the same string values, each numeric column is a
-    line.
+    Rows with the same values in their string columns form one line. If all rows have the same string values, each
+    numeric column is a line. Returns an empty string if the table has no numeric column or fewer than two distinct
+    timestamps.
     """
     time = next((field.name for field in table.schema if pa.types.is_timestamp(field.type)), None)
     numbers = [field.name for field in table.schema if is_number(field.type)]
@@ -46,9 +47,10 @@ def curve_of(table: Any) -> str:
 
 
 def _thinned(table: Any, time: str, numbers: list[str]) -> tuple[Any, list[str]]:
-    """Return the minimum and maximum of each line per pixel column, and the names of the grouping columns.
+    """Downsample a table for a chart, to the minimum and maximum of each chart line per pixel column.
 
-    String columns with only one distinct value are not used for grouping.
+    Returns the downsampled table and the names of the string columns that distinguish the lines. String columns with
+    only one distinct value are not used for grouping.
     """
     at = pc.cast(table[time], pa.int64())
     ends = pc.min_max(at).as_py()

@@ -24,9 +24,9 @@ _BAD_TAG_VALUE = r"[\r\n]|\\[ ,=]|\\$"
 
 
 class Layout(NamedTuple):
-    """The measurement, tag columns and time column of a table. All other columns are fields.
+    """The roles of a table's columns in a write: the target measurement, the tag columns and the time column.
 
-    If ``time`` is None, every row gets the timestamp ``now_ns``.
+    All other columns are fields. If ``time`` is None, every row gets the timestamp ``now_ns``.
     """
 
     measurement: str
@@ -135,7 +135,7 @@ class Lines:
         return pc.cast(pc.cast(times, pa.int64()), _TEXT)
 
     def _cell(self, field: Any, values: Any) -> Any:
-        """Return ``name=value`` for each row, or null if the row has no value."""
+        """Return one field column in line protocol: ``name=value`` for each row, or null if the row has no value."""
         kind, suffix = field.type, ""
         if pa.types.is_boolean(kind):
             texts = pc.cast(values, _TEXT)
@@ -158,7 +158,7 @@ class Lines:
 
 
 def _joined(*parts: Any, between: str = "", null_handling: str = "emit_null") -> Any:
-    """Concatenate the parts row by row. A plain string is repeated for every row."""
+    """Concatenate Arrow string arrays row by row. A plain Python string among them is repeated for every row."""
     texts = [pa.scalar(part, _TEXT) if isinstance(part, str) else part for part in (*parts, between)]
     return pc.binary_join_element_wise(*texts, null_handling=null_handling)
 

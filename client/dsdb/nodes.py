@@ -34,7 +34,10 @@ class Nodes:
         timeout_s: float | None = None,
         tls: ssl.SSLContext | None = None,
     ) -> None:
-        """Create the pool. ``headers`` are sent with every request, and ``timeout_s`` is the socket timeout."""
+        """Create the connection pool.
+
+        ``headers`` are sent with every request, and ``timeout_s`` is the socket timeout.
+        """
         self._addresses = addresses
         self._headers = headers
         self._timeout_s = timeout_s

@@ -159,19 +159,22 @@ class _Reader(api.DataSourceReader):  # type: ignore[misc]
 
 @dataclass
 class _Written(api.WriterCommitMessage):  # type: ignore[misc]
-    """The timestamps that a partition has written, as Arrow arrays. They are collected only if there are no tags."""
+    """The timestamps that a Spark partition has written, as Arrow arrays, for detecting rows that overwrite each other.
+
+    The timestamps are collected only if the rows have no tags.
+    """
 
     timestamps: list[Any]
 
 
 class _Writer(api.DataSourceArrowWriter):  # type: ignore[misc]
-    """Writes the rows of each partition in batches as they arrive."""
+    """Writes the rows of each Spark partition to DSDB in batches as they arrive."""
 
     def __init__(self, place: _Target) -> None:
         self._place = place
 
     def write(self, iterator: Iterator[Any]) -> Any:
-        """Write the rows of a partition."""
+        """Write the rows of a Spark partition to the measurement."""
         written = _Written([])
         with self._place.connect() as client:
             for rows in iterator:
@@ -184,7 +187,10 @@ class _Writer(api.DataSourceArrowWriter):  # type: ignore[misc]
         return written
 
     def commit(self, messages: list[Any]) -> None:
-        """Fail the job if rows of different batches or partitions have overwritten each other."""
+        """Fail the Spark job if rows without tags have the same timestamp and have therefore overwritten each other.
+
+        The check covers all batches and partitions.
+        """
         if timestamps := [array for message in messages for array in message.timestamps]:
             _check_unique(timestamps)
 

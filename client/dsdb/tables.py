@@ -17,7 +17,11 @@ from dsdb.errors import Error
 _UNNAMED_LEVEL = re.compile(r"__index_level_\d+__")
 """Matches Arrow's name for a pandas index level that is unnamed or has the same name as a column."""
 _FIELD_TYPES = {pa.string(): (1, "_string"), pa.bool_(): (2, "_boolean")}
-"""The priority and column name suffix of each non-numeric field type. The lowest number gets no suffix."""
+"""The priority and column name suffix of each non-numeric type, for fields that have values of several types.
+
+Such a field is split into one column per type. The column with the lowest priority number keeps the field's name, and
+the other columns get their suffix.
+"""
 
 
 def batches_of(answer: Answer) -> Generator[Any, None, None]:

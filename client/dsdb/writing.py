@@ -64,7 +64,7 @@ class TableWriter:
         return "; ".join(reasons[:_MAX_REASONS] + ["…"] * (len(reasons) > _MAX_REASONS))
 
     def _send(self, target: str, texts: Any, first: int) -> None:
-        """Send a batch of lines. ``first`` is the index of the batch's first row in the table."""
+        """Send a batch of rows as line protocol. ``first`` is the index of the batch's first row in the table."""
         headers = {"Content-Type": "text/plain; charset=utf-8"}
         answer = self._nodes.ask(Request(target, _body_of(texts), headers, is_patient=True))
         if answer.status < 300:
@@ -102,7 +102,10 @@ def _series_count(table: Any, tags: Sequence[str]) -> int:
 
 
 def _prefetched_batches(table: Any, layout: Layout) -> Iterator[tuple[int, Lines]]:
-    """Yield each batch's first row index and its lines, while the next batch is converted in the background."""
+    """Yield each batch of a table as its first row index and its line protocol.
+
+    The next batch is converted in the background while the caller sends the current batch.
+    """
     row_bytes = table.nbytes // max(len(table), 1) + 1
     step = max(1, min(CELLS_PER_REQUEST // table.num_columns, BYTES_PER_REQUEST // row_bytes))
     with ThreadPoolExecutor(1, "dsdb-lines") as maker:

@@ -40,7 +40,7 @@ if TYPE_CHECKING:
     from dsdbd.coordinator.backup.manifest import ListedFile
 
 _MAX_SHARD_ATTEMPTS = 3
-"""The maximum number of attempts to copy a shard. Each attempt reopens the shard, possibly on a different owner."""
+"""The maximum number of attempts to back up a shard. Each attempt reopens the shard, possibly on a different owner."""
 
 
 class _FileIdentity(NamedTuple):
@@ -95,7 +95,7 @@ class Backup:
         self._summarize(shards)
 
     def _write_freeing_space(self, contents: Contents) -> list[ShardRecord]:
-        """Write the backup. If the destination is full, apply retention early and retry."""
+        """Write the backup. If the destination is full, remove the old backups that it would supersede, and retry."""
         files, keep = self._directory.files, self._options.keep
         while True:
             try:
@@ -160,7 +160,10 @@ class Backup:
             self._report(f"kept until a later backup, because a restore is reading them: {_names(removal.in_use)}")
 
     def _require_backup_of(self, after_ns: int) -> None:
-        """Raise ShellError unless a backup taken at or after ``after_ns`` exists. This detects an unmounted disk."""
+        """Raise ShellError unless the destination contains a backup taken at or after ``after_ns``.
+
+        This check detects a backup disk that is not mounted.
+        """
         numbers = self._directory.numbers()
         if not numbers or self._directory.read(numbers[-1]).taken_ns < after_ns:
             place, moment = self._directory.files.place, datetime.fromtimestamp(after_ns // 10**9, UTC)
@@ -226,7 +229,7 @@ class Backup:
             self._client.send("POST", "/cluster/backup", {})
 
     def _read_earlier_manifests(self, cluster_id: str) -> None:
-        """Index the files of earlier backups, so that they can be reused unless -full is set."""
+        """Index the files of earlier backups, so that this backup need not copy them again unless ``-full`` is set."""
         sizes = self._directory.files.sizes()
         for number in self._directory.numbers():
             manifest = self._directory.read(number)
@@ -267,11 +270,14 @@ class Backup:
     # --- one shard
 
     def _back_up_shard(self, entry: ShardEntry, name: str) -> ShardRecord | None:
-        """Copy and verify one shard, with retries. Its directory is created only if the shard has new files.
+        """Copy one shard to the backup and verify the copy, with retries.
 
-        Returns None if the shard expired or was dropped during the backup, unless the backup is limited to that shard.
-        If a shard left a node and later returned, a different file can have the identity of a file in an earlier
-        backup. The digests then differ from the owner's digests, and the next attempt copies all of the shard's files.
+        The shard's backup directory is created only if the shard has new files. Returns None if the shard expired or
+        was dropped during the backup, unless the backup is limited to that shard.
+
+        Files that an earlier backup contains are reused. If a shard left a node and later returned, a different file
+        can be mistaken for such a file. The digests of the copied points then differ from the owner's digests, and the
+        next attempt copies all of the shard's files.
         """
         resource = f"/cluster/backup/shards/{entry.id}"
         earlier = self._earlier.get(entry.id)
@@ -328,7 +334,10 @@ class Backup:
         )
 
     def _release(self, resource: str, lease: dict[str, object]) -> None:
-        """Release the lease on the owner's files. If the request fails, the lease expires automatically."""
+        """Release the lease that keeps a shard's files on its owner while they are downloaded.
+
+        If the request fails, the lease expires automatically.
+        """
         try:
             self._client.send("DELETE", resource, lease)
         except (ConnectionFailed, BadResponse, RequestRejected) as error:
@@ -341,7 +350,8 @@ class Backup:
         file = opened.files[index]
         known = self._stored.get(_FileIdentity(opened.uuid, entry.id, *_listed(file)))
         if known is not None:
-            # A reused file is verified only after the lease is released, because an idle lease would expire.
+            # Files reused from earlier backups are verified only after the lease on the owner's files is released,
+            # because an idle lease would expire.
             return known
         path, sha256 = f"{name}/{escape_name(file.measurement)}/{file.name}", ""
         if self._options.since_ns is not None and file.modified_ns < self._options.since_ns:

@@ -4,8 +4,9 @@ The manifest is written last. The files of an interrupted backup are named with 
 them. The next backup also finishes any interrupted removal of an old backup, whose manifest is named
 ``meta.NN.pending``.
 
-A reader protects a manifest and then checks that it exists. Retention renames a manifest and then checks that it is
-unprotected. However these steps interleave, a reader either has access to all of its files or never starts.
+A reader, such as a restore, marks a manifest as in use and then checks that it exists. The removal of an old backup
+renames its manifest and then checks that it is not in use. However these steps interleave, a reader either has access
+to all of its files or never starts.
 """
 
 from __future__ import annotations
@@ -30,7 +31,7 @@ if TYPE_CHECKING:
 
 PENDING = ".pending"
 _SHARD_DIRECTORY = re.compile(r".+\.[0-9]{5,20}\.([0-9]{2,6})(\.pending)?")
-"""Version 0.1.0 gave a shard's directory the suffix ``.pending`` until the shard was complete."""
+"""Version 0.1.0 gave a shard's backup directory the suffix ``.pending`` until the shard was completely copied."""
 _PENDING_MANIFEST = re.compile(r"meta\.[0-9]{2,6}\.pending")
 _CHUNK_BYTES = 1 << 20
 
@@ -102,7 +103,7 @@ class BackupDirectory:
         self.files.write(manifest_name(number), encode_manifest(manifest))
 
     def ages(self) -> dict[int, BackupAge]:
-        """Return the properties of each backup that determine its retention.
+        """Return, by backup number, the properties that determine whether ``-keep`` removes each backup.
 
         Raises CorruptData if a manifest is corrupt.
         """
@@ -120,7 +121,7 @@ class BackupDirectory:
             yield next(filter(None, problems), "")
 
     def remove_outdated(self, keep: int, every_ns: int = 0) -> Removal:
-        """Remove the backups that ``outdated`` selects.
+        """Remove the old backups that exceed the number of backups to keep (see ``outdated``).
 
         Raises CorruptData, before anything is removed, if a manifest cannot be read.
         """
@@ -141,10 +142,11 @@ class BackupDirectory:
         return Removal(removed, in_use)
 
     def _remove_pending(self) -> None:
-        """Remove the ``.pending`` manifests that no reader is using, and the files that only they reference.
+        """Finish removing the old backups whose manifests were renamed to ``.pending``, unless a reader is using them.
 
-        The files are removed first. A manifest may exist under both its old and new names, because renaming in a bucket
-        is done by copying. In that case, its files are kept.
+        The files that only these manifests reference are removed first, and then the manifests. A manifest may exist
+        under both its old and new names, because renaming in a bucket is done by copying. In that case, its files are
+        kept.
         """
         pending = {name.removesuffix(PENDING): name for name in self.files.names() if _PENDING_MANIFEST.fullmatch(name)}
         if not pending:

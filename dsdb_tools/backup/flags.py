@@ -100,7 +100,7 @@ DEFAULT_RATE_BYTES = 20 << 20
 Each megabyte costs a node about 20 ms of CPU time, so this rate uses at most half a core.
 """
 _MIN_RATE_BYTES = 64 << 10
-"""The minimum backup rate. A slower download could outlast the lease on the owner's files."""
+"""The minimum backup rate. With a slower download, the shard owner's lease on the files could expire."""
 _CONSISTENCIES = ("any", "one", "quorum", "all")
 _TIME = re.compile(r"(\d{4}-\d\d-\d\d)[Tt ](\d\d:\d\d(?::\d\d)?)(?:(?<=:\d\d:\d\d)\.(\d{1,9}))?([Zz]|[+-]\d\d:\d\d)?")
 
@@ -109,9 +109,9 @@ class BackupOptions(msgspec.Struct, frozen=True):
     """The options of `dsdb backup`.
 
     ``since_ns`` is None without ``-since``. ``rate_bytes`` is the limit in bytes per second, or 0 for no limit.
-    ``keep`` is the number of backups with the same scope to keep, or 0 to keep all; at most one backup per ``every_ns``
-    interval counts towards it. ``stale`` allows using one node's metadata without a quorum. If ``after_ns`` is set, the
-    destination must already contain a backup taken at or after that time.
+    ``keep`` is the number of backups of the same databases, retention policy or shard to keep, or 0 to keep all; at
+    most one backup per ``every_ns`` interval counts towards it. ``stale`` allows using one node's metadata without a
+    quorum. If ``after_ns`` is set, the destination must already contain a backup taken at or after that time.
     """
 
     server: ServerOptions

@@ -26,14 +26,17 @@ if TYPE_CHECKING:
 
 
 class ShardPart(NamedTuple):
-    """A shard to restore, limited to rows with versions up to ``newest`` that are not deleted by ``deleted``."""
+    """A backed-up shard, and the limits that select which of its rows a point-in-time restore writes.
+
+    A row is restored if its version (its write time) is at most ``newest`` and no tombstone in ``deleted`` covers it.
+    """
 
     record: ShardRecord
     newest: int | None = None
     deleted: tuple[Tombstone, ...] = ()
 
     def chosen(self, points: Points) -> Points:
-        """Return the subset of ``points`` that should be restored."""
+        """Return the points that were written up to the restore's target time and had not been deleted by then."""
         versions = points.versions
         if versions is None or (self.newest is None and not self.deleted):
             return points
@@ -45,7 +48,11 @@ class ShardPart(NamedTuple):
 
 
 class RestorePoint(NamedTuple):
-    """The newest backup that has no data after the target time, and the following backup, if any."""
+    """The backups that a point-in-time restore reads.
+
+    ``earlier`` is the newest backup that has no data written after the target time, and ``later`` is the following
+    backup, if any.
+    """
 
     number: int
     earlier: Manifest
@@ -61,7 +68,11 @@ class RestorePoint(NamedTuple):
 def find_restore_point(
     numbers: Sequence[int], read: Callable[[int], Manifest], scope: Scope, at_ns: int
 ) -> RestorePoint | None:
-    """Return the complete backups of ``scope`` before and after ``at_ns``, or None if no backup precedes it."""
+    """Return the complete backups just before and after ``at_ns``, for a point-in-time restore.
+
+    Only backups of ``scope`` (the database, retention policy or shard to restore) are considered. Returns None if no
+    backup precedes ``at_ns``.
+    """
     later, later_number = None, None
     for number in sorted(numbers, reverse=True):
         manifest = read(number)
@@ -74,9 +85,10 @@ def find_restore_point(
 
 
 def parts_at(moment: RestorePoint, scope: Scope, at_ns: int | None) -> list[ShardPart]:
-    """Return the shard parts to restore from both backups, or the whole earlier backup if ``at_ns`` is None.
+    """Return the shards to restore from the backups before and after ``at_ns``, each with a filter for its rows.
 
-    Raises NotFound if the earlier backup does not contain ``scope``.
+    If ``at_ns`` is None, the whole earlier backup is restored. Raises NotFound if the earlier backup does not contain
+    ``scope``, the database, retention policy or shard to restore.
     """
     earlier = chosen_shards(moment.earlier, scope)
     if at_ns is None:
@@ -95,7 +107,11 @@ def parts_at(moment: RestorePoint, scope: Scope, at_ns: int | None) -> list[Shar
 
 
 def databases_at(moment: RestorePoint) -> list[DatabaseEntry]:
-    """Return the earlier backup's databases, plus the databases, retention policies and fields added later."""
+    """Return the database definitions for a point-in-time restore.
+
+    They are the databases in the backup before the target time, plus the databases, retention policies and fields that
+    only the following backup has.
+    """
     if moment.later is None:
         return moment.earlier.databases
     later = {database.name: database for database in moment.later.databases}
@@ -125,7 +141,10 @@ def _tombstones_until(later: ShardRecord | None, at_ns: int) -> tuple[Tombstone,
 
 
 def _newest_ns(manifest: Manifest) -> int:
-    """Return an upper bound on the versions in a backup. A file is always written after its rows arrive."""
+    """Return an upper bound on the write times (versions) of the rows and tombstones in a backup.
+
+    File modification times bound the rows, because a file is always written after its rows arrive.
+    """
     return max(
         manifest.taken_ns,
         *(file.modified_ns for shard in manifest.shards for file in shard.files),

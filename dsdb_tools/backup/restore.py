@@ -29,7 +29,7 @@ if TYPE_CHECKING:
     from dsdbd.storage.shard.replica import Replica
 
 _SETTLE_S = 30.0
-"""How long to wait for anti-entropy repair to reach all owners before rows are reported as missing."""
+"""How long a restore waits for anti-entropy repair to reach all shard owners before it reports rows as missing."""
 _POLL_S = 1.0
 
 
@@ -47,7 +47,7 @@ class _PolicyDigests(msgspec.Struct):
 
 
 class _EncodedRows(NamedTuple):
-    """A batch of rows from one measurement, encoded for one request."""
+    """A batch of backed-up rows from one measurement, encoded for one restore request."""
 
     row_count: int
     body: bytes
@@ -112,7 +112,7 @@ class Restore:
             )
         self._report("restore complete")
 
-    # --- before the rows
+    # --- preparation
 
     def _check_files(self, shards: list[ShardRecord]) -> None:
         """Checksum every file. Raises CorruptData, which lists all missing and corrupt files."""
@@ -180,7 +180,7 @@ class Restore:
         for drop in answer.dropped:
             self._dropped[drop.reason] += drop.count
 
-    # --- after the rows
+    # --- verification
 
     def _verify(self, target: tuple[str, str], expected: Digests, parts: list[ShardPart]) -> Compared:
         """Compare a restored retention policy with the rows that were sent, and count the missing and deleted rows.

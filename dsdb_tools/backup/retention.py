@@ -14,7 +14,10 @@ if TYPE_CHECKING:
 
 
 class BackupAge(NamedTuple):
-    """The properties of a backup that retention uses. ``is_whole`` is False if ``-since`` omitted any files."""
+    """The properties of a backup that determine whether ``-keep`` removes it.
+
+    ``is_whole`` is False if ``-since`` omitted any files.
+    """
 
     scope: Scope
     taken_ns: int
@@ -22,16 +25,20 @@ class BackupAge(NamedTuple):
 
 
 def age_of(manifest: Manifest) -> BackupAge:
-    """Extract a small summary for retention decisions from a manifest, which is about a thousand times larger."""
+    """Extract from a backup's manifest the properties that determine whether ``-keep`` removes the backup.
+
+    The manifest is about a thousand times larger than this summary.
+    """
     return BackupAge(manifest.scope, manifest.taken_ns, all(shard.whole for shard in manifest.shards))
 
 
 def outdated(backups: Mapping[int, BackupAge], keep: int, every_ns: int = 0) -> list[int]:
     """Return the numbers of the backups to remove, keeping the newest ``keep`` backups.
 
-    Only backups with the same scope as the newest backup are considered. At most one backup per ``every_ns`` interval
-    counts towards ``keep``; the others are removed once they are older than twice ``every_ns``. A backup from which
-    ``-since`` omitted files does not count, because it cannot replace an older backup.
+    Only backups that cover the same databases, retention policy or shard as the newest backup are considered. At most
+    one backup per ``every_ns`` interval counts towards ``keep``; the others are removed once they are older than twice
+    ``every_ns``. A backup from which ``-since`` omitted files does not count, because it cannot replace an older
+    backup.
     """
     if not backups:
         return []
@@ -49,9 +56,9 @@ def outdated(backups: Mapping[int, BackupAge], keep: int, every_ns: int = 0) -> 
 
 
 def expendable(backups: Mapping[int, BackupAge], planned: BackupAge, keep: int, every_ns: int = 0) -> list[int]:
-    """Return the backups that can be removed early from a full destination, because ``planned`` supersedes them.
+    """Return the old backups that can be removed early from a full destination, because ``planned`` supersedes them.
 
-    The newest complete backup of the scope is never included, because the planned backup may still fail.
+    The newest complete backup of the same data is never included, because the planned backup may still fail.
     """
     last = newest_whole(backups, planned.scope)
     if last is None:
@@ -65,5 +72,5 @@ def newest_whole(backups: Mapping[int, BackupAge], scope: Scope) -> int | None:
 
 
 def referenced_paths(manifests: Iterable[Manifest]) -> set[str]:
-    """Return the paths of the files that the manifests reference, relative to the destination."""
+    """Return the paths of the files that the backup manifests reference, relative to the backup destination."""
     return {file.path for manifest in manifests for shard in manifest.shards for file in shard.files if file.path}

@@ -52,7 +52,7 @@ def open_backup(
 
 
 def _require_backups(directory: BackupDirectory, moment: RestorePoint) -> None:
-    """Raise NotFound if a backup has been removed since it was chosen."""
+    """Raise NotFound if a backup that was selected for the restore has since been removed."""
     if removed := set(moment.numbers) - set(directory.numbers()):
         raise NotFound(
             f"{directory.shown(min(removed))} was removed while it was being read, probably by the retention of a "
@@ -120,7 +120,7 @@ def list_backups(options: RestoreOptions, show: Callable[[str], None]) -> None:
     directory = open_directory(options)
     directory.newest()
     for number in directory.numbers():
-        # Retention may remove a backup concurrently.
+        # A concurrent `dsdb backup -keep` may remove a backup while the list is printed.
         with contextlib.suppress(NotFound):
             show(f"{manifest_name(number)}  {summary(directory.read(number))}")
 
@@ -168,7 +168,7 @@ def checked_digests(replica: Replica, shard: ShardRecord) -> Digests:
 
 
 def summary(manifest: Manifest) -> str:
-    """Return a one-line summary of a backup's time, scope and size."""
+    """Return a one-line summary of a backup: when it was taken, which data it covers, and its size."""
     files = [file for shard in manifest.shards for file in shard.files]
     left_out = sum(1 for file in files if not file.path)
     return (
@@ -181,7 +181,7 @@ def summary(manifest: Manifest) -> str:
 
 
 def scope_text(scope: Scope) -> str:
-    """Describe a scope, such as ``shard 3 of metrics.autogen``."""
+    """Describe which data a backup covers, such as ``shard 3 of metrics.autogen``."""
     if not scope.database:
         return f"shard {scope.shard}" if scope.shard else "everything"
     name = scope.database + (f".{scope.retention}" if scope.retention else "")

@@ -21,9 +21,10 @@ _STARTED_FLAG = re.compile(r"\0--?(config|join|hostname|cluster)(?:=|\0)([^\0]*)
 def machine_config(
     path: Path | None, flags: Flags, environ: Mapping[str, str], *, root: Path = Path("/"), port: int = DEFAULT_PORT
 ) -> Config:
-    """Return the configuration that ``discover`` finds, or the configuration of the process listening on ``port``.
+    """Return the configuration of the node on this host.
 
-    Raises ConfigError, which lists every error.
+    This is the configuration that ``discover`` finds, or the configuration of the process listening on ``port``. Raises
+    ConfigError, which lists every error.
     """
     sources = discover(path, environ, root=root)
     if sources.path is None:

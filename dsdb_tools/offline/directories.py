@@ -61,7 +61,7 @@ class NodeFiles(msgspec.Struct, frozen=True):
 
 
 def find_nodes(locations: tuple[str, ...], wal_flag: str, meta_flag: str, findings: Findings) -> list[NodeFiles]:
-    """Return the node files for each data directory on the command line.
+    """Locate the shards, WAL and metadata that belong to each data directory given on the command line.
 
     Raises ShellError or UsageError if a directory cannot be used.
     """
@@ -101,7 +101,8 @@ def _data_of(wal: Path, findings: Findings) -> Path:
 
 def _node_files(path: Path, depth: int, wal_flag: str, meta_flag: str, findings: Findings) -> NodeFiles:
     data = _data_directory(path, depth)
-    # The daemon flushes the WAL before it quarantines shards, and never uses those shards again.
+    # Shards that were set aside need no lock check and no WAL: the daemon flushes the WAL before it sets shards aside,
+    # and never uses those shards again.
     owner = next((one.parent for one in data.parents if one.name == SET_ASIDE), None)
     is_set_aside = owner is not None or bool(_SET_ASIDE_NAME.fullmatch(data.parent.name) and not _read_mark(data))
     mark = _read_mark(owner or data)
@@ -129,7 +130,7 @@ def _node_files(path: Path, depth: int, wal_flag: str, meta_flag: str, findings:
 
 
 def _reject_if_in_use(data: Path, mark: Mark | None) -> None:
-    # Versions up to 0.2.0 lock only their Raft log.
+    # Versions up to 0.2.0 lock only their Raft log, so also check the lock in the meta directory.
     meta = data.parent / "meta"
     if is_locked(data) or (data.name == "data" and _is_metadata_of(meta, mark) and _is_metadata_locked(meta)):
         raise ShellError(

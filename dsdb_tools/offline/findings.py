@@ -9,7 +9,10 @@ if TYPE_CHECKING:
 
 
 class Findings:
-    """Prints each distinct message once. ``problems`` counts the messages about data that was not imported."""
+    """Prints the messages of an offline import, each distinct message once.
+
+    ``problems`` counts the messages about data that was not imported.
+    """
 
     def __init__(self, show: Callable[[str], None]) -> None:
         self._show = show
@@ -23,7 +26,7 @@ class Findings:
             self._show(message)
 
     def problem(self, message: str) -> None:
-        """Report data that was not read or not stored."""
+        """Report data that the import could not read or store. Such a problem makes the exit status nonzero."""
         line = f"error: {message}"
         self.problems += line not in self._shown
         self.note(line)

@@ -1,4 +1,4 @@
-"""Writes offline shards to a cluster through the endpoints that `dsdb restore` uses."""
+"""Writes the shards read from a stopped node's files to a cluster, through the endpoints that `dsdb restore` uses."""
 
 from __future__ import annotations
 
@@ -31,7 +31,10 @@ if TYPE_CHECKING:
     from dsdbd.model.columns import Points
 
 _SMALL_TABLE_ROWS = 256
-"""Measurements with fewer rows than this are combined into one request. A shard can have thousands of measurements."""
+"""Measurements with fewer rows than this are combined into one import request.
+
+A shard can have thousands of measurements.
+"""
 _MAX_TABLES_PER_REQUEST = 256
 _MAX_REQUEST_BYTES = 4 << 20
 
@@ -54,7 +57,10 @@ class _Status(msgspec.Struct):
 
 
 class Importer:
-    """Imports offline shards into a cluster. ``counts`` tracks the rows that were added, already present or deleted."""
+    """Imports shards from a stopped node's files into a cluster.
+
+    ``counts`` tracks the rows that were added, already present or deleted.
+    """
 
     def __init__(self, client: BackupClient, options: ImportOptions, findings: Findings) -> None:
         self._client = client
@@ -96,7 +102,7 @@ class Importer:
         return shard.node.cluster_id == self._before.cluster_id and not self._options.node.new_database
 
     def _live_shard(self, shard: SourceShard) -> ShardEntry | None:
-        """Return the cluster's shard that an offline shard may be a replica of, or None.
+        """Return the cluster's shard of which the shard being imported may be a replica, or None.
 
         Matching the ID is not enough, because metadata that was restored from an older copy reuses shard IDs.
         """
@@ -195,7 +201,7 @@ class Importer:
         return dropped.total()
 
     def _requests(self, shard: SourceShard, policy: Policy) -> Iterator[tuple[int, bytes]]:
-        """Yield the row count and the body of each request for a shard."""
+        """Yield the row count and the body of each HTTP request that imports a shard's rows."""
         max_rows = self._options.copy.points_per_second or shard.rows
         # A write may create only a limited number of shard groups.
         max_span_ns = policy.shard_group_duration_ns * (limits.MAX_SHARD_GROUPS_PER_WRITE // 2)
@@ -215,7 +221,7 @@ class Importer:
 
 
 def _split(points: Points, max_rows: int, max_span_ns: int) -> Iterator[Points]:
-    """Split points into parts of at most ``max_rows`` rows that span at most ``max_span_ns`` (0 means no limit)."""
+    """Split points into batches of at most ``max_rows`` rows that span at most ``max_span_ns`` (0 means no limit)."""
     parts = [points]
     if max_span_ns:
         spans = points.time_ns // max_span_ns
@@ -226,7 +232,10 @@ def _split(points: Points, max_rows: int, max_span_ns: int) -> Iterator[Points]:
 
 
 def _encode(tables: list[Points]) -> Iterator[tuple[int, bytes]]:
-    """Yield row counts and request bodies. Long strings and series keys can make several bodies necessary."""
+    """Encode points for import, and yield each request's row count and body.
+
+    Long strings and series keys can make several requests necessary.
+    """
     if not tables:
         return
     rows = sum(map(len, tables))

@@ -99,7 +99,7 @@ class ShardReader:
         for other in self.replicas:
             _delete(shard, other._all_tombstones())
         self.newest_version = max([self.newest_version, *(one.version for one in shard.tombstones())])
-        # Pass a dummy time range, because a replica uses its range only to compute digests.
+        # Pass a dummy time range, because ``Replica`` uses its range only to compute digests.
         replica = Replica(shard, 0, 1)
         for name in sorted(replica.measurements()):
             for points in replica.export(name, min_ns=min_ns, max_ns=max_ns):
@@ -162,7 +162,7 @@ class ShardReader:
         checkpoint = load_checkpoint(self.directory, self.wal.log_id)
         if checkpoint is not None and checkpoint[0] > self.wal.last_file:
             self.findings.problem(f"the newest files of the WAL in {self.wal.directory} are missing")
-        # The WAL may still hold the rows of a segment that cannot be read.
+        # Ignore the checkpoint if a segment cannot be read, because the WAL may still hold the segment's rows.
         start = (0, 0) if checkpoint is None or self._skipped else checkpoint
         for (number, offset), record in self.wal.records(self.key, start):
             try:
@@ -176,7 +176,10 @@ class ShardReader:
                 shard.flush()
 
     def _all_tombstones(self) -> list[Tombstone]:
-        """Return the tombstones in the shard's tombstone file and in the WAL. The initial scan reports corrupt ones."""
+        """Return the tombstones in the shard's tombstone file and in the WAL.
+
+        Corrupt tombstones are not reported here, because the scan that precedes the import reports them.
+        """
         found: list[Tombstone] = []
         with contextlib.suppress(CorruptData, OSError):
             found += self.stored_tombstones()

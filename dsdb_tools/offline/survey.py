@@ -63,7 +63,7 @@ class SourceShard:
 
 
 def find_shards(nodes: Sequence[NodeFiles], findings: Findings) -> list[SourceShard]:
-    """Return the shards of the nodes, except those that the metadata shows as dropped."""
+    """Return the shards in the directories being imported, except those that the metadata shows as dropped."""
     wals = {wal: WalIndex(wal, findings) for wal in dict.fromkeys(node.wal for node in nodes)}
     shards = [
         SourceShard(node, ShardReader(key, directory, wals[node.wal], findings), key.database, key.policy)
@@ -139,7 +139,7 @@ def _read_key(directory: Path, findings: Findings) -> ShardKey | None:
 
 
 def _apply_metadata(shards: list[SourceShard], state: MetaState, findings: Findings) -> Iterator[SourceShard]:
-    """Yield the shards that were not dropped, under their current names."""
+    """Yield the shards that were not dropped, with the database and retention policy names from the metadata."""
     live = {place.shard.id: place for place in lookups.all_shards(state)}
     for shard in shards:
         key = shard.reader.key
@@ -157,7 +157,7 @@ def _apply_metadata(shards: list[SourceShard], state: MetaState, findings: Findi
 
 
 def survey(shards: Sequence[SourceShard], options: ImportOptions, findings: Findings) -> list[SourceShard]:
-    """Read the shards that the flags select, and return those that have rows to import."""
+    """Scan the shards that the command-line flags select, and return those that have rows to import."""
     source, found = options.source, []
     for shard in shards:
         if source.database not in ("", shard.database) or source.retention_policy not in ("", shard.policy):

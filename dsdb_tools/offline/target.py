@@ -35,7 +35,7 @@ def find_policy(contents: Contents, database: str, name: str) -> Policy | None:
 
 
 def plan_database(name: str, shards: Sequence[SourceShard], contents: Contents, data_nodes: int) -> DatabaseEntry:
-    """Return the retention policies and field types that the shards need in the database ``name``.
+    """Return the retention policies and field types that the imported shards need in the database ``name``.
 
     Existing retention policies keep their settings. When importing into the original database, a retention policy that
     has no shards in the import is not created, because it may have been dropped or renamed since.
@@ -71,17 +71,21 @@ def plan_database(name: str, shards: Sequence[SourceShard], contents: Contents, 
 
 
 def _policy_without_metadata(name: str, shards: Sequence[SourceShard], data_nodes: int, *, is_default: bool) -> Policy:
-    """Return a retention policy that never expires points, with shard groups at least as long as the old ones."""
+    """Return a retention policy for imported shards whose metadata is missing.
+
+    Its points never expire, and its shard groups are at least as long as the original shard groups.
+    """
     weeks = max(shard.max_ns - shard.min_ns for shard in shards) // _WEEK_NS + 1
     replicas = max(1, min(data_nodes, _MAX_AUTOMATIC_REPLICAS))
     return Policy(name, 0, min(weeks, 5_200) * _WEEK_NS, replicas, name == AUTOGEN, is_default)
 
 
 def merge_schemas(policy: str, existing: Schema, schemas: Iterable[Schema]) -> Schema:
-    """Assign storage keys to the fields of ``schemas``, given the retention policy's ``existing`` keys.
+    """Choose the key under which the cluster stores each type of each imported field.
 
-    The first type of a field is stored under the field's name, and each later type under a separate key. The cluster
-    may have seen the types in a different order than the source did, so the keys are reassigned.
+    ``schemas`` holds the imported field types, and ``existing`` the keys that the retention policy already has. The
+    first type of a field is stored under the field's name, and each later type under a separate key. The cluster may
+    have seen the types in a different order than the source did, so the keys are reassigned.
 
     Raises ShellError if the cluster and the source each have a type of a field that the other lacks, because a point
     could then get two values.
@@ -121,7 +125,10 @@ def _names(kinds: Iterable[FieldType]) -> str:
 
 
 def with_keys(points: Points, schema: Mapping[str, Mapping[str, FieldType]]) -> Points:
-    """Return the same rows with each column under its key in a schema from ``merge_schemas``."""
+    """Return the rows with each field column renamed to the key under which the cluster stores that field and type.
+
+    ``schema`` is the result of ``merge_schemas``.
+    """
     first = schema[points.measurement]
     fields = {key_for(field_of(key), one.type, first[field_of(key)]): one for key, one in points.fields.items()}
     if len(fields) < len(points.fields):

@@ -48,7 +48,8 @@ class WalIndex:
             except OSError as error:
                 findings.unreadable(path, error)
         for before, after in itertools.pairwise(self._files):
-            # The daemon removes only the oldest files, and files that a crash or a full disk left empty.
+            # Report gaps in the file numbers. The daemon removes only the oldest files, and files that a crash or a
+            # full disk left empty.
             if after > before + 1:
                 findings.note(f"The WAL in {directory} has no files between {before} and {after}.")
         for _, path in log_files(directory / CORRUPT_DIR):
@@ -77,7 +78,7 @@ class WalIndex:
                 findings.problem(f"{path} is truncated; its last {size} bytes were not read")
 
     def keys(self) -> list[ShardKey]:
-        """Return the keys of the shards that have records in the WAL."""
+        """Return the database, retention policy and ID of each shard that has records in the WAL."""
         return list(self._offsets)
 
     def records(self, key: ShardKey, start: Position = (0, 0)) -> Iterator[tuple[Position, Record]]:

@@ -11,7 +11,10 @@ import re
 
 HEADER = "# Configuration of the DSDB daemon."
 PACKAGE_MARK = "# package default: a cluster file overrides it unless you remove this comment"
-"""The comment after the loopback address in the package's file. It marks the line as not set by an operator."""
+"""The comment that follows the loopback address in the packaged dsdb.conf.
+
+It marks the line as not set by an operator, so that a cluster file can override the line.
+"""
 
 _RELEASED_COMMENT = re.compile(r"^# Address of the API\. Packages begin with this machine only;.*\n#.*\n", re.MULTILINE)
 """The comment above ``[http] bind-address`` in the configuration files of releases that predate ``PACKAGE_MARK``."""
@@ -24,7 +27,7 @@ def is_generated(text: str) -> bool:
 
 
 def is_marked(text: str, line: int) -> bool:
-    """Return whether a line, counted from 1, is marked as the package's default."""
+    """Return True if a line of dsdb.conf, counted from 1, has the comment that marks it as the package's default."""
     return any(PACKAGE_MARK in one for one in text.split("\n")[line - 1 : line])
 
 

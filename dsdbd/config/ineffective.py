@@ -26,7 +26,7 @@ _SWITCHED_SECTIONS = (
     *("retention", "shard-precreation", "admin", "sql", "subscriber", "continuous_queries", "hinted-handoff"),
     *("graphite", "collectd", "opentsdb", "udp"),
 )
-"""Sections in which no setting has an effect while ``enabled`` is false."""
+"""The configuration sections in which no setting has an effect while ``enabled`` is false."""
 _STORAGE_KEYS = (
     "cache-max-memory-size cache-snapshot-memory-size cache-snapshot-write-cold-duration read-cache-size "
     "compact-full-write-cold-duration compact-min-file-count compact-throughput"
@@ -34,7 +34,10 @@ _STORAGE_KEYS = (
 
 
 class _Unused(NamedTuple):
-    """The keys of a section, separated by spaces, that have no effect if ``applies`` is true."""
+    """Settings of one configuration section that have no effect if ``applies`` is true, with the reason.
+
+    ``keys`` lists the setting names, separated by spaces.
+    """
 
     applies: bool
     section: str
@@ -42,7 +45,10 @@ class _Unused(NamedTuple):
     reason: str
     entry: int | None = None
     is_local: bool = False
-    """True if the reason applies only to this node, so that shared cluster file settings are not reported."""
+    """True if the settings are unused only on this node.
+
+    They are then not reported if they come from the cluster file, which other nodes share.
+    """
 
 
 def ineffective_settings(config: Config, given: Mapping[KeyPath, GivenValue]) -> Iterator[ConfigWarning]:

@@ -8,7 +8,10 @@ from __future__ import annotations
 import re
 
 KeyPath = tuple[str, int | None, str]
-"""A (section, index, key) tuple. The index is None outside arrays of tables; a section header has the key ``""``."""
+"""The location of a key in a TOML file, as a (section, index, key) tuple.
+
+The index is None outside arrays of tables; a section header has the key ``""``.
+"""
 
 _HEADER = re.compile(r"""\s*(\[\[?)([^\[\]]++)\]""")
 _KEY = re.compile(r"""\s*(?:["']?([A-Za-z0-9_-]+)["']?\s*\.\s*)?["']?([A-Za-z0-9_-]+)["']?\s*=""")

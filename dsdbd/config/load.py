@@ -146,7 +146,7 @@ def _access_advice(path: Path) -> str:
 
 
 class _Builder:
-    """Builds a ``Config`` by merging the sources, filling in defaults and checking the cross-setting rules."""
+    """Builds a ``Config`` by merging files, environment and flags, filling in defaults and checking the result."""
 
     def __init__(self, sources: Sequence[Source], environ: Mapping[str, str], base: str | None) -> None:
         self._given: dict[KeyPath, GivenValue] = {}

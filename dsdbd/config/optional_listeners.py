@@ -1,4 +1,4 @@
-"""The optional listener addresses: the API alias, the ``[admin]`` address and the PostgreSQL address.
+"""The optional listener addresses: the HTTP API's alias, the ``[admin]`` address and the PostgreSQL address.
 
 This module performs no I/O.
 """

@@ -27,7 +27,10 @@ class Reload(NamedTuple):
 
 
 def apply_reload(running: Config, read: Config) -> Reload:
-    """Apply the reloadable changes in ``read`` to ``running``, and list the changes that require a restart."""
+    """Apply the reloadable settings of the newly ``read`` configuration to the ``running`` configuration.
+
+    The result also lists the changes that require a restart.
+    """
     taken: list[str] = []
     need_restart: list[str] = []
     changes: dict[str, Any] = {}

@@ -19,14 +19,14 @@ from dsdbd.text.typed_text import first_invisible
 
 
 class BrokenRule(msgspec.Struct, frozen=True):
-    """A violated rule: the settings involved, with the main setting first, and the error message."""
+    """A violated configuration rule: the settings involved, with the main setting first, and the error message."""
 
     key_paths: tuple[KeyPath, ...]
     sentence: str
 
 
 def broken_rules(config: Config) -> Iterator[BrokenRule]:
-    """Yield every rule that ``config`` violates."""
+    """Yield every rule about combinations of settings that ``config`` violates."""
     yield from _timings(config)
     yield from _tls(config)
     yield from _sizes(config)

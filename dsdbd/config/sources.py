@@ -1,6 +1,6 @@
-"""A flat representation of the settings from one source, and readers for environment variables and flags.
+"""A flat representation of the settings from one configuration source: a file, the environment or the flags.
 
-This module performs no I/O.
+This module also reads the environment variables and flags. It performs no I/O.
 
 Each source validates its own values, so an error in the file is reported even if a variable overrides that setting.
 """
@@ -36,7 +36,7 @@ SECRET_KEY = re.compile(r"secret|pass|pwd|token|credential|(?:^|[-_])(?:pw|key|p
 """Matches the keys whose values must never appear in messages, including keys meant for other programs."""
 
 OTHER_VARIABLES = frozenset({"CONFIG_PATH", "LOG_FORMAT", "OPTS", "USERNAME", "PASSWORD", "DEFAULTS", "URL"})
-"""Variables that share the settings prefix but are not settings.
+"""Environment variables that have the same prefix as settings but are not settings.
 
 The daemon, the CLI or the Python client reads them.
 """
@@ -44,7 +44,7 @@ _ONLY_WITH_OWN_PREFIX = frozenset({"LOG_FORMAT", "OPTS", "DEFAULTS"})
 
 
 class GivenValue(msgspec.Struct, frozen=True):
-    """A validated value and its origin, such as a file name and line number."""
+    """A setting's validated value and its origin, such as a file name and line number."""
 
     value: Value
     origin: str
@@ -65,13 +65,13 @@ class Source(msgspec.Struct):
 
     given: dict[KeyPath, GivenValue] = msgspec.field(default_factory=dict)
     entries: dict[str, int] = msgspec.field(default_factory=dict)
-    """The number of entries in each array of tables in the source."""
+    """The number of entries in each array of tables, such as ``[[udp]]``, in this configuration source."""
     problems: list[Problem] = msgspec.field(default_factory=list)
     failed: set[KeyPath] = msgspec.field(default_factory=set)
     warnings: list[ConfigWarning] = msgspec.field(default_factory=list)
 
     def put(self, key_path: KeyPath, setting: Setting, raw: object, *, origin: str, line: int, rank: int) -> None:
-        """Validate ``raw`` and store its value, or record the error."""
+        """Validate a setting's ``raw`` value and store the parsed value, or record the error."""
         try:
             value = settings.parse_value(setting, raw)
         except ValueError as error:
@@ -133,7 +133,7 @@ def read_environment(environ: Mapping[str, str], entries: Mapping[str, int]) -> 
     source = Source()
     known = _environment_names(entries)
     for rank, prefix in enumerate(table.ENVIRONMENT_PREFIXES, RANK_FILE + 1):
-        # A variable with an entry index takes precedence over the variable without an index.
+        # A variable for one array entry (DSDB_UDP_0_DATABASE) takes precedence over the variable for all entries.
         for name in sorted(environ, key=lambda name: (re.search(r"_\d+_", name) is not None, name)):
             upper, text = name.upper().replace("-", "_"), environ[name]
             suffix = upper.removeprefix(prefix)
@@ -158,7 +158,10 @@ def read_environment(environ: Mapping[str, str], entries: Mapping[str, int]) -> 
 
 
 def _environment_names(entries: Mapping[str, int]) -> dict[str, list[tuple[KeyPath, Setting]]]:
-    """Map each variable suffix to the settings that it sets. A suffix without an index sets all array entries."""
+    """Map each environment variable name, without its prefix, to the settings that it sets.
+
+    A name without an index sets all entries of an array of tables, such as ``[[udp]]``.
+    """
     names: dict[str, list[tuple[KeyPath, Setting]]] = {}
     for section in SECTIONS.values():
         indexes: Iterable[int | None] = range(entries.get(section.name, 0)) if section.is_array else (None,)

@@ -33,7 +33,7 @@ def read_toml(text: str, name: str) -> Source:
 
 
 def _without_released_defaults(document: dict[str, Any], text: str) -> dict[str, Any]:
-    """Remove unmodified lines that an earlier version generated for settings that are now obsolete."""
+    """Remove obsolete settings from a generated configuration if they still have the default of an earlier version."""
     for (section, key), default in RELEASED_DEFAULTS.items() if is_generated(text) else ():
         content = document.get(section) if section else document
         for table in content if isinstance(content, list) else [content]:
@@ -43,7 +43,7 @@ def _without_released_defaults(document: dict[str, Any], text: str) -> dict[str,
 
 
 def parse_toml(text: str, name: str, source: Source, rank: int) -> dict[str, Any] | None:
-    """Parse TOML. On a syntax error, add a problem to ``source`` and return None."""
+    """Parse a TOML configuration file. On a syntax error, record the error in ``source`` and return None."""
     try:
         return tomli.loads(text)
     except tomli.TOMLDecodeError as error:
@@ -59,7 +59,7 @@ def parse_toml(text: str, name: str, source: Source, rank: int) -> dict[str, Any
 def read_settings(
     source: Source, name: str, lines: Mapping[KeyPath, int], document: Mapping[str, object], rank: int
 ) -> None:
-    """Add a document's settings to ``source``. ``lines`` maps each key, as written, to its line number."""
+    """Add the settings of a parsed TOML file to ``source``. ``lines`` maps each key, as written, to its line number."""
     known: dict[KeyPath, int] = {}
     for (written, index, key), line in lines.items():
         section = _section_name(written)
@@ -93,7 +93,7 @@ def _syntax(error: tomli.TOMLDecodeError) -> str:
 
 
 class _FileReader:
-    """Adds the settings, problems and warnings of one document to a source."""
+    """Collects the settings, errors and warnings of one parsed configuration file in a ``Source``."""
 
     def __init__(self, source: Source, name: str, lines: Mapping[KeyPath, int], rank: int) -> None:
         self._source = source
@@ -125,7 +125,7 @@ class _FileReader:
                 self._unknown_section(name, is_array=isinstance(document.get(name), list))
 
     def _read_section(self, section: Section, entries: list[Any]) -> None:
-        """Read the tables of a section, accepting single or double brackets in its header."""
+        """Read one section of a configuration file, whether its header is written ``[name]`` or ``[[name]]``."""
         key_path: KeyPath = (section.name, 0 if section.is_array else None, "")
         if section.is_array and None in entries:
             self._problem(key_path, f"{section.name}: not a list of tables; put {section.title} above its keys")

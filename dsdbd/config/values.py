@@ -16,7 +16,10 @@ MAX_DURATION_NS = 292 * 365 * 86_400 * NANOSECONDS
 """The maximum duration, 292 years of 365 days. This is Go's limit, so Go programs can parse DSDB's durations."""
 MAX_SIZE_BYTES = (1 << 63) - 1
 MAX_JOIN_ADDRESSES = 100
-"""The maximum length of a join list. One reachable member is enough, so a longer list must be an error."""
+"""The maximum number of addresses in the ``join`` setting.
+
+One reachable cluster member is enough, so a longer list must be an error.
+"""
 DEFAULT_JOIN_PORT = 8091
 _UNITS_NS = {
     "ns": 1,
@@ -67,7 +70,7 @@ def parse_duration(text: str) -> float:
     body = text.removeprefix("+")
     while position < len(body):
         part = _DURATION_PART.match(body, position)
-        # A capital M may be a minute or a month.
+        # Do not lowercase a capital M, which could mean minutes or months.
         unit_ns = _UNITS_NS.get(part[2] if part[2] == "M" else part[2].lower()) if part else None
         if part is None or unit_ns is None or len(part[1]) > 40:
             raise ValueError(_BAD_DURATION)

@@ -61,29 +61,36 @@ class BackupFiles(ABC):
 
     @abstractmethod
     def near(self, paths: Iterable[str]) -> AbstractContextManager[Mapping[str, Path]]:
-        """Provide a local path for each file during the ``with`` block. A missing file's local path does not exist."""
+        """Make the given backup files available at local paths during the ``with`` block.
+
+        The local path of a missing file does not exist.
+        """
 
     @abstractmethod
     def locked(self) -> AbstractContextManager[None]:
-        """Create the destination and lock it against other backups. Raises ShellError if a backup is in progress."""
+        """Create the backup destination and lock it against other backups.
+
+        Raises ShellError if a backup is in progress.
+        """
 
     @abstractmethod
     def is_locked(self) -> bool:
-        """Return True if this process still holds the lock, which means that no other backup has written files."""
+        """Return True if this process still holds the destination's lock, so no other backup has written files."""
 
     @abstractmethod
     def protect(self, name: str) -> AbstractContextManager[str]:
-        """Mark a top-level file as being read during the ``with`` block, even if it is renamed in the meantime.
+        """Mark a backup's manifest or other top-level file as being read, so that ``-keep`` does not remove the backup.
 
-        Yields an empty string, or the reason why the file cannot be protected. The file need not exist.
+        The mark lasts for the ``with`` block, even if the file is renamed in the meantime. Yields an empty string, or
+        the reason why the file cannot be protected. The file need not exist.
         """
 
     @abstractmethod
     def protected(self, names: Mapping[str, str]) -> set[str]:
-        """Return the keys of ``names`` whose files are being read, and remove expired leases.
+        """Return the names of the backup files that a reader has marked as in use with ``protect``.
 
-        ``names`` maps the name that a reader would have passed to ``protect`` to the file's current name. The caller
-        must hold the destination's lock.
+        ``names`` maps the name that a reader would have passed to ``protect`` to the file's current name, and the
+        result is a subset of its keys. Expired reader leases are removed. The caller must hold the destination's lock.
         """
 
     @abstractmethod

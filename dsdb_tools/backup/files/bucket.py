@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from dsdbd.text.bucket_address import BucketAddress
 
 _LOCK = "writing."
-"""The name prefix of the lease that locks the destination for a backup. A random suffix follows it."""
+"""The name prefix of the lease file that locks the bucket path while a backup runs. A random suffix follows it."""
 _TIMEOUT_S = 60.0
 _CHUNK_BYTES = 1 << 20
 _ERROR_BYTES = 16_384
@@ -36,7 +36,7 @@ The S3 library reads the error into the buffer of the requested range, so the ra
 
 
 class BucketFull(ShellError):
-    """The service has no space left, or the bucket has reached its quota."""
+    """The S3 service has no space left, or the bucket has reached its quota."""
 
 
 class BucketFiles(BackupFiles):
@@ -85,7 +85,10 @@ class BucketFiles(BackupFiles):
 
     @contextlib.contextmanager
     def create(self, path: str) -> Iterator[BinaryIO]:
-        """Open a new object for writing. Raises ShellError if another backup has taken over the lock."""
+        """Open a new S3 object for writing.
+
+        Raises ShellError if another backup has taken over the destination's lock.
+        """
         if not self.is_locked():
             raise ShellError(
                 f"another backup has started writing to {self.place}, because this backup stalled for more than "
@@ -130,7 +133,11 @@ class BucketFiles(BackupFiles):
 
     @contextlib.contextmanager
     def _deleting(self, path: str) -> Iterator[None]:
-        """Ignore a missing object, and a full bucket's rejection of the directory marker that follows a deletion."""
+        """Return a context manager that ignores the harmless errors of deleting an S3 object.
+
+        The object may be missing, or a full bucket may reject the empty directory marker that the S3 library writes
+        after a deletion.
+        """
         with self._explained(path), contextlib.suppress(FileNotFoundError):
             try:
                 yield
@@ -163,11 +170,12 @@ class BucketFiles(BackupFiles):
 
     @contextlib.contextmanager
     def locked(self) -> Iterator[None]:
-        """Lock the destination with a lease. Two backups that start together may both fail, but never both succeed.
+        """Lock the bucket path against other backups by writing a lease file.
 
-        Each backup writes its own lease and then lists the other leases, relying on read-after-write consistency. Only
-        the service's clock determines a lease's age. The holder renews its lease and checks it before writing each
-        file, because another backup may take over from a stalled process.
+        Two backups that start together may both fail, but never both succeed. Each backup writes its own lease and then
+        lists the other leases, relying on read-after-write consistency. Only the S3 service's clock determines a
+        lease's age. The holder renews its lease and checks it before writing each file, because another backup may take
+        over from a stalled process.
         """
         lock = _LOCK + secrets.token_hex(8)
         with self._lease(lock):
@@ -180,12 +188,12 @@ class BucketFiles(BackupFiles):
                 self._lock = ""
 
     def is_locked(self) -> bool:
-        """Return True unless another backup has taken over the lock."""
+        """Return True unless another backup has taken over this backup's lock on the bucket path."""
         return not self._lock or self._info(self._lock).type is fs.FileType.File
 
     @contextlib.contextmanager
     def protect(self, name: str) -> Iterator[str]:
-        """Write a lease, which requires write access to the bucket."""
+        """Mark a backup file as being read by writing a lease file, which requires write access to the bucket."""
         with contextlib.ExitStack() as stack:
             problem = ""
             try:
@@ -195,21 +203,21 @@ class BucketFiles(BackupFiles):
             yield problem
 
     def protected(self, names: Mapping[str, str]) -> set[str]:
-        """Return the files that have a current lease."""
+        """Return the backup files that are being read, as shown by an unexpired lease file."""
         current = map(leases.parse_reader_lease, self._current_leases(self._lock, leases.parse_reader_lease))
         return {lease[0] for lease in current if lease is not None} & names.keys()
 
     def is_full(self, error: BaseException) -> bool:
-        """Return whether the service has rejected an object for lack of space."""
+        """Return True if the error means that the S3 service has rejected an object for lack of space."""
         return isinstance(error, BucketFull)
 
     def _lease(self, name: str) -> AbstractContextManager[None]:
         return leases.held(lambda: self.write(name, b""), lambda: self.remove([name]))
 
     def _current_leases(self, lock: str, is_wanted: Callable[[str], object]) -> list[str]:
-        """Return the unexpired leases that ``is_wanted`` selects, and remove the expired leases.
+        """Return the names of the bucket's unexpired lease files that ``is_wanted`` selects, and remove expired ones.
 
-        The modification time of ``lock`` serves as the service's current time.
+        The modification time of this backup's own lease file, ``lock``, serves as the S3 service's current time.
         """
         renewed = {info.base_name: info.mtime for info in self._listed("")}
         if lock not in renewed:
@@ -219,7 +227,7 @@ class BucketFiles(BackupFiles):
         self.remove(expired)
         return [name for name in wanted if name not in expired]
 
-    # --- the service
+    # --- S3 requests
 
     def _at(self, path: str) -> str:
         return f"{self._root}/{path}" if path else self._root
@@ -266,7 +274,8 @@ class BucketFiles(BackupFiles):
         """
         from pyarrow import ArrowInvalid, dataset
 
-        # A fragment of known size is the only way to make the library send a GET without a HEAD before it.
+        # Opening the object as a Parquet fragment of known size is the only way to make the S3 library send a GET
+        # without a HEAD before it.
         fragment = dataset.ParquetFileFormat().make_fragment(self._at(path), self._system, file_size=_ERROR_BYTES)
         try:
             fragment.ensure_complete_metadata()

@@ -22,21 +22,24 @@ _READER = "reading."
 
 
 def reader_lease(name: str, host: str = "") -> str:
-    """Return a new name for a lease that protects the file ``name``."""
+    """Return a unique name for a lease file that marks the backup file ``name`` as being read."""
     return f"{_READER}{name}-{host}-{secrets.token_hex(8)}"
 
 
 def parse_reader_lease(lease: str) -> tuple[str, str] | None:
-    """Return the file name and host in a reader lease's name, or None if ``lease`` is not a reader lease."""
+    """Parse the name of a reader's lease file into the name of the protected backup file and the reader's host.
+
+    Returns None if ``lease`` is not the name of a reader's lease file.
+    """
     parts = lease.removeprefix(_READER).split("-")
     return (parts[0], parts[1]) if lease.startswith(_READER) and len(parts) == 3 else None
 
 
 @contextlib.contextmanager
 def held(write: Callable[[], object], remove: Callable[[], object]) -> Iterator[None]:
-    """Hold a lease for the duration of the ``with`` block, renewing it periodically and removing it on exit.
+    """Hold a lease file in a backup destination during the ``with`` block, renewing it periodically.
 
-    Only the initial write can raise an error.
+    The file is removed on exit. Only the initial write can raise an error.
     """
     stop = threading.Event()
 

@@ -83,7 +83,7 @@ class LocalFiles(BackupFiles):
 
     @contextlib.contextmanager
     def near(self, paths: Iterable[str]) -> Iterator[Mapping[str, Path]]:
-        """Yield the paths of the original files, which are already local."""
+        """Yield the paths of the backup files themselves, which are already local and need no download."""
         yield {path: self._path / path for path in paths}
 
     @contextlib.contextmanager
@@ -107,7 +107,7 @@ class LocalFiles(BackupFiles):
 
     @contextlib.contextmanager
     def protect(self, name: str) -> Iterator[str]:
-        """Take a shared lock on the file, and write a lease.
+        """Mark a backup file as being read, by taking a shared lock on it and writing a lease file.
 
         The lock needs neither write access nor disk space, and is released when the process exits. The lease covers
         network file systems on which locks are not visible to other hosts. Either one is sufficient.
@@ -141,7 +141,7 @@ class LocalFiles(BackupFiles):
         return found & names.keys()
 
     def _now_s(self) -> float:
-        """Return the current time of the file server, whose clock also sets the leases' modification times."""
+        """Return the current time of the file server, whose clock also sets the modification times of lease files."""
         os.utime(self._path)
         return self._path.stat().st_mtime
 

@@ -1,4 +1,4 @@
-"""Turns an error message of the S3 library into the service's own reason, followed by advice.
+"""Turns an error message of the S3 library into the reason that the S3 service reported, followed by advice.
 
 This module performs no I/O.
 """
@@ -30,7 +30,7 @@ _UNTRUSTED_CERTIFICATE = "curlCode: 60,"
 
 
 class S3Error(NamedTuple):
-    """A failed request. ``code`` and ``operation`` are empty if the library's message has an unknown form."""
+    """A failed S3 request. ``code`` and ``operation`` are empty if the S3 library's message has an unknown form."""
 
     operation: str
     code: str
@@ -38,16 +38,22 @@ class S3Error(NamedTuple):
 
     @property
     def has_no_reason(self) -> bool:
-        """True if the reason is missing because the body was empty (HEAD) or exceeded the requested range."""
+        """True if the S3 error has no explanation, because the response body was empty (HEAD) or too long to be read.
+
+        The body is too long if it exceeds the requested byte range.
+        """
         return not self.message or self.message.startswith(_NO_REASON)
 
     @property
     def is_full(self) -> bool:
-        """Whether the service has no space left, or the bucket has reached its quota."""
+        """Whether the S3 service has no space left, or the bucket has reached its quota."""
         return _FULL.search(self.code) is not None
 
     def explain(self, endpoint: str) -> str:
-        """Return the reason and the advice. The reason comes first, because status reports truncate long messages."""
+        """Return a message with the reason for the S3 error, followed by advice on how to fix it.
+
+        The reason comes first, because status reports truncate long messages.
+        """
         if not self.operation:
             return self.message
         advice = "raise the bucket's quota, or add space" if self.is_full else _ADVICE.get(self.code, "")

@@ -40,7 +40,10 @@ _REMOTE = frozenset({"nfs", "nfs4", "cifs", "smb3", "9p", "fuse.sshfs", "ceph", 
 
 
 def directory_findings(directories: Mapping[str, Path], reserve_bytes: int, account: Account) -> Iterator[Finding]:
-    """Yield findings for each directory and each disk. A hung disk is reported after a timeout."""
+    """Check each of the node's directories and disks, and yield the results.
+
+    A hung disk is reported after a timeout.
+    """
     for name, directory in directories.items():
         found: list[Finding] = []
         checks = threading.Thread(target=_check_directory, args=(name, directory, account, found), daemon=True)
@@ -68,7 +71,7 @@ def _check_directory(name: str, directory: Path, account: Account, found: list[F
 
 
 def _usable(name: str, directory: Path, account: Account) -> Finding:
-    """Check that the account can use the directory, or can create it."""
+    """Check that the node's operating system account can use the directory, or can create it."""
     subject, needed = f"directory {name}", f"usable by the account {account.name}"
     try:
         reject_unmounted([directory])
@@ -115,7 +118,10 @@ def _has_permission(path: Path, account: Account, wanted: int) -> bool:
 
 
 def _files(directory: Path) -> Iterator[Path]:
-    """Yield a sample of files, top down. Files created by another user are usually near the top of the tree."""
+    """Yield a sample of the files under a directory, top down, for a permission check.
+
+    Files created by another user are usually near the top of the tree.
+    """
     seen = 0
     for parent, _, names in os.walk(directory):
         for name in names:
@@ -148,7 +154,7 @@ def _sync_time(name: str, directory: Path) -> Finding:
 
 
 def _disks(directories: Mapping[str, Path], reserve_bytes: int) -> Iterator[Finding]:
-    """Yield a finding for each file system that holds any of the directories."""
+    """Check each file system that holds any of the node's directories, and yield the results."""
     together: dict[int, list[str]] = {}
     for name, directory in directories.items():
         with contextlib.suppress(OSError):

@@ -37,7 +37,7 @@ _TIMEOUT_S = 3.0
 
 
 def examine(options: DoctorOptions, environ: Mapping[str, str]) -> tuple[list[Finding], bool]:
-    """Return the check results, and whether the configuration is valid.
+    """Run the checks of `dsdb doctor`, and return their results and whether the configuration is valid.
 
     If the configuration is invalid, only the host checks are run.
     """
@@ -90,7 +90,7 @@ def _findings(config: Config) -> Iterator[Finding]:
 
 
 def _stored_points(config: Config) -> Iterator[Finding]:
-    """Yield a finding for each directory whose existing data would prevent this node from starting."""
+    """Yield a failed check for each directory whose existing data would prevent this node from starting."""
     marks = DiskMarks(config, frozenset())
     try:
         identity = load_identity(config.meta.dir)
@@ -137,7 +137,10 @@ def _secret(config: Config, peers: list[str]) -> Iterator[Finding]:
 
 
 def _account(config: Config, node: Process | None, sockets: Iterable[ListeningSocket]) -> Account:
-    """Return the node's account: the owner of its process or socket, the service account, or the current user."""
+    """Return the operating system account that runs the node.
+
+    This is the owner of the node's process or socket, the service account, or the current user.
+    """
     if node is not None:
         return account_of(Path(f"/proc/{node.pid}").stat().st_uid)
     port = split_address(config.http.bind_address)[1]

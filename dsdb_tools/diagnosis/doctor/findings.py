@@ -1,4 +1,4 @@
-"""The findings of `dsdb doctor`, each with a measured value, the requirement and advice.
+"""The check results of `dsdb doctor`, each with a measured value, the requirement and advice.
 
 This module performs no I/O.
 """
@@ -21,12 +21,12 @@ _SUBJECT_LABELS = {
     "compiled JSON answers": "compiled JSON encoder",
     "compiled small scans": "compiled segment scanner",
 }
-"""Display labels for the checks whose names in the JSON output cannot be changed, for compatibility."""
+"""Display labels for the `dsdb doctor` checks whose names in the JSON output must stay unchanged for compatibility."""
 _VALUE_LABELS = {"there": "installed"}
 
 
 class Urgency(enum.IntEnum):
-    """The severity of a finding. The names match the states in `dsdb status`."""
+    """The severity of a `dsdb doctor` check result. The names match the states in `dsdb status`."""
 
     FAIL = 0
     """The node cannot start, or may lose data."""
@@ -35,7 +35,7 @@ class Urgency(enum.IntEnum):
 
 
 class Finding(NamedTuple):
-    """The result of one check. ``advice`` is empty if nothing needs to change."""
+    """The result of one `dsdb doctor` check. ``advice`` is empty if nothing needs to change."""
 
     urgency: Urgency
     subject: str
@@ -45,7 +45,7 @@ class Finding(NamedTuple):
 
 
 def judged(subject: str, measured: str, needed: str, advice: str, *, urgency: Urgency | None) -> Finding:
-    """Return a passing finding if ``urgency`` is None, otherwise a finding with that urgency and the advice."""
+    """Return the result of a `dsdb doctor` check: a pass if ``urgency`` is None, otherwise a problem with advice."""
     return (
         Finding(Urgency.PASS, subject, measured, needed)
         if urgency is None
@@ -54,12 +54,12 @@ def judged(subject: str, measured: str, needed: str, advice: str, *, urgency: Ur
 
 
 def ordered(findings: Iterable[Finding]) -> list[Finding]:
-    """Sort the findings by urgency, most urgent first, and otherwise keep their order."""
+    """Sort the `dsdb doctor` check results by severity, most severe first, and otherwise keep their order."""
     return sorted(findings, key=lambda finding: finding.urgency)
 
 
 def finding_lines(findings: Sequence[Finding]) -> list[str]:
-    """Format the findings as a table, with any advice on the line below its finding."""
+    """Format the `dsdb doctor` check results as a table, with any advice on the line below its result."""
     rows = [("STATE", "CHECK", "MEASURED", "NEEDED")]
     for one in findings:
         measured, needed = (_VALUE_LABELS.get(value, value) for value in (one.measured, one.needed))
@@ -73,7 +73,7 @@ def finding_lines(findings: Sequence[Finding]) -> list[str]:
 
 
 def documents(findings: Iterable[Finding]) -> list[dict[str, str]]:
-    """Convert the findings to JSON-serializable dictionaries."""
+    """Convert the `dsdb doctor` check results to JSON-serializable dictionaries."""
     return [
         {
             "state": one.urgency.name.lower(),

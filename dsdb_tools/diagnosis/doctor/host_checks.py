@@ -24,7 +24,10 @@ _MIN_OPEN_FILES = 4096
 
 
 def host_findings(config: Config | None, pid: int | None) -> Iterator[Finding]:
-    """Yield the findings for this host. ``pid`` is the running node, whose limits are checked, or None."""
+    """Check this host against a node's requirements, and yield the results.
+
+    ``pid`` is the process ID of the running node, whose resource limits are checked, or None.
+    """
     count = usable_cpus()
     yield judged(
         "processors",

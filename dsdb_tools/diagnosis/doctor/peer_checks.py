@@ -33,7 +33,7 @@ def known_peers(config: Config) -> list[str]:
     """Return the peer addresses from the metadata, or the join list if this node is not yet a member."""
     try:
         state, identity = read_metadata(config.meta.dir).state, load_identity(config.meta.dir)
-    except (OSError, CorruptData, StartError):  # unreadable for this user, or being written
+    except (OSError, CorruptData, StartError):  # the metadata is unreadable for this user, or is being written
         return list(config.join)
     if not state.nodes or identity is None:
         return list(config.join)
@@ -41,7 +41,7 @@ def known_peers(config: Config) -> list[str]:
 
 
 def peer_findings(peers: Iterable[str]) -> Iterator[Finding]:
-    """Ping each peer, and yield findings for its latency and its clock."""
+    """Ping each peer, and yield the results of checking its latency and its clock skew."""
     for peer in peers:
         yield from _check_peer(peer)
 
@@ -65,7 +65,7 @@ def _check_peer(peer: str) -> Iterator[Finding]:
         return
     finally:
         client.close()
-    # The first request also opens the connection.
+    # Use the fastest ping, because the first request also opens the connection.
     yield judged(
         subject,
         f"{min(took_s) * 1000:.1f} ms",

@@ -1,4 +1,4 @@
-"""Collects the files of a report from a node and from the local host, and writes the archive."""
+"""Collects the diagnostic files for `dsdb report` from a node and from the local host, and writes the archive."""
 
 from __future__ import annotations
 
@@ -101,7 +101,7 @@ def names_of_node(client: Client) -> dict[str, set[str]]:
 
 
 def stored_names(meta_dir: Path) -> dict[str, set[str]]:
-    """Return the names in a stopped node's metadata. Raises ShellError if the metadata cannot be read."""
+    """Return the names to anonymize, from a stopped node's metadata. Raises ShellError if it cannot be read."""
     try:
         state = read_metadata(meta_dir).state
     except OSError as error:
@@ -137,13 +137,13 @@ def write_archive(path: Path, file: BinaryIO, texts: Mapping[str, str]) -> None:
 
 
 class Report(msgspec.Struct):
-    """The contents of the collected files, and the reason for each missing file, by file name."""
+    """A diagnostic report: the contents of the collected files, and the reason for each missing file, by file name."""
 
     files: dict[str, str] = msgspec.field(default_factory=dict)
     missing: dict[str, str] = msgspec.field(default_factory=dict)
 
     def add(self, name: str, make: Callable[[], str]) -> None:
-        """Add the file that ``make`` returns, or record why it could not be collected."""
+        """Add the file that ``make`` returns to the diagnostic report, or record why it could not be collected."""
         try:
             self.files[name] = make()
         except ShellError as error:
@@ -157,7 +157,7 @@ class Report(msgspec.Struct):
         self.missing = {name: clean(reason) for name, reason in self.missing.items()}
 
     def contents(self, source: str, *, anonymous: bool) -> str:
-        """Return the table of contents, which lists the collected and the missing files."""
+        """Return the diagnostic report's table of contents, which lists the collected and the missing files."""
         rows = [(name, _ABOUT.get(name, ""), size_text(len(text.encode()))) for name, text in self.files.items()]
         lines = [f"DSDB {VERSION}, {time.strftime('%Y-%m-%dT%H:%M:%SZ', time.gmtime())}, {source}", ""]
         lines += table_lines(rows)
@@ -168,7 +168,10 @@ class Report(msgspec.Struct):
 
 
 def write_report(options: ReportOptions, environ: Mapping[str, str]) -> str:
-    """Collect the report, write the archive, and return its table of contents. Raises ShellError or OSError."""
+    """Collect the diagnostic report, write it as an archive, and return its table of contents.
+
+    Raises ShellError or OSError.
+    """
     try:
         descriptor = os.open(options.path, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600)
     except FileExistsError:
@@ -222,7 +225,7 @@ def _gather(options: ReportOptions, environ: Mapping[str, str]) -> tuple[Report,
 
 
 def _add_node(report: Report, client: Client) -> None:
-    """Add the node's API responses, and the files that the node collects on its host."""
+    """Add the node's API responses, and the files that the node collects on its host, to the diagnostic report."""
     for name, path in _PAGES.items():
         report.add(name, functools.partial(_page, client, path))
     try:
@@ -243,7 +246,10 @@ def _page(client: Client, path: str) -> str:
 
 
 def _add_local_files(report: Report, options: ReportOptions, environ: Mapping[str, str]) -> Config | None:
-    """Add the local files that the node did not provide. Return the configuration, or None if it is unavailable."""
+    """Add the diagnostic files that the node did not provide to the report, by collecting them on this host.
+
+    Returns the node's configuration, or None if it is unavailable.
+    """
     report.missing.pop("configuration, log, host details", None)
     try:
         log = last_lines(options.log)

@@ -38,7 +38,8 @@ def without_literals(statement: str) -> str:
 
     Names, durations, and timestamps that are compared with ``time`` are kept, because they explain a query's cost.
     """
-    # Removing a password may also have removed a quote, so the tokens after it cannot be trusted.
+    # Stop at the first redacted password: the redaction may also have removed a quote, so later tokens cannot be
+    # trusted.
     text, redacted, _ = statement.partition(REDACTED)
     for escaped, character in _LOGGED_SPACE.items():
         text = text.replace(escaped, character)

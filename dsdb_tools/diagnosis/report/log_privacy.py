@@ -32,7 +32,7 @@ _EVENTS_WITHOUT_STATEMENT = frozenset(
 """The log events whose error messages are kept, because they never quote a statement."""
 _STATEMENT_KEYS = ("text", "query")
 _AUDIT_NAMES = {"user": "user", "database": "database", "forwarded_for": "host", "name": "object"}
-"""Maps each audit log key that contains a name to the prefix for its pseudonyms."""
+"""Maps each audit log key whose value is a name to the prefix of the pseudonyms that replace it in a report."""
 _MESSAGE_KEYS = ("error", "reason")
 _RECORD_START = re.compile(r'\d{4}-\d\d-\d\dT\d\d:|\{"time"')
 _TEXT_LOGGER = re.compile(rf'\[(?:{"|".join(_STATEMENT_LOGGERS)})\]|"logger": "(?:{"|".join(_STATEMENT_LOGGERS)})"')
@@ -47,9 +47,10 @@ def clean_log(log: str) -> str:
 
 
 def anonymize_audit(log: str, names: dict[str, set[str]]) -> str:
-    """Remove the statements from a log's audit lines, and add the object names in those lines to ``names``.
+    """Remove the statements from the audit lines of a log, and collect the names in those lines for anonymization.
 
-    Audit lines can refer to dropped objects, whose names the cluster can no longer list.
+    The names are added to ``names``. Audit lines can refer to dropped objects, whose names the cluster can no longer
+    list.
     """
     lines = log.split("\n")
     for index, line in enumerate(lines):

@@ -23,7 +23,7 @@ The pattern of redactions would also reveal the secret.
 """
 _POINT = re.compile(r"(unable to parse )'.*'", re.DOTALL)
 _POINT_KEY = "example"
-"""The log key that holds a line or packet that could not be parsed."""
+"""The key under which the daemon log records an input line or packet that could not be parsed."""
 _ADDRESS = re.compile(
     r"(?<![\w.:-])\d{1,3}(?:\.\d{1,3}){3}(?!\w|\.\d)|(?<![\w.:])(?=[0-9a-f:]*::|(?:[0-9a-f]+:){7})[0-9a-f:]{3,}",
     re.IGNORECASE,
@@ -34,7 +34,7 @@ _KEPT = frozenset({"127.0.0.1", "0.0.0.0", "::1", "localhost"})  # noqa: S104 - 
 
 
 class Pseudonyms:
-    """Replaces each name and address with a consistent pseudonym."""
+    """Anonymizes a diagnostic report by replacing each name and network address with a consistent pseudonym."""
 
     def __init__(self, names: Mapping[str, Iterable[str]], ordinary: Iterable[str] = ()) -> None:
         """Assign pseudonyms to ``names``, which are grouped by kind, such as ``database``.
@@ -68,7 +68,7 @@ class Pseudonyms:
 
 
 def without_secrets(secrets: Iterable[str]) -> Callable[[str], str]:
-    """Return a function that removes passwords, the given secrets and points from a string."""
+    """Return a function that removes passwords, the given secrets and logged data points from a string."""
     known = sorted({secret for secret in secrets if len(secret) >= _MIN_SECRET_CHARS}, key=len, reverse=True)
 
     def clean(text: str) -> str:
@@ -81,7 +81,7 @@ def without_secrets(secrets: Iterable[str]) -> Callable[[str], str]:
 
 
 def _without_statement_literals(name: str, text: str) -> str:
-    """Return a file of a report without the literals of the statements in it."""
+    """Return one file of a diagnostic report with the literals removed from the statements that it contains."""
     if name.endswith(".jsonl"):
         return clean_log(text)
     if name != _QUERIES:

@@ -25,7 +25,7 @@ _JSON_PART = re.compile(rf"(?P<key>(?>{_QUOTED}))\s*:|{_QUOTED}|(?P<begin>\{{)|(
 
 
 class Document(msgspec.Struct, frozen=True):
-    """A parsed file, and the 1-based line number of each key, indexed by the key's path."""
+    """A parsed cluster file, and the 1-based line number of each key, indexed by the key's path."""
 
     content: Mapping[str, Any]
     lines: Mapping[KeyPath, int]
@@ -33,7 +33,10 @@ class Document(msgspec.Struct, frozen=True):
 
 
 def read_document(text: str, name: str, source: Source) -> Document | None:
-    """Parse a file. On a syntax error, add a problem to ``source`` and return None. ``name`` is used in messages."""
+    """Parse a cluster file. On a syntax error, record the error in ``source`` and return None.
+
+    ``name`` is the file name to use in messages.
+    """
     if not text.lstrip().startswith("{"):
         text = repair_toml(text)
         content = parse_toml(text, name, source, RANK_CLUSTER_FILE)
@@ -54,7 +57,10 @@ def read_document(text: str, name: str, source: Source) -> Document | None:
 
 
 def _without_comment(found: re.Match[str]) -> str:
-    """Keep a quoted string unchanged, and reduce a comment to its newlines so that line numbers are preserved."""
+    """Return the replacement for a regex match that strips comments from JSON.
+
+    A quoted string is unchanged. A comment is reduced to its newlines, so that line numbers are preserved.
+    """
     return found[1] or "\n" * found[0].count("\n")
 
 

@@ -21,8 +21,8 @@ _HOSTNAME: KeyPath = (TOP, None, "hostname")
 def local_settings(machines: MachinesFile, path: Path, sources: Sequence[Source]) -> tuple[Source, ClusterFile | None]:
     """Return the cluster file's settings for this host, and the file's other properties (None on error).
 
-    ``sources`` are the sources with higher precedence, dsdb.conf first. A hostname in one of them selects this host's
-    entry, and is removed from that source.
+    ``sources`` are the configuration sources that override the cluster file, dsdb.conf first. A hostname in one of them
+    selects this host's entry, and is removed from that source.
     """
     given = [source.given.pop(_HOSTNAME) for source in sources if _HOSTNAME in source.given]
     if machines.source.problems:
@@ -44,7 +44,7 @@ def find_machine(
     own: Callable[[], Iterable[str]] = own_names,
     is_own: Callable[[str], bool] = is_own_address,
 ) -> Machine | str:
-    """Return the entry named ``given``, or the local host's entry if ``given`` is empty.
+    """Return the cluster file's entry for the host named ``given``, or for the local host if ``given`` is empty.
 
     Returns an error message instead unless exactly one entry matches.
     """
@@ -67,7 +67,10 @@ def find_machine(
 
 
 def _named(machines: Sequence[Machine], name: str) -> list[Machine]:
-    """Return the entries with this name. If there are none, match by address or by name without the domain."""
+    """Return the cluster file's host entries with this name.
+
+    If there are none, match by address or by name without the domain.
+    """
     name = name.casefold().rstrip(".")
     return [one for one in machines if one.name.casefold() == name] or [
         one

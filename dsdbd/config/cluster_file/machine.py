@@ -18,7 +18,7 @@ from dsdbd.config.values import check_host, join_address
 META, DATA = "meta", "data"
 ZONE: KeyPath = ("cluster", None, "zone")
 _OTHER_ROLES = ("master", "backend", "index", "compute")
-"""The role keys that Trueno's cluster.json uses."""
+"""The role keys in the cluster.json of Trueno, a separate system whose file DSDB accepts as a cluster file."""
 KEYS: Mapping[str, Setting] = {
     one.key: one
     for one in (
@@ -55,7 +55,10 @@ class Machine(msgspec.Struct, frozen=True):
 
 
 def read_machine(name: str, table: Mapping[str, object]) -> tuple[Machine | None, list[tuple[str, str]]]:
-    """Parse a host entry. Return the host, or None if the entry is invalid, and a list of (key, error) pairs."""
+    """Parse one host's entry in a cluster file.
+
+    Returns the host, or None if the entry is invalid, and a list of (key, error) pairs.
+    """
     values: dict[str, Value] = {}
     problems = []
     for written, raw in table.items():

@@ -40,7 +40,10 @@ class MachinesFile(msgspec.Struct):
         return hashlib.sha256(json.dumps([machines, given], sort_keys=True).encode()).hexdigest()[:16]
 
     def source_of(self, machine: Machine) -> Source:
-        """Return all settings for one host. Shared settings override the derived settings, except the host's zone."""
+        """Return all settings that the cluster file defines for one host.
+
+        The settings shared by all hosts override the settings derived from the host's entry, except its zone.
+        """
         others = [other for other in self.machines if other is not machine]
         origin = f"{self.name}, machine {machine.name}"
         follows = {key: GivenValue(value, origin, RANK_CLUSTER_FILE) for key, value in settings_of(machine, others)}
@@ -67,11 +70,11 @@ class _Reader:
         self._is_json = document.is_json
 
     def read(self) -> None:
-        """Add the hosts, the secret, the settings and any errors to the result."""
+        """Read the cluster file's hosts, secret and settings, and record any errors."""
         content, source = self._content, self._found.source
         tables = [(word, content.pop(word)) for word in _MACHINES if word in content]
         if not tables and self._is_json:
-            # Trueno's file lists the hosts at the top level.
+            # The cluster.json of Trueno, which is accepted for compatibility, lists the hosts at the top level.
             tables = [("", {key: content.pop(key) for key in _other_tables(content)})]
         for word, table in tables:
             if isinstance(table, dict):

@@ -88,7 +88,10 @@ RELEASED_DEFAULTS: dict[tuple[str, str], bool | int | str] = {
     ("opentsdb", "log-point-errors"): True,
     ("udp", "udp-payload-size"): 65_536,
 }
-"""Former defaults that `dsdbd config` printed in version 0.1.0. These values do not cause a warning."""
+"""Former defaults that `dsdbd config` printed in version 0.1.0.
+
+These values do not cause a warning about an ignored setting.
+"""
 
 SECTIONS_WITHOUT_EFFECT: dict[str, str] = {
     "enterprise": _NONE,
@@ -96,7 +99,7 @@ SECTIONS_WITHOUT_EFFECT: dict[str, str] = {
     "registration": _NONE,
     "tls": _TLS,
 }
-"""Sections that are ignored entirely, with the reasons."""
+"""The configuration sections that are accepted but ignored entirely, each with the reason."""
 
 VARIABLES_OF_THE_IMAGE = frozenset(
     [
@@ -111,7 +114,7 @@ VARIABLES_OF_THE_IMAGE = frozenset(
         "WRITE_USER_PASSWORD",
     ]
 )
-"""Variables that the start script of InfluxDB's container image reads, without their prefix."""
+"""The environment variables that the start script of InfluxDB's container image reads, without their prefix."""
 
 RENAMED_SECTIONS: dict[str, str] = {"coordinator": "cluster"}
 """Maps InfluxDB's section names to the corresponding DSDB names."""

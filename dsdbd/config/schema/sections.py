@@ -668,9 +668,9 @@ class ClusterFile(NamedTuple):
 
     path: Path
     machine: str
-    """The name of this host's entry in the file."""
+    """The name of this host's entry in the cluster file."""
     digest: str
-    """A hash that is equal for files with the same hosts and settings."""
+    """A hash that is equal for cluster files with the same hosts and settings."""
     secret: str
     may_found: bool
     """True if this host may bootstrap the cluster, or False if the file designates another host."""

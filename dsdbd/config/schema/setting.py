@@ -45,7 +45,10 @@ class Kind(StrEnum):
 
 
 class Setting(msgspec.Struct, frozen=True):
-    """The definition of one setting. ``default`` is a TOML value, in which ``{base}`` is the base directory."""
+    """The definition of one setting.
+
+    ``default`` is a TOML value, in which ``{base}`` stands for the parent of the default storage directories.
+    """
 
     key: str
     kind: Kind

@@ -46,7 +46,10 @@ class Section(msgspec.Struct, frozen=True):
         return text[:1].upper() + text[1:]
 
     def entries(self, config: sections.Config) -> list[tuple[int | None, Any]]:
-        """Return this section's (index, values) pairs from ``config``. The index is None unless it is an array."""
+        """Return this section's values in ``config``, as one (index, values) pair per TOML table.
+
+        The index is None unless the section is an array of tables, such as ``[[udp]]``.
+        """
         found: Any = getattr(config, self.attribute) if self.name else config
         return list(enumerate(found)) if self.is_array else [(None, found)]
 
@@ -76,7 +79,7 @@ def _sections() -> dict[str, Section]:
 
 
 SECTIONS: dict[str, Section] = _sections()
-"""Every section by name, in the order of the printed configuration; the top level is ``""``."""
+"""Every configuration section by name, in the order in which they are printed; the top level is ``""``."""
 
 
 def environment_suffix(section: str, key: str, index: int | None = None) -> str:
