@@ -15,6 +15,7 @@ from dsdbd import limits
 from dsdbd.errors import DiskFull, MetaRejected, NoLeader, OutcomeUnknown, RequestError
 from dsdbd.meta.commands import Command
 from dsdbd.meta.envelope import Envelope, encode_envelope
+from dsdbd.meta.error_wording import for_display
 from dsdbd.meta.raft.node import RaftNode
 from dsdbd.meta.results import Result, decode_result
 from dsdbd.meta.state import MetaState
@@ -160,7 +161,7 @@ class Metadata:
         result = decode_result(raw)
         applied = await self.wait_index(result.index, _CATCH_UP_S)
         if result.error is not None:
-            raise MetaRejected(result.error.message)
+            raise MetaRejected(for_display(result.error.message))
         if not applied:
             raise OutcomeUnknown(
                 f"the metadata change is committed (index {result.index}), but this node has not applied it yet "

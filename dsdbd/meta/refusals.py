@@ -1,6 +1,7 @@
 """Errors for rejected metadata commands: a stable code and a message, matching InfluxDB 1.x where possible.
 
 Results are stored in the replicated state, so these messages must not change without a new feature level.
+``error_wording`` rewords them for display.
 """
 
 from __future__ import annotations

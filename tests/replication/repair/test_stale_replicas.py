@@ -47,7 +47,7 @@ def test_a_node_reports_whether_it_holds_stale_replicas(tmp_path: Path) -> None:
             node.metadata.state = state_of(Shard(7, (2,)), index=2, data_nodes=OTHERS)
             assert StaleReplicas(node, storage).clear_index() == UNKNOWN
             node.metadata.state = state_of(Shard(7, (2,), (IncomingCopy(1),)), index=3, data_nodes=OTHERS)
-            assert StaleReplicas(node, storage).clear_index() == 3, "it is taking a copy, of which the metadata tell"
+            assert StaleReplicas(node, storage).clear_index() == 3, "the metadata records a transfer to this node"
             node.metadata.state = state_of(index=4, data_nodes=OTHERS)
             assert StaleReplicas(node, storage).clear_index() == 4, "the shard was dropped"
         finally:
