@@ -232,7 +232,7 @@ class ShardTombstones:
     ) -> Sequence[DeletionMask]:
         """Return the deleted time ranges and affected series for the given series and inclusive time range.
 
-        Requires the index's lock.
+        The caller must hold the shard's lock, which protects the series index.
         """
         tombstones = self.of(measurement)
         return deletion_masks(tombstones, numbers, index.select, min_ns, max_ns) if tombstones else ()
