@@ -50,7 +50,10 @@ POLL_S = 0.5
 MAX_OUTAGE_S = 60.0
 """How long to keep retrying failed requests, which allows for a node restart or a leader election."""
 _SINGLE_ROUND_COMMANDS = frozenset({"add", "rebalance"})
-"""Commands that run only one round of transfers. A slight imbalance afterwards does not justify another round."""
+"""The `dsdb node` commands that apply their plan of shard transfers once, instead of until nothing is left to move.
+
+A slight imbalance between the nodes afterwards does not justify a second plan.
+"""
 _MOVE_NOTHING = frozenset({"cancel", "pause", "resume"})
 _LIST_HEADER = ("DATA", "META", "TCP", "STATE", "SHARDS", "INCOMING", "LEAVING", "BYTES", "HANDOFF")
 _DONE = {
@@ -178,7 +181,7 @@ def node_lines(nodes: Sequence[Mapping[str, Any]]) -> list[str]:
 
 
 def _leaving(node: Mapping[str, Any]) -> int | None:
-    """Return the number of replicas that are moving off the node or whose files are waiting to be removed."""
+    """Return the number of replicas that are moving off a node, or have moved but are still on its disk."""
     leaving = node.get("leaving")
     return None if leaving is None else int(leaving) + int(node.get("former") or 0)
 
@@ -190,7 +193,7 @@ def pause_text(node: Mapping[str, Any]) -> str:
 
 
 class PlacementChange:
-    """A command that moves shards: prints the cluster's plan, starts it, and reports progress until it is complete."""
+    """A `dsdb node` command that moves shards: prints the planned transfers, starts them and reports their progress."""
 
     def __init__(self, client: Client, options: NodeOptions, show: Callable[[str], None]) -> None:
         self._client = client
@@ -201,7 +204,7 @@ class PlacementChange:
             self._request["duration"] = options.duration
 
     def run(self) -> int:
-        """Plan and apply the change, wait for it to complete, and return the exit status. Raises ShellError."""
+        """Plan and start the shard transfers, wait for them, and return the exit status. Raises ShellError."""
         plan = self._retry(lambda: self._post("/cluster/plan"))
         if self._options.dry_run and self._options.output_format == "json":
             print(exact_json.encode(plan, "    "))
@@ -229,7 +232,7 @@ class PlacementChange:
         return 0
 
     def _wait(self, applied: Mapping[str, Any]) -> None:
-        """Reapply the change after each round of shard transfers until the cluster reports that it is complete."""
+        """Wait for the shard transfers, and request further transfers until the cluster reports that it is done."""
         while applied["done"] is not True:
             self._wait_for_copies({(move["shard"], move["to"]) for move in applied["moves"]})
             if applied["moves"] and self._options.command in _SINGLE_ROUND_COMMANDS:
@@ -237,7 +240,7 @@ class PlacementChange:
             applied = self._retry(lambda: self._post("/cluster/apply"))
 
     def _wait_for_copies(self, own: Collection[tuple[str, str]]) -> None:
-        """Show progress until the shard moves in ``own`` have finished. If ``own`` is empty, wait for all moves."""
+        """Show progress until the shard transfers in ``own`` have finished, or all transfers if ``own`` is empty."""
         total = len(own)
         while moves := [move for move in self._retry(self._moves) if not own or (move["shard"], move["to"]) in own]:
             total = max(total, len(moves))
@@ -283,7 +286,7 @@ def _require_document(client: Client, status: int, document: Any) -> Any:
 
 
 def plan_lines(plan: Mapping[str, Any]) -> list[str]:
-    """Format the cluster's plan: the shards that will move, or the reasons why the change was rejected."""
+    """Format the plan for a `dsdb node` command: the shards that will move, or why the command was rejected."""
     if plan["refusals"]:
         return ["rejected:", *(f"  {sentence}" for sentence in plan["refusals"])]
     moves, notes = plan["moves"], [str(note) for note in plan.get("notes") or ()]
@@ -313,7 +316,7 @@ def plan_lines(plan: Mapping[str, Any]) -> list[str]:
 
 
 def _leaving_lines(plan: Mapping[str, Any]) -> list[str]:
-    """Return lines that list the nodes that will leave, and how many failures the remaining meta nodes tolerate."""
+    """Return lines that list the nodes that will leave the cluster, and how many meta nodes may fail afterwards."""
     leaving = plan.get("leaves") or ()
     if not leaving:
         return []

@@ -1,4 +1,8 @@
-"""Formats the server's responses to `dsdb node acknowledge-loss` and `dsdb node set-aside`."""
+"""Formats the server's responses to `dsdb node acknowledge-loss` and `dsdb node set-aside`.
+
+The first command clears a node's warning about lost points. The second quarantines the shards of a node that are not in
+the recovered cluster metadata.
+"""
 
 from __future__ import annotations
 

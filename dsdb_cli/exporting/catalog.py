@@ -64,9 +64,10 @@ class Policy:
 
     @property
     def periods(self) -> Sequence[Period]:
-        """The shard group durations that an import must use to keep a field's types in separate shards.
+        """The shard durations, by time period, that a later import needs to recreate this policy's shard groups.
 
-        The sequence is usually empty.
+        The sequence is usually empty. It is needed only if a field changed its type, because each type must stay in a
+        separate shard.
         """
         types_differ = any(one.types_differ for one in self.measurements)
         return periods_of(self.groups, self.shard_duration_ns) if types_differ else ()

@@ -51,8 +51,8 @@ class Exporter:
         points = 0
         pool = ThreadPoolExecutor(MAX_CONCURRENT_QUERIES, thread_name_prefix="dsdb-export")
         try:
-            # Export one retention policy and period at a time, because a line protocol heading applies to all later
-            # lines.
+            # A heading in a line protocol file applies to all later lines, so only tasks with the same retention policy
+            # and shard duration run concurrently.
             for of_policy in tasks:
                 for future in as_completed([pool.submit(self._write, *task) for task in of_policy]):
                     points += future.result()

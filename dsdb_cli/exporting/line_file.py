@@ -40,7 +40,7 @@ class LineFile:
         self._shard_duration_ns = 0
 
     def begin(self, catalog: Catalog) -> None:
-        """Write the statements that create the databases and retention policies."""
+        """Write the statements that create the databases and retention policies at the start of the export file."""
         statements = []
         for database, policies in sorted(catalog.items()):
             if not policies:
@@ -78,12 +78,12 @@ class LineFile:
             self.skipped += skipped
 
     def finish(self) -> None:
-        """Restore the shard duration of the last retention policy."""
+        """Write a heading that makes an import reset the last retention policy's shard duration, if it was changed."""
         if self._policy is not None:
             self._enter(self._policy, self._policy.shard_duration_ns)
 
     def _enter(self, policy: Policy, shard_duration_ns: int) -> None:
-        """Write the context headings for the following points if the retention policy or shard duration has changed."""
+        """Write the ``# CONTEXT-…`` lines that switch an import to another retention policy or shard duration."""
         headings = ""
         if policy is not self._policy:
             self.finish()

@@ -55,7 +55,7 @@ class MeasurementFiles(ABC):
     def write(
         self, policy: Policy, measurements: Sequence[Measurement], span: TimeRange, batches: Iterable[Any]
     ) -> None:
-        """Write one time range of the given measurements."""
+        """Write the points of the given measurements in one time range to the files of each measurement."""
         alike = {one.name: one for one in measurements}
         for name, own in by_name(batches):
             self.write_one(
@@ -71,7 +71,7 @@ class MeasurementFiles(ABC):
         return columns_of(measurement, self.reserved_columns)
 
     def finish(self) -> None:
-        """Write the manifest of each exported database."""
+        """Write each exported database's manifest, the file that lists its retention policies and column types."""
         for database, folder in self._databases.items():
             policies = tuple(map(self._described, self._catalog[database]))
             manifest = Manifest(1, self.format, database, self.escaped, policies)
@@ -94,7 +94,7 @@ def _paths(directory: Path, names: Sequence[str]) -> dict[str, Path]:
 
 
 def _counted(batches: Iterable[Any], points: dict[TimeRange, int], span: TimeRange) -> Iterator[Any]:
-    """Yield the batches and record their row count, overwriting the count from any failed attempt."""
+    """Yield the record batches and store their row count in ``points[span]``, replacing that of a failed attempt."""
     points[span] = 0
     for batch in batches:
         points[span] += batch.num_rows

@@ -80,7 +80,7 @@ class DayFile:
             self._flush()
 
     def close(self) -> None:
-        """Write the buffered rows and the footer, and close the file."""
+        """Write the buffered rows and the Parquet footer, and close the file."""
         if self._rows:
             self._flush()
         self._writer.close()

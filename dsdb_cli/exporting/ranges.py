@@ -14,7 +14,7 @@ _MIN_SHARD_DURATION_NS = PRECISION_NS["h"]
 _YEAR_ONE_TO_EPOCH_NS = 719_162 * 24 * PRECISION_NS["h"]
 """The time from 0001-01-01 to the Unix epoch. Shard group boundaries are aligned to 0001-01-01."""
 MAX_READS = 200
-"""The target number of reads per retention policy, where a read is one measurement in one time range.
+"""The target number of reads in the export of a retention policy. A read is one measurement in one time range.
 
 Reading a measurement has a fixed cost even if it returns no rows. The limit does not apply if field types differ
 between shards.
@@ -56,7 +56,7 @@ def periods_of(groups: Sequence[TimeRange], shard_duration_ns: int) -> list[Peri
     periods: list[Period] = []
     for group in sorted(groups):
         duration_ns = math.gcd(shard_duration_ns, *(bound + _YEAR_ONE_TO_EPOCH_NS for bound in group))
-        # This happens, for example, for a shard group at either end of the 64-bit timestamp range.
+        # The duration can be too short, for example for a shard group at either end of the 64-bit timestamp range.
         if duration_ns < _MIN_SHARD_DURATION_NS:
             duration_ns = shard_duration_ns
         if not periods or periods[-1].shard_duration_ns != duration_ns:
@@ -65,7 +65,7 @@ def periods_of(groups: Sequence[TimeRange], shard_duration_ns: int) -> list[Peri
 
 
 def split(whole: TimeRange, periods: Sequence[Period]) -> list[TimeRange]:
-    """Split a time range wherever the shard group duration changes."""
+    """Split an exported time range at each point in time where the shard group duration changes."""
     bounds = [whole.start, *(one.start_ns for one in periods if whole.start < one.start_ns < whole.stop), whole.stop]
     return [TimeRange(start, stop) for start, stop in pairwise(bounds)]
 

@@ -10,13 +10,16 @@ from dsdbd.errors import STALE_RESULT
 
 @dataclass(slots=True)
 class StaleResults:
-    """Tracks stale results during an export. ``warning`` is the server's warning for the last accepted stale result."""
+    """Tracks the query results of an export that the server flagged as possibly out of date.
+
+    ``warning`` is the server's warning for the last such result that was accepted.
+    """
 
     are_allowed: bool
     warning: str = ""
 
     def check(self, warning: str) -> None:
-        """Check the warning of a response. Raises StaleResult unless stale results are allowed."""
+        """Raise StaleResult if the server warned that a result may be out of date, unless the export allows that."""
         if STALE_RESULT not in warning:
             return
         if not self.are_allowed:

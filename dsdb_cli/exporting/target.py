@@ -21,17 +21,17 @@ class Target(Protocol):
     takes_parts: bool
 
     def begin(self, catalog: Catalog) -> None:
-        """Write everything that precedes the points, such as DDL statements."""
+        """Write everything that precedes the points in an export, such as DDL statements."""
         ...
 
     def finish(self) -> None:
-        """Write everything that follows the points, such as manifests."""
+        """Write everything that follows the points in an export, such as the manifest files that describe it."""
         ...
 
     def write(
         self, policy: Policy, measurements: Sequence[Measurement], span: TimeRange, batches: Iterable[Any]
     ) -> None:
-        """Write one time range of measurements with identical columns, as returned by ``read_points``.
+        """Export the points that ``read_points`` returned for one time range of measurements with identical columns.
 
         After an error, the same range may be written again from its start.
         """

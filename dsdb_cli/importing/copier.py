@@ -43,7 +43,10 @@ class _Write:
 
 
 class Copier:
-    """Writes the points of one source to the cluster, and records every sent point in ``ledger`` if one is given."""
+    """Writes the points of one import source to the cluster.
+
+    If a ``ledger`` is given, every sent point is recorded in it, so that the import can be verified afterwards.
+    """
 
     def __init__(
         self, client: Client, options: CopyOptions, saved: SavedPosition, report: Report, ledger: Ledger | None
@@ -61,14 +64,17 @@ class Copier:
         self._next_retry_report_s = 0.0
         self.progress = Progress()
         self._checkpoint = Progress()
-        """The progress to resume from. It excludes the rows that the source yields again after the saved position."""
+        """The progress from which an interrupted import resumes.
+
+        Its counts exclude the rows that the source will read a second time after resuming.
+        """
         self.unconfirmed = 0
         """The number of rows in failed write requests, which may or may not be stored."""
 
     def copy(self, source: Source, start: Progress) -> None:
-        """Copy the source from the position of ``start``, and reconnect if the connection fails.
+        """Write the source's points to the cluster, resuming at ``start`` and reconnecting after connection failures.
 
-        If an error stops the import, the position is saved and ``progress`` counts every acknowledged row.
+        If an error stops the import, the resume position is saved and ``progress`` counts every acknowledged row.
         """
         self._checkpoint = start
         tries = 0
@@ -110,9 +116,9 @@ class Copier:
             self._clients.close()
 
     def _count_finished_writes(self) -> None:
-        """Add the results of the in-flight writes to the totals.
+        """Add the results of the in-flight writes to the import's row counts.
 
-        The resume position stops at the first failed write.
+        The saved resume position does not advance past the first failed write.
         """
         while self._pending and _succeeded(self._pending[0].future):
             self._wait_for(len(self._pending) - 1)

@@ -1,4 +1,4 @@
-"""Quotes database and retention policy names in headings such as ``# CONTEXT-DATABASE: name``.
+"""Quotes database and retention policy names in line protocol headings such as ``# CONTEXT-DATABASE: name``.
 
 Whitespace around a name is ignored, so a name that starts or ends with a space is enclosed in double quotes. A name
 that already looks like such a quoted name is quoted again. This module performs no I/O.
@@ -8,7 +8,7 @@ from __future__ import annotations
 
 
 def heading_value(name: str) -> str:
-    """Return a name as it is written in a heading."""
+    """Return a database or retention policy name for a ``# CONTEXT-…`` line of an export, quoted if necessary."""
     return f'"{name}"' if _has_outer_space(name) else name
 
 

@@ -48,7 +48,11 @@ def import_source(client: Client, location: str, options: SourceOptions, copy: C
 
 
 class _Run:
-    """A single import run. Migrations are verified against the source's totals, and files against the points sent."""
+    """One attempt to import a source and verify the result.
+
+    An InfluxDB server or directory is verified against its own value counts and sums, and a file against the points
+    that were sent.
+    """
 
     def __init__(self, client: Client, name: str, source: Source, saved: SavedPosition, ledger: Ledger) -> None:
         self._client = client
@@ -86,7 +90,7 @@ class _Run:
         return is_verified and not progress.rejected and not progress.errors
 
     def _check_resume(self, start: Progress) -> Progress:
-        """Return the saved progress if the cluster still has the points imported so far. Otherwise, start over."""
+        """Return an interrupted import's progress if the cluster still has its points, and otherwise empty progress."""
         if not start.position or not start.accepted:
             return Progress(started_ns=start.started_ns)
         rows = counted(start.accepted, "row")
@@ -161,7 +165,7 @@ def _may_have_written(error: BaseException) -> bool:
 
 
 def _key(client: Client, location: str, options: SourceOptions) -> tuple[str, ...]:
-    """Return the checkpoint key of an import: its destination, source, file versions and options."""
+    """Return the key that identifies an import for resuming: its destination, source, file versions and options."""
     path = Path(location).expanduser()
     version = hashlib.sha256()
     if path.exists():

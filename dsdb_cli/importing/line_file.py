@@ -61,13 +61,16 @@ _STATEMENT = re.compile(rb"(CREATE|ALTER|DROP|GRANT|REVOKE|SET|DELETE|SHOW|KILL|
 
 
 def recognise(found: Input) -> bool:
-    """Return True if the input starts with a heading or a statement, or has a point among its first lines."""
+    """Return True if the input looks like line protocol, optionally with the headings of `influx_inspect export`.
+
+    It must start with a heading or a statement, or have a point among its first lines.
+    """
     texts = [line.text for line in islice(each_line(found.head + b"\n"), _EXAMINED_LINES) if line.text]
     has_preamble = bool(texts) and (_HEADING.fullmatch(texts[0]) or _STATEMENT.match(texts[0]))
     are_points = [_is_point(text) for text in texts if not text.startswith(b"#")]
     if has_preamble or 2 * sum(are_points) > len(are_points):
         return True
-    # A line above the header of a table, such as "Station elevation=38", can be a valid point.
+    # A title above a CSV header, such as "Station elevation=38", can also be valid line protocol.
     return any(are_points) and not looks_like_table(found.head.decode(errors="replace"))
 
 
@@ -148,7 +151,7 @@ class LineFile:
         return _STATEMENT.match(text) is not None and not _is_point(text)
 
     def _wants(self, statement: str) -> bool:
-        """Return False if a statement creates an unselected database, or a retention policy in such a database."""
+        """Return False if a statement creates a database that -database excludes, or a retention policy in one."""
         made = _DATABASE.match(statement)
         chosen = self._options.database if self._options.selects else ""
         return made is None or chosen in ("", made[1], made[1].removeprefix('"').removesuffix('"').replace('\\"', '"'))

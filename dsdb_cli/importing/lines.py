@@ -21,7 +21,7 @@ _TIMED = re.compile(rb" -?[0-9]++ *+\r?\Z")
 
 
 class Line(NamedTuple):
-    """One line of a request body: its stripped text, its byte offsets, and the number of newlines it contains."""
+    """One line of a line protocol request body: its stripped text, its byte offsets, and its number of newlines."""
 
     text: bytes
     start: int
@@ -30,7 +30,7 @@ class Line(NamedTuple):
 
 
 def parse_plain(block: bytes, precision: str) -> Sequence[Points] | None:
-    """Return the points of a block in which every line is one valid point with a timestamp; otherwise return None."""
+    """Parse line protocol in which every line is one valid point with a timestamp. Return None for any other input."""
     try:
         # Timestamp 0 marks a line without a timestamp. A real timestamp of 0 only sends the caller to the slower path.
         parsed = parse_lines(block, precision=precision, default_time_ns=0)
@@ -54,7 +54,7 @@ def complete_lines(text: bytes) -> tuple[bytes, bytes]:
 
 
 def each_line(block: bytes) -> Iterator[Line]:
-    """Yield the lines of a block, including comments and blank lines."""
+    """Yield the lines of a block of line protocol, including comments and blank lines."""
     at = 0
     while at < len(block):
         match = _LINE.match(block, at)

@@ -42,7 +42,7 @@ def text_of(raw: bytes) -> str:
 
 
 def recoding_note(example: str) -> Note:
-    """Return the note that some text of the source was converted to UTF-8."""
+    """Return the message that tells the user that some imported text was converted to UTF-8."""
     return Note(f'Names or strings that are not valid UTF-8 were read as Windows-1252, such as "{example[:80]}".')
 
 
@@ -52,7 +52,7 @@ def field_key(name: str) -> str:
 
 
 def field_problem(name: str) -> str:
-    """Return why a field key cannot be copied, or an empty string."""
+    """Return why a field key cannot be imported as line protocol, or an empty string if it can."""
     if not _UNUSUAL.search(name):
         return ""
     point = _parsed(f"m {field_key(name)}=1")
@@ -60,7 +60,7 @@ def field_problem(name: str) -> str:
 
 
 def series_problem(series: Series) -> str:
-    """Return why the measurement name or the tags of a series cannot be copied, or an empty string."""
+    """Return why a series' measurement name or tags cannot be imported as line protocol, or an empty string."""
     if _survives(series):
         return ""
     if not _survives(Series(series.measurement, ())):

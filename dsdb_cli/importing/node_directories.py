@@ -79,7 +79,7 @@ def shard_depth(path: Path) -> int | None:
         if any(_is_file(one / _SHARD_FILE) for one in level):
             return depth
         level = [child for one in level for child in subdirectories(one)] if depth < SHARD_DEPTH else []
-    # The first release wrote no marker files, and all of a node's points may still be in the WAL.
+    # The first release wrote no shard.json files, and all of a node's points may still be in the WAL.
     is_unflushed = path.name == "data" and is_directory(path) and is_wal_directory(path.with_name("wal"))
     return SHARD_DEPTH if is_unflushed else None
 

@@ -44,7 +44,7 @@ class Progress:
         self.errors += not rows
 
     def skip(self, reason: str, rows: int) -> None:
-        """Count skipped rows. Copies of this object are not affected."""
+        """Add ``rows`` to the number of rows skipped for ``reason``, without affecting copies of this object."""
         self.skipped = {**self.skipped, reason: self.skipped.get(reason, 0) + rows}
 
 

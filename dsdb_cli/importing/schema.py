@@ -181,7 +181,7 @@ class ShardDurations:
         self.of_groups = earlier_durations(policy) if has_changed_types else {}
 
     def switch_to(self, duration_ns: int) -> Iterator[Definition | Note]:
-        """Yield the statement that sets the duration of the next shard groups. 0 leaves the duration unchanged."""
+        """Yield the statement that sets the duration of new shard groups. A ``duration_ns`` of 0 changes nothing."""
         if duration_ns in (0, self._current_ns):
             return
         if not self._current_ns:
@@ -194,7 +194,7 @@ class ShardDurations:
         yield self._statement(duration_ns)
 
     def restore(self) -> Iterator[Definition]:
-        """Yield the statement that restores the final shard duration, even if an earlier run changed it."""
+        """Yield the statement that resets the shard duration to the source's, even if an earlier import changed it."""
         if self.of_groups:
             yield self._statement(self._policy.shard_duration_ns)
 

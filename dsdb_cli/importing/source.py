@@ -71,7 +71,10 @@ class Points:
 
 @dataclass(frozen=True, slots=True)
 class Note:
-    """An informational message, such as a list of inferred types, that is shown before the next item is written."""
+    """A message for the user from an import source, such as a list of inferred types.
+
+    It is shown before the points or statements that follow it are written.
+    """
 
     text: str
 
@@ -108,7 +111,7 @@ class Source(Protocol):
     """The interface that each import source implements."""
 
     def read(self, after: str = "") -> Iterator[Item]:
-        """Yield the items of the source, resuming after the batch position ``after`` if it is given.
+        """Yield the statements, points and messages of the source, resuming after the position ``after`` if given.
 
         Raises SourceError if the input cannot be read at all.
         """
@@ -134,7 +137,7 @@ class Total:
 
     @property
     def count(self) -> int:
-        """The number of values of all fields."""
+        """The total number of values in the measurement, over all fields."""
         return sum(self.fields.values())
 
 
@@ -147,7 +150,7 @@ class Countable(Protocol):
         ...
 
     def totals_before(self, position: str) -> Iterator[Total]:
-        """Return the counts and sums of the values that precede the resume position ``position``."""
+        """Return the counts and sums of the values that an interrupted import had copied when it saved ``position``."""
         ...
 
 

@@ -40,7 +40,7 @@ class WriteResult:
 
 
 class BatchWriter:
-    """Writes batches to one server, retrying transient failures and bisecting batches that contain rejected lines."""
+    """Writes batches of points to one server, retrying transient failures and isolating the lines that it rejects."""
 
     def __init__(
         self, client: Client, consistency: str, on_retry: Callable[[ShellError], object] = lambda _: None

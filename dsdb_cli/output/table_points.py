@@ -77,7 +77,7 @@ def exact_lines(measurement: Any, tags: Mapping[str, Any], times: Any, fields: S
 
 
 def _inexpressible(encoded: Sequence[Any], tags: Sequence[str], fields: Sequence[tuple[str, Any]]) -> dict[str, Any]:
-    """Find the names and values that a server would reject or misread, and return a mask of the rows for each."""
+    """Find the names and values that line protocol cannot represent, and return a mask of the rows for each."""
     found = {}
     subjects = ["the measurement name", *(f"a value of the tag {key!r}, such as" for key in tags)]
     for number, (subject, array) in enumerate(zip(subjects, encoded, strict=True)):

@@ -53,7 +53,7 @@ def _reason(body: bytes) -> str:
 
 
 def _batches(client: Client, body: io.BufferedReader) -> Iterator[Any]:
-    """Yield the batches of every stream in the body. Raises ConnectionFailed if the body is truncated."""
+    """Yield the record batches of every Arrow stream in a response. Raises ConnectionFailed if it is truncated."""
     try:
         while body.peek(1):
             with pa.ipc.open_stream(body) as stream:

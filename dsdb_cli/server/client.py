@@ -73,7 +73,8 @@ class Client:
         """Ping the server without authentication and return its version."""
         http_response = self.open("GET", "/ping", timeout_s=PING_TIMEOUT_S)
         body = self._body(http_response)
-        # Servers and proxies word this error in many ways, or redirect the client to the https URL.
+        # Detect a server that requires HTTPS. Servers and proxies word that error in many ways, or redirect the client
+        # to the https URL.
         if not self.endpoint.use_ssl and b"https" in body.lower() + http_response.headers.get("Location", "").encode():
             raise NeedsTls(f"{self.endpoint.address} requires HTTPS, but the request used HTTP: use -ssl.")
         version = http_response.headers.get("X-DSDB-Version") or http_response.headers.get("X-Influxdb-Version")

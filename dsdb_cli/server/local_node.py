@@ -22,7 +22,8 @@ _UNUSABLE = (OSError, ValueError, AttributeError, TypeError, ConfigError)
 def local_endpoints(environ: Mapping[str, str], root: Path = Path("/")) -> Iterator[Endpoint]:
     """Yield the possible API addresses of the local node. Missing, unreadable and invalid files are skipped.
 
-    The published address comes first: every user can read it, and it reflects the cluster file.
+    The address that the daemon publishes in its address file comes first, because every user can read that file and it
+    reflects any settings from the cluster file.
     """
     if service := find_service(None, environ, root=root):
         with contextlib.suppress(*_UNUSABLE):

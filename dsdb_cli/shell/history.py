@@ -64,7 +64,7 @@ class HistoryFile:
         if self._path is not None:
             self._appended += 1
             if self._appended % MAX_ENTRIES == 0:
-                self._load()  # trims the file
+                self._load()  # also trims the history file to MAX_ENTRIES entries
             with contextlib.suppress(OSError):
                 fd = os.open(self._path, os.O_WRONLY | os.O_APPEND | os.O_CREAT, 0o600)
                 with os.fdopen(fd, "wb") as file:

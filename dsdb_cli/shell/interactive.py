@@ -18,9 +18,9 @@ from dsdbd.text.typed_text import unix_lines
 
 PROMPT = "> "
 NAMES_AGE_S = 10.0
-"""The age after which the cached names for completion are fetched again."""
+"""The age after which the cached database and measurement names for tab completion are fetched again."""
 NAMES_TIMEOUT_S = 1.0
-"""The timeout for fetching names. If the server is slower, completion works without them."""
+"""The timeout for fetching database and measurement names. If it expires, tab completion works without them."""
 
 
 def run_interactive(client: Client, settings: Settings) -> int:
@@ -67,7 +67,10 @@ def _plain_reader(history: HistoryFile) -> Callable[[], str]:
 
 
 class NameCache:
-    """Names for completion, requested over a separate connection when they are older than NAMES_AGE_S."""
+    """Caches database and measurement names for tab completion.
+
+    The names are fetched again, over a separate connection, when they are older than NAMES_AGE_S.
+    """
 
     def __init__(self, session: Session, monotonic_s: Callable[[], float] = time.monotonic) -> None:
         self._session = session

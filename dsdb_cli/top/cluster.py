@@ -29,7 +29,10 @@ class Query(msgspec.Struct, frozen=True):
 
 
 class Rate(msgspec.Struct, frozen=True):
-    """The write rate, in points per second, of a measurement or a writer. ``database`` is empty for a writer."""
+    """The points per second that are written to a measurement, or by one writer (a user, client address or input).
+
+    ``database`` is empty for a writer.
+    """
 
     database: str = ""
     name: str = ""
@@ -102,7 +105,7 @@ class Cluster(msgspec.Struct, frozen=True):
         return _sums((f"{rate.database}.{rate.name}", rate) for one in self.activities() for rate in one.measurements)
 
     def writers(self) -> list[tuple[str, float]]:
-        """Return the points per second of the busiest writers."""
+        """Return the points per second of the busiest writers (users, client addresses or inputs)."""
         return _sums((rate.name, rate) for one in self.activities() for rate in one.senders)
 
 
@@ -121,7 +124,7 @@ class ClusterSource:
         self._client = client
         self._others: list[Endpoint] = []
         self.document: Any = None
-        """The last response, exactly as it was received."""
+        """The last cluster status response, exactly as it was received."""
 
     @property
     def address(self) -> str:

@@ -30,7 +30,7 @@ class _Reader(threading.Thread):
     """A thread that polls the cluster status at a fixed interval, and kills queries on request."""
 
     def __init__(self, source: ClusterSource, interval_s: float, on_change: Callable[[], None]) -> None:
-        """Create the thread, which calls ``on_change`` whenever it has updated an attribute."""
+        """Create the polling thread, which calls ``on_change`` whenever it has a new status or message to show."""
         super().__init__(name="dsdb-top", daemon=True)  # exiting must not wait for a slow server
         self.cluster: Cluster | None = None
         self.read_at = ""
@@ -51,7 +51,7 @@ class _Reader(threading.Thread):
 
     @property
     def outcome(self) -> str:
-        """The outcome of the last key press. It is cleared after a few seconds."""
+        """The message that reports the result of the user's last key press. It is cleared after a few seconds."""
         text, told_s = self._outcome
         return text if time.monotonic() - told_s < _MESSAGE_DURATION_S else ""
 

@@ -97,7 +97,7 @@ def screen_lines(cluster: Cluster, view: View, width: int | None, height: int | 
 
 
 def shares(space: int, wanted: Sequence[int]) -> list[int]:
-    """Distribute ``space`` lines evenly among the tables, giving no table more lines than it needs."""
+    """Distribute ``space`` screen lines evenly among the tables, giving no table more lines than it needs."""
     given = [0] * len(wanted)
     while space > 0 and given != list(wanted):
         for index, most in enumerate(wanted):
@@ -207,7 +207,7 @@ def _first_shown(queries: Sequence[RunningQuery], selected: RunningQuery | None,
 
 
 def is_same(one: RunningQuery, other: RunningQuery | None) -> bool:
-    """Return True if both values describe the same query, possibly from different polls."""
+    """Return True if both values describe the same running query, possibly in different status updates."""
     return other is not None and (one.host, one.query.qid) == (other.host, other.query.qid)
 
 
@@ -234,7 +234,7 @@ def _queries(queries: Sequence[RunningQuery], selected: RunningQuery | None, wid
 def _rates(
     measurements: Sequence[tuple[str, float]], writers: Sequence[tuple[str, float]], width: int | None
 ) -> list[Line]:
-    """Return the measurement and writer tables side by side."""
+    """Return the tables of write rates by measurement and by writer, side by side."""
     half = None if width is None else (width - 2) // 2
     tables = [
         table(

@@ -14,7 +14,7 @@ from dsdb_cli.importing.exports.parquet_file import open_parquet
 from dsdb_cli.importing.source import InputProblem, Note
 
 _LEVELS_BELOW_MANIFEST = 4
-"""The maximum depth of a file below its manifest: POLICY/MEASUREMENT/day=…/FILE."""
+"""The maximum directory depth of an exported file below its database's manifest: POLICY/MEASUREMENT/day=…/FILE."""
 
 
 @dataclass(slots=True)

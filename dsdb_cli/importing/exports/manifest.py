@@ -13,7 +13,10 @@ from dsdb_cli.shell.command_parser import quote_identifier
 from dsdbd.decoding import json_decoder
 
 FILE_NAME = "_dsdb_export.json"
-"""The manifest in the directory of each database. Readers of Parquet directories ignore names that start with ``_``."""
+"""The name of the file that describes an exported database, in that database's directory.
+
+The name starts with ``_``, so that tools that read Parquet directories ignore the file.
+"""
 ARROW_TYPES = {"float": pa.float64(), "integer": pa.int64(), "string": pa.string(), "boolean": pa.bool_()}
 POLICY_OPTIONS = r"DURATION \w+ REPLICATION \d+ SHARD DURATION ([\w.]+)(?: CONSISTENCY \w+)?"
 
@@ -37,17 +40,21 @@ class ExportedMeasurement(msgspec.Struct, frozen=True):
 
 
 class Period(msgspec.Struct, frozen=True):
-    """The shard duration that reproduces the shard group boundaries from ``start_ns`` until the next period."""
+    """A period of an exported retention policy, from ``start_ns`` until the next period, with one shard duration.
+
+    An import uses that duration to recreate the period's shard groups with their original boundaries.
+    """
 
     start_ns: int
     shard_duration_ns: int
 
 
 class ExportedPolicy(msgspec.Struct, frozen=True):
-    """A retention policy.
+    """A retention policy in the manifest of an export.
 
-    ``options`` are the clauses of CREATE RETENTION POLICY. ``periods`` is empty unless a field changed its type and
-    some shard groups do not match the current shard duration.
+    ``options`` are the clauses of CREATE RETENTION POLICY. ``periods`` lists the shard durations that an import needs
+    to recreate the shard groups. It is empty unless a field changed its type and some shard groups do not match the
+    current shard duration.
     """
 
     name: str
@@ -59,7 +66,7 @@ class ExportedPolicy(msgspec.Struct, frozen=True):
 
 
 class Manifest(msgspec.Struct, frozen=True):
-    """An exported database. ``escaped`` is true if strings are escaped for spreadsheets."""
+    """The description of an exported database. ``escaped`` is true if its strings are escaped for spreadsheets."""
 
     version: Literal[1]
     format: Literal["csv", "parquet"]

@@ -1,4 +1,4 @@
-"""Reads a Parquet file of an export. Its metadata describes it completely, so it does not need a manifest."""
+"""Reads a Parquet file written by `dsdb export`. The file's metadata describes it fully, so no manifest is needed."""
 
 from __future__ import annotations
 

@@ -34,7 +34,7 @@ _PARQUET_MAGIC = b"PAR1"
 
 
 def recognise(found: Input) -> bool:
-    """Return whether the input is part of an export."""
+    """Return True if the input file or directory was written by `dsdb export`."""
     return found.path is not None and is_export(found.path.resolve(), is_parquet=found.raw.startswith(_PARQUET_MAGIC))
 
 
@@ -48,8 +48,9 @@ def open_source(found: Input, options: SourceOptions) -> ExportSource:
 class ExportSource:
     """An import source that reads the files of a DSDB export in a fixed order.
 
-    A resume position consists of a step number and the number of the last batch read in that step. Each step reads one
-    file. If a retention policy had several shard durations, its files are read once per duration.
+    Each file is read once, or once per shard duration if its retention policy had several durations. An interrupted
+    import resumes from two numbers: which of these file reads was in progress, and the last record batch that it had
+    read.
     """
 
     def __init__(self, path: Path, contents: Contents, options: SourceOptions) -> None:
@@ -158,7 +159,10 @@ class ExportSource:
                 yield Points(database, policy_name, lines.body, lines.points, f"{self._step} {number}", read=share)
 
     def _selected(self, batch: Batch, policy: ExportedPolicy, shard_duration_ns: int) -> tuple[Batch, int]:
-        """Return the rows to import in this step, and the number of rows outside the selected time range."""
+        """Return the rows of a batch to import, and the number of rows outside the time range that the user selected.
+
+        If ``shard_duration_ns`` is not 0, only rows from the periods that had this shard duration are considered.
+        """
         times, arrays = batch
         in_step = np.ones(len(times), np.bool_)
         if shard_duration_ns:

@@ -53,9 +53,9 @@ def find_backups(path: Path) -> InfluxdbFiles | None:
 
 
 def _archives(path: Path, names: Sequence[str], metadata_names: Sequence[str]) -> dict[int, list[Archive]]:
-    """Return the archives of each shard, oldest first."""
-    # A legacy backup writes its metadata file first, so that file's modification time is the only record of the start
-    # time.
+    """Return the backup archives of each InfluxDB shard, oldest first."""
+    # A legacy (not -portable) backup does not record its start time. It writes its metadata file first, so that file's
+    # modification time is used instead.
     starts_s = [_modified_s(path / name) for name in metadata_names if name.startswith("meta.")]
     found: dict[int, list[Archive]] = {}
     for name in names:
@@ -91,7 +91,7 @@ def _newest_metadata(path: Path, names: Sequence[str], remarks: list[Remark]) ->
 def _shards(
     path: Path, archives: dict[int, list[Archive]], metadata: Metadata | None, remarks: list[Remark]
 ) -> list[ShardFiles]:
-    """Return the shards that have files and that still existed at the time of the newest backup."""
+    """Return the shards that have files in a backup and that still existed at the time of the newest backup."""
     listed = metadata.shard_places if metadata else {}
     shards: list[ShardFiles] = []
     empty: dict[tuple[str, str], list[int]] = {}

@@ -54,14 +54,14 @@ class _Measured:
 
 
 class Tally:
-    """Accumulates the value counts and sums of each measurement over all batches."""
+    """Accumulates the value counts and sums of each imported measurement, for verifying the import."""
 
     def __init__(self) -> None:
         self._measured: dict[tuple[str, str, str], _Measured] = {}
         self._spans: dict[tuple[str, str], tuple[int, int]] = {}
 
     def add(self, database: str, policy: str, totals: Totals) -> None:
-        """Add the totals of a batch."""
+        """Add the value counts and sums of a batch of points to the totals of their measurements."""
         if not totals.keys:
             return
         first_ns, end_ns = self._spans.get((database, policy), (LAST_NS, FIRST_NS))
@@ -74,7 +74,7 @@ class Tally:
             found.types.add((name, _TYPES[kind]))
 
     def totals(self) -> Iterator[Total]:
-        """Yield the totals of each measurement, sorted by database, retention policy and name."""
+        """Yield the value counts and sums of each measurement, sorted by database, retention policy and name."""
         for (database, policy, name), found in sorted(self._measured.items()):
             spans = (self._spans[database, policy],)
             yield Total(database, policy, name, dict(found.fields), found.sum, spans, frozenset(found.types))
@@ -111,9 +111,10 @@ def _find(path: Path) -> InfluxdbFiles | None:
 
 
 class _Position(NamedTuple):
-    """The resume position of an import: a shard, the start of a batch in it, and the number of lines copied.
+    """The position at which an interrupted import of an InfluxDB directory resumes.
 
-    ``now_ns`` is the time at which the import started, which determines which points have expired.
+    It identifies a shard, the start of a batch of points in that shard, and the number of the batch's lines that were
+    already copied. ``now_ns`` is the time at which the import started, which determines which points have expired.
     """
 
     now_ns: int
@@ -134,7 +135,10 @@ class _Position(NamedTuple):
 
 
 class _Selection:
-    """The shards and metadata of an InfluxDB directory that the options select. Each instance lists the files again."""
+    """The shards and metadata of an InfluxDB directory that the import options select.
+
+    Each instance lists the files.
+    """
 
     def __init__(self, path: Path, options: SourceOptions) -> None:
         files = _find(path)
@@ -226,10 +230,10 @@ class DirectorySource:
         yield from self._final_notes()
 
     def totals(self) -> Iterator[Total]:
-        """Rescan the directory, and return the value counts and sums for each measurement.
+        """Rescan the InfluxDB directory, and return each measurement's value counts and sums for verifying the import.
 
-        Decoding everything twice would make an import a third slower, so the totals collected during the copy are
-        reused where possible. They are reused for a retention policy if the copy read exactly the shards that the
+        Decoding everything twice would make an import a third slower, so the totals collected during the import are
+        reused where possible. They are reused for a retention policy if the import read exactly the shards that the
         rescan finds, including every measurement, field and type in their indexes. Any other retention policy is read
         again.
         """
@@ -242,7 +246,7 @@ class DirectorySource:
         return iter(sorted(found, key=lambda total: (total.database, total.retention_policy)))
 
     def totals_before(self, position: str) -> Iterator[Total]:
-        """Return the counts and sums of the values that precede the resume position ``position``."""
+        """Return the counts and sums of the values that an interrupted import had copied when it saved ``position``."""
         return self._count(_Selection(self._path, self._options), _Position(*json.loads(position)))
 
     def _count(self, selection: _Selection, end: _Position | None) -> Iterator[Total]:
@@ -283,7 +287,7 @@ class DirectorySource:
                 if skipped := batch.cells.skipped:
                     cause = f"{skipped} values are infinite, NaN, or integers above {(1 << 63) - 1}"
                     self._remarks.append(InputProblem(f"{place}, shard {shard.number}", cause))
-                del batch  # The decoded values use more memory than the line protocol.
+                del batch  # Free the decoded values, which use more memory than the line protocol.
                 for body in bodies(lines, done):
                     done += body.length
                     text = json.dumps(position._replace(lines=done))
@@ -330,4 +334,4 @@ class DirectorySource:
 
 
 def _ignore(_file: str, _offset: int, _cause: str) -> None:
-    """Ignore a corrupt file, which the copy has already reported."""
+    """Ignore a corrupt file during verification, because it was already reported when its points were imported."""

@@ -1,9 +1,9 @@
-"""Reconstructs the TSM files that a shard had at its newest backup, from its archives in all backups.
+"""Reconstructs the TSM files that an InfluxDB shard had at its newest backup, from its archives in all backups.
 
 A backup does not record whether it is complete. With ``-since`` it has the files that changed, and with ``-start`` or
 ``-end`` it has the blocks that overlap a time range, in rewritten files with the original names. It never lists the
-files that were removed. So a file of an older backup is used until there is evidence that a compaction replaced it:
-a deleted point that reappears does less harm than a point that is lost.
+files that were removed. So a file of an older backup is used until there is evidence that a compaction replaced it: a
+deleted point that reappears does less harm than a point that is lost.
 
 A file is named ``generation-sequence``. A compaction merges consecutive generations into a file with the highest of
 their generations and the next sequence number, and omits deleted points.
@@ -27,19 +27,22 @@ from dsdb_cli.importing.influxdb_files.tsm_file import BlockLocation, CorruptTsm
 from dsdb_cli.importing.influxdb_files.write_ahead_log import Report
 
 _TOP_LEVEL = 4
-"""The lowest TSM sequence number at which a compaction may skip a file instead of merging it with its neighbours."""
+"""The lowest compaction level at which InfluxDB may skip a TSM file instead of merging it with its neighbours.
+
+The level is the sequence number in the file name, ``generation-sequence.tsm``.
+"""
 _SMALLEST_GROUP = 4
-"""The minimum number of generations that a regular compaction merges."""
+"""The minimum number of TSM file generations that a regular InfluxDB compaction merges."""
 _VALUES_PER_BLOCK = 1000
 _ADD_BACKUP = "add the full backup and all incremental backups to this directory"
 
 
 @dataclass(slots=True, eq=False)
 class _File:
-    """A TSM file from one archive of a shard.
+    """A TSM file from one backup of an InfluxDB shard.
 
-    ``replaced_by`` identifies the newer file that makes this file obsolete, unless the newer file was filtered by
-    ``-start`` or ``-end``.
+    ``replaced_by`` identifies the compacted file in a newer backup that supersedes this file. This file is still read,
+    because that backup may have been limited to a time range with ``-start`` or ``-end``.
     """
 
     order: Order
@@ -56,7 +59,7 @@ class _File:
 
 @dataclass(slots=True)
 class History:
-    """The reconstructed TSM files of a shard, oldest first, with flags that describe any uncertainty.
+    """The TSM files of an InfluxDB shard, combined from its backups and oldest first, with flags for any uncertainty.
 
     ``uses_older`` is true if some of the files are not in the newest backup. ``omits_older`` is true if an older backup
     has points at the start or end of the shard that are assumed to be deleted, because a newer, compacted file does not
@@ -71,7 +74,7 @@ class History:
 
 
 class _Coverage:
-    """The time ranges that the files of one archive cover."""
+    """The time ranges that the TSM files in one backup of an InfluxDB shard cover."""
 
     def __init__(self, files: Sequence[_File]) -> None:
         self.files = files
@@ -79,7 +82,7 @@ class _Coverage:
 
     @cached_property
     def ranges(self) -> dict[bytes, tuple[int, int]]:
-        """The first and last timestamp of each key in the archive."""
+        """The first and last timestamp of each TSM key (a series and a field) in this backup of the shard."""
         found: dict[bytes, tuple[int, int]] = {}
         for file in self.files:
             for key, blocks in _index(file.tsm):
@@ -90,14 +93,14 @@ class _Coverage:
         return found
 
     def successor(self, older: _File) -> _File | None:
-        """Return the only file of this archive that can have replaced an older file, or None."""
+        """Return the only TSM file in this backup that can have replaced a file of an older backup, or None."""
         return next((file for file in self.files if file.order >= older.order), None)
 
     def trimmed_keys(self, older: Sequence[_File]) -> set[bytes]:
-        """Return the keys whose earliest values were deleted since the older files were backed up.
+        """Return the TSM keys (series and field) whose earliest values were deleted after ``older`` was backed up.
 
-        A backup with ``-start`` omits only whole blocks. If a key now starts inside its former first block, and that
-        block was not full, the earlier values must have been deleted.
+        `influxd backup -start` omits only whole blocks. If a key's values now start inside what was its first block,
+        and that block was not full, the earlier values must have been deleted.
         """
         earliest: dict[bytes, tuple[BlockLocation, TsmFile]] = {}
         for file in older:
@@ -112,7 +115,10 @@ class _Coverage:
         return trimmed
 
     def complete_range(self, key: bytes, older: Sequence[BlockLocation]) -> tuple[int, int] | None:
-        """Return a time range in which ``-start`` and ``-end`` cannot have removed values of a key."""
+        """Return a time range in which this backup has all values of a TSM key (a series and a field), or None.
+
+        The range holds even if the backup was filtered with `influxd backup -start` or `-end`.
+        """
         if (found := self.ranges.get(key)) is not None:
             return min(found[0], self._earliest_end_ns), max(found[1], self._latest_start_ns)
         inside = [
@@ -121,10 +127,10 @@ class _Coverage:
         return (inside[0].first_ns, inside[-1].last_ns) if inside else None
 
     def continues(self, older: TsmFile) -> bool:
-        """Return True if the archive appears to include the data of an older TSM file.
+        """Return True if this backup appears to include the data of a TSM file from an older backup.
 
-        This is assumed if, for most shared keys, the archive covers the midpoint of the key's time range in the older
-        file.
+        This is assumed if, for most series and fields that are in both, this backup covers the midpoint of their time
+        range in the older file.
         """
         votes = 0
         for key, blocks in _index(older):
@@ -134,7 +140,10 @@ class _Coverage:
 
 
 def reconstruct(archives: Sequence[Archive], opened: ExitStack, report: Report) -> History:
-    """Unpack the archives of a shard, oldest first, and return its TSM files. Report missing and corrupt files."""
+    """Unpack the backups of an InfluxDB shard, oldest first, and return the TSM files to import.
+
+    Missing and corrupt files are reported.
+    """
     history = History()
     held: list[_File] = []
     orphans: dict[Order, Archive] = {}
@@ -169,7 +178,10 @@ def reconstruct(archives: Sequence[Archive], opened: ExitStack, report: Report) 
 def _still_needed(
     files: list[_File], successor: _File, newer: _Coverage, archive: Archive, history: History
 ) -> list[_File]:
-    """Return the older files that are still needed given a newer archive, and mark their replaced parts as deleted."""
+    """Return the TSM files of older backups that a newer backup does not fully replace.
+
+    The time ranges that it does replace are marked as deleted in those files.
+    """
     may_be_filtered = successor.version[1] >= archive.started_s
     if files[-1].order == successor.order:
         if may_be_filtered:
@@ -180,8 +192,8 @@ def _still_needed(
     first = next(
         (index for index in range(start, len(files)) if _is_merged(files[index], successor, newer)), len(files)
     )
-    # Files that precede a merged file were compacted too. If the newer archive does not cover their time range, they
-    # may have been merged into a file that is not in any backup.
+    # If a file was merged into ``successor``, the files before it were compacted too. If the newer backup does not
+    # cover their time range, they may have been merged into a file that is not in any backup.
     presumed = first
     while start < presumed < len(files) and files[presumed - 1].order[1] < _TOP_LEVEL:
         presumed -= 1
@@ -207,7 +219,7 @@ def _overlap(older: TsmFile, newer: TsmFile) -> bool:
 
 
 def _hide_replaced(older: TsmFile, newer: _Coverage, trimmed: set[bytes]) -> bool:
-    """Mark as deleted the time ranges of an older file that a newer archive fully covers.
+    """Mark as deleted the time ranges of an older TSM file that a newer backup fully covers.
 
     Return True if the older file may still contain other values.
     """

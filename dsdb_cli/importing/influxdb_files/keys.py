@@ -1,4 +1,4 @@
-"""Converts the keys of TSM files to the names that InfluxDB displays, and these names to line protocol."""
+"""Converts the series and field keys in TSM files to the names that InfluxDB displays, and those to line protocol."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from dsdbd.errors import CorruptData
 from dsdbd.model.series import Series, parse_key
 
 _UNUSUAL = re.compile(rb"\\(?! )|[\n\r\t\0]|\A#")
-"""Matches every series key that may need conversion. Escaped spaces are common and can be copied unchanged."""
+"""Matches every TSM series key that may not be usable as line protocol as it is. Escaped spaces need no change."""
 _SEPARATORS = re.compile(rb"((?<!\\)[,=])")
 
 

@@ -22,7 +22,7 @@ _OFFSET = pa.int32()
 
 
 class Cells(NamedTuple):
-    """Field values of one type. ``keys`` contains the index of each value's TSM key."""
+    """Decoded field values of one type. For each value, ``keys`` has the index of its TSM key (series and field)."""
 
     type: BlockType
     keys: NDArray[np.int64]
@@ -31,7 +31,7 @@ class Cells(NamedTuple):
 
 
 class Body(NamedTuple):
-    """A request body that consists of ``length`` consecutive lines."""
+    """The body of a write request, which consists of ``length`` consecutive lines of line protocol."""
 
     text: bytes
     length: int
@@ -48,7 +48,7 @@ class KeyTotal(NamedTuple):
 
 
 class Totals(NamedTuple):
-    """The count and sum for each key of a batch, and the batch's first and last timestamp."""
+    """The value count and sum of each series and field in a batch of points, and its first and last timestamp."""
 
     keys: Sequence[KeyTotal] = ()
     first_ns: int = 0
@@ -56,11 +56,12 @@ class Totals(NamedTuple):
 
 
 class MergedCells:
-    """Field values sorted by series and time. If two values have the same key and timestamp, the last one wins.
+    """Decoded TSM field values, sorted by series and time and ready to be formatted as line protocol.
 
-    ``keys`` must be sorted, so that the keys of a series are adjacent. A value is omitted if line protocol cannot
-    represent the value (counted in ``skipped``) or its name (described in ``problems``). ``recoded`` is an example of a
-    string that was not valid UTF-8.
+    If two values have the same series, field and timestamp, the last one wins. The TSM keys in ``keys`` must be sorted,
+    so that the fields of a series are adjacent. A value is omitted if line protocol cannot represent the value (counted
+    in ``skipped``) or its name (described in ``problems``). ``recoded`` is an example of a string that was not valid
+    UTF-8.
     """
 
     def __init__(self, cells: Sequence[Cells], keys: Sequence[bytes]) -> None:
@@ -90,7 +91,7 @@ class MergedCells:
         return np.flatnonzero(np.append([True], (series[1:] != series[:-1]) | (times_ns[1:] != times_ns[:-1])))
 
     def lines(self) -> Any:
-        """Return an Arrow array with one line for each series and time."""
+        """Return an Arrow array with one line of line protocol for each series and timestamp."""
         if not len(self._order):
             return pa.array([], _BYTES)
         starts = self._line_starts()
@@ -108,7 +109,7 @@ class MergedCells:
         return pc.binary_join_element_wise(lines, b"", b"\n")
 
     def totals(self, line_limit: int | None = None) -> Totals:
-        """Return the totals of all lines, or of the first ``line_limit`` lines."""
+        """Return the value count and sum of each series and field, in all points or in the first ``line_limit``."""
         stop = len(self._order)
         if line_limit is not None and line_limit < len(starts := self._line_starts()):
             stop = min(stop, int(starts[line_limit]))
@@ -143,7 +144,7 @@ class MergedCells:
 
 
 def bodies(lines: Any, done: int) -> Iterator[Body]:
-    """Split lines into request bodies, skipping the first ``done`` lines."""
+    """Split line protocol into the bodies of write requests, skipping the first ``done`` lines."""
     _, offsets, data = lines.buffers()
     stops = np.frombuffer(offsets, np.int32, len(lines) + 1) if len(lines) else np.zeros(1, np.int32)
     while done < len(lines):
@@ -153,7 +154,7 @@ def bodies(lines: Any, done: int) -> Iterator[Body]:
 
 
 def _split_keys(keys: Sequence[bytes]) -> tuple[list[Name], list[Name], NDArray[np.int64]]:
-    """Return all series, the field of each key, and the index of the series of each key."""
+    """Split TSM keys into series and field. Return the distinct series, and each key's field and series index."""
     series: list[Name] = []
     converted: dict[bytes, Name] = {}
     fields, numbers, previous = [], [], None

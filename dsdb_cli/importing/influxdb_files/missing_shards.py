@@ -50,7 +50,7 @@ def shard_list(numbers: Iterable[int]) -> str:
 
 
 def _are_precreated(policy: Policy, found: Collection[int]) -> bool:
-    """Return True if the shard groups without files appear to have been precreated.
+    """Return True if the shard groups without files appear to have been created in advance and never written to.
 
     Each such group must directly follow an older group, and must come after all groups that have files.
     """

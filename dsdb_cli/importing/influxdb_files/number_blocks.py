@@ -40,9 +40,9 @@ def read_varint(data: bytes, start: int) -> tuple[int, int]:
 
 
 def count_numbers(block: bytes, *, times: bool) -> int:
-    """Return the number of values in a timestamp block (if ``times`` is true) or an integer block.
+    """Return the number of values in a TSM timestamp block (if ``times`` is true) or integer block.
 
-    The two block types store the length of a run differently.
+    With run-length encoding, the two block types store the count differently.
     """
     if len(block) < _HEADER_BYTES:
         raise CorruptBlock("it is too short")
@@ -62,12 +62,12 @@ def count_numbers(block: bytes, *, times: bool) -> int:
 
 
 def decode_times(blocks: Sequence[bytes], counts: NDArray[np.int64]) -> NDArray[np.int64]:
-    """Return the concatenated timestamps of all blocks. ``counts`` is the number of timestamps in each block."""
+    """Decode TSM timestamp blocks into one array. ``counts`` is the number of timestamps in each block."""
     return _running_sums(_differences(blocks, counts), counts)
 
 
 def decode_integers(blocks: Sequence[bytes], counts: NDArray[np.int64]) -> NDArray[np.int64]:
-    """Return the concatenated integers of all blocks. Raise CorruptBlock if their lengths differ from ``counts``."""
+    """Decode TSM integer blocks into one array. Raise CorruptBlock if their lengths differ from ``counts``."""
     if [count_numbers(block, times=False) for block in blocks] != counts.tolist():
         raise CorruptBlock("its timestamp count differs from its value count")
     coded = _differences(blocks, counts)
@@ -76,7 +76,7 @@ def decode_integers(blocks: Sequence[bytes], counts: NDArray[np.int64]) -> NDArr
 
 
 def _differences(blocks: Sequence[bytes], counts: NDArray[np.int64]) -> NDArray[np.uint64]:
-    """Return the first value of each block, followed by the block's deltas."""
+    """Decode delta-encoded TSM blocks into one array that has each block's first value, followed by its deltas."""
     found = np.empty(int(counts.sum()), np.uint64)
     packed: list[tuple[int, int, int]] = []
     words: list[bytes] = []
@@ -107,7 +107,7 @@ def _unpack(data: bytes) -> NDArray[np.uint64]:
     selectors = (words >> np.uint64(60)).astype(np.intp)
     counts = np.array(_WORD_COUNTS)[selectors]
     starts = np.cumsum(counts) - counts
-    numbers = np.ones(int(counts.sum()), np.uint64)  # selectors 0 and 1 encode runs of the value 1
+    numbers = np.ones(int(counts.sum()), np.uint64)  # simple8b selectors 0 and 1 encode runs of the value 1
     for selector in np.unique(selectors).tolist():
         if width := _WORD_WIDTHS[selector]:
             chosen = np.flatnonzero(selectors == selector)

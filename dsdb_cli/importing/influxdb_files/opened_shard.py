@@ -23,9 +23,10 @@ _TAGS = re.compile(rb"(?<!\\),")
 
 
 class OpenedShard(NamedTuple):
-    """An open InfluxDB shard. Its layers (TSM files and groups of WAL entries) are ordered oldest first.
+    """An open InfluxDB shard. ``layers`` holds its TSM files and groups of WAL entries, oldest first.
 
-    ``history`` is empty unless the shard was read from backups.
+    ``history`` describes how the files of several backups were combined. It is empty unless the shard was read from
+    backups.
     """
 
     layers: list[Layer]
@@ -33,7 +34,7 @@ class OpenedShard(NamedTuple):
 
 
 def open_shard(shard: ShardFiles, opened: ExitStack, report: Report) -> OpenedShard:
-    """Open the files of a shard and register them with ``opened``. Unreadable files are reported and skipped."""
+    """Open the files of an InfluxDB shard, to be closed by ``opened``. Unreadable files are reported and skipped."""
     if shard.archives:
         history = reconstruct(shard.archives, opened, report)
         return OpenedShard([*history.files], history)
@@ -42,7 +43,10 @@ def open_shard(shard: ShardFiles, opened: ExitStack, report: Report) -> OpenedSh
 
 
 def listed_fields(layers: Iterable[Layer], first_ns: int = FIRST_NS, last_ns: int = LAST_NS) -> set[ListedField]:
-    """Return the fields that may have values in a time range according to the indexes, without reading any block."""
+    """Return the fields that may have values in a time range according to a shard's TSM and WAL indexes.
+
+    No data blocks are read.
+    """
     found = set()
     for layer in layers:
         with suppress(CorruptTsmFile):  # The corruption is reported when the points are copied.

@@ -27,7 +27,7 @@ from dsdb_cli.importing.influxdb_files.write_ahead_log import Report, decode_wal
 BATCH_POINTS = 500_000
 """The number of values decoded per batch. A batch and its line protocol use about 200 MB."""
 
-_STRING_BYTES_PER_VALUE = 16  # this many bytes of compressed strings count as one value
+_STRING_BYTES_PER_VALUE = 16  # for the batch size, this many compressed string bytes count as one value
 
 
 class Layer(Protocol):
@@ -38,34 +38,43 @@ class Layer(Protocol):
     size_bytes: int  # the total size of all blocks
 
     def fields(self) -> Iterator[tuple[bytes, list[BlockLocation]]]:
-        """Yield each key with the locations of its blocks, in key order. Raise CorruptTsmFile for a bad index."""
+        """Yield each TSM key (series and field) with the locations of its blocks, in key order.
+
+        Raises CorruptTsmFile if the index is corrupt.
+        """
         ...
 
     def keys(self) -> Iterator[tuple[bytes, int, int, int]]:
-        """Yield each key with its ``BlockType`` and its first and last timestamp. Raises CorruptTsmFile."""
+        """Yield each TSM key (series and field) with its value type and its first and last timestamp.
+
+        Raises CorruptTsmFile if the index is corrupt.
+        """
         ...
 
     def block(self, place: BlockLocation) -> Block:
-        """Read the block at the given location. Raise CorruptTsmFile if it is corrupt."""
+        """Read the block of encoded values at the given location. Raise CorruptTsmFile if it is corrupt."""
         ...
 
 
 class Start(NamedTuple):
-    """The start of a batch: the number of completed series, and the first timestamp to read in the next series."""
+    """The position in an InfluxDB shard at which a batch of points starts.
+
+    It consists of the number of series that were read completely, and the first timestamp to read in the next series.
+    """
 
     series: int = 0
     first_ns: int = FIRST_NS
 
 
 class Batch(NamedTuple):
-    """A batch of points. Reading the shard from ``start`` reproduces the same batch."""
+    """A batch of points from an InfluxDB shard. Reading the shard from ``start`` reproduces the same batch."""
 
     start: Start
     cells: MergedCells
 
 
 class _Run(NamedTuple):
-    """An encoded block, of which only the values from ``first_ns`` to ``last_ns`` are needed."""
+    """An encoded TSM or WAL block, of which only the values from ``first_ns`` to ``last_ns`` are needed."""
 
     layer: int
     key: bytes
@@ -76,16 +85,17 @@ class _Run(NamedTuple):
 
 
 class _Part(NamedTuple):
-    """The blocks of one series, or of one time range of a series."""
+    """The encoded TSM and WAL blocks of one series, or of one time range of a series that is too large for a batch."""
 
     start: Start
     runs: list[_Run]
 
 
 class ShardReader:
-    """Reads the points in a time range from the layers of a shard, which are ordered oldest first.
+    """Reads the points of an InfluxDB shard in a time range, by merging its TSM files and WAL entries.
 
-    Corrupt blocks are reported and skipped. ``has_older`` becomes true if the shard has points before ``first_ns``.
+    ``layers`` must be ordered oldest first. Corrupt blocks are reported and skipped. ``has_older`` becomes true if the
+    shard has points before ``first_ns``.
     """
 
     def __init__(self, layers: Sequence[Layer], first_ns: int, last_ns: int, report: Report) -> None:
@@ -138,7 +148,7 @@ class ShardReader:
     def _split_series(
         self, series: int, first_ns: int, places: list[tuple[BlockLocation, int, bytes]]
     ) -> Iterator[_Part]:
-        """Read the blocks of a series in order of first timestamp, and yield parts of about one batch each."""
+        """Split the blocks of a large series into time ranges of about ``BATCH_POINTS`` values, oldest first."""
         runs: list[_Run] = []
         following = 0
         while following < len(places):

@@ -26,7 +26,7 @@ class Archive(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class ShardFiles:
-    """The files of a shard in a data directory, or its archives from the oldest to the newest backup."""
+    """The files of an InfluxDB shard in a data directory, or its archives from the oldest to the newest backup."""
 
     database: str
     policy: str

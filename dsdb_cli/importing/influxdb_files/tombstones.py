@@ -8,7 +8,7 @@ from typing import TypeAlias
 
 FIRST_NS, LAST_NS = -(1 << 63), (1 << 63) - 1
 Deleted: TypeAlias = "dict[bytes, set[tuple[int, int]]]"
-"""The deleted time ranges of each key, as pairs of first and last timestamp."""
+"""The deleted time ranges of each TSM key (a series and a field), as pairs of first and last timestamp."""
 
 _BINARY, _PACKED, _PACKED_IN_PARTS = (0x1500 + version for version in (2, 3, 4))
 _HEADER_BYTES = 4
@@ -32,7 +32,7 @@ def read_tombstones(data: bytes) -> tuple[Deleted, bool]:
 
 
 def _decompress_records(data: bytes, deleted: Deleted) -> bool:
-    """Add the records in consecutive gzip members to ``deleted``. Return False if a member is corrupt."""
+    """Add the tombstones in consecutive gzip members to ``deleted``. Return False if a member is corrupt."""
     while data:
         unpacker = zlib.decompressobj(_GZIP)
         rest = b""
@@ -54,7 +54,7 @@ def _decompress_records(data: bytes, deleted: Deleted) -> bool:
 
 
 def _parse_records(data: bytes, deleted: Deleted) -> bytes:
-    """Add the complete records in ``data`` to ``deleted``, and return the remaining bytes."""
+    """Add the complete tombstone records in ``data`` to ``deleted``, and return the remaining bytes."""
     offset = 0
     while offset < len(data):
         try:

@@ -55,9 +55,9 @@ class BlockLocation(NamedTuple):
 
 
 class Block(NamedTuple):
-    """An encoded block of ``length`` timestamps and values.
+    """An encoded block of ``length`` timestamps and values, from a TSM file or an InfluxDB WAL.
 
-    In a WAL block, ``times`` is None (they are interleaved).
+    In a WAL block, ``times`` is None, because the timestamps are interleaved with the values.
     """
 
     type: BlockType
@@ -95,7 +95,10 @@ class TsmFile:
             yield key, list(map(BlockLocation._make, _ENTRY.iter_unpack(entries)))
 
     def keys(self) -> Iterator[tuple[bytes, int, int, int]]:
-        """Yield each key with its ``BlockType`` and its first and last timestamp. Raises CorruptTsmFile."""
+        """Yield each TSM key (series and field) with its value type and its first and last timestamp.
+
+        Raises CorruptTsmFile if the index is corrupt.
+        """
         for key, kind, entries in self._index():
             if entries:
                 yield key, kind, _ENTRY.unpack_from(entries)[0], _ENTRY.unpack_from(entries, -_ENTRY.size)[1]
@@ -106,7 +109,7 @@ class TsmFile:
             try:
                 key, kind, entries, following = _index_entry(data, place)
             except struct.error:
-                # The entry extends past the buffered chunk, or is larger than a chunk.
+                # The index entry extends past the buffered part of the index, or is larger than the buffer.
                 start, size_bytes = start + place, INDEX_CHUNK_BYTES if place else max(INDEX_CHUNK_BYTES, 2 * len(data))
                 chunk = self._read(start, min(size_bytes, self._index_end - start))
                 if not place and len(chunk) <= len(data):

@@ -28,7 +28,7 @@ def decode_floats(blocks: Sequence[bytes], counts: NDArray[np.int64]) -> NDArray
     is known only after the previous value has been read, so each step decodes one value from every block.
     """
     _check_encoding(blocks)
-    order = np.argsort(-counts, kind="stable")  # longest first, so that the unfinished blocks are always a prefix
+    order = np.argsort(-counts, kind="stable")  # longest block first, so that the unfinished blocks are always a prefix
     steps = counts[order]
     words, places, ends = _bit_streams([blocks[place] for place in order.tolist()])
     targets = (np.cumsum(counts) - counts)[order]
@@ -67,18 +67,18 @@ def _next_values(
     leading: NDArray[np.int64],
     widths: NDArray[np.int64],
 ) -> NDArray[np.uint64]:
-    """Decode the next value of each block, and update ``places``, ``leading`` and ``widths`` in place.
+    """Decode the next float of each Gorilla-compressed block, and advance the decoder's state in place.
 
-    The control bit 0 repeats the previous value. The control bits 10 reuse the previous window of significant bits. The
-    control bits 11 are followed by a new window: five bits for the number of leading zeros, and six bits for the number
-    of significant bits.
+    The state consists of ``places`` (the bit offsets), ``leading`` and ``widths``. The control bit 0 repeats the
+    previous value. The control bits 10 reuse the previous window of significant bits. The control bits 11 are followed
+    by a new window: five bits for the number of leading zeros, and six bits for the number of significant bits.
     """
     head = _bits_at(words, places)
     kind = (head >> np.uint64(62)).view(np.int64)
     moved = kind == 3
     if moved.any():
         leading[moved] = (head[moved] >> np.uint64(57)).view(np.int64) & 31
-        widths[moved] = (((head[moved] >> np.uint64(51)).view(np.int64) - 1) & 63) + 1  # 64 is written as 0
+        widths[moved] = (((head[moved] >> np.uint64(51)).view(np.int64) - 1) & 63) + 1  # a width of 64 is stored as 0
     places += _CONTROL_BITS[kind]
     shown = np.where(kind >= 2, widths, 0)
     bits = _bits_at(words, places) >> (64 - shown).view(np.uint64)

@@ -25,7 +25,10 @@ from dsdb_cli.importing.influxdb_files.value_blocks import decompress_snappy
 from dsdb_cli.importing.source import SourceError
 
 GROUP_BYTES = 256 << 20
-"""The memory limit for one group of points. With InfluxDB's default settings, a healthy WAL fits in one group."""
+"""The memory limit for the points of an InfluxDB WAL that are sorted at a time.
+
+With InfluxDB's default settings, a healthy WAL fits within this limit.
+"""
 
 Report: TypeAlias = "Callable[[str, int, str], None]"
 """A callback that reports corrupt data. Its arguments are the file name, the byte offset and the cause."""
@@ -75,7 +78,7 @@ class WalGroup:
     name = "the write-ahead log"
 
     def __init__(self, records: dict[tuple[bytes, BlockType], list[bytes]]) -> None:
-        self.deleted: Deleted = {}  # later deletes have already been applied
+        self.deleted: Deleted = {}  # empty, because the WAL's deletes were already applied to ``records``
         self.size_bytes = 0
         self._index: list[tuple[bytes, BlockType, int, BlockLocation]] = []
         self._blocks: list[bytes] = []
@@ -97,15 +100,15 @@ class WalGroup:
         self._file, self._blocks = file, []
 
     def fields(self) -> Iterator[tuple[bytes, list[BlockLocation]]]:
-        """Yield each key with its only block."""
+        """Yield each TSM key (series and field) with the location of the single block that holds its values."""
         return ((key, [place]) for key, _, _, place in self._index)
 
     def keys(self) -> Iterator[tuple[bytes, int, int, int]]:
-        """Yield each key with its type and its first and last timestamp."""
+        """Yield each TSM key (series and field) with its value type and its first and last timestamp."""
         return ((key, kind, place.first_ns, place.last_ns) for key, kind, _, place in self._index)
 
     def block(self, place: BlockLocation) -> Block:
-        """Return the block that contains the timestamps and values of one key."""
+        """Return the block that contains the timestamps and values of one field of one series."""
         _, kind, length, _ = self._index[place.offset]
         if self._file is None:
             return Block(kind, length, None, self._blocks[place.offset])
@@ -120,7 +123,10 @@ class WriteAheadLog:
         self._report = report
 
     def layers(self, opened: ExitStack) -> Iterator[WalGroup]:
-        """Yield all points that no later entry deletes. Corrupt entries are reported and skipped."""
+        """Yield the WAL's points in groups of bounded size, except for points that a later WAL entry deletes.
+
+        Corrupt entries are reported and skipped.
+        """
         deletions = self._deletions()
         found: dict[tuple[bytes, BlockType], list[bytes]] = {}
         size_bytes = 0
@@ -216,7 +222,7 @@ def _written(data: bytes) -> Iterator[tuple[bytes, BlockType, list[bytes]]]:
 
 
 def _deleted(kind: int, data: bytes) -> tuple[list[bytes], int, int]:
-    """Return the keys of a delete entry, with the first and last timestamp of the deleted range."""
+    """Return the TSM keys (series and field) in a WAL delete entry, with the first and last deleted timestamp."""
     if kind == _DELETE:
         return data.split(b"\n"), FIRST_NS, LAST_NS
     try:
@@ -232,7 +238,7 @@ def _deleted(kind: int, data: bytes) -> tuple[list[bytes], int, int]:
 
 
 def _without(records: list[bytes], deletions: list[_Deletion], number: int) -> list[bytes]:
-    """Return the records of WAL entry ``number`` that are not deleted by a later entry."""
+    """Return the (timestamp, value) records of WAL entry ``number`` that no later entry deletes."""
     later = [deletion for deletion in deletions if deletion.number > number]
     times = [_TIME.unpack_from(record)[0] for record in records]
     return [

@@ -1,4 +1,4 @@
-"""Sorts more 64-bit keys than fit in memory."""
+"""Sorts 64-bit hashes, such as those that identify imported points, when there are more than fit in memory."""
 
 from __future__ import annotations
 
@@ -21,9 +21,10 @@ _RANGE_STARTS = np.arange(1 << _RANGE_BITS, dtype=np.uint64) << np.uint64(64 - _
 
 
 class KeyFile:
-    """A multiset of evenly distributed keys, each optionally with a 64-bit value.
+    """A disk-backed multiset of evenly distributed 64-bit keys (hashes), each optionally with a 64-bit value.
 
-    Sorted runs are appended to an anonymous temporary file. Reading merges one range of keys at a time.
+    Keys are sorted in memory, a limited number at a time, and appended to an anonymous temporary file. Reading merges
+    these sorted runs, one range of keys at a time.
     """
 
     def __init__(self, *, with_values: bool = False) -> None:
@@ -46,16 +47,20 @@ class KeyFile:
             self._file.close()
 
     def add(self, *columns: Keys) -> None:
-        """Add keys, followed by their values if the file has values. Raises ShellError if the disk is full."""
+        """Add an array of keys and, if the file stores values, an array of their values.
+
+        Raises ShellError if the disk is full.
+        """
         self._buffered.append(np.column_stack(columns))
         self.count += len(columns[0])
         if self.count - self._written >= RUN_ROWS:
             self._write_run()
 
     def parts(self, total: int = 0) -> Iterator[Keys]:
-        """Yield all rows in key order, as arrays with a column of keys and, optionally, a column of values.
+        """Yield all stored keys in order, in arrays that each cover one range of keys.
 
-        Equal keys are in the same part. Files that are read with the same ``total`` are split at the same keys.
+        An array has a column of keys and, optionally, a column of values. Equal keys are in the same array. Files that
+        are read with the same ``total`` are split into the same ranges, so that they can be compared array by array.
         """
         last, last_bounds = self._sorted_buffer()
         count = min(len(_RANGE_STARTS), (total or self.count) // RUN_ROWS + 1)
@@ -70,7 +75,7 @@ class KeyFile:
             yield _sorted(np.concatenate(rows))
 
     def _sorted_buffer(self) -> tuple[Keys, Int64s]:
-        """Return the buffered rows in key order, and the position at which each range of keys starts."""
+        """Return the keys and values that are still in memory, sorted, and the index at which each key range starts."""
         rows = _sorted(np.concatenate([np.empty((0, self._width), np.uint64), *self._buffered]))
         return rows, np.append(np.searchsorted(rows[:, 0], _RANGE_STARTS), len(rows))
 
@@ -91,7 +96,7 @@ class KeyFile:
 
 
 def distinct(keys: Keys) -> Keys:
-    """Return the distinct values of sorted keys."""
+    """Return a sorted array of keys without its duplicates."""
     return keys[np.append(True, keys[1:] != keys[:-1])] if len(keys) else keys
 
 

@@ -34,7 +34,7 @@ class Count:
 
 
 class Ledger:
-    """Records the points that were sent for one source. Adding a point twice has no effect."""
+    """Records the points that an import has sent, for later verification. Adding a point twice has no effect."""
 
     def __init__(self) -> None:
         self._keys = KeyFile()
@@ -47,7 +47,7 @@ class Ledger:
         self._keys.close()
 
     def add(self, points: Points) -> int:
-        """Record a batch and return the number of its lines that are valid line protocol."""
+        """Record a batch of points as sent, and return the number of its lines that are valid line protocol."""
         target = points.database, points.retention_policy
         extent = self._extents.setdefault(target, Extent(*target))
         tables = points.columns()
@@ -70,9 +70,10 @@ class Ledger:
         return sum(len(distinct(rows[:, 0])) for rows in self._keys.parts())
 
     def count_stored(self, client: Client, rejected: int, delays_s: Iterable[float] = _RECOUNT_DELAYS_S) -> Count:
-        """Query the cluster, and repeat the query after each delay while more than ``rejected`` points are missing.
+        """Count how many of the sent points the cluster has.
 
-        Raises ShellError if the cluster cannot be queried.
+        While more points are missing than were ``rejected``, the count is repeated after each of ``delays_s``. Raises
+        ShellError if the cluster cannot be queried.
         """
         count = retry(lambda: self._count(client))
         for delay_s in delays_s:

@@ -20,7 +20,7 @@ class Outcome:
     @staticmethod
     def of(progress: Progress, count: Count) -> Outcome:
         """Compute the outcome from the write responses and the number of points found in the cluster."""
-        # The record of sent points also includes well-formed points that the cluster rejected.
+        # ``count.sent`` also includes well-formed points that the cluster rejected, which are not missing.
         missing = min(progress.accepted, max(0, count.sent - count.found - progress.rejected_points))
         stored = min(count.found, progress.accepted - missing)
         return Outcome(stored, progress.accepted - stored - missing, missing)

@@ -1,4 +1,7 @@
-"""Computes the 64-bit keys that identify points. Keys are comparable only within one process."""
+"""Computes the 64-bit hashes that identify points by series and timestamp, for verifying an import.
+
+The hashes are comparable only within one process.
+"""
 
 from __future__ import annotations
 
@@ -29,6 +32,6 @@ def scramble(numbers: npt.NDArray[Any]) -> Keys:
 
 
 def point_keys(target: Hashable, series: Sequence[bytes], series_index: Int32s, time_ns: Int64s) -> Keys:
-    """Return the 64-bit key of each point. ``target`` identifies the database and retention policy."""
+    """Return a 64-bit hash of each point's series, timestamp and ``target`` (database and retention policy)."""
     keys: Keys = hashes((target, key) for key in series)[series_index] ^ scramble(time_ns)
     return keys

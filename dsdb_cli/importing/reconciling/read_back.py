@@ -56,15 +56,15 @@ class Extent:
                 self.series = None
 
     def add_fields(self, measurement: str, fields: set[Field], complete: set[Field]) -> None:
-        """Record the fields of a batch of points. ``complete`` contains the fields that every point in it has."""
+        """Record the fields of a batch of imported points. ``complete`` lists the fields that all of them have."""
         self.fields.setdefault(measurement, set()).update(fields)
         self.complete.setdefault(measurement, complete).intersection_update(complete)
 
 
 def read_keys(client: Client, extent: Extent, receive: Callable[[Keys], None]) -> str:
-    """Pass the keys of the stored points to ``receive``, and return the server's warning about stale results, if any.
+    """Query the cluster for the points in an import's ``extent``, and pass their 64-bit hashes to ``receive``.
 
-    A key may be passed more than once. Raises ShellError.
+    A hash may be passed more than once. Return the server's warning about stale results, if any. Raises ShellError.
     """
     stale = ""
     for statement in statements(extent):
@@ -100,7 +100,7 @@ def statements(extent: Extent) -> Iterator[str]:
 
 
 def _selections(fields: set[Field]) -> Iterator[tuple[Field, ...]]:
-    """Split fields into lists without duplicate keys, because a statement can read only one type per field."""
+    """Split (field key, type) pairs into SELECT lists without repeated keys: a statement reads one type per field."""
     remaining = sorted(fields, key=lambda one: (one[0], one[1].name))
     while remaining:
         selected = tuple(dict(remaining).items())[:_MAX_FIELDS_PER_STATEMENT]

@@ -71,10 +71,10 @@ def read_measurements(server: Server, database: str, policy: str) -> list[Measur
 
 
 def _take(found: dict[str, _Value], name: str) -> _Value | None:
-    """Look up a name in a mapping. If ``name`` was converted to UTF-8, remove the entry so that it can be re-keyed.
+    """Look up a name in a mapping, and remove its entry if ``name`` was converted to UTF-8 from another encoding.
 
-    If a name exists both in UTF-8 and in another encoding, the converted name must be the key, because its regular
-    expression matches both forms.
+    The caller then stores the entry under the converted name. If a name exists both in UTF-8 and in another encoding,
+    the converted name must be the key, because queries select it with a regular expression that matches both forms.
     """
     return found.pop(name, None) if isinstance(name, Recoded) else found.get(name)
 

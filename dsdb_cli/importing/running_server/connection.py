@@ -1,4 +1,4 @@
-"""Sends queries to a server and checks that each response is complete and current."""
+"""Sends an import's queries to the source server, and checks that no response is truncated or out of date."""
 
 from __future__ import annotations
 
@@ -57,9 +57,10 @@ class Server:
         return rows
 
     def stream(self, statements: Sequence[str], database: str = "", policy: str = "") -> Iterator[Mapping[str, Any]]:
-        """Yield the chunks of the results, with ``statement_id`` and ``series``. A chunk with ``error`` is the last.
+        """Run statements, and yield the chunks of the response, each with ``statement_id`` and ``series``.
 
-        Raises QueryFailed if the request fails as a whole, or if a result is truncated or stale.
+        A chunk with ``error`` is the last. Raises QueryFailed if the request fails as a whole, or if a result is
+        truncated or stale.
         """
         tries = 0
         while True:

@@ -46,15 +46,14 @@ def count_values(
     cuts_ns: Sequence[int] = (),
     sums: Sums = "float",
 ) -> list[Counted]:
-    """Count each measurement in its time ranges.
+    """Count and sum the field values of each measurement in its time ranges, by querying a server.
 
     Args:
         server: The server to query.
         target: The database and the retention policy.
         wanted: The measurements, each with time ranges that do not overlap.
-        cuts_ns: The preferred times at which to split a statement that exceeds a limit.
+        cuts_ns: The preferred times at which to split a statement that exceeds a server limit.
         sums: How to compute the sums. A sum of integers can overflow unless it is cast to float, which is slower.
-
     """
     groups = list(_groups(wanted))
     selects = []
@@ -80,7 +79,10 @@ def count_values(
 def complete_results(
     server: Server, selects: Sequence[Select], cuts_ns: Sequence[int] = ()
 ) -> dict[Select, list[Mapping[str, Any]] | str]:
-    """Run statements with small results, and return the series or the error of each one after any splitting."""
+    """Run SELECT statements with small results, and map each statement to its series or its error message.
+
+    A statement that exceeds a server limit is split, and its parts appear in the result instead.
+    """
     series: dict[Select, list[Mapping[str, Any]]] = {}
     errors = {}
     for event in run_selects(server, selects, cuts_ns):

@@ -1,9 +1,9 @@
-"""Chooses the columns that read every type of a field in a time range that several shard groups cover.
+"""Chooses the SELECT columns that read every type of a field in a time range where shard groups overlap.
 
 In such a range, ``SELECT *`` returns one type per field and omits the values of the other types, so each type is
-selected with a cast. Casts convert between floats and integers, and no statement returns the type that a field has in
-a given shard. Numbers are therefore read as integers only if that preserves every value and the longest shard group
-does not contradict it.
+selected with a cast. Casts convert between floats and integers, and no statement returns the type that a field has in a
+given shard. Numbers are therefore read as integers only if that preserves every value and the field's type in the
+longest shard group does not contradict it.
 """
 
 from __future__ import annotations

@@ -65,10 +65,10 @@ class Read:
 
 @dataclass(frozen=True, slots=True)
 class CopyProgress:
-    """The progress of copying a retention policy.
+    """How far an import from a running server has copied a retention policy.
 
-    All points before ``span`` have been copied. Within ``span``, measurements are copied in name order: those before
-    ``measurement`` are complete, and ``measurement`` itself is copied up to ``time_ns``.
+    All points before the time range ``span`` have been copied. Within ``span``, measurements are copied in name order:
+    those before ``measurement`` are complete, and ``measurement`` itself is copied up to ``time_ns``.
     """
 
     span: Span
@@ -78,7 +78,10 @@ class CopyProgress:
 
 @dataclass(frozen=True, slots=True)
 class Request:
-    """Statements that are sent in one request. ``done`` is the progress once this and all earlier requests complete."""
+    """The SELECT statements that an import sends to the source server in one request.
+
+    ``done`` is the position from which the import can resume once this request and all earlier requests have completed.
+    """
 
     reads: tuple[Read, ...]
     done: CopyProgress
@@ -87,14 +90,17 @@ class Request:
 
 @dataclass(frozen=True, slots=True)
 class Stage:
-    """Consecutive time ranges that are copied with the same shard duration. A duration of 0 means no change."""
+    """Consecutive time ranges that are imported while the target retention policy has one shard duration.
+
+    A ``shard_duration_ns`` of 0 leaves the policy's shard duration unchanged.
+    """
 
     spans: Sequence[Span]
     shard_duration_ns: int = 0
 
     @property
     def span(self) -> Span:
-        """The time range from the start of the stage's first range to the end of its last range."""
+        """The time range from the start of the first range in ``spans`` to the end of the last."""
         return Span(self.spans[0].start_ns, self.spans[-1].end_ns)
 
 
@@ -113,10 +119,11 @@ def spans_of_shards(shards: Iterable[Span]) -> list[Span]:
 
 
 def stages(groups: Sequence[ShardGroup], durations_ns: Mapping[int, int], wanted: Span) -> list[Stage]:
-    """Order the copy into stages, so that the cluster recreates the shard group boundaries of ``groups``.
+    """Order the source's shard groups for import, so that the cluster recreates their boundaries.
 
-    The cluster truncates a new shard group if it would overlap an existing one. Full-length groups are therefore copied
-    first, followed by the remaining groups in creation order.
+    Each returned stage is a list of time ranges and the shard duration to set while they are imported. The cluster
+    truncates a new shard group if it would overlap an existing one. Full-length groups are therefore copied first,
+    followed by the remaining groups in creation order.
 
     Args:
         groups: The source's shard groups, in creation order.
@@ -142,7 +149,7 @@ def stages(groups: Sequence[ShardGroup], durations_ns: Mapping[int, int], wanted
 def plan(
     measurements: Sequence[Measurement], shards: Sequence[Span], done: CopyProgress | None = None
 ) -> Iterator[Request]:
-    """Yield the requests for all data that is not yet ``done``.
+    """Yield the query requests that read a retention policy from the source server, resuming after ``done``.
 
     The oldest shards are read first, so that the cluster fills its shards one at a time.
     """
@@ -161,7 +168,7 @@ def plan(
 def _requests(
     measurements: Sequence[Measurement], shards: Sequence[Span], shard_count: int, done: CopyProgress | None
 ) -> Iterator[Request]:
-    """Yield the requests for a run of consecutive shards."""
+    """Yield the query requests that read all measurements in the time range of some consecutive shards."""
     span = Span(shards[0].start_ns, shards[-1].end_ns)
     reads: list[Read] = []
     values = 0.0
@@ -185,7 +192,7 @@ def _requests(
 def _reads(
     measurement: Measurement, shards: Sequence[Span], span: Span, wanted: Span, per_shard: float
 ) -> Iterator[tuple[Read, float]]:
-    """Yield the statements for one measurement, each with the estimated number of values that it returns."""
+    """Yield the time ranges in which to query one measurement, each with its estimated number of values."""
     ranges = (
         [(span, per_shard * len(shards))] if measurement.has_one_type_each else [(one, per_shard) for one in shards]
     )

@@ -1,4 +1,4 @@
-"""Runs the requests of a plan and returns their rows as batches of line protocol."""
+"""Runs an import's SELECT statements on the source server, and returns the rows as batches of line protocol."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ ROWS_PER_BATCH = 20_000
 
 
 class Batch(NamedTuple):
-    """A batch of line protocol. The count ``points`` excludes lines that were already part of an earlier batch."""
+    """A batch of line protocol. The count ``points`` excludes lines that are repeated because a query was retried."""
 
     body: bytes
     points: int
@@ -55,9 +55,10 @@ class PolicyReader:
             yield Batch(b"".join(bodies), max(points, 0))
 
     def _rows(self, reads: Sequence[Read]) -> Iterator[Rows | InputProblem | int]:
-        """Yield the result rows.
+        """Run the SELECT statements, and yield their rows and errors.
 
-        An integer item is the number of rows that will be repeated because a statement failed.
+        If a statement fails and is retried, an integer is yielded: the number of its rows that will be yielded a second
+        time.
         """
         casts = [self._overlaps.casts(read.measurement, read.span) for read in reads]
         selects = [

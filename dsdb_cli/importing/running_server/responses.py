@@ -32,7 +32,8 @@ def documents(
         try:
             document = _decode_msgpack(held, on_recoded)
         except ValueError:
-            # A string value can contain the start marker. In that case, the rest of the document follows.
+            # The bytes that start a document can also occur inside a string. In that case, the rest of the document
+            # follows.
             if len(held) > _MAX_DOCUMENT_BYTES:
                 raise
             continue

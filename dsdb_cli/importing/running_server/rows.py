@@ -16,7 +16,7 @@ from dsdbd.model.line_protocol.writer import format_lines, joined
 from dsdbd.model.series import Series
 
 Fields = Sequence[tuple[str, FieldType | None]]
-"""The field key and type of each column after ``time``. If the type is None, it is inferred from the values."""
+"""The field key and type of each query result column after ``time``. A type of None is inferred from the values."""
 _NAME_PROBLEM = (
     'InfluxDB returns the measurement name instead of the field "_name", so this field is not copied. Import a backup '
     "to copy it"

@@ -30,9 +30,10 @@ _TagValues = tuple[tuple[str, tuple[str, ...]], ...]
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Select:
-    """A SELECT statement. ``number`` identifies it to the caller, and is inherited by the parts if it is split.
+    """A SELECT statement that can be split into smaller statements if it exceeds a server limit.
 
-    ``tags`` contains the tag values that ``conditions`` still allow, or None if they have not been listed yet.
+    ``number`` identifies the statement to the caller, and is inherited by the smaller statements. ``tags`` contains the
+    tag values that ``conditions`` still allow, or None if they have not been listed yet.
     """
 
     number: int
@@ -47,7 +48,7 @@ class Select:
 
     @property
     def subject(self) -> tuple[int, tuple[str, ...]]:
-        """The key that all parts of a statement share after it is split by time or by series."""
+        """A key that is equal for all statements that result from splitting one statement by time or by series."""
         return self.number, self.measurements
 
     @property
@@ -64,14 +65,17 @@ class Select:
 
 
 class Chunk(NamedTuple):
-    """A chunk of rows from one series. ``series`` has the keys ``name``, ``tags``, ``columns`` and ``values``."""
+    """A chunk of query result rows from one series.
+
+    ``series`` has the keys ``name``, ``tags``, ``columns`` and ``values``.
+    """
 
     select: Select
     series: Mapping[str, Any]
 
 
 class Failure(NamedTuple):
-    """Signals that a statement failed, so its chunks may be incomplete.
+    """Signals that a SELECT statement failed, so the rows already yielded for it may be incomplete.
 
     If ``error`` is empty, the statement is retried and all of its rows are yielded again.
     """
@@ -97,7 +101,10 @@ def _pattern(name: str) -> str:
 
 
 def run_selects(server: Server, selects: Sequence[Select], cuts_ns: Sequence[int] = ()) -> Iterator[Chunk | Failure]:
-    """Run the statements and yield their rows. ``cuts_ns`` lists the preferred split times in ascending order."""
+    """Run SELECT statements and yield their rows, splitting any statement that exceeds a server limit.
+
+    ``cuts_ns`` lists the preferred timestamps at which to split a time range, in ascending order.
+    """
     requests = deque([selects])
     while requests:
         request = requests.popleft()
@@ -123,7 +130,8 @@ def run_selects(server: Server, selects: Sequence[Select], cuts_ns: Sequence[int
             following = [[half] for half in _halves(server, select, error, cuts_ns)]
         yield Failure(select, "" if following else error)
         requests.extendleft(reversed(following))
-        # Skip the other parts of a failed statement, because any number of them could fail in the same way.
+        # If a statement that resulted from a split fails permanently, skip its siblings, because any number of them
+        # could fail in the same way.
         while not following and requests and len(requests[0]) == 1 and requests[0][0].subject == select.subject:
             requests.popleft()
 

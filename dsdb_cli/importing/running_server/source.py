@@ -44,13 +44,19 @@ from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
 _EXPIRY_MARGIN_NS = 60_000_000_000
 """Points that expire within this margin are not copied, because the cluster would reject them on arrival."""
 _CLOCK_MARGIN_NS = 60_000_000_000
-"""How far ahead the clocks of the source server's clients are assumed to be, at most."""
+"""The maximum assumed clock skew of the clients that write to the source server.
+
+Verification ignores points up to this far in the future, because clients may still be writing them.
+"""
 
 
 def policy_totals(
     server: Server, database: str, policy: Policy, spans_of: Callable[[str], Sequence[Span]]
 ) -> Iterator[Total]:
-    """Yield the totals of a retention policy. ``spans_of`` returns the time ranges to count for a measurement."""
+    """Query a server for the value counts and sums of each measurement in a retention policy.
+
+    ``spans_of`` returns the time ranges to count for a measurement.
+    """
     measurements = {row["name"]: Measurement(row["name"], {}) for _, row in server.show("SHOW MEASUREMENTS", database)}
     measurements |= {one.name: one for one in read_measurements(server, database, policy.name)}
     wanted = [
@@ -93,10 +99,11 @@ class _Content:
 
 
 class _Position(NamedTuple):
-    """The resume position of an import. Retention policies are copied in ``target`` order.
+    """The position at which an interrupted import from a running server resumes.
 
-    ``finished`` contains the time ranges of the completed stages of the current retention policy, and ``stage`` is the
-    time range of the stage that ``done`` refers to.
+    Retention policies are copied in ``target`` order, and each is copied in stages that have one shard duration.
+    ``finished`` contains the time ranges of the completed stages of the current retention policy. ``stage`` is the time
+    range of the current stage, and ``done`` is the progress within it.
     """
 
     started_ns: int
@@ -110,7 +117,7 @@ class _Position(NamedTuple):
 
     @staticmethod
     def parse(text: str) -> _Position:
-        """Parse a saved position. Raise ValueError or TypeError if it was written by a different version."""
+        """Parse a saved resume position. Raise ValueError or TypeError if another DSDB version wrote it."""
         started_ns, (database, policy), finished, stage, span, name, time_ns = json.loads(text)
         spans = tuple(Span(*one) for one in finished)
         return _Position(started_ns, (database, policy), spans, Span(*stage), CopyProgress(Span(*span), name, time_ns))
@@ -156,7 +163,7 @@ class RunningServer:
             self._server.close()
 
     def totals(self) -> Iterator[Total]:
-        """List and count the data on the source server again, independently of the copy.
+        """List and count the data on the source server again, to verify the import independently of what it read.
 
         Timestamps between the start of the import and now are excluded, because clients may still be writing.
         """
@@ -169,7 +176,7 @@ class RunningServer:
             self._server.close()
 
     def totals_before(self, position: str) -> Iterator[Total]:
-        """Return the counts and sums of the values that precede the resume position ``position``."""
+        """Return the counts and sums of the values that an interrupted import had copied when it saved ``position``."""
         end = _Position.parse(position)
         try:
             for database, policy in _policies(self._selected(read_databases(self._server))):
@@ -251,8 +258,8 @@ class RunningServer:
         for stage in todo:
             share = len(stage.spans) / sum(len(one.spans) for one in todo)
             if after is None or not any(stage.span.within(span) == stage.span for span in after.finished):
-                # Resume from the saved position, unless the server has gained shard groups that precede the saved
-                # stage.
+                # Resume from the saved position, unless the server has gained shard groups before the time range in
+                # which the import was interrupted.
                 resumes = after and after.stage.start_ns <= stage.span.start_ns < after.stage.end_ns
                 start = _Position(self._started_ns, content.target, finished, stage.span, CopyProgress(stage.span))
                 yield from durations.switch_to(stage.shard_duration_ns)
@@ -277,7 +284,10 @@ class RunningServer:
         share: float,
         done: CopyProgress | None,
     ) -> Iterator[Points | InputProblem]:
-        """Yield the points of one stage. ``share`` estimates its fraction of the values in the retention policy."""
+        """Yield the points in the time ranges of ``stage``, which are imported with one shard duration.
+
+        ``share`` is the estimated fraction of the retention policy's values that lie in these ranges.
+        """
         requests: list[Request] = []
 
         def planned() -> Iterator[Request]:

@@ -18,13 +18,13 @@ def to_numpy(array: Any) -> Any:
 
 
 def matches(cells: Any, pattern: str) -> Bools:
-    """Return a mask of the cells that contain a match for a regular expression."""
+    """Return a mask of the strings in an Arrow array that contain a match for a regular expression."""
     found: Bools = to_numpy(pc.match_substring_regex(cells, pattern).fill_null(False))
     return found
 
 
 def first_of(cells: Any, chosen: Bools) -> str:
-    """Return the first cell selected by the mask ``chosen``, or an empty string if none is selected."""
+    """Return the first string of an Arrow array that the mask ``chosen`` selects, or "" if it selects none."""
     return str(cells[int(chosen.argmax())]) if chosen.any() else ""
 
 

@@ -46,7 +46,8 @@ class Overwrites:
     """Detects rows of a table that have the same series and timestamp but different values for a field."""
 
     def __init__(self, keys: KeyFile) -> None:
-        # A fixed-size filter: it selects every row with a duplicate key, and a few other rows.
+        # A fixed-size bitmap of (series, timestamp) hashes. It selects every row whose hash occurs more than once, and
+        # a few other rows.
         self._may_repeat = np.zeros(1 << _FILTER_BITS, np.bool_)
         self.has_duplicates = False
         for rows in keys.parts():
@@ -55,13 +56,13 @@ class Overwrites:
             self.has_duplicates |= len(repeated) > 0
 
     def reject(self, table: Table, rows: Callable[[], Iterator[Rows]]) -> None:
-        """Raise SourceError if a value would be overwritten with a different value."""
+        """Raise SourceError if two rows of the table have different values for one series, timestamp and field."""
         cells = self._conflicting_cells(rows())
         if len(cells):
             raise SourceError(_message(table, [group for group in _sample(rows(), cells) if _conflict(group)]))
 
     def _conflicting_cells(self, table: Iterable[Rows]) -> Keys:
-        """Return a sorted sample of the keys of cells with conflicting values. A cell is one field of one point."""
+        """Return a sorted sample of the (series, timestamp, field) hashes for which rows have different values."""
         sample = np.empty(0, np.uint64)
         with KeyFile(with_values=True) as cells:
             for rows in table:
@@ -92,7 +93,7 @@ def _value_hashes(values: Any) -> Keys:
 
 
 def _sample(table: Iterable[Rows], cells: Keys) -> _Groups:
-    """Collect, in table order, the rows whose key matches one of the conflicting cells."""
+    """Collect the rows whose (series, timestamp, field) hash is in ``cells``, grouped by series and timestamp."""
     groups: dict[int, list[_Row]] = defaultdict(list)
     sampled = 0
     for rows in table:
@@ -103,7 +104,8 @@ def _sample(table: Iterable[Rows], cells: Keys) -> _Groups:
                 own = _cell_keys(keys, name)
                 chosen |= cells.take(cells.searchsorted(own), mode="clip") == own
         else:
-            # The sample is full. Complete only the first group, so that there is always a conflict to show.
+            # The sample is full. Keep collecting rows only for the first series and timestamp, so that there is always
+            # a conflict to show.
             first = next(iter(groups))
             if _conflict(groups[first]):
                 break
@@ -121,7 +123,7 @@ def _sample(table: Iterable[Rows], cells: Keys) -> _Groups:
 
 
 def _conflict(group: Sequence[_Row]) -> tuple[_Row, _Row, str] | None:
-    """Return the first two rows of a group that have different values, and the field in which they differ."""
+    """Return the first two rows with the same series and timestamp that differ in a field, and that field."""
     seen: dict[str, _Row] = {}
     for row in group:
         for name, value in row.values.items():
@@ -199,7 +201,10 @@ def _separating_tags(table: Table, groups: _Groups) -> list[str]:
 
 
 def _choose(groups: _Groups, candidates: Sequence[str]) -> list[str]:
-    """Choose tags greedily until no conflict remains, and then remove the redundant ones."""
+    """Choose columns to import as tags, so that no rows overwrite each other.
+
+    Columns are added greedily, and redundant ones are then removed.
+    """
     if _split(groups, candidates):
         return []
     chosen: list[str] = []
@@ -216,7 +221,7 @@ def _choose(groups: _Groups, candidates: Sequence[str]) -> list[str]:
 
 
 def _split(groups: _Groups, tags: Sequence[str]) -> _Groups:
-    """Return the groups that still have a conflict if the given fields become tags."""
+    """Return the groups of rows that would still overwrite each other if the given fields became tags."""
     parts: dict[Hashable, list[_Row]] = defaultdict(list)
     for index, group in enumerate(groups):
         for row in group:

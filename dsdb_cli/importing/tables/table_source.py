@@ -69,7 +69,7 @@ class TableSource:
                 yield from future.result()
 
     def _conversions(self, table: Table, local_times: LocalTimes, done: int) -> Iterator[Iterable[Item]]:
-        """Yield a lazy iterable of items for each batch, skipping the first ``done`` batches."""
+        """Yield a lazy conversion to points for each batch of table rows, skipping ``done`` imported batches."""
         number, has_values = 0, done > 0
         for item in table.rows(with_fields=True):
             if number >= done and isinstance(item, Rows):

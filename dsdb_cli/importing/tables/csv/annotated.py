@@ -75,7 +75,7 @@ class AnnotatedCsv:
         self._omitted: dict[str, None] = {}
 
     def notes(self) -> Iterator[str]:
-        """Describe the format, and list the columns that are neither tags nor the value."""
+        """Yield messages that name the file format and list the CSV columns that are neither tags nor the value."""
         lines = [
             f"  {name}: not imported, because only string columns and _value are supported" for name in self._omitted
         ]
@@ -84,11 +84,11 @@ class AnnotatedCsv:
         )
 
     def can_be_tag(self, field: str) -> bool:  # noqa: ARG002 - part of the Table protocol
-        """Return False, because the file determines the tags."""
+        """Return False, because the annotations in the CSV file determine the tags, so -tags cannot add any."""
         return False
 
     def rows(self, *, with_fields: bool) -> Iterator[Rows | InputProblem]:  # noqa: ARG002 - part of the Table protocol
-        """Yield the rows of all tables."""
+        """Yield the rows of all tables in the annotated CSV file."""
         table = _Table()
         waiting: list[tuple[int, list[str]]] = []
         with open_text(self._path) as text:
@@ -107,7 +107,7 @@ class AnnotatedCsv:
             yield from self._rows(table, waiting, 1.0)
 
     def _header(self, table: _Table, row: list[str], line: int) -> _Table:
-        """Apply an annotation row or a header row, and return the updated table."""
+        """Parse an annotation row (such as ``#datatype``) or a header row, and return the updated table definition."""
         if row[0].startswith("#"):
             current = _Table() if table.names else table
             if row[0] == "#datatype":
@@ -122,7 +122,7 @@ class AnnotatedCsv:
         return _Table(table.types, table.groups, row)
 
     def _rows(self, table: _Table, rows: list[tuple[int, list[str]]], share: float) -> Iterator[Rows | InputProblem]:
-        """Yield rows with one field each, grouped by measurement and field."""
+        """Convert CSV rows, which hold one field value each, and yield them grouped by measurement and field."""
         if not rows:
             return
         places = {name: table.names.index(name) for name in _NEEDED}

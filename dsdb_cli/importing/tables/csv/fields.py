@@ -98,9 +98,10 @@ class Fields:
         return column.decimal_separator or self._decimal_separator
 
     def convert(self, measurement: str, key: str, cells: Any) -> dict[str, Any]:
-        """Convert a block of a column's cells to zero, one or two fields.
+        """Convert a block of cells from one CSV column, and return the values by field key.
 
-        The second field holds non-numeric strings.
+        The result is empty if the column is not imported. A numeric column that also contains text produces a second
+        field for the text.
         """
         column = self._columns.get((measurement, key))
         if column is None or not column.kind or key in self._row_indexes:

@@ -61,14 +61,13 @@ class Layout:
     """The layout of a CSV file.
 
     Attributes:
-        delimiter: A space stands for any run of spaces and tabs.
+        delimiter: The column delimiter. A space stands for any run of spaces and tabs.
         header_line: The line number of the header, or 0 if there is none.
         skipped_lines: The number of lines before the first data row.
         names: The column names; a column without a name has an empty string.
-        key: A column that has a digit in every data row.
+        key: The index of a column that has a digit in every data row, which distinguishes data from other rows.
         subheaders: The rows between the header and the data, such as units.
         stray_lines: The lines above the header that look like data rows.
-
     """
 
     delimiter: str
@@ -128,7 +127,10 @@ def find_layout(head: str, options: TableOptions) -> Layout | None:
 
 
 def _earlier_table(head: str, later: Layout) -> Layout | None:
-    """Return the layout of a table above the header of ``later``, which would otherwise be skipped as metadata."""
+    """Return the layout of another table that precedes the table ``later`` in a CSV file, or None.
+
+    Without this check, the earlier table would be skipped as introductory text.
+    """
     above = "".join(islice(io.StringIO(head, newline=""), max(0, later.header_line - 1)))
     found = find_layout(above, TableOptions(delimiter=later.delimiter)) if above else None
     if found is None or not any(map(is_time_name, found.names[found.key : found.key + 1])):
@@ -211,7 +213,7 @@ class _Body:
         return len(cells) > max(1, self.key) and bool(self.pattern.match(cells[self.key])) and not is_comment
 
     def rate(self, layout: Layout) -> tuple[float, ...]:
-        """Score a candidate delimiter.
+        """Score how well the delimiter of ``layout`` fits the CSV file, so that the best delimiter can be chosen.
 
         A wrong delimiter, such as a decimal comma, can split the data rows evenly, but rarely splits the header the
         same way.
@@ -224,7 +226,7 @@ class _Body:
         return *first, is_even, is_complete, self.numeric_share, self.width
 
     def layout(self, delimiter: str, rows: Sequence[_Row], options: TableOptions) -> Layout | None:
-        """Return the layout, using the header that the options specify, if any."""
+        """Return the CSV file's layout for this delimiter, or None. A header line set in ``options`` is respected."""
         if options.header:
             header = next((index for index, row in enumerate(rows) if row.last_line >= options.header), None)
         else:
@@ -257,7 +259,7 @@ class _Body:
         return (*names, *[""] * (self.filled_width - len(names))) if is_split_safely else names
 
     def _subheaders(self, rows: Sequence[_Row]) -> Iterator[_Row]:
-        """Yield the subheader rows, which are the leading rows that have neither a timestamp nor numbers."""
+        """Yield the rows between a CSV header and the data, such as units, which have no timestamp or numbers."""
         for row in rows:
             values = [cell for cell in row.cells if is_value(cell)]
             # A row of units may contain the number 1, so a data row is recognized by most of its cells being values.
@@ -283,17 +285,17 @@ class _Body:
         return None if best is None else best[1]
 
     def _replaces(self, rows: Sequence[_Row], later: tuple[_Rating, int], earlier: tuple[_Rating, int]) -> bool:
-        """Return whether a later candidate for the header is better than an earlier one."""
+        """Return whether a later row of a CSV file is more likely to be the header than an earlier row."""
         above, below = rows[earlier[1]], rows[later[1]]
         is_comment = above.cells[0].startswith("#") and not below.cells[0].startswith("#")
         if later[1] - earlier[1] > _MAX_HEADER_LINES or (is_comment and not earlier[0].is_titled):
             return True
-        # A metadata row has two columns and precedes the header. A row of units has all columns and follows the header.
+        # A "name,value" row above the header has two columns. A row of units has all columns and follows the header.
         is_second_row = below.first_line == above.last_line + 1 and earlier[0].is_titled and self.width > 2
         return later[0] > earlier[0] or (later[0] == earlier[0] and not is_second_row)
 
     def _has_titled_header(self, rows: Sequence[_Row]) -> bool:
-        """Return True if a likely header appears within the next rows, which means that the first rows are metadata."""
+        """Return True if one of the next rows looks like a CSV header, so that the rows above it are not data."""
         ratings = (self._rate_header(row) for row in rows[:_MIN_BODY_ROWS] if not self.fits(row))
         return any(rating and rating.is_titled and rating.has_no_times for rating in ratings)
 

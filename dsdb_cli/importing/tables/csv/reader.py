@@ -151,7 +151,7 @@ class _Scan:
             yield from self._irregular_blocks(chunk) if block is None else (block,)
 
     def _regular_block(self, chunk: bytes) -> Block | None:
-        """Parse a chunk with Arrow. Return None unless every line is a data row with the same number of cells."""
+        """Parse a chunk of a CSV file with Arrow. Return None unless all lines are data rows of equal width."""
         last_line = chunk[chunk.rfind(b"\n", 0, -1) + 1 :]
         if (
             chunk.startswith(b"#")
@@ -197,7 +197,7 @@ class _Scan:
             yield self._block(names, rows)
 
     def _rows(self, chunk: bytes) -> Iterator[tuple[int, list[str]]]:
-        """Yield the rows that start in a chunk, without comments. The last row can extend into further chunks."""
+        """Yield the CSV rows that start in a chunk of the file, without comments. The last row can span chunks."""
         self._queue(chunk)
         reader = csv_reader(iter(self._next_line, None), self._delimiter)
         while self._queued:
@@ -242,9 +242,9 @@ class _Scan:
         )
 
     def _is_data(self, line: int, cells: list[str]) -> bool:
-        """Decide whether a row with no digit in its key column is data.
+        """Return whether a CSV row is data, although it has no digit in the column where data rows have one.
 
-        If it is a new header, adopt its column names.
+        If the row is a new header, adopt its column names.
         """
         names = header_names(cells)
         names = self._names if names == header_names(self._names) and any(names) else names

@@ -23,7 +23,7 @@ PLACEHOLDERS = (
 """The strings that mean "no value" in a column of numbers or booleans, in lowercase."""
 _TRUE, _FALSE = ("true", "wahr"), ("false", "falsch")
 _MAX_TRACKED = 30
-"""The maximum number of distinct words and numbers that are tracked per column."""
+"""The maximum number of distinct non-numeric strings, and of distinct numbers, that are tracked per CSV column."""
 _SIMPLE = r"^(?:-?(?:0|[1-9][0-9]{0,17})(?:\.[0-9]+)?)?$"
 _AFFIXED = (
     rf"^(?P<open>\()?(?P<sign>[+-])? ?(?P<prefix>{CURRENCY})? ?(?P<inner_open>\()?(?P<inner_sign>[+-])?"
@@ -164,9 +164,9 @@ class ColumnValues:
         return ""
 
     def _decide_numbers(self) -> str:
-        """Determine the units and count the non-numeric cells.
+        """Determine the units of a numeric CSV column, such as kW, and count its non-numeric cells.
 
-        Return a reason to import the column as strings, or "".
+        Return a reason to import the column as strings instead, or "".
         """
         values, examples = self._counts["values"], self._examples
         units = +self._units
@@ -231,9 +231,10 @@ class ColumnValues:
         return f"string, for {counted(self.word_count, 'non-numeric cell')} in {self._name}{example}"
 
     def convert(self, cells: Any, decimal_separator: str) -> tuple[Any, Any]:
-        """Convert a block, and return one array of values and one of non-numeric words.
+        """Convert a block of CSV cells, and return an array of values and an array of the non-numeric strings.
 
-        Each array has nulls for the cells that do not apply. The words are None if the column has none.
+        Each array has nulls for the cells that belong to the other array. The second array is None if the column has no
+        such strings.
         """
         if self._is_simple and self.kind != "string" and decimal_separator == ".":
             return pc.if_else(pc.equal(cells, ""), NO_STRING, cells).cast(self._number_type()), None
@@ -271,7 +272,7 @@ class ColumnValues:
 
 
 def _split(cells: Any) -> _Numbers:
-    """Separate signs, brackets, currencies and units from the digits."""
+    """Split numeric CSV cells into their digits and any signs, brackets, currencies and units."""
     cells = pc.replace_substring_regex(to_ascii(cells), "([0-9])[ '’]([0-9]{3})", r"\1\2")
     cells = pc.replace_substring_regex(cells, "([0-9])[ '’]([0-9]{3})", r"\1\2")
     if matches(cells, r"^(?:-?[0-9][0-9.,]{0,300})?$").all():

@@ -48,16 +48,17 @@ def flattened(batch: Any) -> Any:
 
 
 class ParquetColumns:
-    """The columns of the files that have one schema. Call ``examine`` with all batches, and then ``check``.
+    """The column roles and types of the Parquet files that share one schema.
+
+    Call ``examine`` with all record batches, and then ``check``.
 
     Attributes:
         path: The first file with this schema.
-        tags: The key of each column that is a tag.
-        fields: The key of each column that is a field.
-        string_tags: The tags that can be read as dictionaries without a conversion.
+        tags: The tag key of each column that is imported as a tag.
+        fields: The field key of each column that is imported as a field.
+        string_tags: The tag columns that can be read as Arrow dictionaries without a conversion.
         key_columns: The top-level columns that contain the time and the tags.
         examined: The top-level columns whose values determine how they are converted.
-
     """
 
     def __init__(self, path: Path, file: Any, options: SourceOptions, partition_tags: Collection[str]) -> None:
@@ -82,7 +83,10 @@ class ParquetColumns:
         self.examined = _top_level(schema, doubtful if is_typed else [*self._time_names, *doubtful])
 
     def _find_time(self, sample: Any) -> tuple[TimeColumns, list[str]]:
-        """Return the time columns and their names. Positions are relative to that list of names."""
+        """Find the Parquet columns that make up the timestamp, and return their roles and their names.
+
+        The column positions in the first result are indexes into the list of names.
+        """
         table = self._options.table
         names = [name for name, kind in self._types.items() if _field_type(kind) not in ("", "binary")]
         typed = [position for position, name in enumerate(names) if _is_moment(self._types[name])]

@@ -127,7 +127,10 @@ def _opened(path: Path, dictionaries: Sequence[str] = ()) -> Iterator[Any]:
 
 
 def _batches(file: Any, columns: list[str] | None) -> Iterator[Any]:
-    """Yield flattened batches. Their size depends only on the file, so that every pass has the same batches."""
+    """Yield the record batches of a Parquet file, with struct columns flattened.
+
+    The batch size depends only on the file, so that every pass over the file sees the same batches.
+    """
     rows = max(256, _BATCH_CELLS // file.metadata.num_columns)
     for batch in file.iter_batches(rows, columns=columns):
         if len(batch):

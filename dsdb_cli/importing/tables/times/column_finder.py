@@ -96,7 +96,10 @@ class TimeColumnFinder:
         return TimeColumns((*parts, *self._zone_part(parts)))
 
     def _finer_column(self, parts: list[tuple[int, str]]) -> list[tuple[int, str]]:
-        """Find a column with the same dates as ``parts`` plus a time of day. Return a list of at most one column."""
+        """Find a column that has the same dates as the time columns ``parts``, but also a time of day.
+
+        Return a list of at most one column.
+        """
         dates = TimeColumns(tuple(parts)).cells(self._columns)
         repeats, named = len(pc.unique(dates)) < len(dates), named_time_columns(self._names)
         for position, name in enumerate(self._names):

@@ -36,7 +36,7 @@ class Magnitudes:
     excel_days: int = 0
 
     def add(self, numbers: npt.NDArray[np.float64]) -> None:
-        """Add a block of numbers to the counts."""
+        """Count a block of numbers from the time column by magnitude."""
         counts = np.bincount(np.searchsorted(_UNIT_BOUNDS, np.abs(numbers), "right"), minlength=5)
         self.by_unit.update({unit: count for unit, count in zip(UNIT_NAMES, counts[1:].tolist(), strict=True) if count})
         self.count += len(numbers)
@@ -44,7 +44,7 @@ class Magnitudes:
         self.excel_days += int(((numbers >= _EXCEL_DAYS[0]) & (numbers <= _EXCEL_DAYS[1])).sum())
 
     def units(self) -> list[str]:
-        """Return the units that the magnitudes of the numbers indicate, or an empty list if they are inconclusive.
+        """Return the time units that the magnitudes of a column's epoch timestamps suggest, or [] if inconclusive.
 
         Several units are returned only if every number is a timestamp of this century in one of them.
         """
@@ -53,7 +53,7 @@ class Magnitudes:
         return [unit for unit, count in self.by_unit.most_common(1) if 2 * count > self.count]
 
     def problem(self) -> str:
-        """Return a message that explains why the unit is unknown and which flag sets it, or "" if it is known."""
+        """Return a message that explains why the time unit is unknown and which flag sets it, or "" if it is known."""
         if self.units():
             return ""
         if self.excel_days == self.count:

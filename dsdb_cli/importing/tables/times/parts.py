@@ -1,4 +1,7 @@
-"""Computes timestamps from the groups that a date pattern has captured. This module performs no I/O."""
+"""Computes timestamps from the year, month, day and other components that a date regular expression captured.
+
+This module performs no I/O.
+"""
 
 from __future__ import annotations
 

@@ -134,7 +134,10 @@ class TimeStrings:
             self._add_midnights(cells, np.flatnonzero((np.diff(a) != 0) | (np.diff(b) != 0)))
 
     def _add_midnights(self, cells: Any, changes: Int64s) -> None:
-        """Count, for each day and month order, the date changes between rows that are at most a few hours apart."""
+        """Count the date changes between adjacent rows that are at most a few hours apart.
+
+        The changes are counted for both day-first and month-first dates, as evidence for which order the column uses.
+        """
         self._counts["date changes"] += len(changes)
         parts, _ = captured(cells.take(np.concatenate([changes, changes + 1])), patterns.UNORDERED)
         for order in ("day-first", "month-first") if len(changes) else ():
@@ -142,7 +145,7 @@ class TimeStrings:
             self._counts[f"midnights {order}"] += int((np.abs(after - before) <= _MAX_STEP_NS).sum())
 
     def _continuous_order(self) -> str:
-        """Return the day and month order in which the rows have no long gaps, or an empty string if it is unclear.
+        """Return "day-first" or "month-first", whichever leaves no long gaps between the rows, or "" if unclear.
 
         For example, 1/5 23:45 followed by 1/6 00:00 indicates month-first dates.
         """
@@ -283,7 +286,10 @@ class TimeStrings:
         return Times(*(column[rows] for column in found))
 
     def _match(self, cells: Any, rows: Any, formats: list[str], found: Times) -> Any:
-        """Convert the given rows with the first format that matches each one, and return the remaining rows."""
+        """Parse the timestamps of ``rows`` into ``found``, each with the first format that matches it.
+
+        Return the rows that match no format.
+        """
         for pattern in formats:
             if not len(rows):
                 break

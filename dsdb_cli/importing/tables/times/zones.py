@@ -105,7 +105,8 @@ class LocalTimes:
             if not nonexistent and (after > before).any():
                 nonexistent = f"{rows.prefix}{rows.numbers[(after > before).argmax()]}"
         if not direction and ends_ns:
-            # With many series, no batch of rows may contain a series twice. The first and last row then show the order.
+            # With many series, it is possible that no batch of rows contains a series twice. The first and last row
+            # then show whether time ascends or descends.
             direction = ends_ns[1] - ends_ns[0]
         uncertain = ""
         for hour in repeated.values():
@@ -125,9 +126,9 @@ class LocalTimes:
 
 
 def _second_occurrences(hour: Sequence[_Repeated]) -> tuple[Sequence[_Repeated], bool]:
-    """Return the rows in the second occurrence of a repeated hour, and whether that assignment is certain.
+    """Return the rows in the second occurrence of the hour that repeats when daylight saving time ends.
 
-    The rows in ``hour`` must be in chronological order.
+    The second result is True if that assignment is certain. The rows in ``hour`` must be in chronological order.
     """
     steps_back = [index for index, (a, b) in enumerate(pairwise(hour), 1) if b.local_ns < a.local_ns]
     if len(steps_back) == 1:
