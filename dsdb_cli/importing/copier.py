@@ -171,7 +171,7 @@ class Copier:
             self._report.say(f"{cause.rstrip('.')}. Retrying; press Ctrl-C to stop, and run the same command later.")
 
     def _wait_for(self, left: int) -> None:
-        """Wait until at most ``left`` writes are in flight, and count the completed writes in source order."""
+        """Wait until at most ``left`` writes are in flight, and count the completed writes, oldest first."""
         while len(self._pending) > left or (self._pending and _succeeded(self._pending[0].future)):
             self._pending[0].future.result()
             write = self._pending.popleft()

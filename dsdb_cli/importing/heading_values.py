@@ -13,7 +13,7 @@ def heading_value(name: str) -> str:
 
 
 def name_in_heading(value: str) -> str:
-    """Return the name that ``heading_value`` converts to ``value``."""
+    """Return the database or retention policy name in a ``# CONTEXT-…`` line, undoing ``heading_value``."""
     return value[1:-1] if value[:1] == value[-1:] == '"' and _has_outer_space(value) else value
 
 

@@ -24,7 +24,7 @@ def modern_unit(number: int) -> str:
 
 
 def implausible_time(time_ns: Int64s, now_ns: int) -> tuple[int, str] | None:
-    """Return the first implausible timestamp and a description of it, or None if all timestamps are plausible."""
+    """Return the first timestamp that suggests a wrong unit or date format, with a message, or None."""
     if not len(time_ns) or _WRONG_UNIT_BEFORE_NS <= time_ns.min() <= time_ns.max() <= now_ns + _YEAR_NS:
         return None
     early = (time_ns >= 0) & (time_ns < _WRONG_UNIT_BEFORE_NS)

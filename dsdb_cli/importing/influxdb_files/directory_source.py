@@ -193,7 +193,7 @@ class DirectorySource:
         self._recoded = ""
         self._tally = Tally()
         self._tallied: dict[ShardFiles, int] = {}
-        """The size in bytes of each fully copied shard. ``_tally`` covers all fields in these shards."""
+        """The size in bytes of each fully imported shard. ``_tally`` has counted all fields in these shards."""
 
     def read(self, after: str = "") -> Iterator[Item]:
         """Yield the DDL statements and then the points, shard by shard, resuming after the position ``after``."""

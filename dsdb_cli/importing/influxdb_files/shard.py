@@ -148,7 +148,7 @@ class ShardReader:
     def _split_series(
         self, series: int, first_ns: int, places: list[tuple[BlockLocation, int, bytes]]
     ) -> Iterator[_Part]:
-        """Split the blocks of a large series into time ranges of about ``BATCH_POINTS`` values, oldest first."""
+        """Yield the blocks of a series, split into time ranges of about ``BATCH_POINTS`` values, oldest first."""
         runs: list[_Run] = []
         following = 0
         while following < len(places):

@@ -193,7 +193,7 @@ def _spill(group: WalGroup, opened: ExitStack) -> WalGroup:
 
 
 def _written(data: bytes) -> Iterator[tuple[bytes, BlockType, list[bytes]]]:
-    """Yield each key of a write entry, with its type and its encoded (timestamp, value) records."""
+    """Yield each series and field in a WAL write entry, with its type and encoded (timestamp, value) pairs."""
     place = 0
     try:
         while place < len(data):

@@ -241,7 +241,7 @@ class ColumnValues:
         return self.convert_distinct(cells, decimal_separator)
 
     def convert_distinct(self, cells: Any, decimal_separator: str) -> tuple[Any, Any]:
-        """Convert a block by processing each distinct cell once, without the fast path for plain numbers."""
+        """Convert a block of CSV cells by parsing each distinct cell once, without the fast path for numbers."""
         encoded = cells.dictionary_encode()
         cells, words = encoded.dictionary, None
         is_absent = self._is_absent(cells, () if self.kind == "string" else PLACEHOLDERS)
