@@ -35,7 +35,7 @@ class Layout(NamedTuple):
     now_ns: int
 
     def check(self, schema: Any) -> None:
-        """Raise ValueError or TypeError if a table with this schema cannot be written with this layout."""
+        """Raise ValueError or TypeError if a table with this schema cannot be written with these column roles."""
         for name in (self.measurement, *(name for name in schema.names if name != self.time)):
             if not _NAME.fullmatch(name):
                 raise ValueError(

@@ -70,8 +70,8 @@ def find_restore_point(
 ) -> RestorePoint | None:
     """Return the complete backups just before and after ``at_ns``, for a point-in-time restore.
 
-    Only backups of ``scope`` (the database, retention policy or shard to restore) are considered. Returns None if no
-    backup precedes ``at_ns``.
+    Only backups that include ``scope``, the data to restore, are considered. Returns None if no backup precedes
+    ``at_ns``.
     """
     later, later_number = None, None
     for number in sorted(numbers, reverse=True):

@@ -163,7 +163,7 @@ class Restore:
     # --- rows
 
     def _send_shard(self, part: ShardPart, target: tuple[str, str]) -> Digests:
-        """Send a shard's rows to the cluster, and return the digests of all its points."""
+        """Send a backed-up shard's rows to the cluster, and return the digests of all its points for verification."""
         shard = part.record
         self._report(f"restoring db={target[0]} rp={target[1]} shard={shard.id}")
         with open_stored(self._directory.files, shard) as replica:

@@ -67,7 +67,10 @@ def expendable(backups: Mapping[int, BackupAge], planned: BackupAge, keep: int, 
 
 
 def newest_whole(backups: Mapping[int, BackupAge], scope: Scope) -> int | None:
-    """Return the number of the newest backup of ``scope`` that omits no files."""
+    """Return the number of the newest backup of ``scope`` that omits no files.
+
+    The scope is the whole cluster, a database, a retention policy or a shard.
+    """
     return max((number for number, age in backups.items() if age.scope == scope and age.is_whole), default=None)
 
 

@@ -61,7 +61,7 @@ class Problem(msgspec.Struct, frozen=True):
 
 
 class Source(msgspec.Struct):
-    """The settings from one source, with the errors and warnings found in that source."""
+    """The settings, errors and warnings from one configuration source: a file, the environment or the flags."""
 
     given: dict[KeyPath, GivenValue] = msgspec.field(default_factory=dict)
     entries: dict[str, int] = msgspec.field(default_factory=dict)

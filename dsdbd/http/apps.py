@@ -85,7 +85,10 @@ class Applications:
         return self._node.config.http.max_connection_limit
 
     def fast_path(self, make_connection: Callable[[], Any], *, requires_tls: bool) -> FastPath:
-        """Return the fast path for a public address. ``make_connection`` serves the requests that it cannot handle."""
+        """Return the fast path for a client API address, which serves simple writes and queries without aiohttp.
+
+        ``make_connection`` serves the requests that the fast path cannot handle.
+        """
         return FastPath(
             make_connection,
             self._write,
@@ -153,7 +156,10 @@ class Applications:
         return routes
 
     def _client_routes(self) -> list[web.RouteDef]:
-        """Return the routes for applications and the web UI, for which a browser may send a preflight request."""
+        """Return the routes that client programs and the web UI use.
+
+        A browser may send CORS preflight requests to them.
+        """
         otlp = self._write.serve(OtlpFormat())
         return [
             web.get("/", self._metadata_or(self._page.index)),

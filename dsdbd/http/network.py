@@ -75,7 +75,7 @@ class Network:
             for address in (first, *others):
                 self._wanted[address] = self._wanted.get(address, frozenset()) | {service}
         settings = self._add_further_addresses()
-        # If a wildcard covers a required address, the wildcard's socket is required too.
+        # If a mandatory address is served through a wildcard address, a failure to bind the wildcard is fatal too.
         required = {address.wildcard: text for address, text in required.items()} | required
         try:
             for address in listening_sockets(self._wanted):
@@ -85,9 +85,10 @@ class Network:
             raise
 
     def _listen(self, address: ListenAddress, required_by: str | None, setting: str) -> None:
-        """Bind one address.
+        """Bind one listening address.
 
-        A failure raises AddressError only if the socket is required for the configured address ``required_by``.
+        A failure raises AddressError only if the node cannot run without the socket. ``required_by`` is then the
+        configured address that needs it.
         """
         try:
             self._sockets[address] = listen(address)
@@ -101,7 +102,10 @@ class Network:
                 log.warning("address not served", address=text, setting=setting, reason=reason)
 
     def _add_further_addresses(self) -> dict[ListenAddress, str]:
-        """Add the API's optional addresses unless they are already served, and return the setting behind each one."""
+        """Add the HTTP API's alias and ``[admin]`` addresses to the addresses to bind, unless they are already served.
+
+        Returns the name of the setting that configured each added address.
+        """
         has_tls = self._config.http.https_enabled or self._config.admin.https_enabled
         settings: dict[ListenAddress, str] = {}
         for one in extra_http_addresses(self._config):
@@ -164,7 +168,8 @@ class Network:
         loop = asyncio.get_running_loop()
         endpoint = self._endpoints[services] = Endpoint(loop, factory, tls, Service.NODE in services)
         if endpoint.takes_raft and not self._config.meta.cluster_tracing:
-            # Cluster tracing needs the access log, which only the regular server writes.
+            # The node connections that bypass aiohttp write no access log, so they are not used if cluster-tracing is
+            # enabled.
             self._node_connections = applications.node_connections
             endpoint.node_factory = functools.partial(NodeConnection, applications.node_connections, factory)
         return endpoint

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Iterable
 
 _STOP_TIMEOUT_S = 1.0
-"""How long a response may continue after the backup process has exited."""
+"""How long a response on the backup socket may continue after the backup process has exited."""
 
 
 @contextlib.asynccontextmanager

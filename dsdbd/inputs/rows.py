@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 
 class RowCollector:
-    """Builds a ``Parsed`` result one row at a time."""
+    """Collects decoded points and errors, one row at a time, into the parse result (``Parsed``) of a write."""
 
     def __init__(self) -> None:
         self._measurements: dict[str, MeasurementRows] = {}

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 
 _TARGET_BYTES = 200
-"""The Python object overhead of a ``Target``."""
+"""The Python object overhead, in bytes, of a ``Target``: the measurement, series key and field of one metric."""
 
 
 class BadSample(Exception):
@@ -23,7 +23,10 @@ class BadSample(Exception):
 
 
 def target_of(measurement: str, tags: Mapping[str, str]) -> Target:
-    """Return the target series for a measurement and its tags. Raises BadSample if the series is invalid."""
+    """Return the series in which samples with this measurement and these tags are stored.
+
+    Raises BadSample if the series is invalid.
+    """
     series = series_of(measurement, tags)
     key = series.key()
     reason = rejection_reason(series, key)
@@ -38,7 +41,7 @@ def target_bytes(target: Target) -> int:
 
 
 class SampleCollector:
-    """Builds a ``Parsed`` result one sample at a time."""
+    """Collects decoded samples and errors, one at a time, into the parse result (``Parsed``) of a write."""
 
     def __init__(self) -> None:
         self._places: dict[Target, int] = {}
@@ -49,11 +52,11 @@ class SampleCollector:
         """The lines and other parts of messages that were rejected."""
 
     def place(self, target: Target) -> int:
-        """Register a target series if it is new, and return the index to pass to ``add``."""
+        """Register a series and field if they are new, and return the index with which ``add`` stores their samples."""
         return self._places.setdefault(target, len(self._places))
 
     def add(self, place: int, time_ns: int, value: float) -> None:
-        """Add a sample to the target series at index ``place``."""
+        """Add a sample to a series, which is identified by the index that the ``place`` method returned."""
         self._index.append(place)
         self._times.append(time_ns)
         self._values.append(value)

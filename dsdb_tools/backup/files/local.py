@@ -125,7 +125,7 @@ class LocalFiles(BackupFiles):
             yield problem
 
     def protected(self, names: Mapping[str, str]) -> set[str]:
-        """Return the files that are locked, or on which another host holds an unexpired lease."""
+        """Return the backup files that are being read, as shown by a file lock or another host's valid lease file."""
         found = {name for name, current in names.items() if _has_reader(self._path / current)}
         for entry in self.names():
             if (lease := leases.parse_reader_lease(entry)) is None:

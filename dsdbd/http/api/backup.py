@@ -79,7 +79,10 @@ class BackupRoutes:
         return json_response(opened)
 
     async def _file(self, request: web.Request) -> web.StreamResponse:
-        """Stream a shard file from ``offset``, followed by its digest; abort the connection if the owner fails."""
+        """Stream one of a shard's files from ``offset`` to a backup client, followed by the file's digest.
+
+        The connection is aborted if the shard's owner fails.
+        """
         await self._auth.require_admin(request)
         index, offset = int(request.match_info["index"]), _number(request, "offset")
         response = web.StreamResponse()

@@ -61,22 +61,22 @@ class BlockResponse(Generic[_Response]):
 
     @property
     def held_bytes(self) -> int:
-        """The number of buffered bytes that have not been sent yet."""
+        """The number of response body bytes that are buffered and have not been sent yet."""
         return len(self._held)
 
     def cut(self, size_bytes: int) -> None:
-        """Truncate the buffer to an earlier value of ``held_bytes``.
+        """Discard the end of the buffered response body, by truncating it to an earlier value of ``held_bytes``.
 
         No data must have been sent since that value was read.
         """
         del self._held[size_bytes:]
 
     def hold(self, data: bytes) -> None:
-        """Append a few bytes to the body without sending anything."""
+        """Append a few bytes to the buffered response body without sending anything."""
         self._held += data
 
     async def add(self, data: bytes) -> None:
-        """Append ``data`` to the body, and send the buffer once it fills a block."""
+        """Append ``data`` to the buffered response body, and send the buffer once it reaches the block size."""
         self._held += data
         if len(self._held) >= _BLOCK_BYTES:
             block = bytes(self._held)
@@ -84,7 +84,7 @@ class BlockResponse(Generic[_Response]):
             await self.write(block)
 
     async def write(self, block: bytes) -> None:
-        """Send a block and wait for the client to read it; close the connection if the client stalls."""
+        """Send a block of the response body and wait for the client to read it; close the connection if it stalls."""
         if not self.is_begun:
             self.is_begun = True
             await self._client.start(self._content_type, self.headers, gzip=self._compresses)
@@ -112,7 +112,10 @@ class BlockResponse(Generic[_Response]):
 
 
 def next_block(chunks: Iterator[bytes]) -> bytes:
-    """Concatenate chunks from the iterator until they fill a block; return empty bytes when it is exhausted."""
+    """Concatenate byte strings from the iterator until they fill one block of a response body.
+
+    Returns empty bytes when the iterator is exhausted.
+    """
     block = bytearray()
     for chunk in chunks:
         block += chunk

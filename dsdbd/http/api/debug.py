@@ -104,7 +104,10 @@ def _seconds(text: str) -> int:
 
 
 def _add(page: dict[str, Any], figures: StatisticsRow) -> None:
-    """Add statistics to ``page`` under the key that InfluxDB uses: the name followed by identifying tag values."""
+    """Add a row of statistics to the ``/debug/vars`` document ``page``.
+
+    The key is the one that InfluxDB uses: the name of the statistics followed by identifying tag values.
+    """
     tags = figures.tags
     key_parts = [tags["path"], tags["id"]] if {"path", "id"} <= tags.keys() else tags.values()
     page[":".join((figures.name, *key_parts))] = {

@@ -23,13 +23,16 @@ _TIMEOUT_S = 50.0
 
 
 class _Request(msgspec.Struct, forbid_unknown_fields=True):
-    """The request body: a node's data ID or meta ID."""
+    """The body of an ``acknowledge-loss`` or ``set-aside`` request: the target's data node ID or meta node ID."""
 
     node: int
 
 
 class LossAdmin:
-    """Forwards an administrator's request to the data node that is reporting lost or unknown shards."""
+    """Forwards ``dsdb node acknowledge-loss`` and ``dsdb node set-aside`` requests to the affected data node.
+
+    That node is reporting shards that it has lost, or shards that are missing from the metadata.
+    """
 
     def __init__(self, node: LocalNode, auth: Authorizer) -> None:
         self._node = node

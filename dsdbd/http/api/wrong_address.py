@@ -19,7 +19,10 @@ if TYPE_CHECKING:
 
 
 def rejecting_handler(config: Config, own_address: str) -> Handler:
-    """Return the handler that rejects clients. ``own_address`` is this node's advertised address."""
+    """Return the handler that rejects clients that connect to a node-to-node address instead of the API.
+
+    ``own_address`` is this node's advertised address.
+    """
     message = wrong_address_message(config, own_address)
 
     async def reject(_: web.Request) -> web.StreamResponse:
@@ -30,7 +33,7 @@ def rejecting_handler(config: Config, own_address: str) -> Handler:
 
 
 def routes(api: Iterable[web.RouteDef], reject: Handler) -> list[web.RouteDef]:
-    """Return the API's routes with every handler replaced by the rejecting handler."""
+    """Return the client API's routes for a node-to-node address, where each route returns a wrong-address error."""
     return [web.route(route.method, route.path, reject) for route in api]
 
 

@@ -32,7 +32,10 @@ _PRIVILEGES = {
 }
 
 IS_PRIVATE = web.AppKey("is_private", bool)
-"""Marks an application that only this node's own processes can reach. Its clients are treated as administrators."""
+"""Marks an aiohttp application that only this node's own processes can reach.
+
+Its clients are treated as administrators.
+"""
 
 
 class Authorizer:

@@ -119,11 +119,11 @@ def may_change(
     has_credentials: bool,
     adds: bool,
 ) -> bool:
-    """Return True if the cross-site rules allow a request to make changes.
+    """Return True if the cross-site request forgery rules allow a request to make changes.
 
-    If ``login_required`` is true, a page that supplies the password itself (``has_credentials``), or sends the request
-    from a script, is treated like any other client. Embedded content is not, because the browser may attach a stored
-    password automatically.
+    If ``login_required`` is true, a web page that supplies the password itself (``has_credentials``), or sends the
+    request from a script, is treated like any other client. Embedded content, such as an image, is not, because the
+    browser may attach a stored password automatically.
 
     ``adds`` is true if the request only writes points. Scripts commonly write metrics about a page's visitors, so such
     writes are allowed if the browser sends a preflight request first, or if it sends only ``Origin``.

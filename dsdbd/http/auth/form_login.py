@@ -19,12 +19,12 @@ if TYPE_CHECKING:
     from dsdbd.system.memory_budget import MemoryBudget
 
 _SMALL_FORM_BYTES = 64 << 10
-"""The maximum size of a form that is exempt from the memory budget.
+"""The size up to which a form body, which may contain credentials, is not charged to the memory budget.
 
 Clients that exhaust the budget therefore cannot block ordinary logins.
 """
 _BODY_COPIES = 4
-"""The number of copies of a body in memory: it is buffered, joined, decoded and split into parameters."""
+"""The number of copies of a form body in memory: it is buffered, joined, decoded and split into parameters."""
 
 
 class FormLogin:

@@ -13,7 +13,7 @@ from dsdbd.limits import MAX_CACHED_PASSWORD_CHECKS, MAX_LOGINS_WAITING, MAX_PAS
 
 _Item = TypeVar("_Item")
 Sender = tuple[str, str]
-"""A client's network (see ``network_of``) and the user name that the client sent."""
+"""The source of a login attempt: the client's network (see ``network_of``) and the user name that it sent."""
 _BACKOFF = Backoff(0.1, 5.0)
 _RESET_S = 60.0
 """The time without a wrong password after which the login backoff is reset."""
@@ -36,10 +36,10 @@ class LoginQueue(msgspec.Struct, Generic[_Item]):
     _size: int = 0
 
     def add(self, sender: Sender, item: _Item) -> bool:
-        """Enqueue ``item``, or return False if the sender has reached its limit.
+        """Queue a password check, or return False if its network or user name has too many pending checks.
 
         The number of pending passwords per user name is limited, because several different passwords suggest guessing.
-        A network may use at most half of the free slots, so a slot is always available for another network.
+        A client network may use at most half of the free slots, so a slot is always available for another network.
         """
         network, name = sender
         names = self._networks.get(network, OrderedDict())
@@ -51,7 +51,10 @@ class LoginQueue(msgspec.Struct, Generic[_Item]):
         return True
 
     def take(self, now_s: float) -> tuple[Sender, _Item] | None:
-        """Dequeue the next item, or return None if the queue is empty or all senders are backing off."""
+        """Dequeue the next password check, or return None if no check is ready.
+
+        A check is not ready while its sender is backing off after a wrong password.
+        """
         for network, names in self._networks.items():
             for name, items in names.items():
                 if self._pause_ends_s((network, name)) <= now_s:
@@ -62,7 +65,7 @@ class LoginQueue(msgspec.Struct, Generic[_Item]):
         return None
 
     def ready_s(self) -> float | None:
-        """Return the earliest time at which ``take`` will return an item, or None if the queue is empty."""
+        """Return the earliest time at which a queued password check may start, or None if the queue is empty."""
         senders = ((network, name) for network, names in self._networks.items() for name in names)
         return min(map(self._pause_ends_s, senders), default=None)
 
@@ -85,7 +88,10 @@ class LoginQueue(msgspec.Struct, Generic[_Item]):
         return 0.0 if failures is None else failures.until_s
 
     def _move_back(self, network: str, name: str) -> None:
-        """Move the user name and the network to the end of the queue, or remove them if they have no items left."""
+        """Move a client network and user name to the end of the round-robin order for password checks.
+
+        They are removed instead if they have no pending checks left.
+        """
         names = self._networks[network]
         names.move_to_end(name)
         if not names[name]:

@@ -42,7 +42,7 @@ class NodeSignatures:
         """The addresses from which nodes running version 0.1.0 have sent signed requests."""
 
     def check_head(self, request: web.Request) -> None:
-        """Set ``FROM_NODE`` on a request if its signed headers prove that it comes from a node."""
+        """Mark a request as coming from a cluster node (``FROM_NODE``) if its signed headers prove that."""
         headers = request.headers
         if not self.is_for_nodes(request):
             return
@@ -113,7 +113,8 @@ class NodeSignatures:
         if self._may_be_older(request.remote or ""):
             budget, max_bytes = self.bodies, limits.MAX_INTERNAL_BODY_BYTES
         elif request.content_length is None or request.content_length > max_bytes:
-            # BodyTooLarge would be a permanent error. Overloaded lets the node retry once its address is known.
+            # BodyTooLarge would be a permanent error. After Overloaded, a version 0.1.0 node retries, and succeeds once
+            # a smaller signed request has identified its address.
             raise Overloaded(
                 f"a request larger than {max_bytes} bytes must have signed headers that identify it as a "
                 "node-to-node request"
@@ -131,7 +132,11 @@ class NodeSignatures:
             self._older.add(request.remote or "")
 
     def _may_be_older(self, address: str) -> bool:
-        """Return True if a version 0.1.0 node was seen at ``address`` and the feature level still allows it."""
+        """Return True if a request from ``address`` may come from a node that runs version 0.1.0.
+
+        That is the case if such a node was seen at the address, and the cluster's feature level has not yet been raised
+        after the upgrade.
+        """
         return address in self._older and self._node.metadata.state.feature_level < 1
 
     def _is_signed(self, request: web.Request, digest: str) -> bool:

@@ -57,10 +57,10 @@ _MAX_PIPELINED_BYTES = 256 << 10
 
 
 class FastPath:
-    """The protocol factory for the connections to one address. Must be used on the event loop.
+    """Creates the client connections of one address, which serve simple writes and queries without aiohttp.
 
-    ``make_aiohttp`` creates an aiohttp protocol for requests that the fast path cannot handle. ``samples`` is the body
-    format for Prometheus remote write.
+    This protocol factory must be used on the event loop. ``make_aiohttp`` creates an aiohttp protocol for the requests
+    that this fast path cannot handle. ``samples`` is the body format for Prometheus remote write.
     """
 
     def __init__(
@@ -98,7 +98,7 @@ class FastPath:
         return self._no_content % (encoded_id, encoded_id)
 
     def common_headers(self, request_id: str) -> bytes:
-        """Return the trailing headers that are common to all responses."""
+        """Return the headers that end every response's header section: the request ID, the versions and the date."""
         encoded_id = request_id.encode()
         self._renew_headers()
         return self._headers % (encoded_id, encoded_id)
@@ -131,7 +131,10 @@ class FastPath:
 
 
 def _common_headers(now_s: int) -> bytes:
-    """Return a template for the common headers and the closing blank line, with two request ID placeholders."""
+    """Return a template for the headers that all responses share, including the blank line that follows them.
+
+    The template has two placeholders for the request ID.
+    """
     return (
         "Request-Id: %b\r\nX-Request-Id: %b\r\nX-Influxdb-Build: OSS\r\n"
         f"X-Influxdb-Version: {INFLUXDB_VERSION}\r\nX-DSDB-Version: {VERSION}\r\n"
@@ -296,7 +299,10 @@ class FastPathConnection(asyncio.Protocol):
             self._aiohttp.data_received(data)
 
     def _start_request(self, data: bytes) -> bool:
-        """Start handling a request on the fast path. Return False, with no side effects, if it needs aiohttp."""
+        """Start handling a simple write or query without aiohttp.
+
+        Returns False, with no side effects, if the request needs aiohttp.
+        """
         if self._must_use_tls:
             return False
         return self._start_query(data) if data.startswith(QUERY_STARTS) else self._start_write(data)

@@ -18,7 +18,10 @@ _INLINE_GZIP_BYTES = 64 << 10
 
 
 class QueryClient:
-    """The fast path's ``Client`` for one query. ``size_bytes`` counts the response body bytes sent so far."""
+    """Sends the response to one query directly on the connection, without aiohttp.
+
+    This is the fast path's implementation of ``Client``. ``size_bytes`` counts the response body bytes sent so far.
+    """
 
     def __init__(
         self,
@@ -29,7 +32,7 @@ class QueryClient:
         user: str,
         request_id: str,
     ) -> None:
-        """Create the client. ``common_headers`` returns the trailing response headers for a request ID."""
+        """Create the client. ``common_headers`` takes a request ID and returns the headers that all responses share."""
         self.method = head.method
         self.address = address
         self.user = user
@@ -76,7 +79,7 @@ class QueryClient:
         self._transport.abort()
 
     def common_headers(self) -> bytes:
-        """Return the trailing response headers, including the request ID."""
+        """Return the headers that all responses share, including the request ID."""
         return self._common_headers(self.request_id)
 
     def _head(self, content_type: str, headers: Mapping[str, str], framing: str) -> bytes:

@@ -23,11 +23,14 @@ REMOTE_WRITE = "/api/v1/prom/write"
 WRITE_STARTS = (b"POST /write?", b"POST /api/v1/prom/write?")
 QUERY_STARTS = (b"GET /query?", b"POST /query?", b"POST /query ")
 STARTS = WRITE_STARTS + QUERY_STARTS
-"""The prefixes that identify requests which the fast path may be able to handle."""
+"""The first bytes of the requests that may be simple enough to be served without aiohttp."""
 HEAD_END = b"\r\n\r\n"
 MAX_HEAD_BYTES = 4096
 _MAX_CACHED = 1024
-"""The size of each parse cache. Clients typically send only a few distinct headers and write targets."""
+"""The size of each LRU cache of parsed request lines and headers.
+
+Clients typically send only a few distinct headers and write URLs.
+"""
 _VERSION = " HTTP/1.1"
 _HEADER_NAME = re.compile(rb"[!#$%&'*+.^_`|~0-9A-Za-z-]+")
 _HEADER_VALUE = re.compile(rb"[\t\x20-\x7e]*")
@@ -59,7 +62,10 @@ class RequestLine(NamedTuple):
     path: str
     params: Mapping[str, str]
     path_qs: str
-    """The path and query string to log. Passwords are redacted during logging, unless they already have been."""
+    """The path and query string for the access log.
+
+    Any password that is still in them is redacted when they are logged.
+    """
     target: Target
 
 

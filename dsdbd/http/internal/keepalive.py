@@ -40,7 +40,7 @@ async def respond_when_done(request: web.Request, making: Coroutine[object, obje
 
 
 async def keep_alive(request: web.Request, work: asyncio.Future[bytes]) -> web.StreamResponse:
-    """Send keep-alive bytes until ``work`` completes, then send its result or error."""
+    """Send keep-alive bytes to the requesting node until ``work`` completes, then send its result or error."""
     response = web.StreamResponse()
     response.content_type = KEPT_ALIVE
     await start_stream(request, response)

@@ -20,14 +20,20 @@ log = structlog.get_logger("disks")
 
 
 class LossHandlers:
-    """Clears the warnings about lost and unknown shards. Neither endpoint deletes data."""
+    """Clears the health warnings about shards that this node has lost or that the metadata does not list.
+
+    Neither endpoint deletes data.
+    """
 
     def __init__(self, services: Services) -> None:
         self._node = services.node
         self._storage = services.storage
 
     async def acknowledge(self, _request: web.Request, _: bytes) -> web.StreamResponse:
-        """Clear the ``lost`` health check, and respond with whether the check was reporting a problem."""
+        """Acknowledge this node's data loss, which clears the ``lost`` health check.
+
+        The response states whether the check was reporting a problem.
+        """
         losses = self._storage.losses
         cleared = bool(losses.incomplete or losses.set_aside)
         try:
@@ -37,7 +43,11 @@ class LossHandlers:
         return json_response({"cleared": cleared})
 
     async def set_aside(self, _request: web.Request, _: bytes) -> web.StreamResponse:
-        """Quarantine the shards that the ``recovery`` check reports, and respond with their IDs and new directory."""
+        """Set aside the local shards that are missing from the metadata after a cluster recovery.
+
+        These are the shards that the ``recovery`` health check reports. The response contains their IDs and the
+        directory to which they were moved.
+        """
         store = self._storage.require()
         shards = shards_lost_in_recovery(self._node, store)
         if not shards:

@@ -92,7 +92,7 @@ class MembershipHandlers:
         return web.Response(body=encode(await announcement.note(self._node, body)), content_type=JSON)
 
     async def vote(self, _: web.Request, body: bytes) -> web.StreamResponse:
-        """Start following the Raft group as a learner, in preparation for becoming a voter."""
+        """Accept an offer to become a Raft voter, and start following the Raft group as a learner in preparation."""
         offer = decode_json(body, VoteOffer)
         await self._services.own_vote.take(offer.voters, offer.recovered_ns)
         return web.Response(status=204)
@@ -103,7 +103,10 @@ class MembershipHandlers:
         return web.Response(body=reply, content_type=JSON)
 
     async def redeem(self, request: web.Request) -> web.StreamResponse:
-        """Exchange an invitation for the cluster secret. The request is unsigned because a new node has no secret."""
+        """Exchange an invitation, a single-use token for joining the cluster, for the cluster secret.
+
+        The request is unsigned because a new node has no secret.
+        """
         code = await read_body(request, _MAX_CODE_BYTES)
         transport = request.transport
         is_encrypted = transport is not None and transport.get_extra_info("sslcontext") is not None

@@ -51,8 +51,8 @@ class MetadataHandlers:
         if not text.isdigit():
             raise RequestError('parameter "index" must be a number')
         metadata = self._node.metadata
-        # A follower is ready only if it knows the leader, so hold the poll open only while both nodes agree on the
-        # leader. Earlier versions do not send the leader parameter.
+        # The polling node is ready only if it knows the leader, so hold the poll open only while both nodes agree on
+        # the leader. Earlier versions do not send the leader parameter.
         known = request.query.get("leader", self._leader())
         for _slice in range(round(LONG_POLL_S / _LEADER_CHECK_S) if request.query.get("leader") != "" else 0):
             if self._leader() != known or await metadata.wait_index(int(text) + 1, _LEADER_CHECK_S):

@@ -33,7 +33,10 @@ if TYPE_CHECKING:
 log = structlog.get_logger("http")
 _KEPT_ALIVE_HEAD = f"HTTP/1.1 200 OK\r\nContent-Type: {KEPT_ALIVE}\r\nTransfer-Encoding: chunked\r\n\r\n".encode()
 _MAX_EARLY_BYTES = 64 << 10
-"""The limit on pipelined data. Nodes wait for a response before they send the next request."""
+"""The maximum number of bytes that a node may send ahead while its previous request is still being served.
+
+Nodes normally wait for a response before they send the next request.
+"""
 
 
 class NodeRoute(NamedTuple):

@@ -43,7 +43,8 @@ class PointHandlers:
     def begin_write(self, shard_id: int, query: Mapping[str, str]) -> Callable[[bytes], Awaitable[bytes]]:
         """Start a write to a shard before its body has arrived, and return the function that stores the body.
 
-        The minimum acceptable write version is captured now, so that a slow link cannot make a new write look outdated.
+        This node rejects new writes whose version, a timestamp assigned by the coordinator, is too old. The threshold
+        is captured now, so that a slow link cannot make a new write look outdated.
         """
         index, hint = query.get("index", "0"), query.get("hint", "")
         floor = self._versions.floor() if "new" in query else 0
@@ -56,7 +57,10 @@ class PointHandlers:
         return write
 
     def begin_batches(self, query: Mapping[str, str]) -> Callable[[bytes], Awaitable[bytes]]:
-        """Start a multi-batch write before its body has arrived, as ``begin_write`` does for a single batch."""
+        """Start a write of several batches of points, and return the function that stores the body once it arrives.
+
+        See ``begin_write``, which does the same for a single batch.
+        """
         index, floor = query.get("index", "0"), self._versions.floor()
 
         async def write(body: bytes) -> bytes:

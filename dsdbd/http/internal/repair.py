@@ -31,15 +31,15 @@ class RepairHandlers:
         return self._services.repair
 
     async def summaries(self, request: web.Request, body: bytes) -> web.StreamResponse:
-        """Return one digest for each requested shard."""
+        """Return one digest of the local replica of each requested shard, for anti-entropy comparison."""
         return await respond_when_done(request, self._repair().digest_server.summaries(body))
 
     async def digests(self, request: web.Request, body: bytes) -> web.StreamResponse:
-        """Return the digests of the individual parts of a shard."""
+        """Return detailed digests of the measurements in which the requesting node's replica of a shard differs."""
         return await respond_when_done(request, self._repair().digest_server.digests(body))
 
     async def export(self, request: web.Request, body: bytes) -> web.StreamResponse:
-        """Stream the rows of the parts of a shard whose digests differ."""
+        """Stream the rows that another owner requests to repair its replica of a shard, after comparing digests."""
         async with contextlib.aclosing(self._repair().digest_server.export(body)) as frames:
             return await stream_body(request, web.StreamResponse(), frames)
 

@@ -142,7 +142,10 @@ class NodeApi:
         return self._points.begin_batches({"index": path[1] or "0"})
 
     async def _write_batches(self, request: web.Request, body: bytes) -> web.StreamResponse:
-        """Store a list of batches that arrives on a connection which was handed over to aiohttp."""
+        """Store several batches of points from a coordinator, if the request arrives through aiohttp.
+
+        Such requests normally bypass aiohttp, unless their connection has been handed over to it.
+        """
         return web.Response(body=await self._points.begin_batches(request.query)(body))
 
     def _start_read(self, path: re.Match[str], headers: Mapping[str, str]) -> Callable[[bytes], Awaitable[bytes]]:

@@ -41,7 +41,7 @@ class TransferHandlers:
         self._older_sync = FinalSync(node, sync, partial(trusted_since, node, services.storage))
 
     async def list_files(self, _: web.Request, body: bytes) -> web.StreamResponse:
-        """Acquire a lease on a shard's files, and list the files."""
+        """List a shard's files for a transfer, and take a lease that keeps the files until they have been copied."""
         wanted = decode_request(body, ListRequest)
         try:
             listing = await self._files.list_files(wanted.shard_id)

@@ -34,19 +34,19 @@ class Client(Protocol[_Response_co]):
 
     @property
     def is_streaming(self) -> bool:
-        """Whether a stream has started, so that an error can no longer change the status."""
+        """Whether a streamed response has started, so that an error can no longer change the HTTP status."""
 
     def send(self, content_type: str, headers: Mapping[str, str], body: bytes) -> _Response_co:
         """Send a complete response with status 200."""
 
     async def start(self, content_type: str, headers: Mapping[str, str], *, gzip: bool) -> None:
-        """Start a stream with status 200."""
+        """Start a streamed response with status 200."""
 
     async def write(self, block: bytes) -> None:
         """Send part of the response body, waiting if the client reads slowly. Raises ConnectionError."""
 
     async def finish(self) -> _Response_co:
-        """Mark the stream as complete."""
+        """Mark the streamed response as complete."""
 
     def abort(self) -> None:
         """Reset the connection."""
@@ -70,7 +70,7 @@ class AiohttpClient:
 
     @property
     def is_streaming(self) -> bool:
-        """Whether a stream has started."""
+        """Whether a streamed response has started."""
         return bool(self._request.get(STREAMING))
 
     def send(self, content_type: str, headers: Mapping[str, str], body: bytes) -> web.StreamResponse:
@@ -91,7 +91,7 @@ class AiohttpClient:
         await self._stream.write(block)
 
     async def finish(self) -> web.StreamResponse:
-        """Mark the stream as complete."""
+        """Mark the streamed response as complete."""
         assert self._stream is not None, "the stream has started"
         await finish_stream(self._request, self._stream)
         return self._stream

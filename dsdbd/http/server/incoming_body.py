@@ -25,7 +25,11 @@ class IncomingBody:
         self._rejection: DSDBError | None = None
 
     def begin(self, size_bytes: int, refusal: DSDBError | None = None) -> None:
-        """Start a body of ``size_bytes`` bytes. If ``refusal`` is set, the body is discarded and ``take`` raises it."""
+        """Start receiving a request body of ``size_bytes`` bytes.
+
+        If the request has been rejected, ``refusal`` is the error. The body is then discarded, and ``take`` raises that
+        error.
+        """
         self.missing_bytes = size_bytes
         self._rejection = refusal
 

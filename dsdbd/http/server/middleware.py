@@ -29,7 +29,10 @@ log = structlog.get_logger("http")
 CLIENT_GONE = 499
 INTERNAL_ERROR = "internal error; see the daemon log for details"
 _LONG_PATHS = tuple(f"{path}?" for path in (*QUERY_PATHS, *WRITE_PATHS))
-"""The paths whose URLs get a higher length limit in the log, because operators search for statements and databases."""
+"""The paths whose URLs are truncated at a greater length in the access log.
+
+Operators search these URLs for statements and database names.
+"""
 
 
 @web.middleware

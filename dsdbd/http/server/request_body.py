@@ -25,10 +25,11 @@ _HEADER_BYTES = 10
 async def read_body(
     request: web.Request, limit_bytes: int, hold: Hold | None = None, packed: str = "identity"
 ) -> bytes:
-    """Read a request body, decompressing gzip or snappy. The limit applies before and after decompression.
+    """Read a request body, decompressing gzip or snappy. The size limit applies before and after decompression.
 
     ``packed`` is the encoding to assume if there is no Content-Encoding header. Raises BodyTooLarge before the limit is
-    exceeded in memory, RequestError if the body cannot be decompressed, and Overloaded if ``hold`` cannot grow.
+    exceeded in memory, RequestError if the body cannot be decompressed, and Overloaded if the request's memory
+    reservation, ``hold``, cannot grow.
     """
     if request.content_length is not None and request.content_length > limit_bytes:
         raise _too_large()

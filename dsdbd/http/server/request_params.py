@@ -41,7 +41,7 @@ def check_encoding(sent: bytes) -> None:
 
 
 def escapes_formulas(params: Mapping[str, str]) -> bool:
-    """Return whether strings in a CSV response are escaped for spreadsheets."""
+    """Return True if the request asks to escape CSV strings that a spreadsheet would evaluate as formulas."""
     return params.get("escape_formulas") == "true"
 
 

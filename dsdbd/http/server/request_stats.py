@@ -100,11 +100,14 @@ class RequestStats:
 
     @property
     def profiling(self) -> bool:
-        """Whether requests are being counted by sender."""
+        """Whether a ``/debug/requests`` measurement, which counts requests per sender, is running."""
         return bool(self._profiles)
 
     def count_sender(self, path: str, user: str, address: str) -> None:
-        """Count a request in every active profile. ``user`` is ``-`` for an unauthenticated request."""
+        """Count a request for its sender in every running ``/debug/requests`` measurement.
+
+        ``user`` is ``-`` for an unauthenticated request.
+        """
         kind = {"write": "writes", "query": "queries"}.get(kind_of(path) or "")
         if not self._profiles or kind is None:
             return
@@ -119,9 +122,9 @@ class RequestStats:
 
     @contextlib.contextmanager
     def profile(self) -> Iterator[Profile]:
-        """Count requests per sender for the duration of the block.
+        """Count requests per sender for ``/debug/requests``, for the duration of the ``with`` block.
 
-        Raises Overloaded if too many profiles are active.
+        Raises Overloaded if too many such measurements are running.
         """
         if len(self._profiles) >= MAX_REQUEST_PROFILES:
             raise Overloaded("too many request profiles are already running; retry later")

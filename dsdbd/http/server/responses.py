@@ -26,7 +26,7 @@ ARROW = "application/vnd.apache.arrow.stream"
 _NON_JSON_TYPES = {"application/csv": CSV, CSV: CSV, MSGPACK: MSGPACK, ARROW: ARROW}
 """Maps Accept header values to response content types. Any other value selects JSON."""
 REALM: web.AppKey[Callable[[], str]] = web.AppKey("realm")
-"""The application key for a function that returns the authentication realm of 401 responses."""
+"""The key under which the aiohttp application stores a function that returns the realm for 401 responses."""
 REQUEST_ID = web.RequestKey("request_id", str)
 FROM_NODE = web.RequestKey("from_node", bool)
 """The request key that is set if a valid signature proves that the request comes from a cluster node."""

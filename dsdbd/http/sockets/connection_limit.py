@@ -45,12 +45,13 @@ class _ConnectionLimit:
         self._is_set = False
 
     def new_connection(self) -> Any:
-        """Return the initial protocol for a new connection."""
+        """Return the asyncio protocol for a new connection, which enforces the connection limit if one is set."""
         was_set, self._is_set = self._is_set, self._max_connections() > 0
         if not self._is_set:
             return self._make_protocol()
         if not was_set:
-            # Existing connections were never classified as client or node, so a newly enabled limit exempts them.
+            # Connections opened before the limit was enabled were never classified as client or node, so they are
+            # exempt.
             self._exempt = set(self._connections())
         return _NewConnection(self)
 
@@ -83,11 +84,11 @@ class _NewConnection(asyncio.Protocol):
         self._transport = cast("asyncio.Transport", transport)
 
     def connection_lost(self, _: Exception | None) -> None:
-        """Release the connection's slot."""
+        """Stop counting the connection towards the connection limit."""
         self._limit.silent.discard(self)
 
     def data_received(self, data: bytes) -> None:
-        """Hand the connection over to its real protocol, or close it if it exceeds the limit."""
+        """Hand the connection over to the protocol that serves it, or close it if it exceeds the connection limit."""
         assert self._transport is not None, "a transport exists while data is received"
         self._limit.silent.discard(self)
         is_node = _SIGNED in data.lower() and self._limit.is_node(data, self._transport)

@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
 
 _RESERVED_PART = 4
-"""The divisor that reserves a quarter of the file descriptors for storage and requests to other nodes."""
+"""One in this many file descriptors is reserved for storage files and for requests to other nodes."""
 
 
 def close_idle(transports: Iterable[Any]) -> None:

@@ -46,9 +46,9 @@ class Endpoint(msgspec.Struct):
     tls: ssl.SSLContext | None = None
     """The TLS context, which is replaced when the certificate is reloaded."""
     takes_raft: bool = False
-    """Whether the addresses of this endpoint accept Raft connections."""
+    """Whether the listening addresses that this endpoint serves also accept Raft connections."""
     node_factory: Callable[[], Any] | None = None
-    """The protocol factory for connections that appear to carry writes or probes from other nodes."""
+    """The protocol factory for connections that appear to carry writes or health probes from other nodes."""
 
     def factory_for(self, head: bytes) -> Callable[[], Any]:
         """Return the protocol factory for a connection that starts with the bytes ``head``."""
@@ -66,9 +66,9 @@ class ListenerCounts(msgspec.Struct):
 
 
 class Listener(msgspec.Struct):
-    """Accepts connections on one listening socket.
+    """Accepts connections on one listening socket, and passes each to the HTTP or Raft server.
 
-    ``by_host`` maps specific local IP addresses to endpoints that override the default endpoint ``http``.
+    ``by_host`` maps specific local IP addresses to the HTTP servers that serve them instead of the default, ``http``.
     """
 
     address: str
@@ -77,12 +77,15 @@ class Listener(msgspec.Struct):
     by_host: Mapping[str, Endpoint]
     idle: IdleConnections
     on_shortage: Callable[[], object]
-    """Called when file descriptors run low and ``idle`` has no connection left to close."""
+    """The callback for when file descriptors run low and this listener has no idle connection left to close."""
     security: LinkSecurity
     """The TLS configuration for connections from other nodes."""
     takes_raft: bool = False
     raft: Endpoint | None = None
-    """The Raft endpoint, which is set only while Raft is running and ``takes_raft`` is true."""
+    """Where Raft connections are sent.
+
+    It is set only while Raft is running and this address accepts Raft connections.
+    """
     counts: ListenerCounts = msgspec.field(default_factory=ListenerCounts)
     _loop: asyncio.AbstractEventLoop | None = None
     _tasks: set[asyncio.Task[None]] = msgspec.field(default_factory=set)
@@ -135,7 +138,7 @@ class Listener(msgspec.Struct):
                 return  # let the closed connection release its descriptor before accepting the next one
 
     def _serve_immediately(self, connection: socket.socket) -> bool:
-        """Dispatch a connection immediately if its first bytes have already arrived, and return True if so."""
+        """Pass a new connection to its server now if its first bytes have already arrived, and return True if so."""
         try:
             head = _peek(connection)
             if not head or _may_become_preamble(head):
@@ -170,7 +173,7 @@ class Listener(msgspec.Struct):
                 connection.close()
 
     def _serve(self, connection: socket.socket, head: bytes) -> None:
-        """Hand a connection over to the endpoint that its first bytes select. Raises OSError."""
+        """Hand a connection over to the HTTP or Raft server, depending on its first bytes. Raises OSError."""
         http = self.by_host.get(connection.getsockname()[0], self.http) if self.by_host else self.http
         if head in Purpose.RAFT.value:
             if self.raft is None or not http.takes_raft:
@@ -185,7 +188,10 @@ class Listener(msgspec.Struct):
         self._hand_over(endpoint, connection, head, self.security if head in _ENCRYPTED else None)
 
     async def _first_bytes(self, connection: socket.socket) -> bytes:
-        """Peek at a connection until its first bytes either match a complete preamble or cannot match any."""
+        """Peek at a connection's first bytes until they show which protocol it uses.
+
+        The bytes must either match a complete protocol preamble, such as Raft's, or be unable to match any.
+        """
         while True:
             await _readable(connection)
             head = _peek(connection)
@@ -199,9 +205,9 @@ class Listener(msgspec.Struct):
 
     @staticmethod
     def _hand_over(endpoint: Endpoint, connection: socket.socket, head: bytes, security: LinkSecurity | None) -> None:
-        """Serve the connection on the endpoint's loop, with TLS only if its first bytes start a handshake.
+        """Serve a connection on its server's event loop, with TLS only if its first bytes start a TLS handshake.
 
-        On a TLS endpoint, the services themselves reject plaintext requests that do not come from nodes.
+        On a TLS address, the services themselves reject plaintext requests that do not come from nodes.
         """
 
         async def adopt() -> None:
@@ -234,7 +240,7 @@ def _peek(connection: socket.socket) -> bytes:
 
 
 def _may_become_preamble(head: bytes) -> bool:
-    """Return True if ``head`` is an incomplete prefix of a preamble."""
+    """Return True if a connection's first bytes, ``head``, are an incomplete protocol preamble, such as Raft's."""
     return len(head) < PREAMBLE_BYTES and any(one.startswith(head) for one in _PREAMBLES)
 
 

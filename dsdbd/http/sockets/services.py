@@ -21,13 +21,13 @@ class Service(enum.Enum):
 
     PUBLIC = "public"
     ADMIN = "admin"
-    """The routes of ``PUBLIC`` with the TLS settings of ``[admin]``."""
+    """The client API's routes (``PUBLIC``), served with the TLS settings of ``[admin]``."""
     META = "meta"
     NODE = "node"
 
 
 API = frozenset({Service.PUBLIC, Service.ADMIN})
-"""The services that clients use."""
+"""The sets of HTTP routes that clients use, as opposed to other nodes."""
 
 
 def listening_sockets(wanted: Iterable[ListenAddress]) -> list[ListenAddress]:

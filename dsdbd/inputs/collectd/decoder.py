@@ -69,7 +69,7 @@ class CollectdDecoder:
 
 
 class _SplitValues:
-    """Collects one point per value: ``PLUGIN_NAME,host=… value=…``."""
+    """Converts each collectd value to a separate point: ``PLUGIN_NAME,host=… value=…``."""
 
     def __init__(self) -> None:
         self.collected = SampleCollector()
@@ -87,13 +87,13 @@ class _SplitValues:
 
 
 class _JoinedValues:
-    """Collects one point per value list: ``PLUGIN,host=… NAME=…,NAME=…``."""
+    """Converts the values of each collectd reading to a single point: ``PLUGIN,host=… NAME=…,NAME=…``."""
 
     def __init__(self) -> None:
         self.collected = RowCollector()
 
     def add(self, found: ValueList, names: tuple[str, ...], time_ns: int) -> None:
-        """Add a value list as one point, skipping NaN values."""
+        """Add the values of one collectd reading as one point, skipping NaN values."""
         fields = [(name, value) for name, value in zip(names, found.values, strict=True) if not math.isnan(value)]
         if fields:
             self.collected.add(series_of(found.plugin, _tags(found.host, *found[2:5])), time_ns, fields)
@@ -104,7 +104,7 @@ def _tags(host: str, instance: str, type_: str, type_instance: str) -> dict[str,
 
 
 def _targets(values: tuple[tuple[str, str, str, str, str], tuple[str, ...]]) -> list[Target]:
-    """Return the target series for each value of a value list. Raises BadSample."""
+    """Return the series in which each value of a collectd reading is stored. Raises BadSample."""
     (host, plugin, *rest), names = values
     return [target_of(f"{plugin}_{name}", _tags(host, *rest)) for name in names]
 

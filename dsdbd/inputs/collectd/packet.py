@@ -11,7 +11,7 @@ from typing import Final, NamedTuple
 HOST, TIME, PLUGIN, PLUGIN_INSTANCE, TYPE, TYPE_INSTANCE, VALUES, PRECISE_TIME = 0, 1, 2, 3, 4, 5, 6, 8
 SIGNATURE, ENCRYPTED = 0x0200, 0x0210
 HEAD = struct.Struct(">HH")
-"""The header of a part: its type and its length, which includes these four bytes."""
+"""The header of each part of a collectd packet: the part's type and its length, which includes these four bytes."""
 
 _TEXTS = frozenset((HOST, PLUGIN, PLUGIN_INSTANCE, TYPE, TYPE_INSTANCE))
 _MAX_TEXT_BYTES: Final = 255
@@ -47,7 +47,7 @@ def estimate_values(packet: bytes) -> int:
 
 
 def part_end(packet: bytes, start: int) -> tuple[int, int]:
-    """Return the type and the end offset of the part that starts at ``start``. Raises BadPacket."""
+    """Return the type and end offset of the collectd packet part that starts at ``start``. Raises BadPacket."""
     if start + HEAD.size > len(packet):
         raise BadPacket("the packet is truncated in a part header")
     kind, length = HEAD.unpack_from(packet, start)
@@ -95,7 +95,7 @@ def _time(body: bytes, *, precise: bool) -> int:
 
 
 def _values(body: bytes) -> tuple[float, ...]:
-    """Parse a values part: a 16-bit count, an 8-bit type for each value, and then the 64-bit values."""
+    """Parse the values in a collectd packet: a 16-bit count, an 8-bit type per value, and then the 64-bit values."""
     count = int.from_bytes(body[:2], "big")
     first = 2 + count
     if len(body) != first + 8 * count:

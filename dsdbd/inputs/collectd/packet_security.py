@@ -65,7 +65,7 @@ def parse_passwords(table: bytes) -> dict[bytes, bytes]:
 
 
 def open_packet(packet: bytes, auth: AuthFile, min_level: SecurityLevel) -> bytes:
-    """Verify or decrypt a packet, and return its parts.
+    """Verify or decrypt a collectd packet, and return its payload.
 
     Raises BadPacket if the packet is invalid or its security level is below ``min_level``.
     """

@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     Floats = npt.NDArray[np.float64]
 
 _MAX_CACHED_NAME_CHARS = 1_000
-"""The maximum length of a cached name. Longer names are parsed every time."""
+"""The maximum length of a Graphite metric name whose series is cached. Longer names are parsed every time."""
 _MAX_SECONDS = MAX_TIME_NS // 10**9
 _NOW = "-1"
 """The special timestamp that means the time of arrival."""
@@ -36,7 +36,7 @@ _COLUMNS = {"name": pa.dictionary(pa.int32(), pa.string()), "value": pa.float64(
 _PLAIN = csv.ParseOptions(delimiter=" ", quote_char=False)
 _TYPES = csv.ConvertOptions(column_types=_COLUMNS, null_values=[])
 _INVALID_TARGET = Target("", b"")
-"""The placeholder target for names that cannot be stored."""
+"""The placeholder series for Graphite metric names that cannot be stored."""
 
 
 class GraphiteDecoder:
@@ -109,7 +109,10 @@ class GraphiteDecoder:
             return _INVALID_TARGET
 
     def _named(self, name: str) -> Target:
-        """Return the series and field for a name. Raises BadSample, or UnicodeEncodeError if it is not UTF-8."""
+        """Return the series and field in which a Graphite metric name is stored.
+
+        Raises BadSample, or UnicodeEncodeError if the name is not UTF-8.
+        """
         if len(name) > MAX_KEY_BYTES:
             raise BadSample(f"max key length exceeded: {len(name)} > {MAX_KEY_BYTES}")
         path, *pairs = name.split(";")

@@ -52,11 +52,11 @@ class _Template(NamedTuple):
 
 
 class _Filters:
-    """A trie that maps the components of filters to their templates.
+    """A trie that finds the template for a Graphite metric name, keyed by the components of the templates' filters.
 
-    A lookup follows the name's components, falling back to ``*`` if there is no exact match, and returns the template
-    at the node where it stops. A filter therefore matches by prefix. The ``a.*`` node inherits the template of ``a`` if
-    ``a`` was added first.
+    A lookup follows the name's dot-separated components, falling back to ``*`` if there is no exact match, and returns
+    the template at the trie node where it stops. A filter therefore matches by prefix. The ``a.*`` node inherits the
+    template of ``a`` if ``a`` was added first.
     """
 
     def __init__(self, template: _Template | None = None) -> None:
@@ -82,7 +82,10 @@ class _Filters:
 
 
 class Templates:
-    """One listener's ``templates``, ``separator`` and ``tags`` settings. Raises ConfigError if one is invalid."""
+    """The rules that map Graphite metric names to series, from ``templates``, ``separator`` and ``tags``.
+
+    Raises ConfigError if one of these listener settings is invalid.
+    """
 
     def __init__(self, templates: Sequence[str] = (), separator: str = ".", tags: Sequence[str] = ()) -> None:
         self._separator = separator
@@ -104,7 +107,10 @@ class Templates:
                 self._otherwise = template
 
     def apply(self, name: str) -> ParsedName:
-        """Parse a name with the matching template. If the template yields no measurement, the whole name is used."""
+        """Split a Graphite metric name into measurement, tags and field with the matching template.
+
+        If the template yields no measurement, the whole name is used.
+        """
         template = self._filters.find(name) or self._otherwise
         if template is None:
             return ParsedName(name, dict(self._tags), "value")

@@ -38,7 +38,7 @@ _NAMES = (
 
 
 class Source(Protocol):
-    """A source of messages: a connection or a datagram socket."""
+    """A connection or datagram socket from which a listener receives data."""
 
     def pause(self) -> None:
         """Stop receiving until ``resume`` is called."""
@@ -111,7 +111,7 @@ class Batcher:
         self._task = asyncio.get_running_loop().create_task(self._run(), name=f"input {self._name}")
 
     async def stop(self, timeout_s: float) -> None:
-        """Close the sources and write the queued messages, waiting at most ``timeout_s`` seconds."""
+        """Close the listener's connections and sockets, and write the queued data within ``timeout_s`` seconds."""
         for source in list(self._sources):
             source.close()
         if self._task is not None:
@@ -135,13 +135,13 @@ class Batcher:
             source.pause()
 
     def remove_source(self, source: Source) -> None:
-        """Unregister a source that has been closed."""
+        """Unregister a connection or datagram socket that has been closed."""
         self._sources.discard(source)
         if not self._sources:
             self._no_sources.set()
 
     def add(self, data: bytes) -> None:
-        """Queue a message, and pause the sources if the queue becomes full."""
+        """Queue received data, and pause the listener's connections and sockets if the queue becomes full."""
         self.counters["bytesRx"] += len(data)
         was_full = self._is_full
         self._waiting.append(Message(data, self._node.clock.now_ns()))
@@ -156,13 +156,13 @@ class Batcher:
                 source.pause()
 
     def refuse(self, count: int, example: str) -> None:
-        """Count and log input that a source discarded because it is not a valid message."""
+        """Count and log input that a connection or socket discarded because it is not a valid message."""
         self.counters["pointsParseFail"] += count
         self._rejections.add(count, example)
 
     @property
     def sources(self) -> int:
-        """The number of open sources."""
+        """The number of the listener's open connections and datagram sockets."""
         return len(self._sources)
 
     @property

@@ -47,7 +47,10 @@ def decode_lines(messages: Sequence[Message]) -> Parsed:
 
 
 def _target(words: tuple[bytes, bytes]) -> Target:
-    """Return the series for a metric and its tags. As in InfluxDB, malformed tags are ignored. Raises BadSample."""
+    """Return the series for an OpenTSDB metric and its tags. Raises BadSample.
+
+    As in InfluxDB, malformed tags are ignored.
+    """
     metric, tags = words
     pairs = (word.partition("=") for word in tags.decode(errors="replace").split())
     return target_of(metric.decode(errors="replace"), {name: value for name, _, value in pairs})

@@ -19,7 +19,10 @@ from dsdbd.inputs.json_entries import check_entries
 Integer = Annotated[int, msgspec.Meta(ge=-(2**63), le=2**63 - 1)]
 
 _MIN_BYTES_PER_OBJECT = 8
-"""A lower bound on the average JSON object size. Real data points and attributes are about three times as large."""
+"""A lower bound on the average size of the objects in an OTLP JSON request, to reject implausibly dense input.
+
+Real data points and attributes are about three times as large.
+"""
 
 
 class _Message(msgspec.Struct, rename="camel", gc=False):

@@ -31,7 +31,7 @@ _SMALLEST_EXPONENT = -1074
 
 
 class _Budget:
-    """Limits the total size of scope and resource attributes, which are repeated in every data point's series key."""
+    """Limits the total size of OTLP scope and resource attributes, which are repeated in every series key."""
 
     def __init__(self) -> None:
         self._left_bytes = MAX_NEW_KEY_BYTES

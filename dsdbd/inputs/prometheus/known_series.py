@@ -72,7 +72,10 @@ class KnownSeries:
 
 
 def _plain_target(labels: list[tuple[bytes, bytes]]) -> Target | None:
-    """Return the series for sorted labels that include a name and need no escaping, or None for other labels."""
+    """Return the series for a Prometheus label set in the common simple case, or None for other label sets.
+
+    In the simple case, the labels are sorted, include the metric name and need no escaping.
+    """
     names = [name for name, _ in labels]
     values = [value for _, value in labels]
     text = b"".join(names + values)

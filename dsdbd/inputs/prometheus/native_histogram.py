@@ -92,7 +92,7 @@ def _bound(index: int, schema: int) -> float:
 
 
 def _counts(spans: Sequence[Any], deltas: Sequence[int], counts: Sequence[float]) -> list[tuple[int, float]]:
-    """Return the index and the count of each bucket. Raises BadHistogram."""
+    """Decode a native histogram's spans and deltas into the index and count of each bucket. Raises BadHistogram."""
     values = list(accumulate(deltas)) if len(deltas) else list(counts)
     if len(values) > MAX_HISTOGRAM_BUCKETS:
         raise BadHistogram(f"it has {len(values)} buckets, but the limit is {MAX_HISTOGRAM_BUCKETS}")

@@ -28,7 +28,7 @@ Labels = tuple[tuple[str, str], ...]
 
 
 class QueryResult:
-    """Collects the series of one query."""
+    """Collects the series that one Prometheus remote read query returns."""
 
     def __init__(self) -> None:
         self._series: dict[Labels, list[bytes]] = {}

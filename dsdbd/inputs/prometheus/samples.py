@@ -27,11 +27,12 @@ class RemoteWrite(Parsed, frozen=True):
 
 
 class PlainSamples(NamedTuple):
-    """The n valid samples that the compiled parser extracted from a remote write, in request order.
+    """The n valid samples that the compiled parser extracted from a Prometheus remote write, in request order.
 
-    The first columns are the same as in ``Samples``. ``number_of`` (int32[n]) is the index of each sample's series in
-    the request, and ``values`` is float64[n]. ``infinite`` counts infinite values, which cannot be stored, and
-    ``ended`` counts stale markers. ``others`` lists the indexes of the series that ``write_request`` has to parse.
+    The first attributes are the same as in ``Samples``. ``number_of`` (int32[n]) is the index of each sample's series
+    in the request, and ``values`` is float64[n]. ``infinite`` counts infinite values, which cannot be stored, and
+    ``ended`` counts stale markers. ``others`` lists the indexes of the series that the Python parser in
+    ``write_request`` has to parse.
     """
 
     keys: list[bytes]
@@ -46,13 +47,16 @@ class PlainSamples(NamedTuple):
     others: list[int]
 
     def write(self) -> RemoteWrite:
-        """Return the samples as a complete write. Valid only if no series remain to be parsed (``others`` is empty)."""
+        """Return the samples as the complete result of parsing the remote write request.
+
+        Valid only if the compiled parser has left no series for the Python parser (``others`` is empty).
+        """
         words = self.values.view(np.int64)
         points = Samples(self.keys, self.fields, self.key_of, self.field_of, self.time_ns, words)
         return RemoteWrite(points, (), (), len(words), 0, self.infinite, len(words) + self.ended)
 
     def targets(self) -> list[Target]:
-        """Return the ``Target`` for each series key in ``keys``."""
+        """Return the measurement, series key and field in which each series in ``keys`` is stored."""
         field_of = np.empty(len(self.keys), np.int32)
         field_of[self.key_of] = self.field_of
         return [Target(self.fields[place].measurement, key) for place, key in zip(field_of, self.keys, strict=True)]

@@ -94,7 +94,7 @@ def _parsed(message: Any, body: bytes, name: str) -> Any:
 
 
 class _SeriesReader:
-    """Reads series with any number of samples and histograms."""
+    """Reads, in Python, the series of a remote write request, each with any number of samples and histograms."""
 
     def __init__(self, known: KnownSeries) -> None:
         self.samples = RemoteSamples()

@@ -109,7 +109,7 @@ class QueryHandler:
         return await self.answer(client, query, audit)
 
     def accept(self, form: Mapping[str, str], sender: HasCredentials) -> Query | None:
-        """Return a read-only query that can be passed to ``answer`` immediately.
+        """Parse and authorize a read-only query for the fast path, so that it can be passed to ``answer`` immediately.
 
         Returns None, without side effects, if the request is invalid or needs further checks.
         """

@@ -47,7 +47,7 @@ def _messages(thinner: SeriesDownsampler, max_points: int) -> _Messages:
 async def thin_series(
     events: AsyncGenerator[ResultEvent, None], max_points: int, reader: SelectExecutor
 ) -> AsyncGenerator[ResultEvent, None]:
-    """Yield the result events with each series downsampled to at most ``max_points`` rows.
+    """Yield a query's result events with each series downsampled to at most ``max_points`` rows.
 
     A ``ResultBegin`` event is delayed until the result's first series are complete, because the event reports whether
     they were downsampled.

@@ -61,7 +61,7 @@ DOCUMENTS: Mapping[str, type[Document]] = {
 
 
 class WholeChunker:
-    """Produces one chunk per statement or one chunk per series, from rows that are already in memory."""
+    """Splits an in-memory statement result for a ``chunked=true`` response: one chunk in total, or one per series."""
 
     def __init__(self, begin: ResultBegin) -> None:
         self._begin = begin
@@ -69,7 +69,7 @@ class WholeChunker:
         self._has_series = False
 
     def part(self, part: ResultPart) -> Iterator[StatementResult]:
-        """Yield the chunks that are complete once ``part`` has been added."""
+        """Add the next series of the statement's result, and yield the response chunks that are now complete."""
         if self._begin.chunking is Chunking.WHOLE:
             self._series += part.series
             return
@@ -123,9 +123,10 @@ class ResponseStream(Generic[_Response]):
             self._warning = self._body.headers[WARNING_HEADER] = header_text(f"{problem}: using nanoseconds")
 
     def _with_warning(self, event: ResultEvent) -> ResultEvent:
-        """Add the warning about the request to the messages of the first statement.
+        """Add the warning about an invalid request parameter to the messages in the first statement's result.
 
-        Only JSON gets the message: hand-written MessagePack decoders cannot be relied on to skip an unexpected key.
+        Only JSON responses get the message: hand-written MessagePack decoders cannot be relied on to skip an unexpected
+        key.
         """
         if self._warning and self._content_type == JSON and isinstance(event, ResultBegin) and event.statement_id == 0:
             return msgspec.structs.replace(event, messages=(*event.messages, ("warning", self._warning)))
@@ -172,7 +173,7 @@ class ResponseStream(Generic[_Response]):
         return await self._body.finish()
 
     def _add_headers(self, begin: ResultBegin) -> None:
-        """Add the headers that flag an incomplete result.
+        """Add the response headers that flag an incomplete query result.
 
         Raises ShardUnavailable if the result contains stale data and it is too late to warn the client.
         """
@@ -191,7 +192,7 @@ class ResponseStream(Generic[_Response]):
             raise ShardUnavailable(begin.warning)
 
     def _hold_document(self, document: Document) -> None:
-        """Charge a buffered MessagePack document to the memory budget. Raises Overloaded if it is exhausted."""
+        """Charge a buffered MessagePack response to the memory budget. Raises Overloaded if the budget is exhausted."""
         if isinstance(document, MsgpackDocument) and self._hold is not None:
             self._hold.grow(document.size_bytes - self._hold.size_bytes)
 
@@ -207,14 +208,14 @@ class ResponseStream(Generic[_Response]):
                 self._cancelled.check()
 
     def _mark(self, document: Document, indenter: Indenter | None) -> int:
-        """Mark the current position, so that the document can be rolled back as long as nothing has been sent."""
+        """Record the current position in the response, so that a failed statement's rows can be removed if unsent."""
         document.mark()
         if indenter is not None:
             indenter.mark()
         return -1 if self._body.is_begun else self._body.held_bytes
 
     def _drop_rows(self, document: Document, indenter: Indenter | None, mark: int, error: str) -> None:
-        """Remove the rows of a failed statement, unless some of them have already been sent."""
+        """Remove the rows of a failed statement from the response, unless some of them have already been sent."""
         if not self._body.is_begun and mark >= 0:
             self._body.cut(mark)
             document.back()

@@ -1,4 +1,4 @@
-"""The events that make up query results: each statement produces a start event, data parts and an end event."""
+"""The events in which query results are streamed: a start event, batches of rows and an end event per statement."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ class ResultBegin(msgspec.Struct, frozen=True):
     chunking: Chunking = Chunking.ROWS
     partial: bool = False
     warning: str = ""
-    """The warning in ``messages`` about missing or stale data, for output formats that cannot carry messages."""
+    """The warning about missing or stale data, repeated from ``messages`` for formats that cannot carry messages."""
 
 
 class ResultEnd(msgspec.Struct, frozen=True):

@@ -39,7 +39,7 @@ async def limit_rows(events: AsyncGenerator[ResultEvent, None], max_rows: int) -
 
 
 def _first_rows(part: ResultPart, max_rows: int) -> tuple[list[SeriesRows], bool]:
-    """Return the first ``max_rows`` rows of ``part``, and whether a series was truncated."""
+    """Return the first ``max_rows`` rows of a batch of query results, and whether a series was truncated."""
     first: list[SeriesRows] = []
     for rows in iterate_series(part.series):
         if len(rows) > max_rows:

@@ -1,4 +1,4 @@
-"""Helpers that build metric families. Counter names end in ``_total``, and units are seconds and bytes."""
+"""Helpers that build Prometheus metric families. Counter names end in ``_total``; units are seconds and bytes."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ def gauges(name: str, text: str, labels: str, values: Mapping[_Key, float]) -> G
 
 
 def each(statistics: FiguresByTag, name: str) -> dict[str, float]:
-    """Return the value of the statistic ``name`` for each tag value."""
+    """Extract the statistic ``name`` from statistics that are grouped by a tag, and return it by tag value."""
     return {tag: values[name] for tag, values in statistics.items()}
 
 

@@ -1,4 +1,4 @@
-"""Metrics for the node's memory budget and the shares into which it is divided."""
+"""Metrics for the node's memory budget and its shares, the portions reserved for uses such as caches and requests."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 
 def memory_families(budget: MemoryBudget) -> Iterator[Metric]:
-    """Yield the size and usage of the memory budget and of each of its shares."""
+    """Yield the size and usage of the node's memory budget, in total and for each use, such as caches."""
     yield gauge("dsdb_memory_budget_bytes", "Memory budget of the node.", budget.total_bytes)
     yield gauge(
         "dsdb_memory_used_bytes",

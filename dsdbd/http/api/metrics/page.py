@@ -108,7 +108,10 @@ def _by_tag(statistics: Iterable[StatisticsRow], name: str, tag: str) -> Figures
 
 
 class _Page(Collector):
-    """A collector of the given metrics plus the process metrics, which are read in the encoder's thread."""
+    """A Prometheus collector that returns the given metrics plus the process metrics.
+
+    The process metrics are read in the thread that encodes the response.
+    """
 
     def __init__(self, found: Iterable[Metric]) -> None:
         self._found = found

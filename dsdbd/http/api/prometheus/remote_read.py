@@ -103,7 +103,7 @@ class RemoteReadHandler:
 
 
 def _add(result: QueryResult, part: ResultPart) -> int:
-    """Add the rows of ``part`` to ``result``, and return their size in bytes."""
+    """Add a batch of SELECT result rows to the remote read ``result``, and return their size in bytes."""
     size_bytes = 0
     for rows in iterate_series(part.series):
         times, values = rows.data

@@ -34,12 +34,15 @@ if TYPE_CHECKING:
 _V1_MESSAGE, _V2_MESSAGE = "prometheus.WriteRequest", "io.prometheus.write.v2.Request"
 """The protobuf message names that the Content-Type header may specify, for remote write 1.0 and 2.0."""
 _LABELS_FRACTION = 0.1
-"""The fraction of the cache memory budget that is used for label sets."""
+"""The fraction of the cache memory budget that is used to cache parsed Prometheus label sets."""
 _WRITTEN = "X-Prometheus-Remote-Write-{}-Written"
 
 
 class RemoteWriteHandler:
-    """Serves remote write requests. ``packed`` is the format of a version 1.0 body that is still compressed."""
+    """Serves Prometheus remote write requests.
+
+    ``packed`` is the ``BodyFormat`` that reads a version 1.0 body which is still compressed.
+    """
 
     def __init__(self, write: WriteHandler, limit_bytes: Callable[[], int], memory: MemoryBudget) -> None:
         reader = RemoteWriteReader(min(MAX_KNOWN_LABELS_BYTES, memory.limit_bytes(Share.CACHES, _LABELS_FRACTION)))
@@ -83,9 +86,9 @@ class _RemoteWriteFormat(BodyFormat):
         self._read = read
 
     def target(self, params: Mapping[str, str]) -> Target:
-        """Return the write target, ignoring ``precision`` because timestamps are in milliseconds.
+        """Return where and how to store the samples, from the URL parameters. Raises RequestError.
 
-        Raises RequestError.
+        ``precision`` is ignored, because remote write timestamps are always in milliseconds.
         """
         return target_of({**params, "precision": ""})
 

@@ -59,7 +59,7 @@ class _Body(msgspec.Struct, forbid_unknown_fields=True):
     q: str = ""
     db: str = ""
     params: msgspec.Raw = _NULL
-    """Decoded separately, once its size has been checked."""
+    """The statement's parameter values as raw JSON, which is decoded only after its size has been checked."""
     tz: str = ""
     format: str = ""
     epoch: str = ""
@@ -120,7 +120,7 @@ def _json(content: bytes) -> _Body:
 
 
 def _check_size(name: str, size_bytes: int) -> None:
-    """Raise BodyTooLarge if a list is too large to decode.
+    """Raise BodyTooLarge if a list of values in a ``/sql`` request is too large to decode.
 
     The decoded Python objects take many times more memory than the encoded text.
     """

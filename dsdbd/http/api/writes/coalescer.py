@@ -35,13 +35,13 @@ if TYPE_CHECKING:
 
 log = structlog.get_logger("http")
 _MAX_BODY_BYTES = 64 << 10
-"""The maximum size of a request body that is eligible for coalescing.
+"""The maximum size of a write request body that may be combined with concurrent writes.
 
 Larger bodies are parsed in parallel instead. Their batches still share WAL syncs and requests to other shard owners.
 """
 _MAX_GROUP_BYTES = 512 << 10
 _MAX_WAIT_S = 0.05
-"""The maximum time that a group of writes waits for the previous group.
+"""The maximum time that coalesced write requests wait for the previous group of requests to be stored.
 
 The wait is limited because the shard owners for the previous group may be distant or slow.
 """
@@ -52,28 +52,37 @@ _SPECIAL_STARTS = frozenset(b"{ \t\n\r\x0b\x0c" + GZIP_MAGIC[:1])
 class _Write(msgspec.Struct):
     body: bytes
     now_ns: int
-    """The default timestamp for lines without one. It is reused if the body is retried on its own."""
+    """The timestamp for lines that have none.
+
+    The same timestamp is used if a combined write fails and this request's body is retried separately.
+    """
     sender: str
     done: Done
 
 
 class _Queue:
-    """The pending writes for one target. The queue is bounded by the byte budget for request bodies."""
+    """The write requests that are waiting to be coalesced, all with the same database and write options.
+
+    The queue is bounded by the memory budget for request bodies.
+    """
 
     __slots__ = ("current", "timer", "writes")
 
     def __init__(self) -> None:
         self.writes: deque[_Write] = deque()
         self.current: asyncio.Task[None] | None = None
-        """The task that stores the newest group.
+        """The task that stores the most recent group of coalesced write requests.
 
-        Running two groups at once would halve their size and double the syncs.
+        Storing two groups concurrently would halve their size and double the number of WAL syncs.
         """
         self.timer: asyncio.TimerHandle | None = None
 
 
 class WriteCoalescer:
-    """Groups concurrent writes by target. Must be used on the event loop."""
+    """Combines concurrent write requests that have the same database and write options into one write.
+
+    Must be used on the event loop.
+    """
 
     def __init__(
         self,
@@ -95,7 +104,7 @@ class WriteCoalescer:
 
     @staticmethod
     def accepts(body: bytes) -> bool:
-        """Return True if a request body can be coalesced with others by ``add``."""
+        """Return True if a write request's body can be passed to ``add`` and stored together with other requests."""
         return 0 < len(body) <= _MAX_BODY_BYTES and body[0] not in _SPECIAL_STARTS
 
     def add(self, target: Target, body: bytes, sender: str, done: Done) -> None:
@@ -149,11 +158,14 @@ class WriteCoalescer:
                 if queue.writes:
                     self._start(target, queue)
                 else:
-                    # Clients choose the targets, so idle queues must not accumulate.
+                    # Clients can name any database and write options, so idle queues must not accumulate.
                     del self._queues[target]
 
     async def _store_together(self, target: Target, group: list[_Write], size_bytes: int) -> CombinedWriteOutcome:
-        """Store a group as one write. If the result is ``STORED``, every request's callback has been called."""
+        """Store a group of write requests as one write.
+
+        If the result is ``STORED``, every request's callback has been called.
+        """
         unit_ns = PRECISION_NS[target.precision]
         rows: list[int] = []
 
@@ -163,7 +175,7 @@ class WriteCoalescer:
 
         try:
             parsed = await self._intake.decode(read, size_bytes, INLINE_COMPILED_BYTES)
-        except Exception:  # each body reports its own error
+        except Exception:  # the bodies are retried separately, and each reports its own error
             return CombinedWriteOutcome.NOT_STORED
         if parsed.error_count or parsed.conflict_count or not parsed.rows:
             return CombinedWriteOutcome.NOT_STORED
@@ -194,7 +206,10 @@ class WriteCoalescer:
 
 
 def _after_unknown_outcome(error: Exception) -> Exception:
-    """Convert a retry's server error to OutcomeUnknown, because the earlier combined write may have succeeded."""
+    """Return the error for a request that was retried separately after a combined write had an unknown outcome.
+
+    A server error becomes OutcomeUnknown, because the combined write may have succeeded.
+    """
     if not isinstance(error, DSDBError) or isinstance(error, OutcomeUnknown) or client_error(error).http_status < 500:
         return error
     return OutcomeUnknown(f"{error.message}; an earlier attempt may have stored the points, and it is safe to retry")

@@ -40,7 +40,10 @@ class Target(NamedTuple):
 
 
 def target_of(params: Mapping[str, str]) -> Target:
-    """Return the write target that the URL parameters specify. Raises RequestError with InfluxDB 1.x's messages."""
+    """Return where and how to store a write's points, from its URL parameters.
+
+    Raises RequestError with InfluxDB 1.x's messages.
+    """
     database = params.get("db", "")
     if not database:
         raise RequestError("database is required")
@@ -51,10 +54,11 @@ def target_of(params: Mapping[str, str]) -> Target:
 
 
 class BodyFormat:
-    """The line protocol format of InfluxDB 1.x clients. Other formats subclass it and override what differs.
+    """How a write endpoint reads its parameters and body and builds its response; by default, as ``/write`` does.
 
-    ``packed`` is the compression to assume if the request has no Content-Encoding header. ``inline_bytes`` is the
-    largest body that ``read`` can parse within a few milliseconds.
+    This base class handles InfluxDB 1.x line protocol, and other formats override what differs. ``packed`` is the
+    compression to assume if the request has no Content-Encoding header. ``inline_bytes`` is the largest body that
+    ``read`` can parse within a few milliseconds.
     """
 
     packed = "identity"
@@ -70,7 +74,7 @@ class BodyFormat:
         return normalize_params(request.query)
 
     def target(self, params: Mapping[str, str]) -> Target:
-        """Return the write target that the parameters specify. Raises RequestError."""
+        """Return where and how to store the points, from the request's parameters. Raises RequestError."""
         return target_of(params)
 
     def read(self, body: bytes, content_type: str, target: Target, now_ns: int) -> Parsed:  # noqa: ARG002 - subclasses

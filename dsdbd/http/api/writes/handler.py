@@ -112,7 +112,7 @@ class WriteHandler:
         return body_format.answer(request, target, parsed, dropped)
 
     def accepted_sender(self, target: Target, head: HasCredentials, address: str, size_bytes: int) -> str | None:
-        """Return the sender of a write if the write can be accepted without further checks.
+        """Return the sender of a write if the fast path can accept the write without further checks.
 
         The sender is the user, or ``address`` if authentication is disabled. Returns None if the body is too large, the
         database does not exist, the user lacks write permission, or the regular handler must decide, for example

@@ -49,7 +49,7 @@ class OtlpFormat(BodyFormat):
         return params
 
     def target(self, params: Mapping[str, str]) -> Target:
-        """Return the write target, ignoring the ``precision`` parameter. Raises RequestError."""
+        """Return where and how to store the points, ignoring the ``precision`` parameter. Raises RequestError."""
         return target_of({**params, "precision": ""})
 
     def read(self, body: bytes, content_type: str, target: Target, now_ns: int) -> Parsed:

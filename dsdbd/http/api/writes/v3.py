@@ -29,7 +29,10 @@ GUESSED = "auto"
 """The precision that infers the unit of each timestamp from its magnitude."""
 _UNITS = {"nanosecond": "ns", "microsecond": "us", "millisecond": "ms", "second": "s"}
 _GUESSES = ((5 * 10**9, 10**9), (5 * 10**12, 10**6), (5 * 10**15, 10**3))
-"""Pairs of (upper bound, nanoseconds per unit). For example, timestamps below 5e9 (the year 2128) are seconds."""
+"""The table for inferring a timestamp's unit from its magnitude: pairs of (upper bound, nanoseconds per unit).
+
+For example, timestamps below 5e9 (the year 2128) are seconds.
+"""
 
 
 class V3Format(BodyFormat):
@@ -40,7 +43,7 @@ class V3Format(BodyFormat):
         return write_params(normalize_params(request.query))
 
     def target(self, params: Mapping[str, str]) -> Target:
-        """Return the write target that the parameters specify. Raises RequestError."""
+        """Return where and how to store the points, from the request's parameters. Raises RequestError."""
         target = target_of({**params, "precision": ""})
         return target._replace(precision=params["precision"], stores_rest=params["accept_partial"] != "false")
 
