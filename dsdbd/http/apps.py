@@ -184,7 +184,10 @@ class Applications:
         ]
 
     def _metadata_or(self, page: Handler) -> Handler:
-        """Return the ``/`` handler, which serves metadata to signed node requests and ``page`` otherwise."""
+        """Return the handler for ``/``, which serves the cluster metadata to nodes and ``page`` to other clients.
+
+        A request is treated as coming from a node if it has a signature.
+        """
 
         async def handler(request: web.Request) -> web.StreamResponse:
             return await (self._node_api.metadata_page if SIGNATURE_HEADER in request.headers else page)(request)

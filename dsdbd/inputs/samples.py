@@ -36,7 +36,7 @@ def target_of(measurement: str, tags: Mapping[str, str]) -> Target:
 
 
 def target_bytes(target: Target) -> int:
-    """Return the approximate memory usage of a ``Target``, for cache size accounting."""
+    """Return the approximate memory usage of a metric's measurement, series key and field in a cache."""
     return _TARGET_BYTES + len(target.measurement) + len(target.series) + len(target.field)
 
 

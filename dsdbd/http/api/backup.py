@@ -103,7 +103,7 @@ class BackupRoutes:
         return web.Response(status=204)
 
     def _record_scheduled_backup(self, state: MetaState) -> None:
-        """Update the time of the last backup from the metadata, which records scheduled backups.
+        """Update this node's last-backup statistic from the metadata, which records scheduled backups.
 
         Every node therefore reports a scheduled backup, even after a restart.
         """

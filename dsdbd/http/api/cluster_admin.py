@@ -72,8 +72,8 @@ class ClusterAdmin:
     async def _require_owner(self, request: web.Request) -> None:
         """Require an administrator or, if authentication is disabled, a client on this host.
 
-        This check guards the endpoints that give access to the cluster secret. The secret grants more access than the
-        API does: enabling authentication later would not lock out a client that has obtained the secret.
+        This check guards the endpoints that invite a node and renew the cluster secret. The secret grants more access
+        than the API does: enabling authentication later would not lock out a client that has obtained the secret.
         """
         await self._auth.require_admin(request)
         if not self._auth.enabled and not is_from_this_host(request):

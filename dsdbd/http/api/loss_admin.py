@@ -39,7 +39,7 @@ class LossAdmin:
         self._auth = auth
 
     def routes(self) -> list[web.RouteDef]:
-        """Return the routes for acknowledging data loss and quarantining shards."""
+        """Return the routes for acknowledging data loss and for setting aside shards missing from the metadata."""
         return [
             web.post("/cluster/acknowledge-loss", partial(self._forward, "acknowledge-loss")),
             web.post("/cluster/set-aside", partial(self._forward, "set-aside")),

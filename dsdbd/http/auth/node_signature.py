@@ -113,8 +113,8 @@ class NodeSignatures:
         if self._may_be_older(request.remote or ""):
             budget, max_bytes = self.bodies, limits.MAX_INTERNAL_BODY_BYTES
         elif request.content_length is None or request.content_length > max_bytes:
-            # BodyTooLarge would be a permanent error. After Overloaded, a version 0.1.0 node retries, and succeeds once
-            # a smaller signed request has identified its address.
+            # BodyTooLarge would be a permanent error. Overloaded lets a version 0.1.0 node retry once another signed
+            # request has identified its address.
             raise Overloaded(
                 f"a request larger than {max_bytes} bytes must have signed headers that identify it as a "
                 "node-to-node request"

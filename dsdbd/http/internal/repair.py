@@ -35,7 +35,7 @@ class RepairHandlers:
         return await respond_when_done(request, self._repair().digest_server.summaries(body))
 
     async def digests(self, request: web.Request, body: bytes) -> web.StreamResponse:
-        """Return detailed digests of the measurements in which the requesting node's replica of a shard differs."""
+        """Return digests, by time and series, of the measurements in which a peer's replica of a shard differs."""
         return await respond_when_done(request, self._repair().digest_server.digests(body))
 
     async def export(self, request: web.Request, body: bytes) -> web.StreamResponse:

@@ -67,7 +67,7 @@ class TransferHandlers:
         return web.Response(status=204)
 
     async def sizes(self, _: web.Request, body: bytes) -> web.StreamResponse:
-        """Return the sizes of the requested shards and of the hint queue, and this node's transfer rate limit."""
+        """Return the sizes of the requested shards and of the queued hints, and this node's transfer rate limit."""
         try:
             sizes = await self._files.sizes(frozenset(decode_request(body, SizesRequest).shard_ids))
         except OSError as error:

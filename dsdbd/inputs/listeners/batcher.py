@@ -128,7 +128,7 @@ class Batcher:
         self._rejections.close()
 
     def add_source(self, source: Source) -> None:
-        """Register a source, so that it is paused whenever the queue is full."""
+        """Register a connection or datagram socket, so that it is paused whenever the listener's queue is full."""
         self._sources.add(source)
         self._no_sources.clear()
         if self._is_full:

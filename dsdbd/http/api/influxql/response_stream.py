@@ -78,7 +78,7 @@ class WholeChunker:
             yield StatementResult(self._begin.statement_id, (rows,), messages=self._begin.messages)
 
     def end(self) -> Iterator[StatementResult]:
-        """Yield a final chunk with all collected series, unless a chunk was already yielded for each series."""
+        """Yield a final response chunk with all collected series, unless each series already had its own chunk."""
         if not self._has_series:
             yield StatementResult(self._begin.statement_id, self._series, messages=self._begin.messages)
 

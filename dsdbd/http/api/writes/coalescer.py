@@ -129,7 +129,7 @@ class WriteCoalescer:
             raise error
 
     def _start(self, target: Target, queue: _Queue) -> None:
-        """Schedule the next group for writing after this event loop iteration, so that more bodies can join it."""
+        """Schedule the queued write requests to be stored after this event loop iteration, so that more can join."""
         queue.current = task = asyncio.get_running_loop().create_task(self._store_group(target, queue))
         self._tasks.add(task)
 
