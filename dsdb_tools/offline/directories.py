@@ -205,7 +205,7 @@ def _is_metadata_locked(directory: Path) -> bool:
 
 
 def _note_other_points(data: Path, findings: Findings) -> None:
-    """Tell the user that the node's quarantined shards and hints are not imported."""
+    """Tell the user that the import includes neither the shards that the node has set aside nor its hints."""
     if subdirectories(data / SET_ASIDE):
         findings.note(f"Quarantined shards are not included. To import them, run: {import_command(data / SET_ASIDE)}")
     queues = subdirectories(data.parent / "hh") if data.name == "data" else []

@@ -52,7 +52,10 @@ class RepairHandlers:
         return await asyncio.shield(detached(self._repair().read_repair.answer(body)))
 
     async def recent_writes(self, _request: web.Request, body: bytes) -> web.StreamResponse:
-        """Return the shards that this node wrote to, as a coordinator, shortly before another node went down."""
+        """Return the shards that recently received writes on this node and that the requesting node also owns.
+
+        The requesting node repairs these shards after a coordinator has crashed.
+        """
         return web.Response(body=await self._repair().crashed_coordinators.serve_recent_writes(body))
 
     async def progress(self, _request: web.Request, _: bytes) -> web.StreamResponse:
