@@ -172,7 +172,10 @@ class SecretRejected(MembershipRejected):
     code = "secret_refused"
 
     def __init__(self, message: str, file: str = "") -> None:
-        """Create the error. ``file`` is the path of the secret file, which a local client may be able to read."""
+        """Create the error.
+
+        ``file`` is the path of the cluster secret file, which a local client may be able to read.
+        """
         super().__init__(message)
         self.file = file
 
@@ -185,7 +188,7 @@ class NodeRemoved(MembershipRejected):
 
 
 class Unavailable(DSDBError):
-    """Nothing was stored; the same request may succeed later."""
+    """The cluster cannot serve a request right now. Nothing was stored, and the same request may succeed later."""
 
     http_status = 503
     code = "unavailable"
@@ -211,15 +214,15 @@ class NotOwner(ShardUnavailable):
 
 
 class VersionBehind(ShardUnavailable):
-    """A batch's version is far older than the replica's newest version.
+    """A replica rejected a write whose version is far older than the newest version that the replica has seen.
 
-    The coordinator retries with a newer version.
+    Write versions order conflicting writes. The coordinator retries the write with a newer version.
     """
 
     code = "version_behind"
 
     def __init__(self, message: str, seen: int = 0) -> None:
-        """Create the error. ``seen`` is the newest version on the replica."""
+        """Create the error. ``seen`` is the newest write version that the replica has seen."""
         super().__init__(message)
         self.seen = seen
 
@@ -244,7 +247,7 @@ class Overloaded(Unavailable):
 
 
 class OutcomeUnknown(DSDBError):
-    """The change may or may not have been applied. Retrying is safe."""
+    """A write or metadata change was not confirmed, so it may or may not have been applied. Retrying is safe."""
 
     http_status = 504
     code = "outcome_unknown"

@@ -6,11 +6,11 @@ from __future__ import annotations
 MAX_WRITE_BODY_BYTES = 25_000_000
 """Default maximum size of a write body, as in InfluxDB 1.x. A larger body is rejected with 413 before it is read."""
 MAX_WRITE_BYTES_HELD = 256 << 20
-"""Total size of the write bodies that one node holds in memory. Additional writes are rejected with 503."""
+"""Maximum total size of the write request bodies that one node holds in memory. More are rejected with 503."""
 MAX_REPLICATION_BYTES_HELD = 256 << 20
-"""Total size of the encoded batches in flight to other replicas, including batches of acknowledged writes.
+"""Maximum total size of the encoded writes in flight to other replicas, including writes already acknowledged.
 
-A stalled replica ties up each batch for ``shard-writer-timeout``. Above the limit, the replica is treated as
+A stalled replica keeps each write in memory for ``shard-writer-timeout``. Above the limit, the replica is treated as
 unreachable.
 """
 MAX_LINE_BYTES = 1 << 20
@@ -63,7 +63,7 @@ MAX_RAFT_SNAPSHOT_BYTES = 256 << 20
 This is 100 times the size needed for 200,000 shard groups, the practical maximum.
 """
 MAX_RAFT_JOURNAL_BYTES = 64 << 20
-"""Growth of the Raft journal that forces a log compaction, regardless of the number of entries."""
+"""Number of bytes by which the Raft log file may grow before it is compacted, however few entries it has."""
 MAX_RAFT_PROPOSALS = 10_000
 """Maximum metadata commands from one node that are waiting to commit. Additional commands are rejected immediately."""
 MAX_RAFT_HANDSHAKES = 64
@@ -80,16 +80,19 @@ MIN_RAFT_FREE_BYTES = 1 << 20
 REQUEST_DEDUPE_ENTRIES = 10_000
 """Number of recent command results kept in the replicated state, so that a retried request is not applied twice."""
 REQUEST_DEDUPE_CHUNK_BYTES = 64 << 10
-"""Maximum size of one chunk of the table that deduplicates retried metadata requests.
+"""Maximum size of one chunk of the stored command results that let Raft detect retried metadata requests.
 
-The table's 100 chunks take about 7 MB, unless individual results are larger.
+The results are stored in 100 chunks, which take about 7 MB unless individual results are larger.
 """
 MAX_REMOVED_NODES = 1_000
 """Maximum removed nodes that the metadata remembers, in case one of them is restarted from an old disk."""
 MAX_ZONE_CHARACTERS = 64
 """Maximum length of a zone name, which appears in the metadata, in messages and in `dsdb node list`."""
 MAX_PAUSE_S = 7 * 86_400.0
-"""Maximum duration of a maintenance pause. It equals the default maximum age of hints."""
+"""Maximum time for which automatic re-replication can be paused for maintenance.
+
+It equals the default maximum age of hints, which hold the writes for a node that is down.
+"""
 MAX_NAME_BYTES = 255
 """Maximum length of a database or retention policy name, as in InfluxDB 1.x. Directory names have the same limit."""
 MAX_SHARD_GROUPS_PER_WRITE = 1_000
@@ -118,12 +121,12 @@ that have already authenticated.
 MAX_UNSIGNED_BYTES_HELD = 16 << 20
 """Total size of the bodies from unauthenticated senders that one node holds in memory."""
 MAX_HANDOFF_BYTES_HELD = 64 << 20
-"""Total size of the hints waiting to be queued.
+"""Maximum total size of the writes in memory that are waiting to be appended to hinted handoff queues.
 
-Additional hints are dropped; anti-entropy repair restores the points.
+Additional writes are not queued; anti-entropy repair restores their points.
 """
 MAX_HANDOFF_CORRUPT_BYTES = 64 << 20
-"""Total size of the quarantined files kept for inspection in one node's hint queue.
+"""Maximum total size of the corrupt hinted handoff files that are kept for inspection in one node's queue.
 
 The oldest files are deleted first, and no file is kept beyond the maximum hint age. Anti-entropy repair restores their
 points.
@@ -134,7 +137,10 @@ MAX_FILE_LISTINGS = 64
 Their files are kept on disk during the transfer.
 """
 FILE_LISTING_LEASE_S = 180.0
-"""How long a shard's files are kept for a transfer after each read. If this expires, the transfer restarts."""
+"""How long the source node of a shard transfer keeps the shard's files after the receiver's last read.
+
+If this time expires, the transfer restarts.
+"""
 PEER_CONNECT_TIMEOUT_S = 1.0
 """Timeout for connecting to a peer. On timeout, the peer is treated as unreachable and the next replica is tried."""
 MAX_PEER_CONNECTIONS = 32
@@ -164,16 +170,23 @@ MAX_CACHED_PASSWORD_CHECKS = 10_000
 A check deliberately takes 50 ms, and clients send their password with every request.
 """
 MAX_REQUEST_PROFILES = 10
-"""Maximum concurrent ``/debug/requests`` calls."""
+"""Maximum concurrent calls of ``/debug/requests``, the endpoint that counts requests per client."""
 MAX_REQUEST_SENDERS = 10_000
-"""Maximum users and addresses that one ``/debug/requests`` call tracks. Additional clients are not counted."""
-MAX_COUNTED_NAMES = 1_000
-"""Maximum measurements, and separately clients, whose written points are counted for ``dsdb top`` and metrics.
+"""Maximum distinct clients (users and addresses) whose requests one ``/debug/requests`` call counts.
 
-Above this, those with the most points are kept.
+Additional clients are not counted.
+"""
+MAX_COUNTED_NAMES = 1_000
+"""Maximum number of measurements for which a node counts written points, for ``dsdb top`` and metrics.
+
+The same limit applies separately to clients. Above the limit, the measurements or clients with the most points are
+kept.
 """
 MAX_COUNTED_NAME_CHARS = 200
-"""Length to which the names counted for ``dsdb top`` are truncated. A measurement name can be 64 KB long."""
+"""Length to which names are truncated in the write statistics of ``dsdb top``.
+
+A measurement name can be 64 KB long.
+"""
 MAX_LOGINS_WAITING = 2_000
 """Maximum logins waiting for a password check, sized for all clients logging in again after a restart.
 
@@ -188,7 +201,10 @@ This is enough for a percent-encoded ASCII statement of ``MAX_QUERY_CHARS``. Wit
 sent in a header or in the URL.
 """
 MAX_LOGIN_FORM_BYTES_HELD = 32 << 20
-"""Total size of the forms over 64 KiB that one node holds for unauthenticated clients. More are rejected with 503."""
+"""Maximum total size of the form-encoded request bodies that one node holds for unauthenticated clients.
+
+Only bodies over 64 KiB count. Additional requests are rejected with 503.
+"""
 MAX_LOGGED_PATH_CHARS = 800
 """Maximum length of a write or query URL in the access log."""
 MAX_LOGGED_HEADER_CHARS = 150
@@ -233,9 +249,9 @@ Compilation takes ten milliseconds at this limit, and the time grows quadratical
 MAX_REGEX_BYTES = 1 << 20
 """Maximum memory for a compiled regular expression. RE2 rejects larger expressions."""
 MAX_STATEMENT_CACHE_BYTES = 8 << 20
-"""Size of each of the three caches that let repeated queries skip parsing, planning and a schema request.
+"""Size of each of the three caches that let repeated queries skip parsing, planning and fetching the schema.
 
-Each cache holds several hundred query shapes.
+Queries that differ only in their literals share an entry, and each cache holds several hundred entries.
 """
 MAX_CACHED_STATEMENT_CHARS = 2_000
 """Maximum length of a cached query and of its bound parameters.
@@ -251,7 +267,10 @@ Nested function calls could otherwise make it grow without bound.
 
 # --- queries
 SMALL_QUERY_VALUES = 60_000
-"""Maximum values in an in-memory query that runs on the event loop instead of a thread (under a millisecond)."""
+"""Maximum number of values that a query of in-memory data may read and still run on the event loop.
+
+Such a query takes under a millisecond. Larger queries run in a thread.
+"""
 SMALL_RESPONSE_CELLS = 16_000
 """Maximum values in a response that is encoded and sent on the event loop. This takes one to three milliseconds."""
 MAX_QUERY_BUCKETS = 1_000_000
@@ -267,20 +286,36 @@ MAX_COLUMN_TEXT_BYTES = 2 << 30
 MAX_FORECAST_VALUES = 20_000
 """Maximum input and forecast values for ``holt_winters`` across all groups. Fitting makes thousands of passes."""
 SLICE_ROWS = 131_072
-"""Target number of rows per slice. Large results are read, sent and freed in parts called slices.
+"""Target number of rows per slice. Large query results are read, sent and freed in parts called slices.
 
-A node rejects a slice with more than twice as many rows, and the coordinator then requests a shorter slice.
+A data node rejects a request for a slice with more than twice as many rows, and the coordinator then requests a smaller
+slice.
 """
 SLICE_VALUES = 2 << 20
-"""Target number of values in one slice of a result. A slice with many columns has fewer rows."""
+"""Target number of values in one slice (a separately read part) of a large query result.
+
+A slice with many columns therefore has fewer rows.
+"""
 MAX_SLICE_BYTES = 64 << 20
-"""Maximum size of one slice of a result. A small memory budget lowers it. A larger slice is reread in parts."""
+"""Maximum size of one slice (a separately read part) of a large query result.
+
+A small memory budget lowers the limit. A slice that exceeds it is read again in smaller parts.
+"""
 MAX_SLICE_GROUPS = 1_024
-"""Maximum GROUP BY tag groups in a request for one slice of a result. Each group adds a term to the predicate."""
+"""Maximum GROUP BY tag groups in one request for a slice (a separately read part) of a large query result.
+
+Each group adds a term to the request's tag predicate.
+"""
 MIN_CURVE_POINTS = 4
-"""Minimum rows that ``max_points`` downsamples a series to: the first, last, minimum and maximum."""
+"""Minimum value of the query parameter ``max_points``, which downsamples each series to that many rows.
+
+Four rows are needed to keep the first, last, minimum and maximum values.
+"""
 MAX_CURVE_POINTS = 10_000
-"""Maximum rows that ``max_points`` downsamples a series to. A node buffers up to 16 times as many."""
+"""Maximum value of the query parameter ``max_points``, which downsamples each series to that many rows.
+
+A node buffers up to 16 times as many rows.
+"""
 MAX_CHUNK_ROWS = 1 << 20
 """Maximum rows in a response chunk. A larger ``chunk_size`` is reduced, because each chunk is built in memory."""
 CLIENT_STALL_TIMEOUT_S = 300.0
@@ -318,18 +353,24 @@ An equal number of unauthenticated connections is also allowed.
 MAX_SQL_MESSAGE_BYTES = 4 << 20
 """Maximum size of a message from a PostgreSQL client: enough for a statement of ``MAX_QUERY_CHARS``."""
 MAX_SQL_ROW_BYTES_HELD = 256 << 20
-"""Total size of the unread SQL result rows that one node buffers for clients that have moved on to another request."""
+"""Maximum total size of the unread SQL result rows that one node buffers in memory.
+
+Rows are buffered when a client leaves a cursor open and starts another statement.
+"""
 MAX_SQL_SETTINGS_CHARS = 64 << 10
 """Total length of a PostgreSQL session's settings.
 
 They are sent with every statement, and can have arbitrary values.
 """
 MAX_SQL_OPEN_SCANS = 256
-"""Maximum large scans that one SQL statement may have open. The daemon holds a slice of rows for each scan."""
+"""Maximum large table scans that one SQL statement may have open. The daemon buffers rows for each open scan."""
 MAX_SQL_ROW_BYTES = 64 << 20
 """Maximum size of one SQL result row, which the daemon must hold in memory while encoding it."""
 MAX_SQL_SPOOL_BYTES = 1 << 30
-"""Total size of the SQL results that one node spools to disk for paused clients, to free their statement slots."""
+"""Maximum total size of the SQL results that one node spools to disk for clients that have stopped reading.
+
+Spooling lets such a statement finish, so that another statement can use its worker process.
+"""
 SQL_WORKER_BUFFER_BYTES = 128 << 20
 """Memory that a SQL worker may use beyond its share of ``max-memory``, for Arrow batches that DuckDB does not track."""
 MAX_SQL_SESSION_BYTES = 8 << 20
@@ -359,9 +400,9 @@ MAX_RESTORE_BYTES_HELD = 256 << 20
 MIN_MEMORY_BYTES = 192 << 20
 """Minimum memory budget of a node. An idle daemon needs about half of it."""
 LATE_BATCH_NS = 3_600 * 10**9
-"""Maximum time for a batch to travel from its coordinator to a replica, far above any timeout or clock skew.
+"""Maximum time for a write to travel from its coordinator to a replica, far above any timeout or clock skew.
 
-A tombstone is kept at least this long, because a batch that is older than the delete may still arrive.
+A tombstone is kept at least this long, because a write that is older than the delete may still arrive.
 """
 PURGE_AFTER_NS = 600 * 10**9
 """Age at which a tombstone's rows are purged from files that compaction would not otherwise rewrite.
@@ -383,4 +424,4 @@ cluster.
 MAX_RECENT_LOG_CHARS = 1 << 20
 """Length of the daemon log tail kept in memory for `dsdb report`: a few thousand lines, excluding the access log."""
 MAX_REPORTED_FILES = 100_000
-"""Maximum files that a report counts per directory, so that it finishes quickly even on a slow disk."""
+"""Maximum files that a diagnostic report counts per directory, so that it finishes quickly on a slow disk."""

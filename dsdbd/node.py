@@ -95,7 +95,10 @@ if TYPE_CHECKING:
 log = structlog.get_logger("daemon")
 _STOP_TIMEOUT_S = 25.0
 _SHUTDOWN_FLUSH_TIMEOUT_S = 5.0
-"""The portion of the shutdown timeout reserved for flushing. Unflushed rows are replayed from the WAL at startup."""
+"""The part of the shutdown timeout that is reserved for flushing in-memory rows to disk.
+
+Unflushed rows are replayed from the WAL at startup.
+"""
 
 
 def run(invocation: Invocation, config: Config) -> int:
@@ -104,7 +107,10 @@ def run(invocation: Invocation, config: Config) -> int:
 
 
 def create_services(node: LocalNode, marks: DiskMarks, forward: Forward | None = None) -> Services:
-    """Create all services and wire up their dependencies. ``forward`` is passed to ``PointsWriter``."""
+    """Create all services of a node and wire up their dependencies.
+
+    ``forward`` is called with the written points that must be sent to subscriptions.
+    """
     storage = LocalStore(node, marks)
     detector = FailureDetector(node, marks)
     versions = VersionClock(node, detector)
@@ -288,7 +294,10 @@ async def _run_member(services: Services, network: Network, applications: Applic
 
 
 async def _wait_for_shutdown(node: LocalNode, tasks: list[asyncio.Task[None]]) -> None:
-    """Wait until a signal resolves ``node.fatal`` with None, or raise the error that stops the daemon."""
+    """Wait for a termination signal, or raise the fatal error that stops the daemon.
+
+    The signal handler resolves the future ``node.fatal`` with None.
+    """
     waiting: list[asyncio.Future[Any]] = [node.fatal, *tasks]
     await asyncio.wait(waiting, return_when=asyncio.FIRST_COMPLETED)
     if node.fatal.done():

@@ -59,7 +59,7 @@ def file_system(path: Path, mounts: Path = _MOUNTS) -> FileSystem:
 
 
 def compiled_modules() -> dict[str, bool]:
-    """Return, for each feature, whether its compiled module was built for this interpreter."""
+    """Return, for each feature with an optional C extension, whether the extension was built for this Python."""
     return {purpose: importlib.util.find_spec(name) is not None for purpose, name in _COMPILED.items()}
 
 

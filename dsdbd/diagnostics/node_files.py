@@ -1,4 +1,7 @@
-"""The report files that must be collected on the node's host: configuration, versions, host, disks and daemon log."""
+"""Collects the parts of a diagnostic report that only the node's host can supply.
+
+These parts are the configuration, software versions, host and disk information, and the daemon log.
+"""
 
 from __future__ import annotations
 
@@ -29,7 +32,10 @@ LOG = "log.jsonl"
 
 
 def node_files(config: Config, log: Iterable[str]) -> dict[str, str]:
-    """Return the contents of the report files by name. This walks the node's directories, so call it in a thread."""
+    """Return the contents of this node's diagnostic report files, keyed by file name.
+
+    This function walks the node's directories, so call it in a thread.
+    """
     return {
         "configuration.toml": render_config(config, secrets=False),
         "changed-settings.txt": changed_settings(config) or "none\n",
@@ -39,7 +45,7 @@ def node_files(config: Config, log: Iterable[str]) -> dict[str, str]:
 
 
 def host_files(log: Iterable[str]) -> dict[str, str]:
-    """Return the report files that do not depend on the node's configuration."""
+    """Return the files of a diagnostic report that do not depend on the node's configuration."""
     return {
         "machine.json": json_text(host_facts()),
         "versions.json": json_text(_versions()),

@@ -249,7 +249,10 @@ class AlterMeasurement(Statement, frozen=True):
 
 
 class PolicyOptions(msgspec.Struct, frozen=True):
-    """The options of CREATE DATABASE … WITH. An omitted option is ``None``, and a duration of 0 means INF."""
+    """The retention policy options of CREATE DATABASE … WITH.
+
+    An omitted option is ``None``, and a duration of 0 means INF.
+    """
 
     duration_ns: int | None = None
     replication: int | None = None
@@ -360,7 +363,7 @@ class UndropShard(Statement, frozen=True):
 
 
 class ServerRole(enum.StrEnum):
-    """The role that DROP … SERVER removes. ANY selects whichever role the node ID belongs to."""
+    """The node role (meta or data) that DROP … SERVER removes. ANY selects the role that the node ID belongs to."""
 
     ANY = ""
     META = "META"

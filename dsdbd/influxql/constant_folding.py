@@ -96,7 +96,7 @@ def _fold(expr: Expr, now_ns: int | None, zone: tzinfo | None) -> Expr:
 
 
 def join_conditions(op: str, lhs: Expr, rhs: Expr) -> Expr:
-    """Join two folded conditions by AND or OR, and fold the result."""
+    """Join two constant-folded conditions with AND or OR, and simplify the result."""
     joined = _fold_logical(BinaryExpr(op, lhs, rhs))
     return joined.expr if isinstance(joined, ParenExpr) else joined
 
@@ -257,7 +257,7 @@ def _as_duration(expr: Expr) -> int | None:
 
 
 def _fold_times(op: str, lhs: Expr, rhs: Expr, zone: tzinfo | None) -> Expr | None:
-    """Fold an arithmetic operation or comparison in which at least one operand is a timestamp."""
+    """Evaluate a constant arithmetic operation or comparison in which at least one operand is a timestamp."""
     match lhs, rhs:
         case IntegerLiteral(left_ns), DurationLiteral(right_ns) if op in {"+", "-"}:
             # An integer to the left of a duration is a timestamp in nanoseconds since the epoch.

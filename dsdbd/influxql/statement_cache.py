@@ -28,7 +28,10 @@ from dsdbd.model.memo import BoundedCache
 
 _Statements: TypeAlias = tuple[ast.Statement, ...]
 _Binder: TypeAlias = Callable[[Sequence[str]], Any]
-"""Builds a node of the syntax tree from the parameters of a query. Raises ValueError if a parameter is invalid."""
+"""A function that builds a syntax tree node by inserting a query's literal values into a cached template.
+
+The function raises ValueError if a value is invalid.
+"""
 
 # Each alternative starts with a single-character match, so the regex engine can skip quickly to candidates.
 _PARAMETER: Final = re.compile(
@@ -42,7 +45,10 @@ _PARAMETER: Final = re.compile(
 )
 _DIGITS: Final = "0123456789"
 _KINDS: Final = str.maketrans(_DIGITS + "u", "0" * len(_DIGITS) + "s")
-"""A translation table that normalizes a parameter's last character, which identifies the kind of parameter."""
+"""A ``str.translate`` table that reduces the last character of a query literal to a code for its kind.
+
+All digits map to ``0``, for example, so that queries that differ only in a number share a cache entry.
+"""
 _FIRST_MARKER: Final = 9_100_000_000_000_000_001
 _MAX_INT64: Final = 2**63 - 1
 _SCALARS: Final = frozenset({str, int, float, bool})
@@ -102,21 +108,24 @@ def _size_bytes(text: str) -> int:
 
 
 def _key_of_params(params: Mapping[str, object]) -> str | None:
-    """Return the cache key for bound parameters, or None if they are too long or are not plain values."""
+    """Return a statement cache key for a query's bound parameters.
+
+    Return None if the parameters cannot be cached because they are too long or are not plain values.
+    """
     if type(params) is not dict:
         return None
     for value in params.values():
         inner = value.values() if type(value) is dict else (value,)
         if not _SCALARS.issuperset(map(type, inner)):
             return None
-    bound = repr(params)  # This distinguishes 1, 1.0 and True, which are equal as keys.
+    bound = repr(params)  # Using repr distinguishes 1, 1.0 and True, which are equal as dictionary keys.
     return bound if len(bound) <= MAX_CACHED_STATEMENT_CHARS else None
 
 
 def _shape_binder(parts: Sequence[str], statements: _Statements) -> _Binder:
-    """Return a function that builds the statements of a query shape from parameter values.
+    """Return a function that builds a query's statements from new literal values, without parsing it again.
 
-    ``parts`` alternates between fixed text and parameters.
+    ``parts`` is the query text, split so that fixed text alternates with the literals that may vary.
     """
     values = parts[1::2]
     if not values:
@@ -139,7 +148,7 @@ def _unbindable(_: Sequence[str]) -> _Statements:
 
 
 def _marker(value: str, number: int) -> tuple[str, object]:
-    """Return the placeholder text for a query parameter, and the value that the placeholder parses to."""
+    """Return a unique placeholder for a literal in a query template, and the value that the placeholder parses to."""
     match value[-1]:
         case "'":
             return f"'{number}'", ast.StringLiteral(str(number))
@@ -153,9 +162,10 @@ def _marker(value: str, number: int) -> tuple[str, object]:
 
 
 def _binder(node: Any, slots: dict[object, int]) -> _Binder | None:
-    """Return a function that rebuilds ``node`` with parameter values, or None if the node contains no marker.
+    """Return a function that copies the syntax tree ``node`` with literal values in place of its placeholders.
 
-    Each marker that is found is removed from ``slots``.
+    Return None if the tree contains no placeholder. ``slots`` maps each placeholder to the index of its value; each
+    placeholder that is found is removed from it.
     """
     if (literal := _LITERALS.get(type(node))) is not None:
         if node not in slots:

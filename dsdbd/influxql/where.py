@@ -187,9 +187,9 @@ def _time_range_applies_to_all(operand: Expr, remaining: Expr | None) -> bool:
 
 
 _Steps = list[tuple[int, Expr]]
-"""A condition as a step function of time.
+"""A WHERE condition split into consecutive time intervals, called steps.
 
-Each step is a start timestamp and the tag and field condition that applies until the next step.
+Each step is a start timestamp and the tag and field condition that applies until the next step starts.
 """
 
 
@@ -229,7 +229,10 @@ def _steps_of(expr: Expr, now_ns: int | None, zone: tzinfo | None) -> _Steps:
 
 
 def _steps_of_any(operands: list[Expr], now_ns: int | None, zone: tzinfo | None) -> _Steps:
-    """Return the step function of operands joined with OR, following the rule in ``_time_range_applies_to_all``."""
+    """Split an OR expression into consecutive time intervals, each with a condition on tags and fields.
+
+    ``_time_range_applies_to_all`` decides whether the time range of one operand also restricts the other operands.
+    """
     factors = [[_steps_of(factor, now_ns, zone) for factor in _factors(operand)] for operand in operands]
     one_has_no_time = any(all(len(steps) == 1 for steps in own) for own in factors)
     bounds: list[_Steps] = []

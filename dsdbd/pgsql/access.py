@@ -22,7 +22,10 @@ class LoginExpired(PgsqlError):
 
 
 class Login:
-    """The identity of a session. ``user`` is the account as it was at login, or None if no password was required."""
+    """The user that a PostgreSQL session has logged in as.
+
+    ``user`` is the account as it was at login, or None if no password was required.
+    """
 
     def __init__(
         self, auth: Authorizer, state: Callable[[], MetaState], user: User | None, database: str, address: str

@@ -40,12 +40,15 @@ if TYPE_CHECKING:
 log = structlog.get_logger("pgsql")
 _COUNTERS = ("authFail", "bytesTx", "connsActive", "connsHandled", "errors", "rowsTx", "statements")
 _FILE_LIMIT_DIVISOR = 4
-"""The open file limit is divided by this value to get the maximum number of sessions.
+"""The process's open file limit is divided by this value to get the maximum number of PostgreSQL sessions.
 
 The remaining file descriptors are left for storage and the HTTP API.
 """
 _MAX_ENCRYPTION_REQUESTS = 4
-"""The maximum number of encryption requests per connection. A client sends one for each method that it supports."""
+"""The maximum number of encryption requests (SSLRequest or GSSENCRequest) per PostgreSQL connection.
+
+A client sends one request for each encryption method that it supports.
+"""
 
 
 class PgsqlListener:
@@ -72,7 +75,10 @@ class PgsqlListener:
         self._unauthenticated = IdleConnections(MAX_SQL_CONNECTIONS)
         """The connections that have not authenticated yet."""
         self._sessions: dict[int, tuple[int, Session]] = {}
-        """The secret key and the session for each process ID. Only the session's client knows the ID and the key."""
+        """Maps the backend process ID of each session to its secret key and the session, for cancel requests.
+
+        Only the session's client knows the ID and the key.
+        """
         self._max_sessions = min(
             MAX_SQL_CONNECTIONS, resource.getrlimit(resource.RLIMIT_NOFILE)[0] // _FILE_LIMIT_DIVISOR
         )
@@ -149,7 +155,8 @@ class PgsqlListener:
     async def _authenticate(self, link: ClientLink, ending: contextlib.ExitStack) -> Session | None:
         """Authenticate the client and return its session, or None if the client did not request a session.
 
-        A callback that unregisters the session is added to ``ending``. Raises DSDBError or OSError.
+        A callback that unregisters the session is added to ``ending``, which runs when the connection closes. Raises
+        DSDBError or OSError.
         """
         startup = await self._startup(link)
         if startup is None:

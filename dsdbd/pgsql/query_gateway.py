@@ -24,7 +24,10 @@ class QueryGateway:
         self._catch_up = catch_up
 
     async def catch_up(self) -> None:
-        """Wait for committed metadata, such as dropped users. Call this before each query. Raises Unavailable."""
+        """Wait until this node has applied the committed metadata changes, such as a dropped user.
+
+        Call this before each query. Raises Unavailable.
+        """
         await self._catch_up.catch_up()
 
     async def run(self, text: str, session: SqlSession, parameters: Sequence[object]) -> SqlResult:

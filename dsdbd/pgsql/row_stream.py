@@ -30,9 +30,10 @@ class RowMemory:
         self._sessions: dict[object, dict[RowStream, int]] = {}
 
     def reserve(self, session: object, stream: RowStream, size_bytes: int) -> None:
-        """Account for more buffered rows of a stream, evicting a cursor if the memory limit is exceeded.
+        """Account for additional buffered rows of a result stream.
 
-        Raises Overloaded instead if ``session`` itself uses the most memory.
+        If the node's memory limit is exceeded, evict a cursor from the session that uses the most memory, or raise
+        Overloaded if that session is ``session`` itself.
         """
         streams = self._sessions.setdefault(session, {})
         streams[stream] = streams.get(stream, 0) + size_bytes
@@ -48,7 +49,7 @@ class RowMemory:
             max(largest, key=largest.__getitem__).fail(error)
 
     def release(self, session: object, stream: RowStream) -> None:
-        """Release all memory reserved for a stream."""
+        """Release all memory reserved for the buffered rows of a result stream."""
         streams = self._sessions.get(session, {})
         self.total_bytes -= streams.pop(stream, 0)
         if not streams:
@@ -56,10 +57,11 @@ class RowMemory:
 
 
 class RowStream:
-    """The rows of a statement, which a client can fetch in batches of a requested size.
+    """The result rows of a statement, which a client can fetch in batches of a requested size.
 
-    While ``runs`` is true, the statement occupies one of the engine's slots. ``session`` identifies the stream's owner
-    in ``memory``. ``verify`` raises an error if the user may no longer read the rows.
+    While ``runs`` is true, the statement counts against the SQL engine's limit on concurrent statements. Buffered rows
+    are charged to ``session`` in the node-wide budget ``memory``. ``verify`` raises an error if the user may no longer
+    read the rows.
     """
 
     def __init__(self, answer: SqlResult, memory: RowMemory, session: object, verify: Callable[[], None]) -> None:
@@ -129,7 +131,10 @@ class RowStream:
 
 
 def cast_to_described(batch: Any, described: Any) -> list[pa.Array]:
-    """Return the columns of a batch, cast to the types described to the client before parameters were bound."""
+    """Return the columns of a record batch, cast to the result types that the client was told in advance.
+
+    Those types were sent in response to Describe, before the parameters were bound.
+    """
     if batch.schema.types == described.types:
         return list(batch.columns)
     try:
@@ -140,14 +145,18 @@ def cast_to_described(batch: Any, described: Any) -> list[pa.Array]:
 
 
 def with_open_scales(schema: Any) -> Any:
-    """Return a schema whose numeric columns have no fixed scale, since it can depend on parameter values."""
+    """Return a copy of a result schema that marks its numeric columns as having no fixed scale.
+
+    The scale can depend on parameter values, which are unknown when a statement is described.
+    """
     return schema.with_metadata(_OPEN_SCALES)
 
 
 def has_open_scales(schema: Any) -> bool:
-    """Return True if ``with_open_scales`` has marked a schema's numeric columns as having no fixed scale.
+    """Return True if a result schema marks its numeric columns as having no fixed scale.
 
-    Without this mark, clients such as JDBC round numeric values to the described scale.
+    ``with_open_scales`` sets this mark. Without it, clients such as JDBC round numeric values to the scale in the row
+    description.
     """
     return bool(schema.metadata == _OPEN_SCALES)
 
@@ -167,13 +176,13 @@ def columns_changed() -> PgsqlError:
 
 
 def text_batch(names: Sequence[str], rows: Sequence[Sequence[str]]) -> Any:
-    """Return a batch whose columns are all strings."""
+    """Return an Arrow record batch whose columns are all strings."""
     columns = [pa.array([row[place] for row in rows], pa.string()) for place in range(len(names))]
     return pa.record_batch(columns, list(names))
 
 
 def single_batch_result(batch: Any) -> SqlResult:
-    """Return a result that consists of one batch."""
+    """Return a SQL result that consists of one Arrow record batch."""
 
     async def batches() -> AsyncGenerator[Any, None]:
         if batch.num_rows:

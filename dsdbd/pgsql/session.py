@@ -61,7 +61,7 @@ class Prepared(msgspec.Struct):
 
     @property
     def declared(self) -> tuple[str, ...]:
-        """The name of each type in ``types``, or an empty string if the client left the type unspecified."""
+        """The name of the type that the client declared for each parameter, or an empty string if it declared none."""
         return tuple("" if oid in _UNKNOWN else type_of_oid(oid).name for oid in self.types)
 
 
@@ -80,7 +80,10 @@ class Session:
         self._skip_until_sync = False
         """Whether messages are being discarded until the next Sync."""
         self._limit: asyncio.Timeout | None = None
-        """The timeout of the running statement, which is also used to cancel it."""
+        """The ``asyncio`` timeout of the running statement.
+
+        A cancel request stops the statement by expiring it early.
+        """
         self._is_cancelled = False
         self._handlers: dict[bytes, Callable[[bytes], Coroutine[Any, Any, None]]] = {
             b"Q": self._simple_query,
@@ -185,7 +188,10 @@ class Session:
         self._prepared.put(command.name, prepared, len(command.question.text))
 
     async def _portal_of(self, command: Command | None) -> Portal:
-        """Return a portal for a command without parameters. For EXECUTE, it runs the prepared statement."""
+        """Return a portal (an executable statement) for a command without parameters.
+
+        For an EXECUTE command, the portal runs the prepared statement that the command names.
+        """
         if not isinstance(command, commands.Execute):
             return Portal(command)
         self._runner.verify(command)

@@ -38,7 +38,7 @@ _WITHOUT_EFFECT = re.compile(
 """Matches PostgreSQL settings that do not affect DSDB's results, and custom settings, whose names contain a dot."""
 _ARGUMENT = re.compile(r"(?:\\.|[^\\\s])++", re.DOTALL)
 _ENTRY_BYTES = 100
-"""The approximate overhead of a savepoint or a saved value."""
+"""The approximate memory overhead, in bytes, of a savepoint or of a setting value saved for rollback."""
 
 
 class _Value(msgspec.Struct, frozen=True):
@@ -102,7 +102,7 @@ class SessionSettings:
         return {name: value for name, value in self._reported.items() if before.get(name) != value}
 
     def for_statement(self) -> dict[str, Any]:
-        """Return the fields of ``SqlSession`` that depend on settings."""
+        """Return the session settings that the SQL engine needs, as keyword arguments for ``SqlSession``."""
         names = schema_names(self.get("search_path") or "") or ()
         path = tuple(dict.fromkeys(self._user if name == "$user" else name for name in names))
         return {
@@ -186,7 +186,7 @@ class SessionSettings:
 
     @property
     def depth(self) -> int:
-        """The number of savepoints, plus one for the transaction."""
+        """The transaction nesting depth: the number of savepoints, plus one for the transaction itself."""
         return len(self._levels)
 
     def commit(self) -> None:
@@ -225,7 +225,10 @@ class SessionSettings:
         raise PgsqlError(SqlState.UNKNOWN_SAVEPOINT, f'savepoint "{name}" does not exist')
 
     def _merge_into(self, index: int) -> None:
-        """Merge the levels after ``index`` into that level, keeping the oldest saved value of each setting."""
+        """Merge all savepoints after position ``index`` into the savepoint or transaction at that position.
+
+        For each setting, the oldest value saved for rollback is kept.
+        """
         saved = self._levels[index].saved
         for level in self._levels[index + 1 :]:
             self._saved_bytes -= _ENTRY_BYTES + len(level.name)

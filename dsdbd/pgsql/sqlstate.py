@@ -123,9 +123,9 @@ _TEXTS = (
 )
 """Message patterns for errors that share a DuckDB error type but have different SQLSTATE codes."""
 _MAX_SEARCHED_CHARS = 2_000
-"""The number of characters of an error message that are matched against the patterns.
+"""The number of leading characters of a DuckDB error message that are searched to choose a SQLSTATE code.
 
-Messages can quote a long statement, and the patterns take quadratic time.
+Messages can quote a long statement, and the search patterns take quadratic time.
 """
 _CLASSES: tuple[tuple[type[DSDBError], SqlState], ...] = (
     (ReadOnly, SqlState.READ_ONLY),

@@ -41,9 +41,9 @@ def result_schema(evaluated: Any, names: Sequence[str]) -> Any:
 
 
 async def apply_calls(rows: RowStream, names: Sequence[str], set_config: Callable[[str, str | None, bool], str]) -> Any:
-    """Apply the ``set_config`` calls whose arguments are in the query's single row, and return the result batch.
+    """Apply the ``set_config`` calls of a SELECT to the session, and return the SELECT's result.
 
-    Raises DSDBError.
+    ``rows`` supplies at most one row, whose last columns hold the evaluated arguments of the calls. Raises DSDBError.
     """
     schema = result_schema(rows.schema, names)
     try:
@@ -83,10 +83,11 @@ class DescribedSchema(msgspec.Struct):
 
 
 class Portal(msgspec.Struct):
-    """A statement with bound parameters.
+    """A PostgreSQL portal: a statement with bound parameters that is ready to run.
 
     ``command`` is None for an empty query string. ``formats`` holds the column format codes that the client requested.
-    ``told`` is shared by all portals of a prepared statement.
+    ``told`` is the result schema that was described to the client, and is shared by all portals of a prepared
+    statement.
     """
 
     command: Command | None
@@ -136,9 +137,9 @@ class StatementRunner:
         """Whether the current message has several statements, which form a transaction block without BEGIN."""
         self.portals: NamedObjects[Portal] = NamedObjects("portal", SqlState.UNKNOWN_CURSOR, SqlState.EXISTING_CURSOR)
         self.forget_statements: Callable[[str | None], None] = lambda _: None
-        """Deallocates the named prepared statement, or all prepared statements if called with None."""
+        """A callback that deallocates the named prepared statement, or all prepared statements if called with None."""
         self.add_statement: Callable[[commands.Prepare], Awaitable[None]] | None = None
-        """Checks and stores the statement of a PREPARE command."""
+        """A callback that validates and stores the statement of a PREPARE command."""
 
     def verify(self, command: Command | None) -> None:
         """Raise PgsqlError if the login has expired, or if ``command`` is not allowed in a failed transaction."""
@@ -167,7 +168,11 @@ class StatementRunner:
             self._notify(server.setting(name, value))
 
     async def _access(self) -> StatementAccess:
-        """Free this session's engine slots, wait for current metadata, and return the user's privileges."""
+        """Prepare to run a query, and return the object that checks the user's privileges for it.
+
+        This first finishes the session's running statements by buffering their rows, and waits until the node's
+        metadata is up to date.
+        """
         await self._release_slots()
         await self._queries.catch_up()
         return StatementAccess(self._login)
@@ -246,22 +251,22 @@ class StatementRunner:
                 return Outcome(await self._change_session(command))
 
     async def _release_slots(self) -> None:
-        """Buffer the remaining rows of this session's running statements, which frees their engine slots.
+        """Buffer the remaining rows of this session's running statements, which frees their SQL worker processes.
 
-        A session must not hold one slot while it waits for another, because that could deadlock.
+        A session must not hold one worker while it waits for another, because that could deadlock.
         """
         for rows in self.running_rows():
             await rows.buffer_remaining()
 
     def add_portal(self, name: str, portal: Portal, size_bytes: int) -> None:
-        """Store a portal with the current settings. Raises PgsqlError."""
+        """Store a portal together with a snapshot of the session's current settings. Raises PgsqlError."""
         portal.settings = self._session_fields()
         portal.depth = 0 if self.transaction == IDLE else self.settings.depth
         size_bytes += sum(len(name) + len(value) for name, value in portal.settings["settings"].items())
         self.portals.put(name, portal, size_bytes)
 
     def _session_fields(self) -> dict[str, Any]:
-        """Return the fields of ``SqlSession`` that depend on the settings and the transaction."""
+        """Return the settings and transaction state that the SQL engine needs, as arguments for ``SqlSession``."""
         is_block = self.transaction != IDLE or self.is_implicit_block
         start_us = self._transaction_start_us if is_block else 0
         return self.settings.for_statement() | {"transaction_start_us": start_us, "process_id": self.process_id}
@@ -332,7 +337,10 @@ class StatementRunner:
                 return tag
 
     async def _leave_levels(self, depth: int, *, is_rollback: bool) -> None:
-        """Close the cursors declared at ``depth`` or deeper on rollback; otherwise move them to the parent level."""
+        """Update the open cursors when a savepoint at nesting level ``depth`` is rolled back or released.
+
+        A rollback closes the cursors declared at that level or deeper. Otherwise they move to the enclosing level.
+        """
         for name in self.portals.names():
             portal = self.portals.get(name)
             if portal.depth >= depth:

@@ -20,7 +20,7 @@ from dsdbd.model.timestamps import format_rfc3339nano
 
 _NUMBERS: Final = (ast.IntegerLiteral, ast.NumberLiteral, ast.UnsignedLiteral)
 REDACTED: Final = "[REDACTED]"
-"""Printed in place of a password."""
+"""The text that replaces a password when a statement is formatted."""
 
 
 def quote_identifier(name: str) -> str:

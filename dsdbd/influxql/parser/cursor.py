@@ -89,7 +89,10 @@ class Cursor:
             self.quoted = group == QUOTED_NAME
 
     def _scan(self, end: int) -> None:
-        """Scan a token that the fast-path regex does not match, starting at offset ``end`` (before any whitespace)."""
+        """Scan a token that the fast-path regex for common tokens does not match.
+
+        Scanning starts at offset ``end`` of the query, before any whitespace.
+        """
         before = self._previous
         self._lexer.resume(end, after_word=isinstance(before, re.Match) and before.lastindex == WORD)
         token = self._lexer.scan()
@@ -152,9 +155,9 @@ class Cursor:
         return self.error_at(f"found {token.found}, expected {', '.join(expected)}", token.at)
 
     def expected_adjacent(self, *expected: str) -> QueryParseError:
-        """Return the error for a token that must not follow whitespace.
+        """Return the parse error for a missing token that must directly follow the previous token.
 
-        If whitespace precedes the token, the error reports the whitespace as the unexpected input.
+        If whitespace follows the previous token, the error reports the whitespace as the unexpected input.
         """
         token = self.peek()
         if token.space and token.kind != "EOF":
@@ -172,11 +175,14 @@ class Cursor:
         return QueryParseError(PREFIX + message)
 
     def position(self, at: int) -> tuple[int, int]:
-        """Return the 1-based line and character position of an offset."""
+        """Convert an offset in the query to a 1-based line and character position."""
         return self._lexer.position(at)
 
     def enter_nesting(self) -> None:
-        """Increment the nesting depth and raise if it exceeds the limit. The caller must decrement ``nesting``."""
+        """Enter a nested part of the query, and raise a parse error if the nesting depth exceeds the limit.
+
+        The caller must decrement ``nesting`` after parsing the nested part.
+        """
         self.nesting += 1
         if self.nesting > MAX_QUERY_NESTING:
             raise self.error_at(f"nested more than {MAX_QUERY_NESTING} levels deep", self.peek().at)

@@ -108,7 +108,10 @@ def parse_create_policy(cursor: Cursor) -> CreateRetentionPolicy:
 
 
 def parse_alter(cursor: Cursor) -> AlterRetentionPolicy | AlterMeasurement:
-    """Parse ALTER RETENTION POLICY or ALTER MEASUREMENT. Syntax errors do not list MEASUREMENT as expected."""
+    """Parse ALTER RETENTION POLICY or ALTER MEASUREMENT.
+
+    If neither form matches, the syntax error omits MEASUREMENT from its list of expected keywords.
+    """
     if not cursor.accept("MEASUREMENT"):
         cursor.expect("RETENTION")
         cursor.expect("POLICY")

@@ -141,7 +141,10 @@ def _conjunction(cursor: Cursor) -> Expr:
 
 
 def _join(op: str, terms: Sequence[Expr]) -> Expr:
-    """Join terms left-associatively. A long chain is built as an equivalent balanced tree to limit its depth."""
+    """Combine the operands of an AND or OR chain into a left-associative expression tree.
+
+    A long chain is built as an equivalent balanced tree to limit its depth.
+    """
     if len(terms) > _MAX_UNBALANCED_TERMS:
         middle = len(terms) // 2
         return BinaryExpr(op, _join(op, terms[:middle]), _join(op, terms[middle:]))

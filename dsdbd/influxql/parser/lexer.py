@@ -53,13 +53,16 @@ COMMON_TOKEN: Final = re.compile(
     r"|([0-9]+)(?![0-9.])"
     r"|())"
 )
-"""Matches a common token and its leading whitespace. For any other token, the empty last group matches."""
+"""The lexer's fast path: matches a frequently used kind of token and its leading whitespace.
+
+For any other token, only the pattern's last group, which is empty, matches.
+"""
 WORD: Final = 2
 SYMBOL: Final = 3
 QUOTED_NAME: Final = 5
 OTHER_TOKEN: Final = 9
 KIND_OF_GROUP: Final = ("", "", "", "", "STRING", "IDENT", "NUMBER", "DURATIONVAL", "INTEGER")
-"""The token kind for each ``COMMON_TOKEN`` group that captures a string, an identifier or a number."""
+"""Maps each capture group of the lexer's ``COMMON_TOKEN`` regex to a token kind: string, identifier or number."""
 
 _SPACE = re.compile(r"[ \t\n]+")
 _WORD = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
@@ -110,7 +113,10 @@ def is_bare_identifier(name: str) -> bool:
 
 
 def common_token(match: re.Match[str]) -> Token:
-    """Convert a ``COMMON_TOKEN`` match into a token. The pattern's final catch-all group must not have matched."""
+    """Convert a match of the lexer's fast-path regex, ``COMMON_TOKEN``, into a token.
+
+    The pattern's final catch-all group must not have matched.
+    """
     group, space, start = match.lastindex, match[1], match.end(1)
     assert group is not None
     if group == WORD:
@@ -139,7 +145,7 @@ class Lexer:
         self._end_passed = False
 
     def position(self, at: int) -> tuple[int, int]:
-        """Return the 1-based line and character position of an offset."""
+        """Convert an offset in the query to a 1-based line and character position."""
         at = max(at, 0)
         return self.text.count("\n", 0, at) + 1, at - self.text.rfind("\n", 0, at)
 
@@ -149,11 +155,15 @@ class Lexer:
         return self._end("")
 
     def common_tokens(self) -> Iterator[re.Match[str]]:
-        """Return an iterator over ``COMMON_TOKEN`` matches from the current offset, valid until OTHER_TOKEN matches."""
+        """Return an iterator over the upcoming tokens, as matches of the fast-path regex ``COMMON_TOKEN``.
+
+        The matches are valid only until the catch-all group ``OTHER_TOKEN`` matches, which indicates a token that needs
+        the full lexer.
+        """
         return COMMON_TOKEN.finditer(self.text, self._offset)
 
     def resume(self, end: int, *, after_word: bool) -> None:
-        """Resume scanning at offset ``end``, where ``common_tokens`` stopped.
+        """Resume full scanning at offset ``end`` of the query, where the fast path (``common_tokens``) stopped.
 
         ``after_word`` indicates that the last token was a keyword or an unquoted identifier.
         """

@@ -64,9 +64,10 @@ _check_short = functools.lru_cache(maxsize=1024)(_check)
 
 
 def _repetitions(pattern: str) -> int:
-    """Return the number of optional parts in a pattern, counting each copy of a repeated part.
+    """Estimate the cost of compiling a regex by adding up the repeat counts of its quantifiers.
 
-    The time to compile the pattern grows quadratically with this number.
+    ``?``, ``*`` and ``+`` count as 1, and ``{m,n}`` counts as n. The compilation time grows quadratically with the
+    total.
     """
     if len(pattern) <= MAX_REGEX_REPETITIONS and "{" not in pattern:
         return 0

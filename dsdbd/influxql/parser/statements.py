@@ -154,4 +154,7 @@ _STATEMENTS: Final[_KeywordTable] = {
     "UNDROP": ddl.parse_undrop,
 }
 _NOT_LISTED: Final = frozenset({"DROPPED", "UNDROP"})
-"""Keywords added after version 0.1.0. Syntax errors omit them, because clients compare error messages."""
+"""The statement keywords added after DSDB 0.1.0.
+
+Syntax errors omit them from the list of expected keywords, because clients compare error messages.
+"""

@@ -31,14 +31,20 @@ class EncryptionRequest(msgspec.Struct, frozen=True):
 
 
 class CancelRequest(msgspec.Struct, frozen=True):
-    """A request to cancel the statement running on another connection. Both fields are secret."""
+    """A request to cancel the statement running on another connection.
+
+    The process ID and the key that identify that connection are both secret.
+    """
 
     process: int
     key: int
 
 
 class Parse(msgspec.Struct, frozen=True):
-    """A Parse message. ``types`` holds the type OIDs of the leading parameters; 0 means unspecified."""
+    """A Parse message, which creates a prepared statement.
+
+    ``types`` holds the type OIDs of the leading parameters; 0 means unspecified.
+    """
 
     name: str
     text: str

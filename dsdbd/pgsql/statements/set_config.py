@@ -1,8 +1,9 @@
-"""Recognizes a SELECT that calls ``set_config``. This module performs no I/O.
+"""Recognizes a SELECT that calls PostgreSQL's ``set_config`` function. This module performs no I/O.
 
-The engine cannot change a session, so it only evaluates the arguments of the calls, and the session applies them. That
-is equivalent if the calls are the last columns of a SELECT that returns at most one row, and if nothing is evaluated
-after a call that could depend on it. The engine rejects a call in any other position.
+The SQL engine cannot change session settings, so it only evaluates the arguments of the calls, and the session then
+applies them. This gives the same result as PostgreSQL if the calls are the last columns of a SELECT that returns at
+most one row, and if nothing that could depend on a call is evaluated after it. The engine rejects a call in any other
+position.
 """
 
 from __future__ import annotations
@@ -51,7 +52,7 @@ def parse_set_config(reader: TokenReader, text: str, end: int) -> SetConfig | No
 
 
 def _expression(reader: TokenReader, *ends: str) -> list[Token]:
-    """Consume and return the tokens up to the first of ``ends`` that is outside brackets."""
+    """Consume and return the tokens of one expression, up to the first token in ``ends`` that is outside brackets."""
     found, depth = [], 0
     while reader.next is not END and (depth or not reader.sees(*ends)):
         depth += reader.sees("(", "[") - reader.sees(")", "]")
@@ -82,7 +83,10 @@ def _call(column: list[Token]) -> tuple[str, list[list[Token]]] | None:
 
 
 def _column_name(rest: list[Token]) -> str:
-    """Return the column name from the tokens after a call, or an empty string if they are not just an alias."""
+    """Return the column name given by the tokens that follow a ``set_config`` call in a select list.
+
+    Return an empty string if the tokens are anything other than an optional alias.
+    """
     match rest:
         case []:
             return "set_config"

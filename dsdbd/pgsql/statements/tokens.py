@@ -12,7 +12,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
 END = Token(Kind.SYMBOL, "", -1, -1)
-"""The sentinel that follows the last token."""
+"""The sentinel token that marks the end of a statement."""
 
 
 def split_statements(text: str) -> Iterator[tuple[int, int]]:

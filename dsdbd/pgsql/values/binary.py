@@ -135,7 +135,11 @@ def _numeric_of_text(text: str) -> bytes:
 
 
 def _limbs(values: pa.Array, factor: int) -> tuple[Any, list[Any]]:
-    """Return a mask of the negative values, and the magnitudes times ``factor`` as 32-bit limbs, lowest first."""
+    """Split 128-bit decimals into signs and 32-bit words, for multi-precision arithmetic in NumPy.
+
+    Return a mask of the negative values, and the words of the absolute values multiplied by ``factor``, least
+    significant word first.
+    """
     halves = np.frombuffer(values.buffers()[1], "<u8", 2 * len(values), values.offset * 16).reshape(-1, 2)
     halves = np.where(valid(values)[:, None], halves, 0)
     is_negative = halves[:, 1] >> np.uint64(63) == 1
@@ -167,7 +171,7 @@ def _list(values: pa.Array) -> pa.Array:
 
 
 def sized(values: pa.Array) -> pa.Array:
-    """Prefix each value with its length. A null is encoded as the length -1."""
+    """Prefix each encoded value with its length, as PostgreSQL's wire format requires. A null has the length -1."""
     return pc.binary_join_element_wise(*with_lengths([values]), b"", null_handling="replace", null_replacement=b"")
 
 

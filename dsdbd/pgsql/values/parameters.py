@@ -34,7 +34,7 @@ if TYPE_CHECKING:
 
 _TRUE, _FALSE = ("true", "yes", "on", "1"), ("false", "no", "off", "0")
 _STRING_TYPES = frozenset(("bpchar", "char", "cstring", "json", "name", "text", "unknown", "varchar", "xml"))
-"""The types whose binary format is their text format."""
+"""The PostgreSQL types whose binary wire format is identical to their text format."""
 _MAX_NUMERIC_DIGITS = 2_000
 """The maximum number of digits on each side of the decimal point in a numeric parameter.
 
@@ -193,7 +193,10 @@ def _timestamp(type_name: str, time_us: int) -> Any:
 
 
 def _infinity(number: int, bits: int, type_name: str) -> TypedText | None:
-    """Return the infinite value that the maximum or the minimum integer represents, or None for other integers."""
+    """Return ``infinity`` or ``-infinity`` if a binary date or timestamp parameter encodes it, otherwise None.
+
+    PostgreSQL encodes these values as the maximum and the minimum integer.
+    """
     text = {2**bits - 1: "infinity", -(2**bits): "-infinity"}.get(number)
     return None if text is None else TypedText(type_name, text)
 

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 SECOND_US = 1_000_000
 _DAY_US = 86_400 * SECOND_US
 _FIRST_US, _LAST_US = -62_135_596_800 * SECOND_US, 253_402_300_800 * SECOND_US
-"""The range of the years 1 to 9999, which are written with four digits."""
+"""The time range of the years 1 to 9999, in which dates are formatted with a four-digit year."""
 _ZONE_RANGE_US = 9 * 10**15
 """The limit of the timestamp range (the years 1684 to 2255) for which UTC offsets are looked up.
 
@@ -98,7 +98,10 @@ def _one_by_one(values: pa.Array, text_of: Callable[[Any], str]) -> pa.Array:
 
 
 def _reformat_masked(texts: pa.Array, values: pa.Array, odd: pa.Array, text_of: Callable[[Any], str]) -> pa.Array:
-    """Return ``texts`` with the entries selected by the mask ``odd`` reformatted by ``text_of``."""
+    """Return the formatted column ``texts``, with the entries selected by the mask ``odd`` formatted again.
+
+    ``text_of`` formats each of those entries from its original value in ``values``.
+    """
     if not pc.any(odd).as_py():
         return texts
     odd = odd.fill_null(False)
@@ -157,7 +160,10 @@ def _trimmed(texts: pa.Array) -> pa.Array:
 
 
 def _is_far(values: pa.Array, unit_us: int) -> pa.Array:
-    """Return a mask of the values outside the years 1 to 9999. ``unit_us`` is their unit in microseconds."""
+    """Return a mask of the dates or timestamps outside the years 1 to 9999.
+
+    ``unit_us`` is their unit in microseconds.
+    """
     return pc.or_(pc.less(values, _FIRST_US // unit_us), pc.greater_equal(values, _LAST_US // unit_us))
 
 
