@@ -32,10 +32,10 @@ if TYPE_CHECKING:
     from dsdbd.sql.interface import SqlSession
 
 _THREADS_PER_SLOT = 4
-"""The number of threads per execution slot.
+"""The number of threads reserved for each SQL statement that may run concurrently.
 
-A slot needs several, because the thread of a cancelled statement may still be scanning when the next statement takes
-over the slot.
+One thread is not enough, because the thread of a cancelled statement may still be scanning when the next statement
+starts.
 """
 
 
@@ -112,7 +112,10 @@ class SqlEngine:
         )
 
     async def _start_execution(self, text: str, session: SqlSession, stack: contextlib.ExitStack) -> Execution:
-        """Wait for a worker and return an ``Execution`` for the statement. Closing ``stack`` stops it."""
+        """Wait for a free worker process, and return the ``Execution`` that runs the statement on it.
+
+        Closing the exit stack ``stack`` stops the statement.
+        """
         config = self._node.config
         if not config.sql.enabled:
             raise RequestError("SQL is disabled on this node: [sql] enabled is false")

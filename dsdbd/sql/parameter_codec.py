@@ -29,7 +29,7 @@ _DECODERS: Mapping[str, Callable[[Any], object]] = {
 
 
 def encode_value(value: object) -> Any:
-    """Return a type tag and a payload that MessagePack can represent."""
+    """Encode a statement parameter as a type tag and a payload that MessagePack can represent."""
     match value:
         case None | bool() | float() | str() | bytes():
             return "plain", value
@@ -57,6 +57,6 @@ def encode_value(value: object) -> Any:
 
 
 def decode_value(encoded: Any) -> Any:
-    """Decode a value that was encoded by ``encode_value``."""
+    """Decode a statement parameter that was encoded by ``encode_value``."""
     tag, payload = encoded
     return _DECODERS[tag](payload)

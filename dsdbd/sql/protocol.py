@@ -21,7 +21,10 @@ from dsdbd.sql.interface import Description, Dialect
 from dsdbd.sql.literals.timestamps import Context
 
 CHUNK_BYTES = 4 << 20
-"""The target maximum size of the rows in one message, which bounds the daemon's memory use per statement."""
+"""The target maximum size of the rows in one message between the daemon and a SQL worker.
+
+It bounds the daemon's memory use per statement.
+"""
 _HEADER = struct.Struct("<QQ")
 
 
@@ -38,7 +41,10 @@ class InstanceLimits(msgspec.Struct, frozen=True):
 
 
 class FunctionsSource(msgspec.Struct, frozen=True):
-    """One version of the contents of ``[sql] functions-file``. ``problem`` is set if it could not be read."""
+    """One version of the user-defined functions file, ``[sql] functions-file``.
+
+    ``problem`` holds the error if the file could not be read.
+    """
 
     path: str
     code: bytes
@@ -46,7 +52,10 @@ class FunctionsSource(msgspec.Struct, frozen=True):
 
 
 class Setup(_Message, frozen=True):
-    """The configuration of a worker. The worker uses the first version in ``functions`` that loads."""
+    """The message that configures a new SQL worker process.
+
+    ``functions`` holds versions of the user-defined functions file; the worker uses the first version that loads.
+    """
 
     limits: InstanceLimits
     temp_dir: str
@@ -65,7 +74,7 @@ class Ready(_Message, frozen=True):
 
 
 class Client(msgspec.Struct, frozen=True):
-    """The parts of an ``SqlSession`` that a worker needs."""
+    """The part of a client's session state (``SqlSession``) that is sent to a SQL worker process."""
 
     database: str
     user: str | None
@@ -82,7 +91,7 @@ class Client(msgspec.Struct, frozen=True):
 
 
 class Run(_Message, frozen=True):
-    """Run a statement. ``parameters`` is encoded by ``parameter_codec``."""
+    """The daemon's command to a SQL worker to run a statement. ``parameters`` is encoded by ``parameter_codec``."""
 
     text: str
     client: Client
@@ -90,20 +99,20 @@ class Run(_Message, frozen=True):
 
 
 class Describe(_Message, frozen=True):
-    """Determine the parameter types and result columns of a statement without running it."""
+    """The daemon's command to a SQL worker to report a statement's parameter types and columns without running it."""
 
     text: str
     client: Client
 
 
 class FindTables(_Message, frozen=True):
-    """Look up table names. The response is ``Tables``."""
+    """A SQL worker's request to the daemon to look up tables by name. The response is ``Tables``."""
 
     paths: list[tuple[str, ...]]
 
 
 class FoundTable(msgspec.Struct, frozen=True):
-    """A measurement, or a system table if ``policy`` is empty.
+    """A table that the daemon found for a SQL worker: a measurement, or a system table if ``policy`` is empty.
 
     ``qualifiers`` lists the prefixes with which a column reference may qualify the table name. ``content`` is the
     encoded schema of a measurement, or the rows of a system table.
@@ -123,13 +132,13 @@ class Tables(_Message, frozen=True):
 
 
 class ListCatalog(_Message, frozen=True):
-    """List the objects that the user may see. The response is ``Catalog``."""
+    """A SQL worker's request for the databases, users and tables that the user may see. The response is ``Catalog``."""
 
     with_tables: bool
 
 
 class Catalog(_Message, frozen=True):
-    """The objects that a user may see.
+    """The daemon's response to a SQL worker that lists the databases, users and tables that a user may see.
 
     ``system_tables`` is an Arrow IPC stream with a struct column for each system table. ``measurements`` has the
     encoded measurement schemas for each SQL schema of the session's database.
@@ -142,28 +151,31 @@ class Catalog(_Message, frozen=True):
 
 
 class OpenScan(_Message, frozen=True):
-    """Start a scan for an encoded query plan. The response is the first ``Rows`` message."""
+    """A SQL worker's request to the daemon to start a scan for an encoded query plan.
+
+    The response is the first ``Rows`` message of the scan.
+    """
 
     scan: int
     plan: bytes
 
 
 class ContinueScan(_Message, frozen=True):
-    """Request the next ``Rows`` message of an open scan."""
+    """A SQL worker's request to the daemon for the next ``Rows`` message of an open scan."""
 
     scan: int
 
 
 class ReadAggregates(_Message, frozen=True):
-    """Compute the partial result of an encoded plan. The response is ``Aggregates``."""
+    """A SQL worker's request for the partial aggregates of an encoded query plan. The response is ``Aggregates``."""
 
     plan: bytes
 
 
 class Aggregates(_Message, frozen=True):
-    """The response to ``ReadAggregates``.
+    """The daemon's response to a SQL worker's request for partial aggregates (``ReadAggregates``).
 
-    The payload is an encoded partial result, or empty if the worker has to scan the rows instead.
+    The payload holds the encoded partial aggregates, or is empty if the worker has to scan the rows instead.
     """
 
 
@@ -189,10 +201,11 @@ class Described(_Message, frozen=True):
 
 
 class Failed(_Message, frozen=True):
-    """The message that reports a failed statement. The first three fields are the fields of ``SqlError``.
+    """The message with which a SQL worker tells the daemon that a statement failed.
 
-    ``is_from_request`` is true if the last ``RequestFailed`` caused the failure. ``is_fatal`` is true if the worker
-    must not be reused. ``traceback`` is set for an internal error.
+    ``message``, ``kind`` and ``position`` are the fields of ``SqlError``. ``is_from_request`` is true if the cause is a
+    failed request to the daemon (the last ``RequestFailed``). ``is_fatal`` is true if the worker must not be reused.
+    ``traceback`` is set for an internal error.
     """
 
     message: str = ""
@@ -208,7 +221,7 @@ Request: TypeAlias = FindTables | ListCatalog | OpenScan | ContinueScan | ReadAg
 Response: TypeAlias = Tables | Catalog | Rows | Aggregates | RequestFailed
 Message: TypeAlias = Setup | Ready | Command | Request | Response | Described | Failed
 Frame: TypeAlias = tuple[Message, Any]
-"""A message and its payload."""
+"""A message between the daemon and a SQL worker, together with its binary payload."""
 
 
 class Channel:

@@ -21,7 +21,10 @@ if TYPE_CHECKING:
 
 REDACTED = "[REDACTED]"
 _MAX_DECODINGS = 3
-"""The maximum number of percent-decoding rounds: one each for the daemon, a nested URL and a faulty proxy."""
+"""How many times a string is percent-decoded while it is searched for passwords.
+
+A password may be encoded once for the request to the daemon, once more in a nested URL, and again by a faulty proxy.
+"""
 _MAX_PASSWORDS = 16
 """The maximum number of occurrences of "password" to analyse, because each may require a scan of the remaining string.
 
@@ -115,7 +118,7 @@ def _secrets_in_any_encoding(text: str, decodings: int) -> list[_Range]:
 
 
 def _before_decoding(text: str, ranges: list[_Range]) -> list[_Range]:
-    """Map ranges of the decoded string to ranges of ``text``."""
+    """Map character ranges in the percent-decoded form of ``text`` back to ranges in ``text`` itself."""
     # Starting at the decoded offset ``starts[i]``, the original offset is greater by ``shifts[i]``.
     starts, shifts = [0], [0]
     for run in _ESCAPES.finditer(text):

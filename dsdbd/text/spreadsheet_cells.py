@@ -29,17 +29,17 @@ def escape(strings: Any) -> Any:
 
 
 def unescape(strings: Any) -> Any:
-    """Return an Arrow array of strings without the apostrophes that ``escape`` adds."""
+    """Return an Arrow array of strings without the apostrophes that ``escape`` puts before spreadsheet formulas."""
     return _replace_prefix(strings, f"^'({_FORMULA})", r"\1")
 
 
 def escape_text(text: str) -> str:
-    """Escape a single string, using the same rules as ``escape``."""
+    """Prepend an apostrophe to a single string if a spreadsheet would evaluate it as a formula; see ``escape``."""
     return f"'{text}" if _matches_formula(text) else text
 
 
 def unescape_text(text: str) -> str:
-    """Unescape a single string, using the same rules as ``unescape``."""
+    """Remove the apostrophe that protects a single string from being evaluated as a spreadsheet formula."""
     return text[1:] if text.startswith("'") and _matches_formula(text) else text
 
 
@@ -56,7 +56,10 @@ def _replace_prefix(strings: Any, pattern: str, replacement: str) -> Any:
 
 
 def _may_contain_formula(strings: Any) -> bool:
-    """Return True if any string may be a formula. Checking only first bytes is much cheaper than the regex."""
+    """Return True if any string in an Arrow array may be a spreadsheet formula.
+
+    Only the first byte of each string is checked, which is much cheaper than matching the formula regex.
+    """
     if strings.type != pa.string():
         return True
     _, offsets, data = strings.buffers()

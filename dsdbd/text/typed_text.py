@@ -31,7 +31,7 @@ SMART_QUOTED = (
     f"[{_DOUBLE_QUOTES[1:]}](?P<double>[^{_DOUBLE_QUOTES}\n]*)[{_DOUBLE_QUOTES}]"
     f"|[{_SINGLE_QUOTES[1:]}](?P<single>[^{_SINGLE_QUOTES}\n]*)[{_SINGLE_QUOTES}]"
 )
-"""A pattern fragment for ``plain_outside`` that matches a string in typographic quotes."""
+"""A regex fragment that matches a string in typographic quotes, for use in patterns passed to ``plain_outside``."""
 _INVISIBLE = re.compile(f"[{_UNICODE_SPACES}{_ZERO_WIDTH}\u2028\u2029\x00-\x08\x0b-\x1f\x7f-\x9f]")
 _PLAIN = (
     {code: code - 0xFEE0 for code in range(0xFF01, 0xFF5F)}  # full-width forms

@@ -50,7 +50,11 @@ def rewrite_arrays(text: str) -> str:
 
 
 def _edit(found: list[Token], index: int) -> tuple[int, int, str] | None:
-    """Return the range to replace and its new text, or None if the string at ``index`` is not used as an array."""
+    """Return the edit that rewrites the string token at ``index`` as a DuckDB array or IN list.
+
+    The edit is a start offset, an end offset and the new text. Return None if the statement does not use the string as
+    an array.
+    """
     literal = found[index]
     before = [*[""] * 4, *map(_word, found[max(index - 4, 0) : index])]
     after = [*map(_word, found[index + 1 : index + _MAX_TYPE_TOKENS]), ""]

@@ -88,7 +88,7 @@ def _pg_class(contents: Contents) -> Columns:
 
 
 class _AllColumns:
-    """The columns of all relations: first the session's tables, then the catalog relations."""
+    """The columns that the PostgreSQL catalogs list: those of the session's tables, then those of the catalogs."""
 
     def __init__(self, contents: Contents) -> None:
         own = list(definitions().values())
@@ -109,11 +109,11 @@ class _AllColumns:
         self.numbers = pa.array(numpy.concatenate([numpy.arange(1, count + 1) for count in counts]))
 
     def of_relations(self, values: Sequence[object]) -> Any:
-        """Expand per-relation values into per-column values by repeating each for its relation's columns."""
+        """Given one value per table, return an array with one entry per column that repeats the value of its table."""
         return pa.array(values).take(self._relations)
 
     def of_types(self, value: Callable[[PostgresType], object]) -> Any:
-        """Return an array with the result of calling ``value`` on each column's type."""
+        """Return an array with one entry per table column: the result of calling ``value`` on the column's type."""
         return pa.array([value(kind) for kind in self._types.values()]).take(self._kinds)
 
 
@@ -325,7 +325,7 @@ SESSION_RELATIONS: dict[str, Callable[[Contents], Columns]] = {
         (oid, is_visible) for oid, _, _, is_visible in _relation_entries(contents)
     ),
 }
-"""The builder function for each relation whose contents depend on the session."""
+"""The function that builds the rows of each PostgreSQL catalog relation whose contents depend on the session."""
 
 TABLE_RELATIONS = frozenset(
     (
@@ -333,4 +333,4 @@ TABLE_RELATIONS = frozenset(
         *("dsdb_schema_names", "dsdb_schema_oids", "dsdb_table_names", "dsdb_table_oids", "dsdb_visible_oids"),
     )
 )
-"""The session-dependent relations that require the list of tables in the session's database."""
+"""The PostgreSQL catalog relations that can only be built from the list of tables in the session's database."""

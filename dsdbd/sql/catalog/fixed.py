@@ -9,9 +9,10 @@ from dsdbd.sql.catalog.names import OWNER_OID
 from dsdbd.sql.catalog.types import postgres_types, type_functions
 
 Columns: TypeAlias = Mapping[str, Any]
-"""Column values by name: a list or array with one value per row, or one value for all rows.
+"""The contents of a PostgreSQL catalog relation, keyed by column name.
 
-Omitted columns are NULL, or have a default value if they are NOT NULL.
+Each column is a list or array with one value per row, or a single value for all rows. Omitted columns are NULL, or have
+a default value if they are NOT NULL.
 """
 
 PG_CATALOG_OID = 11
@@ -19,7 +20,10 @@ HEAP, TABLESPACE = 2, 1663
 
 
 def lookup_columns(pairs: Iterable[tuple[object, object]]) -> Columns:
-    """Return the columns of a key-value relation, which functions and casts use to look up names and OIDs."""
+    """Return the columns of a two-column lookup table that holds the given key-value pairs.
+
+    The emulated PostgreSQL functions and casts use such tables to look up names and OIDs.
+    """
     found: dict[str, str] = {}
     for key, value in pairs:
         found.setdefault(str(key), str(value))

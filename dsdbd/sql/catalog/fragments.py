@@ -18,7 +18,7 @@ _NON_FUNCTION_WORDS = frozenset(_WORDS_BEFORE_BRACKETS.split())
 
 
 class Fragment(msgspec.Struct):
-    """A token or a rewritten expression in the output.
+    """A token or a rewritten expression in the output of the PostgreSQL-to-DuckDB catalog query translator.
 
     ``start`` is the index of the first fragment of the expression that ends with this fragment. ``name`` is the column
     name that PostgreSQL would assign to the expression, if DuckDB would choose a different name.
@@ -31,7 +31,11 @@ class Fragment(msgspec.Struct):
 
 
 class Bracket(msgspec.Struct):
-    """An open bracket, with its index in the output, the preceding word, and the indexes of its commas."""
+    """A bracket that has been opened but not yet closed in a statement that is being translated.
+
+    It records the bracket's index in the translated output, the preceding word, and the indexes of the commas inside
+    it.
+    """
 
     place: int
     word: str
@@ -44,7 +48,10 @@ class Bracket(msgspec.Struct):
 
 
 class Fragments:
-    """The translated statement so far, as a list of fragments and a stack of open brackets."""
+    """The part of a statement that has been translated so far.
+
+    It consists of a list of fragments (tokens or rewritten expressions) and a stack of open brackets.
+    """
 
     def __init__(self) -> None:
         self._all: list[Fragment] = []
@@ -58,22 +65,22 @@ class Fragments:
 
     @property
     def name(self) -> str:
-        """PostgreSQL's column name for the last expression, or an empty string if DuckDB chooses the same name."""
+        """PostgreSQL's column name for the most recently translated expression, or "" if DuckDB uses the same name."""
         return self._all[-1].name if self._all else ""
 
     def last(self, count: int) -> list[str]:
-        """Return the text of the last ``count`` fragments, padded at the front with empty strings."""
+        """Return the text of the last ``count`` tokens of the translated output, padded in front with empty strings."""
         return [*[""] * count, *(fragment.text for fragment in self._all[-count:])][-count:]
 
     @property
     def operand(self) -> int:
-        """The index of the first fragment of the last expression."""
+        """The index in the translated output at which the most recent expression starts."""
         return self._all[-1].start if self._all else 0
 
     def write(self, token: Token, text: str | None = None, start: int | None = None) -> None:
-        """Append a token to the output, or ``text`` in its place.
+        """Append a token to the translated output, or append ``text`` instead of the token's own text.
 
-        ``start`` is the index at which the token's expression starts.
+        ``start`` is the index in the output of the expression that the token belongs to.
         """
         place = len(self._all) if start is None else start
         self._all.append(Fragment(token.space, token.text if text is None else text, place))
@@ -102,7 +109,7 @@ class Fragments:
         return bracket
 
     def end_window(self, bracket: Bracket) -> None:
-        """Attach the OVER clause that was just closed to the preceding call, which determines the column name."""
+        """Treat a completed OVER clause and the preceding function call as one expression, named after the function."""
         if bracket.place > 1 and (call := self._all[bracket.place - 2]).name:
             self._all[-1].start, self._all[-1].name = call.start, call.name
 
@@ -113,13 +120,14 @@ class Fragments:
         return [] if found == [""] else found
 
     def text_from(self, begin: int, end: int | None = None) -> str:
-        """Return the text of the fragments from index ``begin`` up to ``end``."""
+        """Return the text of the translated output from token index ``begin`` up to ``end``."""
         return "".join(fragment.space + fragment.text for fragment in self._all[begin:end]).strip()
 
     def replace(self, start: int, text: str, name: str = "") -> None:
-        """Replace the fragments from index ``start`` with ``text``. Raises SqlError if ``text`` is too long.
+        """Replace the end of the translated output, from token index ``start``, with the expression ``text``.
 
-        ``name`` is the column name of the new expression. It defaults to the name of the last fragment.
+        ``name`` is the column name of the new expression, and defaults to the name of the last replaced token. Raises
+        SqlError if ``text`` is too long.
         """
         if len(text) > MAX_CATALOG_EXPRESSION_CHARS:
             raise SqlError("an expression with PostgreSQL functions or casts is too long", "Parser")

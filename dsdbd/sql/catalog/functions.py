@@ -15,15 +15,19 @@ NULL_BIGINT = "CAST(NULL AS BIGINT)"
 
 
 def lookup(relation: str, key: str) -> str:
-    """Return a subquery that looks up ``key`` in a relation built by ``lookup_columns``.
+    """Return a SQL subquery that looks up the expression ``key`` in the key-value table ``relation``.
 
-    The relation's column names are chosen so that they cannot shadow a column that ``key`` refers to.
+    ``lookup_columns`` builds such tables. Their column names are chosen so that they cannot shadow a column that
+    ``key`` refers to.
     """
     return f"(SELECT lookup_value FROM {relation} WHERE lookup_key = CAST({key} AS VARCHAR))"  # noqa: S608
 
 
 def lookup_each(relation: str, keys: str) -> str:
-    """Return an expression that maps each key in an array to its value. Unknown keys are left unchanged."""
+    """Return a SQL expression that replaces each element of an array with its value in a key-value lookup table.
+
+    Elements that are not in the table are left unchanged.
+    """
     return (
         f"CASE WHEN {keys} IS NOT NULL THEN ARRAY(SELECT coalesce(lookup_value, lookup_item) "  # noqa: S608
         f"FROM unnest(CAST({keys} AS VARCHAR[])) WITH ORDINALITY lookup_items(lookup_item, lookup_index) "
@@ -32,7 +36,7 @@ def lookup_each(relation: str, keys: str) -> str:
 
 
 def lookup_oid(relation: str, key: str) -> str:
-    """Return an expression that looks up the OID of the name ``key`` in ``relation``."""
+    """Return a SQL expression that looks up the OID for the object name ``key`` in the lookup table ``relation``."""
     return f"CAST({lookup(relation, key)} AS UINTEGER)"
 
 
@@ -98,7 +102,7 @@ FUNCTIONS: dict[str, str] = {
 
 
 def call(name: str, arguments: list[str]) -> str:
-    """Return the DuckDB expression for a call to a function in ``FUNCTIONS``.
+    """Return the DuckDB expression that emulates a call to one of the PostgreSQL functions in ``FUNCTIONS``.
 
     Raises IndexError if the call has too few arguments.
     """
@@ -145,7 +149,10 @@ DEFINITIONS = (
         "THEN buckets + 1 ELSE CAST(floor((operand - low) * buckets / (high - low)) AS INTEGER) + 1 END"
     ),
 )
-"""PostgreSQL's time and histogram functions and its ``jsonb`` type, which are available without translation."""
+"""DuckDB definitions of PostgreSQL's time and histogram functions and of its ``jsonb`` type.
+
+A statement can use them without being rewritten.
+"""
 
 TYPES: dict[str, str] = {
     "aclitem": "VARCHAR",
@@ -172,4 +179,4 @@ OID_ALIAS_TYPES = {
     "regrole": ("dsdb_role_names", "dsdb_role_oids"),
     "regtype": ("dsdb_type_names", "dsdb_type_oids"),
 }
-"""For each OID alias type, the lookup relations that map OIDs to names and names to OIDs."""
+"""For each OID alias type, such as ``regclass``, the lookup tables that map OIDs to names and names to OIDs."""

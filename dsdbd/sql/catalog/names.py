@@ -11,7 +11,7 @@ OWNER = "dsdb"
 """The role that owns all databases, schemas and tables. No client logs in as this role."""
 OWNER_OID = 10
 FIRST_OID = 16_384
-"""Lower OIDs are reserved for PostgreSQL's built-in objects."""
+"""The lowest OID for DSDB's objects. Lower OIDs are reserved for PostgreSQL's built-in objects."""
 _OID_COUNT = 2**31 - FIRST_OID
 
 _PLAIN = re.compile(r"[a-z_][a-z0-9_$]*")
@@ -52,7 +52,7 @@ def display_name(schema: str, name: str, *, is_visible: bool) -> str:
 
 
 def written_names(schema: str, name: str, *, is_visible: bool) -> set[str]:
-    """Return every spelling of a table's name: quoted or unquoted, and unqualified if the table is visible."""
+    """Return every way to write a table's name: quoted or unquoted, and without its schema if on the search path."""
     names, schemas = {quoted(name), _in_quotes(name)}, {quoted(schema), _in_quotes(schema)}
     found = {f"{parent}.{child}" for parent in schemas for child in names}
     return found | names if is_visible else found

@@ -28,7 +28,7 @@ def relations(
     users: Sequence[str],
     view: SessionView = DEFAULT_VIEW,
 ) -> dict[str, Any]:
-    """Return the relations that a ``Translation`` references, keyed by the name to register in DuckDB.
+    """Build the PostgreSQL catalog relations that a statement reads, keyed by the name to register in DuckDB.
 
     ``tables`` lists the tables of ``database``. A measurement takes precedence over a catalog relation with the same
     name, unless the statement qualifies the name with ``pg_catalog``.

@@ -25,7 +25,10 @@ SESSION_FUNCTIONS = (
 
 
 def session_call(name: str, arguments: list[str], database: str, view: SessionView) -> str:
-    """Return the DuckDB expression for a call to a function in ``SESSION_FUNCTIONS``. Raises SqlError."""
+    """Return the DuckDB expression for a call to a session-dependent PostgreSQL function. Raises SqlError.
+
+    ``SESSION_FUNCTIONS`` lists these functions.
+    """
     match name, arguments:
         case "current_database", []:
             return string_literal(database)

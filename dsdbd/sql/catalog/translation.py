@@ -90,7 +90,7 @@ def translate(text: str, database: str, user: str, view: SessionView = DEFAULT_V
 
 
 class _Translator:
-    """Translates in a single pass over the tokens, rewriting each expression when it ends."""
+    """Translates a PostgreSQL catalog query for DuckDB in one pass, rewriting each expression after its last token."""
 
     def __init__(self, text: str, database: str, user: str, view: SessionView) -> None:
         self._tokens = list(tokens_of(text))

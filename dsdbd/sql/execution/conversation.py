@@ -39,13 +39,13 @@ class Conversation:
         """Whether the statement has finished and the worker is ready for the next statement."""
 
     def start(self, command: protocol.Command) -> protocol.Frame:
-        """Send a statement and return the first part of its result. Raises DSDBError."""
+        """Send a statement to the worker process and return the first part of its result. Raises DSDBError."""
         self._worker.wait_until_ready()
         self._worker.send(command)
         return self.next_result()
 
     def next_result(self) -> protocol.Frame:
-        """Return the next ``Rows`` or ``Described`` message with its payload. Raises DSDBError."""
+        """Return the worker's next result message (``Rows`` or ``Described``) with its payload. Raises DSDBError."""
         while True:
             message, payload = self._worker.receive()
             if isinstance(message, protocol.Rows | protocol.Described):
@@ -135,7 +135,7 @@ def _chunks(batches: Generator[Any, None, None], max_bytes: int) -> Generator[pr
 
 
 def _drain(chunk: list[Any]) -> Any:
-    """Encode the batches and empty the list, so that a suspended scan does not retain them."""
+    """Encode a list of record batches and empty the list, so that a paused scan does not keep them in memory."""
     payload = protocol.encode_rows(chunk[0].schema, chunk)
     chunk.clear()
     return payload

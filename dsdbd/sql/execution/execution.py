@@ -1,6 +1,7 @@
-"""Runs one statement on a worker and enforces its memory limit.
+"""Runs one SQL statement on a worker process and enforces its memory limit.
 
-If the client stops reading, the remaining rows are spooled so that the execution slot can be freed.
+If the client stops reading, the remaining rows are spooled to a temporary file, so that another statement can use the
+worker.
 """
 
 from __future__ import annotations
@@ -28,9 +29,9 @@ log = structlog.get_logger("sql")
 _Result = TypeVar("_Result")
 _CHECK_INTERVAL_S = 0.02
 _SMALL_STATEMENT_BYTES = 24 << 20
-"""The minimum memory growth for a statement to be cancelled when the node's memory budget is exhausted.
+"""The amount of memory below which a SQL statement is not cancelled when the node's memory budget is exhausted.
 
-Cancelling a statement that uses less would free too little memory.
+Cancelling a statement that has allocated less would free too little memory.
 """
 _SPOOL_AFTER_S = 1.0
 _CANCEL_AFTER_S = 5.0
@@ -43,7 +44,7 @@ _PAUSED = (
 class Execution:
     """A running SQL statement. Must be used on the event loop.
 
-    ``spools`` contains the result spools of all statements, which share one size limit.
+    ``spools`` contains the temporary files that hold the unread results of all statements, which share one size limit.
     """
 
     def __init__(
@@ -63,16 +64,22 @@ class Execution:
         self._spools = spools
         self._loop = asyncio.get_running_loop()
         self._work: asyncio.Future[Any] | None = None
-        """The call that is running in a thread. The call may continue after the client has disconnected."""
+        """The future of the blocking call that a thread is currently making for this statement, or None.
+
+        The call may continue after the client has disconnected.
+        """
         self._has_worker = True
         self.on_freed: Callable[[], None] = lambda: None
-        """Called when the statement frees its slot. The client may still be reading buffered rows."""
+        """A callback that runs when the statement releases its worker.
+
+        The client may still be reading buffered rows.
+        """
         self._failure: DSDBError | None = None
         self._paused_since_s: float | None = None
         self._timer = self._loop.call_later(_CHECK_INTERVAL_S, self._check)
 
     async def start(self, command: protocol.Command) -> protocol.Frame:
-        """Send the statement and return the first part of its result. Raises DSDBError."""
+        """Send the statement to the worker process and return the first part of its result. Raises DSDBError."""
         frame = await self._wait(self._in_thread(self._conversation.start, command))
         self._paused_since_s = self._loop.time()
         return frame
@@ -99,7 +106,7 @@ class Execution:
         return payload
 
     def close(self) -> None:
-        """Free the execution slot immediately, and the other resources once no thread is using them."""
+        """Release the statement's worker process immediately, and its other resources once no thread is using them."""
         if self._has_worker or self._spool:
             self._cancelled.cancel("the client disconnected")
         self._free_worker()
@@ -177,7 +184,7 @@ class Execution:
         return None
 
     def _fill_spool(self, free_bytes: int) -> None:
-        """Move rows from the worker to the spool until the client resumes. Runs in a thread."""
+        """Move result rows from the worker to a temporary file until the client resumes reading. Runs in a thread."""
         goal_bytes = self._spool.size_bytes + min(free_bytes, 8 * protocol.CHUNK_BYTES)
         while self._paused_since_s is not None and self._spool.size_bytes < goal_bytes:
             self._spool.append(self._conversation.next_result()[1])

@@ -35,9 +35,9 @@ def default_schema(state: MetaState, database: str) -> str:
 
 
 def locations_of(state: MetaState, session: SqlSession, qualifier: Sequence[str]) -> list[TableLocation]:
-    """Return the locations to search, in order, for a table name with this qualifier.
+    """Return the retention policies or the system schema to search, in order, for a table name.
 
-    Raises SqlError if the qualifier is ambiguous.
+    ``qualifier`` holds the database and schema names that precede the table name. Raises SqlError if it is ambiguous.
     """
     match qualifier:
         case []:
@@ -59,7 +59,7 @@ def locations_of(state: MetaState, session: SqlSession, qualifier: Sequence[str]
 
 
 def qualifiers_of(state: MetaState, location: TableLocation) -> tuple[tuple[str, ...], ...]:
-    """Return every qualifier that refers to the given retention policy or system schema."""
+    """Return every table name prefix, such as ``db.rp``, that refers to a retention policy or the system schema."""
     schemas = [location.policy or SYSTEM_SCHEMA]
     if location.policy and location.policy == state.databases[location.database].default_rp:
         schemas.append(default_schema(state, location.database))
@@ -87,9 +87,9 @@ def _database(state: MetaState, session: SqlSession, written: str) -> str:
 
 
 def _in_schema(state: MetaState, database: str, schema: str) -> list[TableLocation]:
-    """Return the locations that a schema name refers to.
+    """Return the retention policy or the system schema that a SQL schema name refers to, as a list.
 
-    The name ``system`` refers to two locations if a retention policy also has that name.
+    The name ``system`` refers to both if a retention policy also has that name.
     """
     locations = [TableLocation(database, "")] if schema.lower() == SYSTEM_SCHEMA else []
     owner = state.databases.get(database)

@@ -24,7 +24,7 @@ _SMALL_SLICE_VALUES = 16_384
 
 
 class Reads:
-    """Performs the reads for one statement.
+    """Reads schemas, rows and aggregates from the cluster for one SQL statement.
 
     Create the object on the event loop, but call its blocking methods from a thread.
     """
@@ -40,7 +40,7 @@ class Reads:
         self._extents: dict[tuple[str, str, str], Sequence[Extent]] = {}
 
     def start_result(self) -> str:
-        """Mark the response as started, and return the stale-replica warning, which is usually empty.
+        """Mark the response as started, and return a warning if a stale replica was read, or an empty string.
 
         The client cannot receive further warnings after this call.
         """
@@ -91,7 +91,10 @@ class Reads:
         )
 
     def read_in_small_slices(self, plan: SelectPlan) -> Generator[Any, None, None]:
-        """Yield the same rows as ``read``, more slowly but using little memory while suspended."""
+        """Execute a query plan like ``read``, but fetch fewer rows at a time.
+
+        This is slower, but a scan that is paused holds little memory.
+        """
         slices = self._rows.read(
             plan, self._check_allowed(plan), self._cancellation(), self._shards, _SMALL_SLICE_VALUES
         )
@@ -105,9 +108,10 @@ class Reads:
         return self.wait(self._rows.aggregate(plan, cancelled, self._shards)) if found is None else found
 
     def _check_allowed(self, plan: SelectPlan) -> Sequence[Extent]:
-        """Check that the statement may scan the plan's only measurement, and return the measurement's extents.
+        """Check that the statement may scan the single measurement of a query plan. Raises Forbidden.
 
-        Plans come from a worker process and are not trusted. Raises Forbidden.
+        Plans come from a worker process and are not trusted. Return upper bounds on the measurement's row count and
+        time range in each shard.
         """
         names = [(source.database, source.policy, one.name) for source in plan.sources for one in source.measurements]
         if len(plan.sources) != 1 or len(names) != 1 or names[0] not in self._extents:
@@ -115,7 +119,7 @@ class Reads:
         return self._extents[names[0]]
 
     def _from_slices(self, slices: AsyncGenerator[list[Any], None]) -> Iterator[Any]:
-        """Yield the record batches for each slice of a scan, while prefetching the next slice."""
+        """Yield the record batches of a scan that is fetched in parts (slices), while prefetching the next part."""
 
         async def next_slice() -> list[Any] | None:
             return await anext(slices, None)

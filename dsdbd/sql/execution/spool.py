@@ -12,7 +12,10 @@ if TYPE_CHECKING:
 
 
 class Spool:
-    """A queue of payloads in an anonymous file. Methods block, may raise OSError and are not thread-safe."""
+    """A FIFO queue of encoded result rows in an anonymous temporary file.
+
+    Methods block, may raise OSError and are not thread-safe.
+    """
 
     def __init__(self, directory: Path) -> None:
         self._directory = directory
@@ -24,7 +27,7 @@ class Spool:
         return bool(self._entries)
 
     def append(self, payload: Any) -> None:
-        """Add a payload to the end of the queue."""
+        """Add a buffer of encoded result rows to the end of the queue."""
         if self._file is None:
             self._file = tempfile.TemporaryFile(dir=self._directory)  # noqa: SIM115 - open until the queue is empty
         self._file.write(payload)
@@ -33,7 +36,7 @@ class Spool:
         self.size_bytes += len(payload)
 
     def pop(self) -> bytes:
-        """Remove and return the oldest payload."""
+        """Remove and return the oldest buffer of encoded result rows."""
         assert self._file is not None, "the queue is not empty"
         payload = os.pread(self._file.fileno(), *self._entries.popleft())
         if not self._entries:

@@ -30,7 +30,10 @@ Starting a worker takes about 0.5 s, so this timeout is longer than typical dash
 
 
 class Slots:
-    """A semaphore with one queue per client, so that a client with many statements cannot starve the other clients."""
+    """A semaphore that limits the number of concurrent SQL statements.
+
+    Each client has its own wait queue, so that a client with many statements cannot starve the other clients.
+    """
 
     def __init__(self, count: int) -> None:
         self._free = count
@@ -39,11 +42,11 @@ class Slots:
 
     @property
     def has_waiting(self) -> bool:
-        """Whether any statement is waiting for an execution slot."""
+        """Whether any SQL statement is queued because the limit on concurrent statements has been reached."""
         return bool(self._queues)
 
     async def acquire(self, client: Hashable, cancelled: Cancellation) -> None:
-        """Wait for a slot. Raises QueryCancelled."""
+        """Wait until the limit on concurrent statements allows another statement to run. Raises QueryCancelled."""
         if self._free:
             self._free -= 1
             return
@@ -62,7 +65,7 @@ class Slots:
             raise
 
     def release(self) -> None:
-        """Hand an execution slot to the next waiting client, or free it if no client is waiting."""
+        """Release one permit of the semaphore, and pass it to the next waiting client if there is one."""
         while self._queues:
             client = next(iter(self._queues))
             queue = self._queues.pop(client)
@@ -82,7 +85,7 @@ class _Idle(msgspec.Struct, frozen=True):
 
 
 class Lease(msgspec.Struct, frozen=True):
-    """An execution slot and its worker process. Call either ``release`` or ``discard`` exactly once."""
+    """A statement's exclusive use of a SQL worker process. Call either ``release`` or ``discard`` exactly once."""
 
     pool: WorkerPool
     worker: WorkerProcess
@@ -90,7 +93,7 @@ class Lease(msgspec.Struct, frozen=True):
 
     @property
     def has_waiters(self) -> bool:
-        """Whether other statements are waiting for a slot."""
+        """Whether other SQL statements are waiting for a worker process."""
         return self.pool.slots.has_waiting
 
     def release(self) -> None:
@@ -122,10 +125,10 @@ class WorkerPool:
         budget.on_pressure(self._on_pressure)
 
     async def acquire(self, owner: object, client: Hashable, cancelled: Cancellation) -> Lease:
-        """Wait for a slot and return it with a worker. Raises QueryCancelled, Unavailable.
+        """Wait until a statement may run, and lease a worker process to it. Raises QueryCancelled or Unavailable.
 
-        A worker that last served the same ``owner`` is preferred, because it does not need a new DuckDB instance.
-        Statements with different values of ``client`` take turns.
+        A worker that last served the same ``owner`` (user and SQL dialect) is preferred, because it does not need a new
+        DuckDB instance. Waiting statements are served round-robin by ``client``.
         """
         await self.slots.acquire(client, cancelled)
         try:
@@ -139,7 +142,7 @@ class WorkerPool:
             raise Unavailable(f"an SQL worker process cannot be started: {error}") from error
 
     def release(self, worker: WorkerProcess, owner: object) -> None:
-        """Free the execution slot of a worker that has completed its statement."""
+        """Return a worker that has completed its statement to the pool, and let the next waiting statement run."""
         # Memory that the allocators retain would count against the limit of the next statement.
         if self._is_closed or worker.grown_bytes() > SQL_WORKER_BUFFER_BYTES // 2:
             self.discard(worker)
@@ -148,7 +151,10 @@ class WorkerPool:
         self.slots.release()
 
     def discard(self, worker: WorkerProcess, in_use: asyncio.Future[Any] | None = None) -> None:
-        """Kill a worker and free its execution slot. ``in_use`` completes once no thread is using the worker."""
+        """Kill a worker process, and let the next waiting statement run.
+
+        ``in_use`` is a future that completes once no thread is using the worker.
+        """
         self._retire(worker, in_use)
         if not self._idle and not self._is_closed and self.budget.has_room(2 * WORKER_BYTES):
             with contextlib.suppress(OSError):  # the next statement tries again and reports the error

@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
 _PRIVATE_VARIABLES = ("DSDB", "INFLUX", "AWS_", "CREDENTIALS_DIRECTORY", "NOTIFY_SOCKET")
-"""Prefixes of the environment variables that may hold settings or credentials."""
+"""Prefixes of the environment variables that are hidden from SQL workers, as they may hold settings or secrets."""
 _SOCKET_BUFFER_BYTES = 4 << 20
 _STARTUP_TIMEOUT_S = 60.0
 
@@ -100,7 +100,7 @@ class WorkerProcess:
         return 0 if self._idle_bytes is None else self.used_bytes() - self._idle_bytes
 
     def exceeds_memory_limit(self) -> bool:
-        """Return whether the process uses more than its share of ``max-memory`` plus its buffers."""
+        """Return whether the worker uses more than its share of ``[sql] max-memory`` plus an allowance for buffers."""
         return self.grown_bytes() > self.setup.limits.memory_bytes + SQL_WORKER_BUFFER_BYTES
 
     def kill(self) -> None:

@@ -32,10 +32,10 @@ _FILE_VARIABLES = (FILE_VARIABLE, "CREDENTIALS_DIRECTORY", "AWS_SHARED_CREDENTIA
 
 
 class WorkerSetups:
-    """Builds the Setup message for each new worker.
+    """Builds the ``Setup`` message that configures each new SQL worker process.
 
-    ``[sql] functions-file`` is read once per configuration, and the last version that loaded successfully is retained
-    as a fallback.
+    ``[sql] functions-file``, which holds the user-defined functions, is read once per configuration. The last version
+    that loaded successfully is retained as a fallback.
     """
 
     def __init__(self, budget: MemoryBudget) -> None:
@@ -47,7 +47,7 @@ class WorkerSetups:
         self._logged: set[object] = set()
 
     def next_setup(self, config: Config) -> Setup:
-        """Return the Setup message for a new worker."""
+        """Return the ``Setup`` message that configures a new SQL worker process."""
         root = temp_root(config)
         if self._config is None:
             shutil.rmtree(root, ignore_errors=True)  # left behind if the daemon was killed
@@ -84,7 +84,10 @@ def temp_root(config: Config) -> Path:
 
 
 def hidden_paths(config: Config) -> list[Path]:
-    """Return the configuration files and all paths that they refer to, except ``[sql] functions-file``."""
+    """Return the paths that SQL worker processes must not open.
+
+    These are the configuration files and all paths that they refer to, except ``[sql] functions-file``.
+    """
     paths = {*_paths_in(config), *(Path(os.environ[name]) for name in _FILE_VARIABLES if os.environ.get(name))}
     if config.source is not None and (service := find_service(config.source, {})):
         paths.add(service.settings_file)

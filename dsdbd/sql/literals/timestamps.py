@@ -213,7 +213,10 @@ class _Fields:
             raise ValueError(digits)
 
     def _add_date_part(self, digits: str) -> None:
-        """Assign a number to the year, the month or the day, depending on its length and the parts before it."""
+        """Interpret a number in a date literal as the year, the month or the day.
+
+        The choice depends on the number of digits, the ``DateStyle`` setting and the date parts parsed so far.
+        """
         order = self._context.date_style[-3:].lower()
         known = "".join(sorted(self.parts))
         is_year = len(digits) > 2 or order == "ymd"

@@ -67,9 +67,10 @@ def batch_texts(batch: Any, form: RowLayout) -> Iterator[bytes]:
 
 
 def json_arrays(batch: Any, unit_ns: int) -> Iterator[bytes] | None:
-    """Return chunks of JSON arrays, one row per line, or None if the compiled writer cannot be used.
+    """Format a record batch as JSON arrays, one row per line, and return an iterator over chunks of the output.
 
-    ``unit_ns`` is the unit of integer timestamps; 0 selects RFC 3339.
+    Return None if the C extension that formats them is missing or does not support a column type. ``unit_ns`` is the
+    unit of integer timestamps; 0 selects RFC 3339.
     """
     if compiled_writer is None:
         return None
@@ -116,7 +117,7 @@ def _fit(times: Int64s, unit_ns: int) -> bool:
 
 
 def _plain_column(array: Any) -> Column | None:
-    """Convert an array to a column of one of the field types, or return None if no field type fits."""
+    """Convert an Arrow array to a DSDB column of a field type such as float or string, or return None if none fits."""
     kind, types = array.type, pa.types
     if types.is_dictionary(kind):
         return _plain_column(array.dictionary_decode())
@@ -159,7 +160,7 @@ def _cells_of(array: Any, form: RowLayout) -> Cells:
 
 
 class _Texts:
-    """A column of cells that are already formatted as strings."""
+    """A result column whose values are already formatted as strings."""
 
     def __init__(self, texts: Any, style: CellStyle) -> None:
         self._texts = texts.fill_null(style.missing.decode())

@@ -33,7 +33,10 @@ _FRAME_UNITS = {0x2: "RANGE", 0x4: "ROWS", 0x8: "GROUPS"}
 _FRAME_STARTS = {0x20: "UNBOUNDED PRECEDING", 0x200: "CURRENT ROW", 0x800: "{} PRECEDING", 0x2000: "{} FOLLOWING"}
 _FRAME_ENDS = {0x100: "UNBOUNDED FOLLOWING", 0x400: "CURRENT ROW", 0x1000: "{} PRECEDING", 0x4000: "{} FOLLOWING"}
 _FRAME_EXCLUSIONS = {0x8000: " EXCLUDE CURRENT ROW", 0x10000: " EXCLUDE GROUP", 0x20000: " EXCLUDE TIES"}
-"""The bits of ``frameOptions``; the lowest bit is set if the window has a frame clause."""
+"""Maps the bits of ``frameOptions`` in PostgreSQL's parse tree to the SQL text of a window frame.
+
+The lowest bit is set if the window has a frame clause.
+"""
 
 
 class ExpressionTranslator(Protocol):
@@ -77,7 +80,10 @@ def _numeric_series(*arguments: Expr) -> Expr:
 
 
 def _sets() -> Signatures:
-    """Return the signature table for set-returning functions, which are implemented by returning arrays."""
+    """Return the overloads of the set-returning functions, such as ``generate_series``.
+
+    These functions are translated to expressions that return arrays.
+    """
     table = Signatures()
     zero_step = bad_argument("step size cannot equal zero")
     step = f"CASE WHEN {{2}} = 0 THEN {fail(zero_step, 'BIGINT')} ELSE {{2}} END"
@@ -106,7 +112,7 @@ def function_name(fields: Node) -> str:
 
 
 def rows_of(expressions: ExpressionTranslator, fields: Node) -> Expr | None:
-    """Return the rows of a set-returning function as an array, or None for any other function."""
+    """Translate a call of a set-returning function to an array of its rows. Return None for any other function."""
     name = function_name(fields)
     if name != "unnest" and name not in SETS.overloads:
         return None
@@ -119,7 +125,7 @@ def rows_of(expressions: ExpressionTranslator, fields: Node) -> Expr | None:
 
 
 def translate_call(expressions: ExpressionTranslator, fields: Node) -> Expr:
-    """Translate a ``FuncCall``."""
+    """Translate a function call (a ``FuncCall`` node of PostgreSQL's parse tree) to a DuckDB expression."""
     name, nodes = function_name(fields), fields.get("args", ())
     if name in aggregates.AGGREGATES or name in aggregates.WINDOW_FUNCTIONS:
         return _aggregate(expressions, name, fields)
@@ -203,9 +209,9 @@ def _aggregate(expressions: ExpressionTranslator, name: str, fields: Node) -> Ex
 
 
 def _row_marker(expressions: ExpressionTranslator, nodes: Sequence[Node]) -> Expr | None:
-    """Return the time column as a stand-in for a ``measurement.*`` argument, or None for other arguments.
+    """Return the time column as a stand-in for an argument such as ``cpu.*`` in ``count(cpu.*)``.
 
-    The time column is NULL only if an outer join found no matching row.
+    The time column is NULL only if an outer join found no matching row. Return None for any other argument.
     """
     path = names(nodes[0].get("ColumnRef", {}).get("fields", ())) if len(nodes) == 1 else ()
     if len(path) < 2 or path[-1]:
@@ -230,7 +236,10 @@ def _guarded(argument: Expr, condition: Expr) -> Expr:
 
 
 def sort_term(expr: Expr) -> str:
-    """Return a term for a clause such as ORDER BY, in which DuckDB treats a bare constant as a position."""
+    """Return the SQL for a sort or grouping key.
+
+    A constant is wrapped in a cast, because DuckDB would treat a bare constant as a column position.
+    """
     expr = casts.resolved(expr)
     key = casts.sort_key(expr)
     return (
@@ -285,7 +294,10 @@ def _named_window(expressions: ExpressionTranslator, name: str) -> Node:
 
 
 def _frame_offset(offset: Expr, ordered: Sequence[Expr] | None) -> str:
-    """Return the offset of a frame; ``ordered`` is the ORDER BY list of a RANGE frame."""
+    """Return the SQL for ``n`` in a window frame bound such as ``n PRECEDING``.
+
+    ``ordered`` is the ORDER BY list of a RANGE frame, and None for other frames.
+    """
     if ordered is None:
         return casts.cast(offset, INT8).sql
     if len(ordered) != 1 or casts.needs_key(ordered[0]) or ordered[0].type.name in ("time", "interval"):

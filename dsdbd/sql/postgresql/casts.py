@@ -112,7 +112,7 @@ def common_type(exprs: Sequence[Expr]) -> Type:
 
 
 def unify(exprs: Sequence[Expr]) -> list[Expr]:
-    """Convert expressions to their common type and to the same numeric representation."""
+    """Cast expressions to their common type. ``numeric`` values also get the same DuckDB representation and scale."""
     target = common_type(exprs)
     converted = [cast(expr, target) for expr in exprs]
     if target.element.name != "numeric":
@@ -126,7 +126,7 @@ def _is_null(expr: Expr) -> bool:
 
 
 def represent(expr: Expr, target: Type) -> Expr:
-    """Convert a ``numeric`` value to another DuckDB representation.
+    """Convert a ``numeric`` value between its DuckDB representations: a fixed-scale DECIMAL or a decimal string.
 
     Converting to a smaller fixed scale rounds half away from zero.
     """
@@ -158,7 +158,7 @@ def needs_key(expr: Expr) -> bool:
 
 
 def exportable(expr: Expr) -> Expr:
-    """Prepare a value for a result column or a Python function.
+    """Prepare an expression whose values leave DuckDB as Arrow, in a result column or for a Python function.
 
     Intervals get a range check, because Arrow stores their time part as 64-bit nanoseconds.
     """
@@ -173,7 +173,7 @@ def exportable(expr: Expr) -> Expr:
 
 
 def resolved(expr: Expr) -> Expr:
-    """Default to type text for a string constant, NULL or parameter whose type is still unknown."""
+    """Give the type text to a string constant, NULL or parameter whose type is still unknown."""
     return cast(expr, TEXT) if expr.type == UNKNOWN else expr
 
 
@@ -213,7 +213,7 @@ def _from_unknown(expr: Expr, target: Type) -> Expr:
 
 
 def parameter_value(number: int, kind: Type) -> Expr:
-    """Return a reference to a parameter whose type is known."""
+    """Return the DuckDB expression for a ``$n`` parameter whose type is known."""
     sql = f"CAST(${number} AS {kind.duckdb})"
     return _from_digits(sql) if kind == NUMERIC else Expr(sql, kind)
 

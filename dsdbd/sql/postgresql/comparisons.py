@@ -77,7 +77,7 @@ def compare_rows(operator: str, left: Sequence[Expr], right: Sequence[Expr]) -> 
 
 
 def contained(value: Expr, items: Sequence[Expr], kind: Type | None = None, *, negated: bool) -> Expr:
-    """Translate ``value IN (items)``, which compares in the common type unless ``kind`` is given."""
+    """Translate ``value IN (items)``. The operands are compared as the type ``kind``, or as their common type."""
     if len(items) == 1:
         return compare("<>" if negated else "=", value, items[0])
     kind = kind or casts.common_type([value, *items])

@@ -138,7 +138,11 @@ def _define_operators(table: Signatures) -> None:
 
 
 def _shift(operator: str, moment: Expr, interval: Expr) -> Expr:
-    """Add or subtract months, then days, then the time. DuckDB reverses this order for negative intervals."""
+    """Translate adding an interval to a timestamp, or subtracting it.
+
+    As in PostgreSQL, the months are applied first, then the days, then the time. DuckDB reverses this order for
+    negative intervals.
+    """
     moment = cast(moment, Type("timestamp")) if moment.type.name == "date" else moment
     is_zoned = moment.type.name == "timestamptz" and values.CONTEXT.get().time_zone != "UTC"
     if interval.literal is None and is_zoned and not interval.is_clock:
@@ -187,9 +191,9 @@ def series(start: Expr, stop: Expr, step: Expr) -> Expr:
 
 
 def _distinguished(interval: Expr, moment: Expr) -> str:
-    """Return SQL for an interval that DuckDB keeps distinct from other intervals that compare as equal.
+    """Return SQL for an interval that DuckDB's optimizer cannot confuse with another interval of equal length.
 
-    For example, '1 month' and '30 days' compare as equal.
+    For example, '1 month' and '30 days' compare as equal, but give different results when added to a timestamp.
     """
     if interval.literal is None or '"#t' not in moment.sql:  # a constant expression is evaluated on its own
         return interval.sql

@@ -35,11 +35,14 @@ UserFunctions: TypeAlias = Mapping[str, tuple[Sequence[str], str]]
 
 
 class CatalogStatement(Exception):
-    """Raised if a statement uses a relation, type or function that only ``sql/catalog`` implements."""
+    """Raised if a statement uses a relation, type or function of PostgreSQL's system catalogs.
+
+    Only the catalog emulation in ``sql/catalog`` implements these.
+    """
 
 
 class Environment:
-    """The inputs and the state of one translation."""
+    """The inputs and the mutable state for translating one PostgreSQL statement to DuckDB SQL."""
 
     def __init__(
         self,
@@ -60,7 +63,7 @@ class Environment:
         self._work_left = _BASE_WORK + _WORK_PER_CHAR * len(text)
 
     def query(self, node: Node, parent: Scope) -> Query:
-        """Translate the fields of a nested ``SelectStmt``."""
+        """Translate a subquery, given as a ``SelectStmt`` node of PostgreSQL's parse tree."""
         query = self._query(self, node, parent)
         self.has_sorted_query |= "sortClause" in node
         self.charge(len(query.sql))

@@ -321,7 +321,7 @@ class Expressions:
 
 
 def type_named(node: Node) -> Type:
-    """Return the type that a ``TypeName`` refers to."""
+    """Return the PostgreSQL type that a ``TypeName`` node of the parse tree refers to."""
     *schema, name = names(node["names"])
     if name in NAMES and schema in ([], ["pg_catalog"]):
         return Type(name).array if "arrayBounds" in node else Type(name)

@@ -123,7 +123,7 @@ def _float_operator(operator: str, left: Expr, right: Expr) -> Expr:
 
 
 def compute(operation: str, left: Expr, right: Expr = _ZERO) -> Expr:
-    """Return an expression that calls ``numeric.compute`` when the query runs."""
+    """Return a DuckDB expression that performs a ``numeric`` operation in Python, by calling ``numeric.compute``."""
     return Expr(f"postgres_numeric('{operation}', {digits(left)}, {digits(right)})", NUMERIC)
 
 

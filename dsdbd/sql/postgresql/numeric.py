@@ -91,7 +91,7 @@ def _logarithm_weight(value: Decimal) -> int:
 
 
 def _inexact(function: Callable[[decimal.Context], Decimal], weight: int, *operands: Decimal) -> Decimal:
-    """Return an irrational result at the scale that PostgreSQL uses.
+    """Round an inexact ``numeric`` result, such as a logarithm, to the scale that PostgreSQL would use.
 
     ``weight`` is an estimate of the result's decimal exponent.
     """
@@ -151,7 +151,7 @@ _OPERATIONS: dict[str, Callable[[Decimal, Decimal], Decimal]] = {
 
 
 def compute(operation: str, left: str, right: str) -> str:
-    """Apply an operator or function; unary functions ignore ``right``."""
+    """Apply a ``numeric`` operator or function to decimal strings. Unary functions ignore ``right``."""
     return write(_OPERATIONS[operation](read(left), read(right)))
 
 

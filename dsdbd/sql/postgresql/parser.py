@@ -91,7 +91,7 @@ def may_be_truncated(name: str) -> bool:
 
 
 def unwrap(node: Node) -> tuple[str, Node]:
-    """Return the kind of a node, such as ``ColumnRef``, and its fields."""
+    """Return the kind of a PostgreSQL parse tree node, such as ``ColumnRef``, and the node's fields."""
     ((kind, fields),) = node.items()
     return kind, fields
 

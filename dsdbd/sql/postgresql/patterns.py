@@ -77,7 +77,10 @@ def translate_regex(pattern: str, *, ignore_case: bool = False) -> Pattern:
 
 
 def _choice_end(pattern: str, start: int) -> int:
-    """Return the end of the alternation at ``start`` if it consists of mutually exclusive words, otherwise 0."""
+    """Return the end offset of a regex alternation of plain words, such as ``foo|bar``, that begins at ``start``.
+
+    Return 0 if there is no such alternation, or if one word is a prefix of another.
+    """
     words = _WORDS.match(pattern, start)
     if words is None or any(b.startswith(a) for a, b in itertools.pairwise(sorted(words[0].lower().split("|")))):
         return 0
@@ -85,7 +88,10 @@ def _choice_end(pattern: str, start: int) -> int:
 
 
 def extracting_regex(pattern: str, flags: str) -> Pattern:
-    """Translate a pattern for a function whose result depends on which part of the string matches."""
+    """Translate a regular expression to RE2 syntax for a function that extracts or replaces the matched text.
+
+    Raises SqlError if RE2 might match a different part of the string than PostgreSQL.
+    """
     if flags.strip("gi"):
         raise unsupported(f"the regular expression flags '{flags}'")
     found = translate_regex(pattern, ignore_case="i" in flags)

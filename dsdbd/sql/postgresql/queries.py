@@ -30,7 +30,7 @@ _VARYING_SCALE = "Round the values to a fixed scale, or cast them to float8."
 
 
 def translate_query(environment: Environment, node: Node, parent: Scope) -> Query:
-    """Translate the fields of a ``SelectStmt``."""
+    """Translate a query, given as a ``SelectStmt`` node of PostgreSQL's parse tree, to DuckDB SQL."""
     for key, construct in _REJECTED.items():
         if key in node:
             raise unsupported(construct)
@@ -120,9 +120,10 @@ def _set_operation(environment: Environment, node: Node, operands: Sequence[Quer
 
 
 class _Target(msgspec.Struct):
-    """A result column.
+    """One entry of a select list.
 
-    ``node`` is None for a column that comes from expanding ``*``. ``expr`` is None until the node has been translated.
+    ``node`` is the entry's parse tree, or None for a column that comes from expanding ``*``. ``expr`` is the translated
+    expression, or None until the entry has been translated.
     """
 
     name: str
@@ -143,7 +144,7 @@ class _Select:
         self._positions: dict[str, list[int]] = {}
         self._grouped: dict[str, Expr] = {}
         self._grouped_rows = ""
-        """The lateral FROM item for a set-returning function in GROUP BY."""
+        """The SQL of the extra FROM item that produces the rows of a set-returning function in GROUP BY, if any."""
 
     def translate(self, source: Source | None = None) -> Query:
         node, condition = self._node, self._expressions.condition

@@ -32,7 +32,10 @@ SETTINGS = {
     # These optimizers merge time + '1 month' with time + '30 days', because the two intervals compare as equal.
     "disabled_optimizers": "common_subexpressions,common_aggregate,common_subplan",
 }
-"""The DuckDB settings of the dialect. They also apply to catalog queries, which are not translated."""
+"""The DuckDB settings for sessions that use the ``postgresql`` dialect.
+
+They also apply to queries on PostgreSQL's catalogs, which the dialect does not translate.
+"""
 _MONTH_DAYS, _DAY_S = 30, 86_400
 _WORD = re.compile(r"[^\W_]++")
 _ARROW_TYPES = {"VARCHAR": pa.string(), "VARCHAR[]": pa.list_(pa.string()), "INTERVAL": pa.month_day_nano_interval()}

@@ -24,7 +24,10 @@ class Column(msgspec.Struct, frozen=True):
 
 
 class Query(msgspec.Struct, frozen=True):
-    """A translated query. Its column expressions are valid only inside the query."""
+    """A query translated to DuckDB SQL, and its result columns.
+
+    The column expressions are valid only inside the query.
+    """
 
     sql: str
     columns: list[Column]
@@ -59,9 +62,12 @@ class Scope:
         self.parent = parent
         self.columns = Namespace()
         self.relations: dict[tuple[str, ...], Namespace | None] = {}
-        """The columns of each FROM item by qualifier, or None if the qualifier is ambiguous."""
+        """The columns of each FROM item, keyed by its table name or alias.
+
+        The value is None if that name is ambiguous.
+        """
         self.common_tables: dict[str, Query] = {}
-        """The common table expressions by name. The ``sql`` of each query is its name in DuckDB."""
+        """The common table expressions in scope, by name. For each, ``sql`` holds the name that it has in DuckDB."""
         self.undefined_tables: set[str] = set()
         """The names declared by WITH RECURSIVE, which are visible before their definitions."""
         self.windows: dict[str, Node] = {}
@@ -77,7 +83,7 @@ class Scope:
             scope = scope.parent
 
     def add(self, relations: Sequence[tuple[tuple[str, ...], Namespace]], columns: Sequence[Column]) -> None:
-        """Make the relations and columns of a FROM item visible."""
+        """Add the tables and columns of a FROM item to this scope, so that column references can resolve to them."""
         for qualifier, namespace in relations:
             self.relations[qualifier] = None if qualifier in self.relations else namespace
         self.columns.extend(columns)

@@ -18,7 +18,11 @@ _CATEGORIES |= dict.fromkeys(STRINGS, "string")
 
 
 class Overload(msgspec.Struct, frozen=True):
-    """The parameter types of a function, and a builder that receives the arguments cast to these types."""
+    """One overload of a SQL function or operator.
+
+    ``parameters`` holds the parameter types. ``build`` returns the DuckDB expression for a call, given the arguments
+    cast to those types.
+    """
 
     parameters: tuple[str, ...]
     build: Builder
@@ -35,14 +39,13 @@ class Signatures:
         self.overloads: dict[str, list[Overload]] = {}
 
     def define(self, signature: str, body: str | Builder, types: Iterable[str] = ("",)) -> None:
-        """Define an overload.
+        """Define an overload of a SQL function or operator, and its translation to DuckDB.
 
         Args:
-            signature: Names, parameter types and result type, such as ``pow power(float8, float8) float8``. A builder
-                determines the result type itself.
-            body: A template with ``{0}`` for the first argument, or a builder.
+            signature: The names, parameter types and result type, such as ``pow power(float8, float8) float8``. If
+                ``body`` is a function, that function determines the result type.
+            body: A DuckDB SQL template with ``{0}`` for the first argument, or a function that builds the expression.
             types: The types that replace ``T`` in the signature; ``{T}`` in the template is their DuckDB name.
-
         """
         for kind in types:
             names, _, rest = signature.replace("T", kind).partition("(")
@@ -68,7 +71,7 @@ def _template(template: str, result: Type) -> Builder:
 
 
 def rejected(construct: str, advice: str = "") -> Builder:
-    """Return a builder that rejects an overload which exists in PostgreSQL but is not supported."""
+    """Return a translation callback that raises an error, for a PostgreSQL overload that DSDB does not support."""
 
     def reject(*_: Expr) -> Expr:
         raise unsupported(construct, advice)

@@ -24,7 +24,11 @@ _COLUMN_WORK = 50
 
 
 class Source(msgspec.Struct, frozen=True):
-    """A translated FROM item, with its relations keyed by qualifier and its unqualified columns."""
+    """A FROM item translated to DuckDB SQL.
+
+    ``relations`` pairs each table name or alias in the item with its columns. ``columns`` lists the columns that can be
+    referenced without a table name.
+    """
 
     sql: str
     relations: list[tuple[tuple[str, ...], Namespace]]
@@ -32,7 +36,7 @@ class Source(msgspec.Struct, frozen=True):
 
 
 def table_path(fields: Node) -> tuple[str, ...]:
-    """Return the qualified name of a ``RangeVar``."""
+    """Return the parts of the qualified table name in a ``RangeVar`` node of PostgreSQL's parse tree."""
     return tuple(fields[key] for key in ("catalogname", "schemaname", "relname") if key in fields)
 
 
@@ -44,7 +48,11 @@ def is_catalog_relation(path: tuple[str, ...]) -> bool:
 
 
 def translate_source(environment: Environment, node: Node, scope: Scope, lateral: Scope) -> Source:
-    """Translate a FROM item. The preceding FROM items are visible in ``lateral`` but not in ``scope``."""
+    """Translate a FROM item to DuckDB SQL.
+
+    ``lateral`` is the name scope for LATERAL references, which includes the preceding FROM items. ``scope`` does not
+    include them.
+    """
     kind, fields = unwrap(node)
     if kind == "RangeVar":
         source = _table(environment, fields, scope)

@@ -120,7 +120,10 @@ def _tables(select: Node) -> tuple[list[str], list[str]]:
 
 
 def _needs_translation(select: Node) -> bool:
-    """Return whether DuckDB would lose digits in the untranslated statement, or format JSON differently."""
+    """Return whether a catalog query must be translated by the ``postgresql`` dialect to get PostgreSQL's result.
+
+    Without translation, DuckDB would lose digits of some numbers, or format JSON differently.
+    """
     if any("fval" in node or "json_build_object" in names(node.get("funcname", ())) for node in nodes(select)):
         return True
     types = (node["typeName"] for node in nodes(select) if "typeName" in node)

@@ -165,7 +165,7 @@ def identifier(name: str) -> str:
 
 
 def render(template: str, *arguments: Expr) -> str:
-    """Fill a template with arguments.
+    """Substitute expressions into a DuckDB SQL template with placeholders such as ``{0}``.
 
     If the template repeats a long or volatile argument, a lambda binds the arguments. This evaluates each argument once
     and keeps nested templates from growing exponentially.

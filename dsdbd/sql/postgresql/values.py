@@ -78,7 +78,7 @@ def interval_literal(interval: Interval) -> str:
 
 
 def stride(interval: Interval) -> Interval:
-    """Return the stride for ``date_bin``, in which a day is always 24 hours."""
+    """Return the bucket width (stride) for ``date_bin``, in which a day is always 24 hours."""
     time_us = interval.days * DAY_US + interval.microseconds
     if interval.months or time_us <= 0:
         raise bad_argument("the stride of date_bin() must be greater than zero and cannot contain months or years")

@@ -1,14 +1,15 @@
 """Finds the aggregates that shard owners can compute, and rewrites them to merge the partial results.
 
-``SELECT host, avg(v) FROM cpu WHERE … GROUP BY host`` becomes ``SELECT host, sum(s) / sum(n) FROM parts WHERE …``.
-A row of ``parts`` (``aggregate_table``) summarizes rows that no expression of the SELECT can distinguish.
-DuckDB still filters, groups, sorts and limits. The result is unchanged because a SELECT is only rewritten if
+``SELECT host, avg(v) FROM cpu WHERE … GROUP BY host`` becomes ``SELECT host, sum(s) / sum(n) FROM parts WHERE …``,
+where ``parts`` is a table of partial aggregates (see ``aggregate_table``). Each of its rows summarizes points that no
+expression of the SELECT can distinguish. DuckDB still filters, groups, sorts and limits. The result is unchanged
+because a SELECT is only rewritten if
 
 - it reads one measurement, without a sample,
 - every aggregate in it is rewritten, and
 - everything else in it is a deterministic scalar expression.
 
-Anything that is not listed here or in ``table_select`` leaves the SELECT as it was written.
+A SELECT that uses any construct not listed here or in ``table_select`` is left unchanged.
 
 This module performs no I/O.
 """
@@ -31,11 +32,14 @@ if TYPE_CHECKING:
     from dsdbd.sql.tables.table import Column
 
 _PREFIX = "partial:"
-"""The name prefix of the columns that the ``parts`` table adds to the measurement's columns."""
+"""The name prefix of the extra columns in a table of partial aggregates, which holds pushed-down results."""
 BUCKET = _PREFIX + "bucket"
-"""The column that replaces ``time`` in time bucket expressions. It holds a timestamp within the bucket."""
+"""The name of the column in a table of partial aggregates that holds a timestamp within each row's time bucket.
+
+Aggregate pushdown substitutes this column for ``time`` in time bucket expressions.
+"""
 ROWS = _PREFIX + "rows"
-"""The column that holds the number of source rows in each partial result."""
+"""The name of the column in a table of partial aggregates that holds the number of points each row summarizes."""
 _COUNT = "(CAST(coalesce(sum({n}), 0) AS BIGINT))"
 _AVERAGE = "(CAST(sum({sum}) AS DOUBLE) / CAST(nullif(sum({n}), 0) AS DOUBLE))"
 _AGGREGATES = {
@@ -52,7 +56,7 @@ _NUMBER_TYPES = (FieldType.FLOAT.value, FieldType.INTEGER.value)
 
 
 class PushedCall(msgspec.Struct, frozen=True):
-    """An aggregate call on a field that is pushed down. ``function`` is its name in the query plan."""
+    """An aggregate call on a field that the shard owners compute. ``function`` is its name in the query plan."""
 
     function: str
     column: Column
@@ -72,9 +76,10 @@ class PartialAggregates(msgspec.Struct, frozen=True):
 
 
 class AggregatePushdown(msgspec.Struct, frozen=True):
-    """A SELECT that can read partial aggregates instead of the table at byte offset ``table_start``.
+    """The rewrite that makes a SELECT read partial aggregates from the shard owners instead of a table's rows.
 
-    ``edits`` rewrite the SELECT's expressions accordingly.
+    ``table_start`` is the byte offset of the table's name in the statement. ``edits`` rewrite the SELECT's expressions
+    to merge the partial aggregates.
     """
 
     table_start: int
@@ -87,7 +92,10 @@ class _Unsupported(Exception):
 
 
 def state_column(position: int, state: str) -> str:
-    """Return the name of the column that holds ``state`` for the aggregate call at ``position``."""
+    """Return the name of the column that holds one partial result, such as the sum, of a pushed-down aggregate.
+
+    ``position`` is the index of the aggregate call, and ``state`` names the partial result.
+    """
     return f"{_PREFIX}{position}:{state}"
 
 
@@ -114,9 +122,10 @@ def find_aggregates(tree: Any, tables: Mapping[int, Sequence[Column]], time_zone
 
 
 def _selects(root: Node) -> Iterator[tuple[Node, bool]]:
-    """Yield each SELECT that may be edited, and whether the statement can refer to its result columns by name.
+    """Yield each SELECT that aggregate pushdown may rewrite, and whether the names of its result columns matter.
 
-    DuckDB names a column without an alias after the text of its expression, including any subquery in it.
+    The names matter if the rest of the statement can refer to them. A rewrite can change them, because DuckDB names a
+    column without an alias after the text of its expression, including any subquery in it.
     """
     left = [(root, False)]
     while left:
@@ -153,7 +162,10 @@ def _subqueries(expressions: Iterable[Node | None]) -> Iterator[Node]:
 
 
 class _Rewriter:
-    """Checks one SELECT and collects its edits. The methods raise _Unsupported."""
+    """Checks whether one SELECT qualifies for aggregate pushdown, and collects the text edits that rewrite it.
+
+    The methods raise _Unsupported if the SELECT does not qualify.
+    """
 
     def __init__(self, select: TableSelect, time_zone: str) -> None:
         self._select = select
@@ -200,9 +212,9 @@ class _Rewriter:
         raise _Unsupported
 
     def _visit(self, expressions: Iterable[Node | None], clause: str) -> None:
-        """Check the expressions in a clause.
+        """Check that the expressions of a clause allow aggregate pushdown, and record the edits that they need.
 
-        The clause is ``select``, ``where`` or ``group``, or ``result`` for any clause after GROUP BY.
+        ``clause`` is ``select``, ``where`` or ``group``, or ``result`` for any clause after GROUP BY.
         """
         left = [one for one in expressions if one]
         while left:
@@ -216,9 +228,9 @@ class _Rewriter:
                 left += operands
 
     def _reference(self, node: Node, clause: str) -> None:
-        """Check a column reference.
+        """Check that a column reference allows aggregate pushdown, and add the column to the partial aggregate table.
 
-        The partial aggregate table has the same column, so DuckDB resolves the name as it did before the rewrite.
+        Because that table has the same column, DuckDB resolves the name as it did before the rewrite.
         """
         select, column = self._select, self._select.column(node)
         if column is None:
@@ -260,7 +272,7 @@ class _Rewriter:
         return template.format_map({state: quoted(state_column(position, state)) for state in STATES[function]})
 
     def _time_step(self, node: Node, clause: str) -> bool:
-        """Rewrite an expression if it buckets the time column, and return True if it does."""
+        """If an expression groups ``time`` into buckets, rewrite it for the partial aggregate table and return True."""
         step = time_step(node, self._time_zone)
         column = None if step is None else self._select.column(step.column)
         if step is None or column is None or column.role.role != "time":

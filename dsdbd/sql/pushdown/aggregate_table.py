@@ -24,10 +24,10 @@ _TIME = Column(BUCKET, TableColumn("time"), TIMESTAMP, None)
 
 
 class _PartColumn(NamedTuple):
-    """A column of the partial aggregate table.
+    """A column of the table that holds the partial aggregates computed by the shard owners.
 
-    ``source`` is the measurement column that it derives from. ``state`` names the aggregate state, and is empty for the
-    source column itself.
+    ``source`` is the measurement column that it derives from. ``state`` names the partial result that it holds, such as
+    ``sum``, and is empty for the source column itself.
     """
 
     name: str
@@ -37,7 +37,7 @@ class _PartColumn(NamedTuple):
 
 
 def _columns(parts: PartialAggregates) -> dict[str, _PartColumn]:
-    """Return the columns keyed by their Arrow schema names, which follow the scheme of MeasurementTable."""
+    """Return the columns of a partial aggregate table, keyed by their generated Arrow names (``c0``, ``c1``, …)."""
     columns = [_PartColumn(column.name, column) for column in parts.columns]
     columns += [_PartColumn(BUCKET, _TIME, "bucket"), _PartColumn(ROWS, _TIME, "n")]
     for position, call in enumerate(parts.calls):
@@ -48,7 +48,7 @@ def _columns(parts: PartialAggregates) -> dict[str, _PartColumn]:
 
 
 def view_columns(parts: PartialAggregates) -> dict[str, str]:
-    """Return the column names that a rewritten statement uses, keyed by their names in the Arrow schema."""
+    """Map the generated Arrow column names of a partial aggregate table to the names that the rewritten SQL uses."""
     return {key: column.name for key, column in _columns(parts).items()}
 
 
@@ -102,7 +102,10 @@ class AggregateTable(ScannedDataset):
         )
 
     def _is_exact(self, states: AggregateStates) -> bool:
-        """Return False if a sum overflowed, or if a time bucket expression can change within a bucket."""
+        """Return whether the partial aggregates from the shard owners give the same result as scanning the rows.
+
+        They do not if a sum overflowed, or if a time bucket expression can change within a bucket.
+        """
         for name, column in states.columns.items():
             if name.endswith(":wraps") and column.values.any():
                 return False

@@ -31,9 +31,11 @@ _BOUNDS = {
 
 
 class LimitPushdown(msgspec.Struct, frozen=True):
-    """A limit of ``count`` rows per series, valid only if the scan receives exactly the given conditions.
+    """A row limit that can be pushed down to a scan, so that it reads only ``count`` rows per series.
 
-    ``bounds`` contains ``low`` if the statement has a lower time bound, and ``high`` if it has an upper time bound.
+    The limit is valid only if DuckDB passes exactly the tag conditions ``tags`` and the time bounds ``bounds`` to the
+    scan. ``bounds`` contains ``low`` if the statement has a lower time bound, and ``high`` if it has an upper time
+    bound.
     """
 
     count: int
@@ -42,7 +44,7 @@ class LimitPushdown(msgspec.Struct, frozen=True):
     bounds: frozenset[str]
 
     def apply(self, plan: SelectPlan) -> SelectPlan:
-        """Return the plan with the limit applied, or unchanged if DuckDB did not push down every condition."""
+        """Return a scan's query plan with the row limit added, or unchanged if it lacks any of the WHERE conditions."""
         (measurement,) = plan.sources[0].measurements
         predicate = predicate_from_wire(measurement.predicate)
         tags = frozenset(predicate.parts) if isinstance(predicate, AllOf) else frozenset((predicate,))
@@ -59,12 +61,11 @@ class _Unsupported(Exception):
 
 
 def find_limit(tree: Any, tables: Mapping[int, Sequence[Column]]) -> LimitPushdown | None:
-    """Return the limit for the only scan of a statement, or None if it needs every row.
+    """Return the per-series row limit to push down to a statement's only scan, or None if it needs every row.
 
     Args:
         tree: DuckDB's JSON form of the statement.
         tables: The columns of each measurement, by the position of its name in the statement.
-
     """
     node = tree["statements"][0]["node"]
     select = TableSelect.of(node, tables)
@@ -101,7 +102,10 @@ def _check_scalar(select: TableSelect, expression: Node, *, may_read_columns: bo
 
 
 def _role(select: TableSelect, node: Node) -> str:
-    """Return the role of the column that an expression unambiguously refers to, or an empty string."""
+    """Return the kind of column, such as ``time``, ``tag`` or ``field``, that an expression refers to.
+
+    Return an empty string if the expression is not a column reference or might refer to an alias.
+    """
     column = select.column(node)
     return "" if column is None or select.is_alias(node) else column.role.role
 

@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from dsdbd.sql.tables.table import Column
 
 Node: TypeAlias = Mapping[str, Any]
-"""An object in DuckDB's JSON form of a statement."""
+"""A node of a statement's syntax tree, as DuckDB serializes it to JSON."""
 
 _FUNCTIONS = frozenset(
     """
@@ -81,7 +81,10 @@ class TableSelect:
         table = node["from_table"]
         self.node = node
         self.path: list[str] = [table["alias"]] if table["alias"] else table["qualified_name"]["path"]
-        """The name that column references can be qualified with."""
+        """The table's alias, or the parts of its name if it has no alias.
+
+        Column references may use it as a qualifier.
+        """
         self.aliases = {folded(item["alias"]) for item in node["select_list"] if item["alias"]}
         self._columns = {folded(column.name): column for column in columns}
 

@@ -1,9 +1,9 @@
-"""Recognizes time steps: expressions on ``time`` that are constant within fixed buckets.
+"""Recognizes time steps: expressions on ``time`` whose value is constant within fixed time buckets.
 
 An example is ``time::date``. Clients write such expressions in many ways: Grafana uses ``floor(extract(epoch from
-time)/300)*300``, and Metabase uses ``CAST(time AS date)``. A step truncates a *moment*, which is ``time`` after any
-casts, time zone conversions and constant shifts. These operations only shift a timestamp, so they map buckets to
-buckets provided that every shift is a multiple of the bucket length.
+time)/300)*300``, and Metabase uses ``CAST(time AS date)``. Before it is truncated, ``time`` may pass through casts,
+time zone conversions and constant shifts; the code calls the result a *moment*. These operations only shift a
+timestamp, so they map buckets to buckets provided that every shift is a multiple of the bucket length.
 
 This module performs no I/O.
 """
@@ -29,7 +29,7 @@ Some historical offsets and transitions are not aligned.
 _MAX_CONVERSIONS = 4
 _MAX_SHIFT_S = 31 * _DAY_S
 _MAX_DISTANCE_S = _MAX_CONVERSIONS * _MAX_SHIFT_S + 2 * _DAY_S
-"""The maximum distance between ``time`` and a timestamp derived from it by shifts and zone conversions."""
+"""An upper bound on how far the interval shifts and zone conversions in a bucket expression can move ``time``."""
 _MAX_EXACT_EPOCH_S = 2**32
 """The maximum distance from 1970, in seconds, at which ``extract(epoch …)`` is exact enough for time buckets.
 
@@ -61,7 +61,8 @@ _MIDNIGHT = re.compile(r"([0-9]{4})-[0-9]{2}-[0-9]{2}(?:[ T]00:00(?::00)?(?:Z|\+
 class TimeStep(msgspec.Struct, frozen=True):
     """A time bucket expression, whose value changes only at multiples of ``seconds`` since 1970.
 
-    This holds only if ``column`` is the time column and ``steps_are_exact`` is true for ``zones``.
+    This guarantee holds only if ``column`` is the time column, and if the UTC offsets of the time zones in ``zones``
+    are aligned with the buckets, which ``steps_are_exact`` checks.
     """
 
     seconds: int
@@ -123,9 +124,10 @@ def _floor(quotient: Node) -> TimeStep | None:
 
 
 def _step_of(moment: Node, seconds: int, *zones: str) -> TimeStep | None:
-    """Return the TimeStep for truncating ``moment`` to multiples of ``seconds``.
+    """Describe the time buckets that result from truncating the expression ``moment`` to multiples of ``seconds``.
 
-    Return None if ``seconds`` is 0, or if ``moment`` is not a column with supported casts, zone conversions and shifts.
+    Return None if ``seconds`` is 0, or if ``moment`` is anything but a column with supported casts, time zone
+    conversions and constant shifts.
     """
     for _ in range(_MAX_CONVERSIONS + 1 if seconds else 0):
         if moment["class"] == "COLUMN_REF":
@@ -174,7 +176,10 @@ def _interval(node: Node) -> tuple[int, str]:
 
 
 def _width_s(node: Node) -> int:
-    """Return a duration in seconds that evenly divides every bucket of the given width, or 0 if unknown."""
+    """Return the length in seconds of a constant bucket width, or 0 if it is unknown.
+
+    For a calendar unit such as months, whose length varies, return one day, which divides every such bucket evenly.
+    """
     number, unit = _interval(node)
     return _DAY_S if number and unit in _CALENDAR_UNITS else number * _FIXED_UNITS_S.get(unit, 0)
 
@@ -190,7 +195,11 @@ def _shift_s(node: Node) -> int:
 
 
 def _is_midnight(origin: Node, session_zone: str) -> bool:
-    """Return True for a constant bucket origin at midnight, in UTC or at an aligned offset from it."""
+    """Return True if the origin argument of a time bucket function is a constant timestamp at midnight.
+
+    The session's time zone must be UTC, or the date must be recent enough that all UTC offsets are multiples of 15
+    minutes.
+    """
     text = literal(origin["child"] if _cast_type(origin) in {"date", *_TIMESTAMP_TYPES} else origin, "STRING")
     found = _MIDNIGHT.fullmatch(text or "")
     return found is not None and (session_zone in _UTC or int(found[1]) >= _FIRST_ALIGNED_YEAR)

@@ -17,9 +17,9 @@ from dsdbd.sql.statements.tokens import Kind
 def rename_identifiers(
     source: Source, new_names: Mapping[str, str], table_edits: Collection[Edit]
 ) -> tuple[list[Edit], dict[str, str]]:
-    """Return the edits that rename identifiers, and the subset of ``new_names`` that the statement uses.
+    """Return the text edits that rename a statement's identifiers according to the mapping ``new_names``.
 
-    Table names are left unchanged.
+    The entries of ``new_names`` that the statement uses are also returned. Table names are left unchanged.
     """
     edits, used = [], {}
     table_ends = {edit.start + edit.length for edit in table_edits}

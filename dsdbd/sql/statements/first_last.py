@@ -15,7 +15,7 @@ from dsdbd.sql.statements.statement import Edit, Statement, quoted
 from dsdbd.sql.statements.tokens import Kind
 
 ORDERED = {"first": "argmin", "last": "argmax"}
-"""The DuckDB functions that replace ``first`` and ``last``.
+"""The DuckDB functions that replace ``first`` and ``last``, so that these aggregates order their input by time.
 
 They are rarely used aliases of ``arg_min`` and ``arg_max``, so that ``restore_name`` can recognize the rewritten calls.
 """
@@ -37,9 +37,10 @@ def may_need_order(statement: Statement) -> bool:
 
 
 def order_by_time(statement: Statement, source: Source, time_columns: Mapping[int, str]) -> list[Edit]:
-    """Return the edits that turn ``last(v)`` and ``last(v, time)`` into ``arg_max``, and ``first`` into ``arg_min``.
+    """Return the text edits that make the aggregates ``first`` and ``last`` order their input by time.
 
-    ``time_columns`` has the most precise time column of the measurement at each offset. In a statement without
+    ``last(v)`` and ``last(v, time)`` become ``arg_max``, and ``first`` becomes ``arg_min``. ``time_columns`` maps the
+    offset of each measurement name in the statement to its most precise time column. In a statement without
     measurements, ``last(v)`` is unchanged. Raises SqlError if the order is ambiguous.
     """
     edits = []
@@ -63,7 +64,7 @@ def order_by_time(statement: Statement, source: Source, time_columns: Mapping[in
 
 
 def restore_name(name: str) -> str:
-    """Return DuckDB's generated name for an expression, with the ``order_by_time`` rewrites undone."""
+    """Restore ``first`` and ``last`` in a generated column name, undoing the rewrites of ``order_by_time``."""
     for written, ordered in ORDERED.items():
         name = name.replace(f"{ordered}(", f'"{written}"(')
     return _ADDED_ORDER.sub("", name)

@@ -4,13 +4,14 @@ The binder resolves a parameter that is compared with a typed expression or cast
 that several overloads of a function or operator would accept, and it reports no type for a parameter whose uses
 disagree. The probe is only bound, never run. It differs from the statement in these ways:
 
-- Each use of a parameter has its own marker.
+- Each use of a parameter is replaced with its own uniquely named parameter, called a marker.
 - ``v + $1`` becomes ``coalesce(v, $peer) + $1``, so that the binder reports the type of ``v``.
 - ``f($1)`` becomes ``CASE WHEN $reached THEN f($1) END``, so that the binder reveals where it has stopped.
 - ``a < f($1)`` becomes ``coalesce(a, f($1)) IS NULL``. The binder defers the error of a comparison, and discards it if
   it then stops at another parameter.
 - Unused common table expressions are referenced, because the binder would skip them.
-- A parameter in a row, in ``VALUES``, in a ``UNION`` or in ``ANY`` moves into a ``coalesce`` with its counterpart.
+- A parameter in a row, in ``VALUES``, in a ``UNION`` or in ``ANY`` moves into a ``coalesce`` with the expression whose
+  type it must match.
 
 This module performs no I/O.
 """
@@ -27,9 +28,10 @@ from dsdbd.sql.statements.statement import nodes
 
 Node: TypeAlias = dict[str, Any]
 FRACTION = "dsdb_probe_fraction"
-"""The placeholder that tags function results which are integers in DuckDB but fractional in PostgreSQL.
+"""The name of a helper parameter that marks function results which are fractional only in PostgreSQL.
 
-The probe statement wraps such a result in ``coalesce`` together with this placeholder.
+Functions such as ``date_part`` can return integers in DuckDB. During parameter type inference, each such call is
+wrapped in ``coalesce`` together with this helper parameter.
 """
 _MARKER = re.compile(r"\$(dsdb_probe_\w++)")
 _ARITHMETIC = frozenset(("+", "-", "*", "/", "//", "%"))
@@ -46,23 +48,32 @@ _BOOLEAN: Node = {"class": "TYPE", "type": "TYPE", "type_name": "BOOLEAN", "qual
 
 
 class Use(msgspec.Struct, kw_only=True):
-    """One or more occurrences of a statement parameter in identical expressions."""
+    """One or more occurrences of a ``$n`` parameter in identical expressions, whose type is inferred together."""
 
     parameter: str
     offset: int
-    """The position of the first occurrence in the statement."""
+    """The offset in the SQL text of the parameter's first occurrence."""
     role: int
-    """The ID shared by all parameter uses at the same position in expressions that differ only in their parameters."""
+    """An ID that groups parameters used in the same way, such as ``$1`` in ``v + $1`` and ``$2`` in ``v + $2``.
+
+    Type inference chooses one type for the whole group.
+    """
     depth: int = 0
     reached: str = ""
-    """The marker that the binder resolves just before this use. It is empty if the use is not in an expression."""
+    """The name of a helper parameter that DuckDB's binder resolves just before it reaches this parameter.
+
+    It shows type inference how far the binder got. It is empty if the parameter is not an operand of an expression.
+    """
     peer: str = ""
-    """The probe marker whose resolved type is the type of the other operand of ``operator``."""
+    """The name of a helper parameter from which type inference learns the type of ``v`` in ``v + $1``.
+
+    It is set only if this parameter is an operand of the arithmetic ``operator``.
+    """
     operator: str = ""
     is_beside_time: bool = False
-    """Whether the other operand is the time column, the current time or a rounded time."""
+    """Whether the parameter is used in arithmetic with the time column, the current time or a rounded timestamp."""
     is_list: bool = False
-    """Whether the parameter is a list, in which case its marker has the element type."""
+    """Whether the parameter is a list, as in ``= ANY($1)``, in which case the binder reports its element type."""
     table_function: int = 0
     """Identifies the table function that takes this parameter as an argument, or 0 if there is none."""
 
@@ -74,14 +85,15 @@ def parameter_names(tree: object) -> list[str]:
 
 
 def substitute(probe_text: str, expressions: Mapping[str, str]) -> str:
-    """Return the text of a probe statement with the given markers replaced by expressions."""
+    """Return the SQL text of a type inference statement, with the named placeholders replaced by expressions."""
     return _MARKER.sub(lambda marker: expressions.get(marker[1], marker[0]), probe_text)
 
 
 class Probe:
-    """A statement rewritten for parameter type inference.
+    """A statement rewritten so that DuckDB's binder reveals the types of its parameters.
 
-    ``tree`` is the rewritten syntax tree, and ``uses`` maps each marker to the parameter use that it replaces.
+    ``tree`` is the rewritten syntax tree, in which each use of a parameter has its own placeholder (marker). ``uses``
+    maps each marker to the parameter use that it replaces.
     """
 
     def __init__(self, tree: object) -> None:
@@ -107,7 +119,7 @@ class Probe:
         _reference_unused_tables(self.tree["statements"][0], locations)
 
     def _add(self, location: _NodeLocation, *, is_result: bool) -> None:
-        """Replace one occurrence of a parameter with a probe marker."""
+        """Replace one occurrence of a ``$n`` parameter with a placeholder whose type the binder reports separately."""
         node, parent = location.node, location.parent
         if is_result or parent.get("type") in ("OPERATOR_IS_NULL", "OPERATOR_IS_NOT_NULL"):
             _replace(node, _NULL)  # any type is accepted here
@@ -141,7 +153,11 @@ class Probe:
         self._peers.setdefault(id(item), (item, {}))[1][marker] = None
 
     def _check_comparisons(self, locations: list[_NodeLocation]) -> None:
-        """Replace the inequalities whose operands depend on a parameter type that has not been chosen yet."""
+        """Rewrite comparisons such as ``a < f($1)`` as ``coalesce(a, f($1)) IS NULL``, for parameter type inference.
+
+        DuckDB's binder defers the type error of a comparison, and discards the error if it then stops at another
+        parameter.
+        """
         dependent = set(self._witnesses)
         joins = (
             location.node
@@ -160,7 +176,7 @@ class Probe:
                 dependent.add(id(container))
 
     def _wrap(self, fractional: list[Node]) -> None:
-        """Wrap the recorded expressions in CASE or COALESCE, adding the markers used to infer parameter types.
+        """Wrap expressions in CASE or COALESCE with the helper parameters that type inference needs.
 
         Call this after the other rewrites of these expressions, because it moves them within the syntax tree.
         """
@@ -176,22 +192,28 @@ class Probe:
 
 
 class _NodeLocation(NamedTuple):
-    """An object or list in the syntax tree, with its location in the tree."""
+    """A JSON object or list in DuckDB's syntax tree of a statement, together with its location in the tree."""
 
     node: Any
     container: Any
     parent: Node
-    """The expression that has the node as an operand, or an empty dict if there is none."""
+    """The nearest SQL expression that encloses this syntax tree node, or an empty dict if there is none."""
     position: tuple[object, ...]
-    """The keys that lead to the node from its parent expression, or from its container if it has no parent."""
+    """The path of JSON keys and list indexes from the enclosing SQL expression to this syntax tree node.
+
+    Outside an expression, the path holds only the node's key or index in the object or list that contains it.
+    """
     query: int
-    """The ID of the innermost enclosing query. Within one query, equal expressions have equal types."""
+    """The ``id()`` of the innermost query around this syntax tree node.
+
+    Within one query, equal expressions have equal types.
+    """
     depth: int
     is_table_argument: bool = False
 
 
 def _walk(tree: object) -> Iterator[_NodeLocation]:
-    """Yield all objects and lists, each before its contents."""
+    """Yield the location of every object and list in a JSON syntax tree, parents before their children."""
     left = [_NodeLocation(tree, None, {}, (), 0, 0)]
     while left:
         location = left.pop()
@@ -209,7 +231,10 @@ def _walk(tree: object) -> Iterator[_NodeLocation]:
 
 
 def _shapes(locations: list[_NodeLocation]) -> dict[int, int]:
-    """Return a structural hash of each node, keyed by ``id()``, that ignores positions, aliases and parameter names."""
+    """Return a structural hash of each syntax tree node, keyed by ``id()``, for finding equivalent expressions.
+
+    The hash ignores source positions, aliases and parameter names.
+    """
     shapes: dict[int, int] = {}
     for location in reversed(locations):
         items = location.node.items() if isinstance(location.node, dict) else enumerate(location.node)
@@ -242,9 +267,10 @@ def _reference_unused_tables(statement: Node, locations: list[_NodeLocation]) ->
 
 
 def _counterparts(node: Node) -> Iterator[tuple[Node, Node, bool]]:
-    """Yield (expression, parameter, is_list) for each parameter whose type must match an expression.
+    """Yield each parameter that must have the type of another expression, as in a row comparison, VALUES or UNION.
 
-    ``is_list`` is true if the parameter is a list of values of the expression's type.
+    The items are (expression, parameter, is_list). ``is_list`` is true if the parameter is a list of values of the
+    expression's type.
     """
     rows: list[list[Node]] = []
     match node:
@@ -275,7 +301,7 @@ def _is_null(node: Node) -> bool:
 
 
 def _function(node: object) -> str:
-    """Return the name of the function that a node calls, or an empty string."""
+    """Return the lowercase function name if a syntax tree node is a function call, otherwise an empty string."""
     return str(node["function_name"]).lower() if isinstance(node, dict) and node.get("class") == "FUNCTION" else ""
 
 

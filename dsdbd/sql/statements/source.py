@@ -56,7 +56,10 @@ class Source:
         return len(self._data[:offset].decode()) + 1 if offset < len(self._data) else 0
 
     def replace(self, name: TableName, text: str) -> list[Edit]:
-        """Return the edits that replace a dotted name. Raises SqlError if the name is not at its reported offset."""
+        """Return the text edits that replace a possibly qualified table or column name in the statement with ``text``.
+
+        Raises SqlError if the name is not at the offset that the parser reported.
+        """
         starts = [name.start]
         if name.start >= len(self._data):
             pairs = itertools.pairwise(self.tokens())

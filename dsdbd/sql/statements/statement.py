@@ -36,12 +36,12 @@ class Statement(msgspec.Struct, frozen=True):
     columns: frozenset[str]
     functions: frozenset[str]
     qualified_columns: tuple[TableName, ...]
-    """The column references with more than two parts."""
+    """The statement's column references that have more than two parts, such as ``public.cpu.time``."""
     tree: Any
     typed_nodes: Sequence[dict[str, Any]]
-    """The expressions, table references and queries in the tree, cached to avoid traversing it again."""
+    """A flat list of the syntax tree's expressions, table references and queries, kept to avoid further traversals."""
     cte_lookalikes: tuple[TableName, ...] = ()
-    """The references that match a common table expression only if case is ignored."""
+    """The table references whose name matches a common table expression only if case is ignored."""
 
 
 def read_statement(tree: object) -> Statement:

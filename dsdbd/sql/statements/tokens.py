@@ -21,7 +21,10 @@ _PATTERN = r"""
 TOKEN = re.compile(_PATTERN, re.VERBOSE | re.DOTALL)
 _PLAIN = r"""(?P<plain>(?:[^'"$;/eE-]++|(?<=\w)[eE$]|[eE](?!')|-(?!-)|/(?!\*))++)|"""
 TOKEN_OR_PLAIN = re.compile(_PLAIN + _PATTERN, re.VERBOSE | re.DOTALL)
-"""A faster variant of ``TOKEN`` for large input, which consumes any text that cannot end a statement in one match."""
+"""A faster variant of the ``TOKEN`` regex for splitting large input into statements.
+
+It consumes a whole run of text that cannot end a statement in a single match.
+"""
 _COMMENT_EDGE = re.compile(r"/\*|\*/")
 _ESCAPE = re.compile(r"\\(.)|''", re.DOTALL)
 _ESCAPED = {"b": "\b", "f": "\f", "n": "\n", "r": "\r", "t": "\t"}

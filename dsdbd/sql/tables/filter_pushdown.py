@@ -43,10 +43,10 @@ class TableColumn(msgspec.Struct, frozen=True):
 
 
 class ScanFilter(msgspec.Struct, frozen=True):
-    """The conditions that a scan applies itself.
+    """The part of a WHERE clause that a scan evaluates itself: a time range, a tag predicate and a field condition.
 
-    ``rows`` is a condition on the fields listed in ``fields``, or None to select all rows. If ``is_exact`` is true, the
-    scanned rows need no further filtering.
+    ``rows`` is the condition on the fields listed in ``fields``, or None to select all rows. If ``is_exact`` is true,
+    the scanned rows need no further filtering.
     """
 
     min_ns: int = MIN_TIME_NS
@@ -126,7 +126,7 @@ def _decode(expression: Any) -> Any:
 
 
 def _completed(call: _Call) -> _Call:
-    """Return the call with its depth computed, and with nested chains of AND or OR flattened."""
+    """Return a call node of a decoded filter with its depth computed and its nested ANDs or ORs flattened."""
     args: list[Any] = []
     depth = 1
     for arg in call.args:

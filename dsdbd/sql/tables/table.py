@@ -24,7 +24,10 @@ ReadRows: TypeAlias = Callable[[SelectPlan], Iterator[Any]]
 
 
 class Column(msgspec.Struct, frozen=True):
-    """A table column with its user-visible name, role and type. Its Arrow name is derived from its position."""
+    """A SQL column of a measurement: its user-visible name, its role (such as time, tag or field) and its type.
+
+    Its name in the Arrow schema is generated from its position.
+    """
 
     name: str
     role: TableColumn

@@ -1,6 +1,7 @@
-"""Starts an SQL worker.
+"""Starts an SQL worker process.
 
-The arguments are the daemon's version, the socket, the daemon's PID, a temporary directory and the hidden paths.
+The arguments are the daemon's version, the socket's file descriptor, the daemon's PID, a temporary directory and the
+paths that the worker must not open.
 """
 
 from __future__ import annotations

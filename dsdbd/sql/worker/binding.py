@@ -38,12 +38,18 @@ if TYPE_CHECKING:
     from dsdbd.sql.worker.instance import Instance, Parameters
 
 _FIRST_TABLE = re.compile(r'\b(?:FROM|from) "?((?!time\b)\w++)"?+(?![.()])')
-"""Matches the likely first table name, so that its lookup can overlap with parsing. A wrong guess is harmless."""
+"""Matches the likely first table name in a statement, so that the table can be looked up during parsing.
+
+A wrong guess is harmless.
+"""
 _MAX_GUESSED_CHARS = 2_000
 
 
 class Binder:
-    """Binds one statement. Its methods raise SqlError, RequestFailed and DuckDB's errors."""
+    """Resolves the table names of one SQL statement, and rewrites the statement for DuckDB.
+
+    Its methods raise SqlError, RequestFailed and DuckDB's errors.
+    """
 
     def __init__(self, instance: Instance, daemon: DaemonLink, client: protocol.Client) -> None:
         self._instance = instance
@@ -51,7 +57,10 @@ class Binder:
         self._client = client
 
     def bind(self, text: str, parameters: Parameters = ()) -> BoundStatement:
-        """Return the statement with its tables replaced by views and its casts widened to fit the parameters."""
+        """Resolve a statement's table names, and return the statement rewritten for DuckDB.
+
+        Tables are replaced with views, and casts are widened so that they do not round the parameter values.
+        """
         guess = _FIRST_TABLE.search(text, 0, _MAX_GUESSED_CHARS)
         self._daemon.prefetch_tables([(guess[1],)] if guess and self._instance.has_view(guess[1]) else [])
         explain, query = split_explain(text)
@@ -97,9 +106,9 @@ class Binder:
     def _renamed(
         self, bound: BoundStatement, new_names: Mapping[str, str], numbered: Collection[str]
     ) -> BoundStatement:
-        """Apply the column renames that the statement needs.
+        """Rewrite a statement to use the suffixed names, such as ``temp_1``, of columns that differ only in case.
 
-        ``numbered`` holds the names that collide within a table.
+        ``numbered`` holds the names that collide within a single table.
         """
         edits, used = rename_identifiers(Source(bound.written), new_names, bound.edits.values())
         # If the statement also uses a suffixed name such as temp_1 itself, both spellings refer to the same column.
@@ -165,7 +174,10 @@ class Binder:
         )
 
     def _exactly_quoted(self, names: Sequence[TableName], source: Source) -> Iterator[TableName]:
-        """Yield the quoted table names that are not all lowercase and exactly match the name of a measurement."""
+        """Yield the quoted table names that refer to a measurement, although a CTE has the same name in another case.
+
+        Such a name is not all lowercase, and matches the measurement's name exactly.
+        """
         for name in names:
             token = next(source.tokens(name.start), None)
             # PostgreSQL folds the unquoted name of a CTE, so a quoted lowercase name is likely to mean the CTE.

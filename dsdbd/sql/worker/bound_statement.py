@@ -35,27 +35,33 @@ class BoundStatement(msgspec.Struct, kw_only=True):
     """A statement whose table names have been resolved, with the edits that turn it into a DuckDB query."""
 
     explain: str
-    """EXPLAIN with its options, or an empty string."""
+    """The statement's EXPLAIN prefix, including options, or an empty string if it has none."""
     written: str
-    """The query after all translations. The offsets of ``statement`` and ``edits`` refer to this text."""
+    """The query text after translation from PostgreSQL syntax, but before table names are replaced with views.
+
+    The byte offsets in ``statement`` and ``edits`` refer to this text.
+    """
     is_translated: bool
-    """Whether ``written`` differs from the client's text, in which case error positions are not valid."""
+    """Whether the query was rewritten before parsing, so that error positions do not match the client's text."""
     statement: Statement
     relations: Mapping[str, Any]
     """The relations of PostgreSQL's catalogs that the statement references, by name."""
     tables: list[BoundTable]
     edits: dict[int, Edit]
-    """The edits that replace table names with views, by offset."""
+    """The text edits that replace table names with DuckDB views, keyed by byte offset in the query."""
     order_edits: list[Edit] = []
     """The edits that make the aggregates ``first`` and ``last`` order their input by time."""
     renamed: Mapping[str, str] = {}
-    """The replacements of identifiers and literals, by their original text."""
+    """Maps each identifier or literal that was rewritten for DuckDB to its replacement text.
+
+    The mapping is used to restore the original text in column names and error messages.
+    """
     translation: Translation | None = None
     """The translation from the postgresql dialect, which determines the names and types of the result columns."""
 
     @property
     def all_edits(self) -> list[Edit]:
-        """The edits that turn ``written`` into the query for DuckDB."""
+        """All text edits that turn the parsed query text (``written``) into the query that DuckDB runs."""
         return [*self.edits.values(), *self.order_edits]
 
     @property

@@ -66,7 +66,7 @@ class DaemonLink:
         return [self._tables[path] for path in paths]
 
     def catalog(self, *, with_tables: bool) -> protocol.Catalog:
-        """Return the objects that the user may see."""
+        """Request the databases, users and tables that the current user may see from the daemon."""
         return self._request(protocol.ListCatalog(with_tables), protocol.Catalog)[0]
 
     def read_rows(self, plan: SelectPlan) -> Iterator[Any]:

@@ -61,7 +61,10 @@ _CLOSEST = {
     **dict.fromkeys(("UBIGINT", "HUGEINT", "UHUGEINT"), "DECIMAL"),
     **dict.fromkeys(("TIMESTAMP_S", "TIMESTAMP_MS"), "TIMESTAMP"),
 }
-"""Substitutes for types that PostgreSQL lacks. Other types, such as JSON and TIMESTAMP_NS, are sent as text."""
+"""Maps DuckDB types that PostgreSQL lacks to the types that are reported to clients instead.
+
+Types that are not listed, such as JSON and TIMESTAMP_NS, are sent as text.
+"""
 _DECLARED = {postgres_type(kind.arrow).name: name for name, kind in _TYPES.items() if name != TEXT}
 _DECLARED |= {f"_{postgresql}": f"{name}[]" for postgresql, name in _DECLARED.items()}
 """Maps PostgreSQL type names to DuckDB types. Strings are omitted, because DuckDB converts them as needed."""

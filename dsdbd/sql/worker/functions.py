@@ -51,7 +51,10 @@ class _Loader(importlib.abc.SourceLoader):
 
 
 def load_functions(versions: Sequence[FunctionsSource]) -> Functions:
-    """Return the fully annotated functions from the first version of the file that loads successfully."""
+    """Load the user-defined SQL functions from the first version of the functions file that loads successfully.
+
+    Only functions with complete type annotations are returned.
+    """
     problem = ""
     for source in versions:
         try:

@@ -44,7 +44,7 @@ class Instance:
         self.functions = functions
         self.time_zone = "UTC"
         self.is_modified = False
-        """Whether a statement has changed state that the next statement could observe."""
+        """Whether a statement has changed state in the DuckDB instance that the next statement could observe."""
         settings: dict[str, str | bool | int | float | list[str]] = {
             "threads": str(limits.threads),
             "memory_limit": f"{limits.memory_bytes - (limits.threads - 1) * _UNCOUNTED_BYTES_PER_THREAD}B",
@@ -73,7 +73,7 @@ class Instance:
         self._parse_cached = functools.lru_cache(_MAX_CACHED_STATEMENTS)(functools.partial(parse, self._parser))
         self._numbers = itertools.count()
         self._views: dict[tuple[Hashable, ...], str] = {}
-        """The schema name of each cached view, least recently used first."""
+        """Maps each cached DuckDB view to the name of the schema created for it, least recently used first."""
 
     def parse(self, text: str) -> Statement:
         """Return a parsed statement, which the caller must not modify. Raises SqlError unless it is read-only."""
@@ -95,8 +95,8 @@ class Instance:
     def view(self, name: str, key: Hashable, columns: Mapping[str, str], table: Callable[[], Any]) -> str:
         """Return the qualified name of a view of an Arrow table or dataset, and create the view if it is not cached.
 
-        Each view has its own schema, so that it can have the ``name`` that the statement uses, whatever that is.
-        ``columns`` maps the column names of the table to the column names of the view.
+        Each view is created in its own DuckDB schema, so that it can have the same ``name`` as the table in the
+        statement without conflicts. ``columns`` maps the column names of the table to the column names of the view.
         """
         full_key = name, key, *columns.items()
         schema = self._views.pop(full_key, None)
@@ -173,7 +173,7 @@ class Instance:
         return str(found[0][0])
 
     def rejected_literals(self, literals: Collection[tuple[str, str]]) -> set[tuple[str, str]]:
-        """Return the (string, type name) pairs that DuckDB cannot cast."""
+        """Return the given (string, type name) pairs for which DuckDB cannot cast the string to the type."""
         rejected = set()
         for type_name in {type_name for _, type_name in literals}:
             query = f"SELECT text FROM unnest(?) AS texts (text) WHERE TRY_CAST(text AS {type_name}) IS NULL"  # noqa: S608

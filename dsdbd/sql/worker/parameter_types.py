@@ -44,15 +44,16 @@ _TYPE_ERRORS = (
 )
 FATAL_ERRORS = (duckdb.FatalException, duckdb.InternalException, duckdb.OutOfMemoryException)
 EMPTY_UNIT, SAMPLE_UNIT = 'extract specifier "" not recognized', "epoch"
-"""The ``date_part`` error caused by the empty sample string, and the unit to retry with.
+"""The error that ``date_part`` raises if type inference tries an empty string as its unit, and a unit to use instead.
 
 ``epoch`` is used because it has the widest result type.
 """
 _MAX_BINDS = 64
 _MAX_BOUND_CHARS = 400_000
-"""The maximum number of characters that type inference binds, summed over all attempts.
+"""The maximum total length of the SQL text that parameter type inference passes to DuckDB's binder.
 
-Together with ``_MAX_BINDS``, this keeps the cost of inference linear in the size of the statement.
+Inference binds a statement repeatedly. Together with ``_MAX_BINDS``, this limit keeps the cost linear in the size of
+the statement.
 """
 
 
@@ -98,7 +99,7 @@ def base_type(name: str) -> str:
 
 
 class _Search:
-    """Infers parameter types by binding a probe statement repeatedly.
+    """Infers parameter types by repeatedly passing a rewritten copy of the statement to DuckDB's binder.
 
     When the binder stops at a parameter, candidate types are tried until the binder accepts one.
     """
@@ -110,12 +111,15 @@ class _Search:
         self._text = instance.unparse(probe.tree)
         self._binds_left = min(_MAX_BINDS, max(_MAX_BOUND_CHARS // len(self._text), 4))
         self._chosen = {marker: declared[use.parameter] for marker, use in self._uses.items() if _is_in(use, declared)}
-        """The type chosen for each parameter marker that is replaced with a sample value in the probe statement."""
+        """The type chosen for each parameter placeholder that is not left to DuckDB's binder to infer.
+
+        When the statement is bound, these placeholders are replaced with sample values of their types.
+        """
         self._resolved: dict[str, str] = {}
-        """The type of each marker that the binder has resolved."""
+        """The type that DuckDB's binder has inferred for each parameter placeholder so far."""
 
     def run(self) -> dict[str, str]:
-        """Return the type of each parameter."""
+        """Run the type inference, and return the DuckDB type of each statement parameter."""
         self._resolved = self._bind({})
         while self._binds_left > 0 and self._unknown():
             if markers := self._blocked():
@@ -141,7 +145,7 @@ class _Search:
             return self._instance.parameter_types(text.replace(_sample(TEXT), f"CAST('{SAMPLE_UNIT}' AS {TEXT})"))
 
     def _continue(self) -> bool:
-        """Bind the probe statement again, and return True if more parameter markers were resolved.
+        """Run DuckDB's binder on the statement again, and return True if it inferred the types of more parameters.
 
         Rebinding lets the binder get past functions that need a constant, such as ``range($1::int)``.
         """
@@ -153,9 +157,10 @@ class _Search:
         return {one: use for one, use in self._uses.items() if one not in self._resolved and one not in self._chosen}
 
     def _blocked(self) -> list[str]:
-        """Return the parameter markers at which DuckDB's binder has stopped, or an empty list if it has not stopped.
+        """Return the parameter placeholders at which DuckDB's binder stopped because it could not infer their type.
 
-        All returned markers have the same ``Use.role``.
+        All returned placeholders are used in the same way (they share a ``Use.role``), so they get the same type. The
+        list is empty if the binder has not stopped.
         """
         unknown = self._unknown()
         reached = [use for use in unknown.values() if use.reached in self._resolved]
@@ -166,7 +171,10 @@ class _Search:
         return [marker for marker, use in unknown.items() if use.role == role]
 
     def _choose(self, markers: Sequence[str]) -> bool:
-        """Choose a type for the given markers. Return False if the statement fails with every candidate type."""
+        """Try candidate types for the given parameter placeholders, and keep the first that DuckDB's binder accepts.
+
+        Return False if the statement fails with every candidate type.
+        """
         use = self._uses[markers[0]]
         # The binder checks the arguments of a table function only if none of them is a parameter.
         muted = {
@@ -204,7 +212,10 @@ class _Search:
         return [*preferred, *moved, peer, "INTERVAL", "DOUBLE", TIMESTAMPTZ, *_CANDIDATES]
 
     def _choose_remaining(self) -> None:
-        """Assign DOUBLE to the unresolved arithmetic operands, or INTERVAL if the other operand is a timestamp."""
+        """Assign a default type to the parameters in arithmetic expressions whose type is still unknown.
+
+        The default is INTERVAL if the other operand is a timestamp, and DOUBLE otherwise.
+        """
         for marker, use in self._unknown().items():
             if use.operator:
                 self._chosen[marker] = "INTERVAL" if use.is_beside_time else "DOUBLE"
@@ -222,7 +233,10 @@ class _Search:
                 self._resolved[marker] = kind
 
     def _by_parameter(self) -> dict[str, str]:
-        """Return the type of each parameter. Types resolved by the binder take precedence over chosen types."""
+        """Combine the types found for all uses of each parameter into one type per parameter.
+
+        Types that DuckDB's binder inferred take precedence over types that were chosen by trying candidates.
+        """
         found: defaultdict[str, list[str]] = defaultdict(list)
         uses = sorted(self._uses.items(), key=lambda item: item[1].offset)
         for types in (self._resolved, self._chosen):
@@ -237,7 +251,7 @@ def _is_in(use: Use, declared: Mapping[str, str]) -> bool:
 
 
 def _common(types: Sequence[str]) -> str:
-    """Return the first type, or the widest numeric type if the first type is numeric."""
+    """Choose one type for a parameter from the types of its uses: the first, or the widest if the first is numeric."""
     if base_type(types[0]) not in NUMBERS:
         return types[0]
     return max((kind for kind in types if base_type(kind) in NUMBERS), key=lambda kind: NUMBERS.index(base_type(kind)))

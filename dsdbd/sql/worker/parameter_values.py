@@ -28,7 +28,10 @@ _DEFAULT_DECIMAL = Decimal("999999999999999.999")
 """The largest value of DuckDB's default ``numeric`` type, DECIMAL(18, 3)."""
 _IMPRECISE_TYPES = {b"dec": "DECIMAL", b"decimal": "DECIMAL", b"numeric": "DECIMAL", b"float": "FLOAT"}
 _DOUBLE = "Float8"
-"""The type name for widened float casts. Its unusual spelling lets the original type be restored in column names."""
+"""The spelling of DOUBLE that replaces ``float`` in casts, so that parameter values keep their precision.
+
+The spelling is unusual so that it can be recognized, and changed back, in generated column names.
+"""
 
 
 def duckdb_values(parameters: Parameters, bound: BoundStatement, instance: Instance, context: Context) -> Parameters:
@@ -124,7 +127,7 @@ def _by_name(parameters: Parameters) -> dict[str, object]:
 
 
 def _decimals(value: object) -> list[Decimal]:
-    """Return the finite numbers in a value."""
+    """Return the finite numbers in a parameter value, which may be a nested list, as decimals."""
     if isinstance(value, list):
         return [number for item in value for number in _decimals(item)]
     is_number = type(value) in (int, float, Decimal) or (isinstance(value, str) and _FRACTION.fullmatch(value))

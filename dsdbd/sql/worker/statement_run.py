@@ -59,7 +59,10 @@ def pushed_down(bound: BoundStatement, instance: Instance, daemon: DaemonLink) -
 
 
 def keeps_column_names(bound: BoundStatement) -> bool:
-    """Return True if no result column is named after an expression that ``pushed_down`` may have rewritten."""
+    """Return True if aggregate pushdown cannot change the names of a statement's result columns.
+
+    That is the case if every result column has an alias or is a plain column reference.
+    """
     node = bound.statement.tree["statements"][0]["node"]
     if node["type"] != "SELECT_NODE":
         return False
@@ -87,7 +90,10 @@ class StatementRun:
         return Description(found.parameters, self._with_names(found.schema, found.schema.names))
 
     def send_rows(self, text: str, parameters: Parameters) -> protocol.Frame:
-        """Run a statement and send its rows. The last message is returned instead of being sent."""
+        """Run a statement and send its result rows to the daemon.
+
+        The last message is returned for the caller to send.
+        """
         with self._translating_errors():
             bound = self._bind(text, parameters)
             values = duckdb_values(parameters, bound, self._instance, self._client.literal_context)
@@ -129,7 +135,10 @@ class StatementRun:
         return bound
 
     def _start(self, bound: BoundStatement, parameters: Parameters) -> tuple[Any, list[str]]:
-        """Start the statement, with pushdown if possible. Return the first batch, or None, and the column names."""
+        """Start running the statement, with aggregate pushdown if possible.
+
+        Return the first record batch, or None if there is none, and the names of the result columns.
+        """
         instance = self._instance
         pushed = pushed_down(bound, instance, self._daemon)
         if pushed is not None:

@@ -27,9 +27,9 @@ _COMMON_INTERVAL = re.compile(r"\d++ ?(?:[smhdw]|(?:second|minute|hour|day|week|
 _POSSIBLE = re.compile(r"[^\d]{0,40}+\d|\s*+(?:now|today|tomorrow|yesterday|allballs|\+infinity)", re.ASCII | re.I)
 _TYPE_NAMES = TEMPORAL | {name.upper(): name for name in TEMPORAL_TYPES} | {"DATETIME": "timestamp"}
 _MAX_UNTYPED = 100
-"""The maximum number of uncast time-like strings whose type is inferred.
+"""The maximum number of date- or time-like string literals without a cast for which a statement's types are inferred.
 
-If there are more, they are treated as data.
+If a statement has more, they are left unchanged.
 """
 
 
@@ -44,7 +44,10 @@ def is_unusual_temporal(text: str, context: Context) -> bool:
 
 
 def literal_edits(bound: BoundStatement, instance: Instance, context: Context) -> dict[Edit, str]:
-    """Return the edits that make DuckDB accept the literals in ``bound.written``, with the original texts."""
+    """Return the text edits that rewrite date, time and interval literals that DuckDB would otherwise reject.
+
+    Each edit applies to the query ``bound.written``, and is mapped to the original text that it replaces.
+    """
     strings, casts = _strings(bound.statement)
     unusual = {text for text in set(map(_text, strings)) if not _COMMON_INTERVAL.fullmatch(text)}
     unusual = {text for text in unusual if is_unusual_temporal(text, context)}

@@ -14,7 +14,10 @@ from dsdbd.sql.catalog.formatting.templates import FormatError, Part, ordinal_su
 _LETTERS = {"9": "9", "0": "9", ".": ".", "D": ".", ",": ",", "G": ",", "S": "s", "PR": "p", "TH": "t"}
 _LETTERS |= {"MI": "m", "SG": "m", "PL": "+", "L": "_", "": "_"}
 _LAYOUT = re.compile(r"(?P<before>[_sm+]*+)(?P<digits>(?:[,_]*+9)++(?:\.9++)?|\.9++)(?P<after>[_smpt+]*+)")
-"""Matches the supported number formats, after each pattern has been replaced with its character from ``_LETTERS``."""
+"""Matches the ``to_char`` number formats that DSDB supports.
+
+The input is an abbreviated format, in which ``_LETTERS`` has replaced each pattern, such as ``MI``, with one character.
+"""
 _EXACT = Context(prec=2_000, rounding=ROUND_HALF_UP)
 
 
@@ -28,7 +31,7 @@ def format_numbers(values: Any, template: str) -> Any:
 
 
 class _NumberFormat:
-    """A number format with one run of digits, and optional signs and text before or after the digits."""
+    """A parsed ``to_char`` number format: one sequence of digits, with optional signs and text before or after it."""
 
     def __init__(self, template: str) -> None:
         all_parts = parts_of(template, is_number=True)

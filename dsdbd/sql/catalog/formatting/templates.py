@@ -28,7 +28,10 @@ class FormatError(ValueError):
 
 
 class Part(NamedTuple):
-    """A pattern or one literal character. ``pattern`` is the uppercase name of a pattern, and empty for a literal."""
+    """One element of a format such as ``YYYY-MM``: a pattern or a single literal character.
+
+    ``pattern`` is the uppercase name of the pattern, such as ``YYYY``, and is empty for a literal character.
+    """
 
     pattern: str
     text: str
@@ -67,7 +70,7 @@ def parts_of(template: str, *, is_number: bool = False) -> tuple[Part, ...]:
 
 
 def unsupported(part: Part, context: str) -> FormatError:
-    """Return the error for a pattern that is not implemented."""
+    """Return the error for a ``to_char`` or ``to_timestamp`` format pattern that is not implemented."""
     return FormatError(f'the pattern "{part.prefix}{part.text}{part.suffix}" is not supported {context}')
 
 

@@ -45,7 +45,7 @@ def _quotient(dividend: Any, divisor: int) -> Any:
 
 
 class _Fields:
-    """The fields of timestamps or intervals, as int64 arrays.
+    """The date and time fields (year, hour and so on) of a column of timestamps or intervals, as int64 arrays.
 
     ``zones`` lists the distinct pairs of UTC offset in seconds and time zone abbreviation.
     """
@@ -57,7 +57,7 @@ class _Fields:
         self.hour = _quotient(self.seconds, 3600)
         self.microsecond = np.fmod(time_us, _SECOND_US)
         self.days: Any = None
-        """Days since 1970, or None for intervals."""
+        """The date of each timestamp in days since 1970, or None if the column holds intervals."""
         self.zones = [(0, "")]
         self.zone: Any = np.zeros_like(time_us)
 
@@ -153,7 +153,10 @@ _NUMBERS: dict[str, tuple[int, Callable[[_Fields], Any]]] = {
     "DD": (2, lambda f: f.day),
     "DDD": (3, lambda f: f.day_of_year),
 }
-"""The width and the value function of each numeric format pattern that also applies to intervals."""
+"""The numeric ``to_char`` patterns, such as ``DD``, that apply to both timestamps and intervals.
+
+Each entry holds the pattern's width in digits and a function that extracts its value.
+"""
 _CALENDAR_NUMBERS: dict[str, tuple[int, Callable[[_Fields], Any]]] = {
     **{"I" + "Y" * (digits - 1): _year(digits, is_iso=True) for digits in range(1, 5)},
     "CC": (2, lambda f: np.sign(2 * f.year - 1) * ((f.shown_year + 99) // 100)),
@@ -172,9 +175,10 @@ _NAMES: dict[str, tuple[int, tuple[str, ...], Callable[[_Fields], Any]]] = {
     **dict.fromkeys(("A.M.", "P.M."), (0, ("A.M.", "P.M."), lambda f: np.fmod(f.hour, 24) >= 12)),
     "FX": (0, ("",), lambda f: f.hour * 0),
 }
-"""The textual format patterns that also apply to intervals.
+"""The textual ``to_char`` patterns, such as ``A.M.``, that apply to both timestamps and intervals.
 
-Each entry holds the padded width, the possible names, and a function that returns the index of the name.
+Each entry holds the padded width, the strings that the pattern can print, and a function that returns the index of the
+string for a value.
 """
 _CALENDAR_NAMES: dict[str, tuple[int, tuple[str, ...], Callable[[_Fields], Any]]] = {
     **dict.fromkeys(("AD", "BC"), (0, ("AD", "BC"), lambda f: f.year <= 0)),
@@ -206,7 +210,7 @@ def _is_zone(part: Part) -> bool:
 
 
 def _texts(part: Part, fields: _Fields) -> Any:
-    """Format one pattern for each value in the column."""
+    """Return the output of one ``to_char`` pattern, such as ``YYYY``, for each timestamp or interval in a column."""
     if fields.days is None and part.pattern not in _NUMBERS and part.pattern not in _NAMES:
         raise unsupported(part, "for intervals and times of day")
     if _is_zone(part):
