@@ -89,7 +89,7 @@ MAX_REMOVED_NODES = 1_000
 MAX_ZONE_CHARACTERS = 64
 """Maximum length of a zone name, which appears in the metadata, in messages and in `dsdb node list`."""
 MAX_PAUSE_S = 7 * 86_400.0
-"""Maximum time for which automatic re-replication can be paused for maintenance.
+"""Maximum duration of a maintenance pause, during which a node can be down without triggering re-replication.
 
 It equals the default maximum age of hints, which hold the writes for a node that is down.
 """

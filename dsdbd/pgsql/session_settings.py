@@ -97,7 +97,7 @@ class SessionSettings:
         return sorted((SETTINGS | self._changed()).items(), key=lambda item: item[0].lower())
 
     def take_reports(self) -> dict[str, str]:
-        """Return the reported settings that have changed since the previous call."""
+        """Return the settings to send in ParameterStatus messages, because they changed since the last call."""
         before, self._reported = self._reported, {name: self.get(name) or "" for name in REPORTED}
         return {name: value for name, value in self._reported.items() if before.get(name) != value}
 

@@ -68,7 +68,7 @@ class Translation(msgspec.Struct, frozen=True):
 
     @property
     def needs_tables(self) -> bool:
-        """Whether ``relations()`` needs the list of tables in the database."""
+        """Whether building the statement's catalog relations requires the list of the database's tables."""
         # Unless the name is schema-qualified, a measurement can shadow an empty relation such as pg_stat_activity.
         return any(
             name.rpartition(".")[2] in TABLE_RELATIONS

@@ -85,7 +85,7 @@ class Execution:
         return frame
 
     def start_result(self) -> str:
-        """Return the warning to send before the first rows; see ``Reads.start_result``."""
+        """Mark the response as started, and return a warning if a stale replica was read, or an empty string."""
         return self._conversation.reads.start_result()
 
     async def next_payload(self) -> Any:

@@ -122,7 +122,7 @@ class _Fields:
         self._words: dict[str, str] = {}
         """The era (AD or BC), the AM or PM marker, and the time zone."""
         self.parts: dict[str, str] = {}
-        """The digits of the year, the month and the day."""
+        """The digits of the year, month and day parsed so far, keyed by ``y``, ``m`` and ``d``."""
         self._days: int | None = None
         """The date in days since 1970, if it was not specified as a year, a month and a day."""
         self.clock_us: int | None = None

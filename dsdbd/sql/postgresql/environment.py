@@ -56,7 +56,7 @@ class Environment:
         self.parameters: dict[int, Parameter] = {}
         self.subquery_names: dict[int, str] = {}
         self.has_sorted_query = False
-        """Whether a query with ORDER BY has been translated. Queries translated later may read from it."""
+        """Whether a subquery with ORDER BY has been translated, so that a later aggregate may have sorted input."""
         self._text = text
         self._query = query
         self._numbers = itertools.count(1)

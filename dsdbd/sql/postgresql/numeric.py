@@ -66,7 +66,7 @@ def _divide(left: Decimal, right: Decimal) -> Decimal:
 
 
 def _context(digits: int) -> decimal.Context:
-    """Return a decimal context for computing an irrational result that is rounded to the given digits."""
+    """Return a ``decimal.Context`` precise enough for an irrational result to be rounded to ``digits`` digits."""
     return decimal.Context(prec=max(digits, 1) + 25)
 
 
@@ -91,7 +91,7 @@ def _logarithm_weight(value: Decimal) -> int:
 
 
 def _inexact(function: Callable[[decimal.Context], Decimal], weight: int, *operands: Decimal) -> Decimal:
-    """Round an inexact ``numeric`` result, such as a logarithm, to the scale that PostgreSQL would use.
+    """Compute an inexact ``numeric`` result, such as a logarithm, at the scale that PostgreSQL would use.
 
     ``weight`` is an estimate of the result's decimal exponent.
     """

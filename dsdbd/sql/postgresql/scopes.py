@@ -72,7 +72,7 @@ class Scope:
         """The names declared by WITH RECURSIVE, which are visible before their definitions."""
         self.windows: dict[str, Node] = {}
         self.group_keys: dict[str, Expr] = {}
-        """The replacement for each GROUP BY expression outside of aggregates."""
+        """Maps the SQL of each GROUP BY expression to the expression that replaces it outside of aggregates."""
         self.aggregate_depth = 0
 
     def levels(self) -> Iterator[Scope]:

@@ -120,7 +120,7 @@ def _tables(select: Node) -> tuple[list[str], list[str]]:
 
 
 def _needs_translation(select: Node) -> bool:
-    """Return whether a catalog query must be translated by the ``postgresql`` dialect to get PostgreSQL's result.
+    """Return whether a statement would give a wrong result if it bypassed the ``postgresql`` dialect's translator.
 
     Without translation, DuckDB would lose digits of some numbers, or format JSON differently.
     """

@@ -244,7 +244,10 @@ class _Rewriter:
         self._columns[column] = None
 
     def _aggregate(self, node: Node) -> bool:
-        """Rewrite an expression if it is a supported aggregate, and return whether it is one."""
+        """If an expression is an aggregate that can be pushed down, rewrite it and return True.
+
+        The rewritten expression merges the partial results from the shard owners.
+        """
         name, arguments = plain_call(node) or ("", [])
         if name == "count_star" and not arguments:
             text = _COUNT.format(n=quoted(ROWS))

@@ -90,7 +90,7 @@ class BoundStatement(msgspec.Struct, kw_only=True):
         return self.shown(restore_name(name) if self.order_edits else name)
 
     def shown(self, text: str) -> str:
-        """Remove the internal names introduced during binding from a column name or error message."""
+        """Replace internal view and column names in a column name or error message with the client's own text."""
         for written, name in self.renamed.items():
             text = re.sub(rf"(?<!\w){re.escape(name)}(?!\w)", written.replace("\\", r"\\"), text)
         return _VIEW_SCHEMA.sub("", text) if SCHEMA_PREFIX in text else text

@@ -27,9 +27,9 @@ _COMMON_INTERVAL = re.compile(r"\d++ ?(?:[smhdw]|(?:second|minute|hour|day|week|
 _POSSIBLE = re.compile(r"[^\d]{0,40}+\d|\s*+(?:now|today|tomorrow|yesterday|allballs|\+infinity)", re.ASCII | re.I)
 _TYPE_NAMES = TEMPORAL | {name.upper(): name for name in TEMPORAL_TYPES} | {"DATETIME": "timestamp"}
 _MAX_UNTYPED = 100
-"""The maximum number of date- or time-like string literals without a cast for which a statement's types are inferred.
+"""The maximum number of date- or time-like strings without a cast whose types are inferred in one statement.
 
-If a statement has more, they are left unchanged.
+If a statement has more such strings, they are left unchanged.
 """
 
 

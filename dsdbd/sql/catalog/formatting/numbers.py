@@ -121,7 +121,7 @@ class _NumberFormat:
         return "".join(texts) + ("" if whole else sign)
 
     def _fixed_text(self, part: Part, ordinal: str, *, is_negative: bool) -> str:
-        """Return the output for a format element that precedes or follows the digits."""
+        """Return the ``to_char`` output for a sign, suffix or literal text before or after a number's digits."""
         if part.pattern == "TH":
             return ordinal and ordinal_suffix(ordinal, part.text)
         if is_negative:
