@@ -10,7 +10,7 @@ export function nodeLink(node) {
 
 /** Returns a node's display name, such as "node 4 (influx2:8088)". */
 export function nodeName(status, id) {
-  const node = status.nodes.find((one) => one.data_id === id || one.meta_id === id);
+  const node = status.nodes.find((one) => [one.data_id, one.meta_id, one.query_id].includes(id));
   return node ? `node ${id} (${node.tcp_addr})` : `node ${id}`;
 }
 

@@ -103,9 +103,7 @@ export function orderForm(signal, refresh) {
 
 /** Updates the options, keeping the selection. If the selected node has left the cluster, nothing is selected. */
 function fillNodes(select, status) {
-  // Query-only nodes have neither ID, and no operation applies to them.
-  const members = status.nodes.filter((node) => (node.data_id ?? node.meta_id) !== null);
-  const nodes = members.map((node) => [String(node.data_id ?? node.meta_id), node]);
+  const nodes = status.nodes.map((node) => [String(node.data_id ?? node.meta_id ?? node.query_id), node]);
   const text = (number, node) => `${number}: ${node.tcp_addr}${node.state === "up" ? "" : " (down)"}`;
   const wanted = ["choose …", ...nodes.map(([number, node]) => text(number, node))];
   if ([...select.options].map((option) => option.text).join("\n") === wanted.join("\n")) return;
