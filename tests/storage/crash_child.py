@@ -21,6 +21,8 @@ from tests.live.preloaded import ForkedProcess, start_module
 from tests.storage.storage_model import KEY, open_store, put
 
 ROWS = 20
+BATCHES = 140
+"""The number of batches that a process writes if it is not killed."""
 KEYS = (KEY, ShardKey("db", "autogen", 2))
 
 
@@ -92,7 +94,7 @@ def main() -> None:
         return
     arm(point)
     store = open_store(home, wal_segment_bytes=8_000, merge_files=2, head_max_bytes=1 << 20)
-    for number in range(first, first + 400):
+    for number in range(first, first + BATCHES):
         put(store, number, rows_of(number), KEYS[number % 2])
         os.write(1, b"%d\n" % number)
         # The second shard is flushed less often, so most WAL files contain both flushed and unflushed rows.

@@ -7,16 +7,39 @@ entries of its last fsync, regardless of any kernel writeback.
 from __future__ import annotations
 
 import os
-import shutil
 import stat
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
 
 import pytest
 
 _CALLS: dict[str, Any] = {"fsync": os, "fdatasync": os, "pwrite": os, "rename": Path, "unlink": Path, "mkdir": Path}
+
+Image = tuple[tuple[str, bytes | None], ...]
+"""The relative path and the content of everything in a directory, parents first. A subdirectory has no content."""
+
+
+def write_image(image: Image, target: Path) -> None:
+    """Create the directory ``target`` with the contents of an image."""
+    target.mkdir(parents=True)
+    for name, content in image:
+        if content is None:
+            (target / name).mkdir()
+        else:
+            (target / name).write_bytes(content)
+
+
+def _entries(directory: str, prefix: str = "") -> Iterator[tuple[str, bytes | None]]:
+    with os.scandir(directory) as listing:
+        entries = sorted(listing, key=lambda entry: entry.name)
+    for entry in entries:
+        if entry.is_dir():
+            yield prefix + entry.name, None
+            yield from _entries(entry.path, f"{prefix}{entry.name}/")
+        else:
+            yield prefix + entry.name, Path(entry.path).read_bytes()
 
 
 class CrashDisk:
@@ -87,18 +110,18 @@ class CrashDisk:
         if number not in self._held:
             self._held[number] = os.open(path, os.O_RDONLY)
 
-    def after_kill(self, target: Path) -> None:
-        """Copy the files that would survive a process kill to ``target``."""
-        shutil.copytree(self.home, target)
+    def images(self) -> dict[str, Image]:
+        """Return the files that would survive a process kill, and those that would survive a power cut."""
+        with self._lock:
+            return {
+                "kill": tuple(_entries(str(self.home))),
+                "power cut": tuple(self._synced_entries(self.home.stat().st_ino)),
+            }
 
-    def after_power_cut(self, target: Path) -> None:
-        """Copy the files that would survive a power cut to ``target``."""
-        self._restore(self.home.stat().st_ino, target)
-
-    def _restore(self, number: int, target: Path) -> None:
-        if stat.S_ISDIR(os.fstat(self._held[number]).st_mode):
-            target.mkdir()
-            for name, child in self._names.get(number, {}).items():
-                self._restore(child, target / name)
-        else:
-            target.write_bytes(self._bytes.get(number, b""))
+    def _synced_entries(self, directory: int, prefix: str = "") -> Iterator[tuple[str, bytes | None]]:
+        for name, number in sorted(self._names.get(directory, {}).items()):
+            if stat.S_ISDIR(os.fstat(self._held[number]).st_mode):
+                yield prefix + name, None
+                yield from self._synced_entries(number, f"{prefix}{name}/")
+            else:
+                yield prefix + name, self._bytes.get(number, b"")

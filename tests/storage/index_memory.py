@@ -1,5 +1,6 @@
 """Benchmark a series index: ``python -m tests.storage.index_memory 1000000`` prints a JSON object.
 
+With ``--memory-only``, it runs no queries.
 Each series has the ten tags of a TSBS host. Memory is the growth of the resident set. Durations are wall-clock seconds
 and are meaningful only on an idle host.
 """
@@ -47,8 +48,8 @@ def resident_bytes() -> int:
     raise RuntimeError("/proc/self/status names no VmRSS")
 
 
-def measure(count: int) -> dict[str, float]:
-    """Fill an index with ``count`` hosts, and time some queries."""
+def measure(count: int, *, with_queries: bool) -> dict[str, float]:
+    """Fill an index with ``count`` hosts, and optionally time some queries."""
     report: dict[str, float] = {"series": count}
 
     def timed(name: str, work: Callable[[], Any]) -> Any:
@@ -65,6 +66,9 @@ def measure(count: int) -> dict[str, float]:
     del keys
     report["stated_bytes_per_series"] = index.size_bytes() / count
     report["resident_bytes_per_series"] = (resident_bytes() - before) / count
+    assert len(index) == count
+    if not with_queries:
+        return report
     known = [host_key(number) for number in range(0, count, max(1, count // 5_000))]
     timed("look_up_5000_uncached_s", lambda: index.numbers(known))
     timed("look_up_5000_cached_s", lambda: index.numbers(known))
@@ -83,4 +87,4 @@ def measure(count: int) -> dict[str, float]:
 
 
 if __name__ == "__main__":
-    print(json.dumps(measure(int(float(sys.argv[1])))))
+    print(json.dumps(measure(int(float(sys.argv[1])), with_queries="--memory-only" not in sys.argv)))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 import time
 from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
@@ -41,13 +42,20 @@ CELLS = st.fixed_dictionaries(
 """A strategy for the values of a non-empty subset of the fields."""
 
 
+_key_of = functools.lru_cache(maxsize=1_024)(Series.key)
+
+
+def _in_scan_order(rows: Iterable[tuple]) -> list[tuple]:
+    return sorted(rows, key=lambda row: (_key_of(row[0]), row[1]))
+
+
 def series_of(host: str, measurement: str = "m") -> Series:
     return Series(measurement, (("host", host), ("zone", "z" + host[-1])) if host else ())
 
 
 def make_points(rows: Iterable[Row], measurement: str = "m") -> Points:
     rows = list(rows)
-    hosts = list(dict.fromkeys(host for host, _, _ in rows))
+    hosts = {host: at for at, host in enumerate(dict.fromkeys(host for host, _, _ in rows))}
     fields = {}
     for key in sorted({key for _, _, values in rows for key in values}):
         valid = np.array([key in values for _, _, values in rows], dtype=np.bool_)
@@ -60,7 +68,7 @@ def make_points(rows: Iterable[Row], measurement: str = "m") -> Points:
     return Points(
         measurement,
         tuple(series_of(host, measurement).key() for host in hosts),
-        np.array([hosts.index(host) for host, _, _ in rows], dtype=np.int32),
+        np.array([hosts[host] for host, _, _ in rows], dtype=np.int32),
         np.array([time_ns for _, time_ns, _ in rows], dtype=np.int64),
         fields,
     )
@@ -98,19 +106,16 @@ class Model:
             for (series, time_ns), cell in self.cells.items()
             if cell and choose(series, time_ns)
         ]
-        return sorted(found, key=lambda row: (row[0].key(), row[1]))
+        return _in_scan_order(found)
 
 
 def rows_of(points: Points) -> list[tuple]:
     """Return a (series, timestamp, values) tuple for each row."""
     columns = {key: column.to_arrow().to_pylist() for key, column in points.fields.items()}
+    series = [parse_key(key) for key in points.series]
     return [
-        (
-            parse_key(points.series[points.series_index[row]]),
-            int(points.time_ns[row]),
-            {key: cells[row] for key, cells in columns.items() if cells[row] is not None},
-        )
-        for row in range(len(points))
+        (series[at], time_ns, {key: cells[row] for key, cells in columns.items() if cells[row] is not None})
+        for row, (at, time_ns) in enumerate(zip(points.series_index.tolist(), points.time_ns.tolist(), strict=True))
     ]
 
 
@@ -137,7 +142,7 @@ def scan(
     pieces = (whole(shard) if isinstance(shard, Shard) else shard).scan(request)
     found = [row for piece in pieces for row in rows_of(as_points(piece))]
     assert len({row[:2] for row in found}) == len(found), "a scan gives each series and time once"
-    return sorted(found, key=lambda row: (row[0].key(), row[1]))
+    return _in_scan_order(found)
 
 
 def as_points(piece: ScanChunk) -> Points:

@@ -13,7 +13,7 @@ from dsdbd.model.predicate import EVERY_SERIES
 from dsdbd.storage import ShardKey, Store, StoreSettings
 from dsdbd.storage.blocks.tombstone import Tombstone
 from dsdbd.system.free_space import MIN_RESERVE_BYTES, Disks, reserve_of, space_of, warn_below
-from tests.storage.storage_model import KEY, eventually, put, scan
+from tests.storage.storage_model import KEY, eventually, make_batch, put, scan
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -127,9 +127,10 @@ def test_full_disk_rejects_writes_and_recovers(tmp_path: Path) -> None:
                 put(store, number, [("a", number * 100 + row, {"f": row / 7}) for row in range(100)])
                 stored += 100
         assert stored > 1_000
+        large = make_batch(5_000, [("z", row, {"f": row / 7}) for row in range(20_000)])
         for _ in range(20):
             with pytest.raises(DiskFull):
-                put(store, 5_000, [("z", row, {"f": row / 7}) for row in range(20_000)])
+                store.submit(KEY, large).result(20)
         assert len(scan(store.shard(1))) == stored and any("write-ahead log" in text for text in store.problems())
         assert len(list((mount / "wal").iterdir())) <= 3
         filler.unlink()

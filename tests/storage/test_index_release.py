@@ -17,6 +17,7 @@ from dsdbd.model.predicate import EVERY_SERIES, TagEquals, TagMatches
 from dsdbd.storage import ShardKey, ShardSet, ShardSpan, Store
 from dsdbd.storage.blocks.tombstone import Tombstone
 from dsdbd.storage.index_release import active_shards
+from tests.helpers.examples import by_profile
 from tests.storage.storage_model import (
     KEY,
     MAX_NS,
@@ -223,7 +224,7 @@ class History:
         assert always <= keys <= ever
 
 
-@pytest.mark.parametrize("seed", range(2))
+@pytest.mark.parametrize("seed", range(by_profile(quick=1, full=2)))
 def test_reads_are_correct_while_series_are_released(tmp_path: Path, seed: int) -> None:
     store, history, is_done = open_store(tmp_path, merge_files=2, shared_values=30), History(), threading.Event()
 

@@ -21,7 +21,7 @@ from dsdbd.model.predicate import AllOf, AnyOf, TagEquals, TagMatches, matches
 from dsdbd.model.samples import Samples, Target
 from dsdbd.model.scan import Edge, ScanRequest
 from dsdbd.storage import Shard, ShardKey
-from tests.helpers.examples import examples
+from tests.helpers.examples import by_profile, examples
 from tests.storage.blocks.test_rows import batches
 from tests.storage.storage_model import (
     KEY,
@@ -421,10 +421,11 @@ def test_concurrent_writes_reads_flushes_and_compactions(tmp_path: Path) -> None
     """A scan returns every row that was acknowledged before it started, complete and exactly once."""
     store = open_store(tmp_path, head_max_bytes=30_000, merge_files=2, wal_segment_bytes=20_000)
     acknowledged = [0, 0, 0]
+    batches = by_profile(quick=50, full=120)
     stop = threading.Event()
 
     def write(writer: int) -> None:
-        for number in range(120):
+        for number in range(batches):
             first = number * 20
             put(store, number, [(f"h{writer}", first + row, {"i": row, "f": 1.0}) for row in range(20)])
             acknowledged[writer] = first + 20
@@ -457,9 +458,9 @@ def test_concurrent_writes_reads_flushes_and_compactions(tmp_path: Path) -> None
             stop.set()
         assert background[0].result(60) + background[1].result(60) > 2
         background[2].result(60)
-    assert len(scan(store.shard(1))) == 3 * 2_400 and store.problems() == []
+    assert len(scan(store.shard(1))) == 3 * 20 * batches and store.problems() == []
     store.close()
-    assert open_and_count(tmp_path) == 3 * 2_400
+    assert open_and_count(tmp_path) == 3 * 20 * batches
 
 
 def test_waiting_writes_share_one_fsync(tmp_path: Path) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 import random
 import shutil
 from collections.abc import Callable, Iterator
@@ -13,7 +14,8 @@ from dsdbd.model.columns import Batch
 from dsdbd.model.predicate import TagEquals
 from dsdbd.storage import Shard, ShardKey, Store
 from dsdbd.storage.blocks.tombstone import Tombstone
-from tests.storage.crash_disk import CrashDisk
+from tests.helpers.examples import by_profile
+from tests.storage.crash_disk import CrashDisk, Image, write_image
 from tests.storage.storage_model import KEY, MAX_NS, MIN_NS, make_points, open_store, put, scan
 from tests.storage.test_store_deletes import DeletingModel
 
@@ -62,45 +64,43 @@ def rows_in(store: Store) -> list[tuple]:
     return found
 
 
-def found_in(image: Path, shared_values: int) -> list[tuple]:
-    store = open_store(image, shared_values=shared_values, **SETTINGS)
-    try:
-        assert store.problems() == []
-        return rows_in(store)
-    finally:
-        store.close()
-        shutil.rmtree(image)
-
-
-def live(place: Path, crash: str, seed: int, shared_values: int = 0, *, hold_back: bool = False) -> set[str]:
-    """Run a workload, check the store after a simulated crash at each file operation, and return the operations."""
+def check_workload(place: Path, seed: int, shared_values: int = 0, *, hold_back: bool = False) -> set[str]:
+    """Run a workload, check the store after both kinds of crash at each file operation, and return the operations."""
     home = place / "home"
     home.mkdir()
     model = DeletingModel()
-    images: list[tuple[str, Path]] = []
+    during: list[tuple[str, dict[str, Image]]] = []
+
+    @functools.cache  # Many file operations do not change what survives a crash.
+    def found_in(image: Image) -> list[tuple]:
+        write_image(image, place / "image")
+        recovered = open_store(place / "image", shared_values=shared_values, **SETTINGS)
+        try:
+            assert recovered.problems() == []
+            return rows_in(recovered)
+        finally:
+            recovered.close()
+            shutil.rmtree(place / "image")
+
     with pytest.MonkeyPatch.context() as patch:
         disk = CrashDisk(home, patch)
-        leave = disk.after_kill if crash == "kill" else disk.after_power_cut
-
-        def take(label: str) -> None:
-            images.append((label, place / str(len(images))))
-            leave(images[-1][1])
-
         store = open_store(home, shared_values=shared_values, **SETTINGS)
         disk.hold_back = hold_back
         try:
             before = model.settle().rows()
             for name, act in steps(random.Random(seed), store, model, 30):
                 after = model.settle().rows()
-                disk.crashed = lambda call, name=name: take(f"{name}, after {call}")
+                disk.crashed = lambda call: during.append((call, disk.images()))
                 act()
                 disk.crashed = lambda call: None
                 assert rows_in(store) == after
-                take(f"{name}, acknowledged")
-                for label, image in images[:-1]:
-                    assert found_in(image, shared_values) in (before, after), label
-                assert found_in(images[-1][1], shared_values) == after, images[-1][0]
-                images.clear()
+                acknowledged = disk.images()
+                for call, images in during:
+                    for crash, image in images.items():
+                        assert found_in(image) in (before, after), f"{crash} during {name}, after {call}"
+                for crash, image in acknowledged.items():
+                    assert found_in(image) == after, f"{crash} after acknowledged {name}"
+                during.clear()
                 before = after
         finally:
             store.close()
@@ -108,47 +108,44 @@ def live(place: Path, crash: str, seed: int, shared_values: int = 0, *, hold_bac
     return disk.calls
 
 
-@pytest.mark.parametrize(("seed", "shared_values"), [(0, 0), (1, 0), (2, 1_000), (3, 40)])
-@pytest.mark.parametrize("crash", ["kill", "power cut"])
+WORKLOADS = [(0, 0), (2, 1_000), (3, 40)]
+
+
+@pytest.mark.parametrize(("seed", "shared_values"), by_profile(quick=WORKLOADS, full=[*WORKLOADS, (1, 0)]))
 def test_a_crash_after_any_file_operation_loses_nothing_acknowledged(
-    tmp_path: Path, crash: str, seed: int, shared_values: int
+    tmp_path: Path, seed: int, shared_values: int
 ) -> None:
-    calls = live(tmp_path, crash, seed, shared_values)
+    calls = check_workload(tmp_path, seed, shared_values)
     assert calls == {"fsync", "fdatasync", "pwrite", "rename", "unlink", "mkdir"}
 
 
-@pytest.mark.parametrize("crash", ["kill", "power cut"])
-def test_crash_during_concurrent_shutdown_flush_loses_nothing(tmp_path: Path, crash: str) -> None:
+def test_crash_during_concurrent_shutdown_flush_loses_nothing(tmp_path: Path) -> None:
     home = tmp_path / "home"
     home.mkdir()
     keys = [ShardKey(f"db{number % 2}", "autogen", number) for number in range(1, 7)]
-    images: list[Path] = []
+    crashes: list[dict[str, Image]] = []
     with pytest.MonkeyPatch.context() as patch:
         disk = CrashDisk(home, patch)
-        leave = disk.after_kill if crash == "kill" else disk.after_power_cut
-
-        def take(_: str) -> None:
-            images.append(tmp_path / str(len(images)))
-            leave(images[-1])
-
         store = open_store(home, shared_values=1_000)
         for key in keys:
             for name in NAMES:
                 put(store, 1, [("a", key.shard_id, {"f": 1.0})], key, measurement=name)
-        disk.crashed = take
+        disk.crashed = lambda _: crashes.append(disk.images())
         store.close(flush_s=60.0)
         disk.close()
-    assert len(images) > 10 * len(keys)
-    for image in images:
-        store = open_store(image, shared_values=1_000)
+    assert len(crashes) > 10 * len(keys)
+    distinct = {image: crash for images in crashes for crash, image in images.items()}
+    for number, (image, crash) in enumerate(distinct.items()):
+        write_image(image, tmp_path / str(number))
+        store = open_store(tmp_path / str(number), shared_values=1_000)
         assert {shard.key: [scan(shard, name)[0][1] for name in NAMES] for shard in store.shards()} == {
             key: [key.shard_id] * len(NAMES) for key in keys
-        }
-        assert store.problems() == []
+        }, crash
+        assert store.problems() == [], crash
         store.close()
 
 
 def test_harness_detects_a_disk_that_ignores_syncs(tmp_path: Path) -> None:
     """Check that the tests above can fail: without syncs, a power cut loses acknowledged writes."""
-    with pytest.raises(AssertionError, match="acknowledged"):
-        live(tmp_path, "power cut", 0, hold_back=True)
+    with pytest.raises(AssertionError, match="power cut after acknowledged"):
+        check_workload(tmp_path, 0, hold_back=True)

@@ -326,7 +326,7 @@ def test_large_dictionary_finds_strings_without_python_objects() -> None:
 @pytest.mark.slow
 def test_size_bytes_matches_the_memory_of_many_series() -> None:
     root = Path(__file__).parents[3]
-    command = [sys.executable, "-m", "tests.storage.index_memory", "300000"]
+    command = [sys.executable, "-m", "tests.storage.index_memory", "300000", "--memory-only"]
     report = json.loads(subprocess.run(command, cwd=root, capture_output=True, check=True, timeout=280).stdout)
     print(report)
     assert report["stated_bytes_per_series"] < 350

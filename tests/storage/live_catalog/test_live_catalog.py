@@ -33,6 +33,7 @@ from dsdbd.storage.scan.run_selection import MAX_NS, MIN_NS
 from dsdbd.storage.segment.column_cache import ColumnCache
 from dsdbd.storage.settings import StoreSettings
 from dsdbd.storage.shard.directory import ShardResources
+from tests.helpers.examples import by_profile
 from tests.query.query_engine import parse_one
 from tests.storage.storage_model import make_batch, make_shard, open_store, scan, series_of
 
@@ -213,11 +214,11 @@ class History:
         low = self.random.randrange(WIDTH, 4 * WIDTH)
         results = list(expected_results(self.cells, self.random.choice(HOSTS), low, low + self.random.randrange(200)))
         shards, nodes = self.store.shards(), self.random.choice([1, 1, 1, 2])
-        for text, expected in self.random.sample(results, 12):
+        for text, expected in self.random.sample(results, by_profile(quick=6, full=12)):
             assert show(text, shards, self.store.live_catalogs, nodes) == expected, text
 
 
-@pytest.mark.parametrize("seed", range(6))
+@pytest.mark.parametrize("seed", by_profile(quick=range(1, 4), full=range(6)))
 def test_results_equal_the_model(tmp_path: Path, seed: int) -> None:
     history = History(tmp_path, seed)
     weights = {

@@ -17,7 +17,8 @@ from dsdbd.storage.measurement import head, head_values
 from dsdbd.storage.reading import shard_scan
 from dsdbd.storage.segment import columns
 from dsdbd.storage.shard import shared_flush
-from tests.storage.storage_model import Model, open_store, put, scan
+from tests.helpers.examples import by_profile
+from tests.storage.storage_model import Model, open_store, put, scan, series_of
 
 pytestmark = pytest.mark.skipif(not shard_scan.IS_COMPILED, reason="the kernel is not compiled")
 
@@ -61,7 +62,8 @@ def within_edge(rows, edge):
 
 
 def expected_rows(model, predicate, min_ns, max_ns, fields, edge):
-    rows = model.rows(lambda series, time_ns: matches(predicate, series) and min_ns <= time_ns <= max_ns)
+    selected = {series for series in map(series_of, HOSTS) if matches(predicate, series)}
+    rows = model.rows(lambda series, time_ns: min_ns <= time_ns <= max_ns and series in selected)
     rows = [(series, time_ns, {key: cells[key] for key in fields if key in cells}) for series, time_ns, cells in rows]
     return within_edge([row for row in rows if row[2]], edge)
 
@@ -78,7 +80,7 @@ def random_request(rng):
     }
 
 
-@pytest.mark.parametrize("seed", range(4))
+@pytest.mark.parametrize("seed", range(by_profile(quick=2, full=4)))
 def test_kernel_equals_numpy_and_model(tmp_path, monkeypatch, seed):
     monkeypatch.setattr(columns, "SPAN_GROUPS", 2)
     monkeypatch.setattr(shared_flush, "_MAX_COMPACTION_VALUES", [8, 10**6][seed % 2])

@@ -15,6 +15,7 @@ from dsdbd.storage import Replica, Shard
 from dsdbd.storage.blocks.tombstone import Tombstone
 from dsdbd.storage.segment.file_digest import FileDigest, FileSums, digest_of_file
 from dsdbd.storage.segment.reader import Segment
+from tests.helpers.examples import by_profile
 from tests.storage.storage_model import Row, make_batch, make_shard, scan
 
 END_NS = 1_000
@@ -100,7 +101,7 @@ steps = st.lists(
 
 
 @given(steps)
-@settings(max_examples=60, deadline=None)
+@settings(max_examples=by_profile(quick=20, full=60), deadline=None)
 def test_cached_digests_equal_recomputed_ones(tmp_path_factory: pytest.TempPathFactory, doing: list[tuple]) -> None:
     home = tmp_path_factory.mktemp("sums")
     shard = shard_at(home / "shard")

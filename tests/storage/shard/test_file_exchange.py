@@ -14,7 +14,7 @@ from dsdbd.storage import Store
 from dsdbd.storage.blocks.tombstone import Tombstone
 from dsdbd.storage.compaction.merge import Throttle
 from dsdbd.system import durable_files
-from tests.storage.crash_disk import CrashDisk
+from tests.storage.crash_disk import CrashDisk, Image, write_image
 from tests.storage.storage_model import KEY, MAX_NS, MIN_NS, Model, Row, open_store, put, scan, whole
 
 END_NS = 1_000
@@ -237,27 +237,23 @@ def test_a_crash_while_adopting_leaves_the_whole_file_or_none(tmp_path: Path, de
         replica = replica_of(target)
         ((_, path),) = copies_of(source, replica.shard.directory)
         before = scan(replica.shard)
-        copies: list[Path] = []
-
-        def crashed(label: str) -> None:
-            for take in (disk.after_kill, disk.after_power_cut):
-                copies.append(tmp_path / f"copy{len(copies)}")
-                take(copies[-1])
-
-        disk.crashed = crashed
+        images: list[Image] = []
+        disk.crashed = lambda label: images.extend(disk.images().values())
         replica.adopt("m", path)
         disk.crashed = lambda label: None
         after = scan(replica.shard)
         target.close()
         disk.close()
-    found = []
-    for copy in copies:
-        opened = open_store(copy)
-        found.append(scan(opened.shard(1)))
+    found = {}
+    for number, image in enumerate(set(images)):
+        write_image(image, tmp_path / f"copy{number}")
+        opened = open_store(tmp_path / f"copy{number}")
+        found[image] = scan(opened.shard(1))
         assert opened.problems() == []
         opened.close()
-    assert all(one in (before, after) for one in found) and found[-1] == after and found[0] == before
-    assert len(after) > len(before) and len(copies) > 4
+    assert all(one in (before, after) for one in found.values())
+    assert found[images[0]] == before and found[images[-1]] == after
+    assert len(after) > len(before) and len(images) > 4
     source.close()
 
 
