@@ -15,6 +15,8 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any, BinaryIO
 
+import numpy.ma  # noqa: F401 - NumPy would import it lazily in every forked process
+
 from dsdbd.storage import ShardKey
 from dsdbd.system import durable_files
 from tests.live.preloaded import ForkedProcess, start_module

@@ -19,6 +19,7 @@ from dsdbd.query.output.documents import PARTIAL_MARK_ROWS
 from dsdbd.query.tables.groups import GroupSet
 from dsdbd.query.tables.series_rows import iterate_series
 from dsdbd.query.tables.sorting import run_starts
+from tests.helpers.examples import by_profile
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator
@@ -47,11 +48,18 @@ async def parts_of(rows: list[Row], rng: random.Random, scale: int) -> AsyncGene
 
 
 @pytest.mark.parametrize("ascending", [True, False])
-@pytest.mark.parametrize(("scale", "seeds"), [(1, 50), (2_000, 3)], ids=["short series", "long series"])
+@pytest.mark.parametrize(
+    ("scale", "seeds"),
+    [(1, by_profile(quick=20, full=50)), (2_500, by_profile(quick=1, full=3))],
+    ids=["short series", "long series"],
+)
 def test_series_are_complete_and_in_name_order(ascending: bool, scale: int, seeds: int) -> None:
+    longest: list[int] = []
+
     async def check(rng: random.Random) -> None:
         names = sorted("abcdefghijké", reverse=not ascending)
         expected = [(name, list(range(rng.randint(1, 6 * scale)))) for name in names]
+        longest.append(max(len(times) for _, times in expected))
         results: list[list[Row]] = [[], [], []]
         for name, times in expected:
             rng.choice(results).extend((name, time) for time in times)
@@ -73,3 +81,4 @@ def test_series_are_complete_and_in_name_order(ascending: bool, scale: int, seed
 
     for seed in range(seeds):
         asyncio.run(check(random.Random(seed)))
+    assert (max(longest) > PARTIAL_MARK_ROWS) == (scale > 1)

@@ -20,6 +20,7 @@ from dsdbd.meta.state import Database, RetentionPolicy, Shard, ShardGroup
 from dsdbd.query import StatementResult, encode_results_json, qualify_sources
 from dsdbd.query.plan import planner
 from dsdbd.storage import ShardKey
+from tests.helpers.examples import by_profile
 from tests.helpers.lone_node import lone_node, services_of, state_of
 from tests.storage.storage_model import make_batch, open_store
 
@@ -113,7 +114,7 @@ async def result_of(reads: SelectExecutor, select: ast.Statement, policy: str, n
         return error.message
 
 
-@pytest.mark.parametrize("seed", [1, 2])
+@pytest.mark.parametrize("seed", by_profile(quick=[1], full=[1, 2]))
 def test_cached_plans_match_fresh_plans(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, seed: int) -> None:
     counts, expand_fields = Counter[str](), planner.expand_fields
 

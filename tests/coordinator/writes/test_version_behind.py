@@ -30,6 +30,7 @@ from dsdbd.model.columns import Batch
 from dsdbd.model.encoding.batch_codec import decode_batch, encode_batch
 from dsdbd.replication.handoff.service import HintedHandoff
 from dsdbd.storage import ShardKey
+from tests.helpers.examples import by_profile
 from tests.helpers.lone_node import lone_node, services_of, state_of
 from tests.storage.storage_model import make_batch, open_store
 
@@ -122,7 +123,7 @@ async def write(services: Services, others: list[Owner], level: Consistency) -> 
     return first, told, error
 
 
-@settings(max_examples=50, deadline=None)
+@settings(max_examples=by_profile(quick=20, full=50), deadline=None)
 @given(st.lists(owners, min_size=3, max_size=3), st.sampled_from(LEVELS))
 def test_confirmed_writes_are_newer_than_earlier_confirmed_writes(others: list[Owner], level: Consistency) -> None:
     async def all_of_it(directory: Path) -> None:

@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 
 from dsdbd import limits
 from dsdbd.errors import BodyTooLarge
-from tests.helpers.examples import examples
+from tests.helpers.examples import by_profile, examples
 from tests.model.line_protocol.bodies import ALPHABET, KINDS, body_of, mutate
 from tests.model.line_protocol.reference import check, parse, rows_of
 
@@ -223,27 +223,38 @@ def test_all_bad_lines_are_counted_but_few_are_reported() -> None:
     assert len(result.errors) == len(result.conflicts) == limits.MAX_REPORTED_LINES
 
 
+@pytest.fixture
+def key_limits(reader: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Lower the limits on distinct keys for the Python parser, which needs many seconds to reach the real ones."""
+    if reader == "python":
+        for name in ("MAX_FIELD_SETS_PER_WRITE", "MAX_COLUMNS_PER_WRITE"):
+            monkeypatch.setattr(limits, name, getattr(limits, name) // by_profile(quick=100, full=1))
+
+
 @pytest.mark.slow
+@pytest.mark.usefixtures("key_limits")
 def test_body_with_too_many_distinct_fields_is_rejected() -> None:
     most = limits.MAX_FIELD_SETS_PER_WRITE
     body = b"\n".join(b"m%d f%d=1" % (row % 2, row // 2) for row in range(most))
     assert parse(body + b"\nm0 f0=2\nm1 f0=2").rows == most + 2
-    with pytest.raises(BodyTooLarge, match=f"more than {most} distinct sets of field or tag keys"):
+    with pytest.raises(BodyTooLarge, match="more than 100000 distinct sets of field or tag keys"):
         parse(body + b"\nm0 f0=2,f1=2")
-    line = b"m a=1," + b",".join(b"f%d=1" % number for number in range(50_000))
+    line = b"m a=1," + b",".join(b"f%d=1" % number for number in range(limits.MAX_COLUMNS_PER_WRITE // 4))
     assert parse(b"\n".join(line.replace(b"m ", b"m%d " % row) for row in range(3))).rows == 3
     with pytest.raises(BodyTooLarge, match="more than 200000 keys in these sets"):
         parse(b"\n".join(line.replace(b"m ", b"m%d " % row) for row in range(4)))
 
 
 @pytest.mark.slow
+@pytest.mark.usefixtures("key_limits")
 def test_body_with_too_many_distinct_tag_keys_is_rejected() -> None:
     most = limits.MAX_FIELD_SETS_PER_WRITE
     body = b"\n".join(b"m,k%d=x v=1" % row for row in range(most))
     assert parse(body + b"\nm v=1\nm,k7=y v=1\nn,k7=y v=1\nm,k=x v=bad").rows == most + 3
-    with pytest.raises(BodyTooLarge, match=f"more than {most} distinct sets of field or tag keys"):
+    with pytest.raises(BodyTooLarge, match="more than 100000 distinct sets of field or tag keys"):
         parse(body + b"\nm,k=x v=1")
-    tags = [b",".join(b"t%d_%d=x" % (row, number) for number in range(5_000)) for row in range(41)]
+    per_line = limits.MAX_COLUMNS_PER_WRITE // 40
+    tags = [b",".join(b"t%d_%d=x" % (row, number) for number in range(per_line)) for row in range(41)]
     assert parse(b"\n".join(b"m,%s v=1" % tag for tag in tags[:40])).rows == 40
     with pytest.raises(BodyTooLarge, match="more than 200000 keys in these sets"):
         parse(b"\n".join(b"m,%s v=1" % tag for tag in tags))
