@@ -30,12 +30,14 @@ def test_automatic_backup_reports_failure_and_recovers(cluster: Cluster, tmp_pat
     def status() -> Any:
         return node.get("/cluster/status", **ADMIN).json
 
-    (missing,) = wait_until(lambda: [one for one in status()["problems"] if "backup" in one], "the problem is named")
+    (missing,) = wait_until(
+        lambda: [one for one in status()["problems"] if "backup" in one], "the failure is reported", pause_s=0.25
+    )
     reason = f"directory {path} does not exist: mount its disk, or create it"
     assert missing == f"the last backup, by {node.address}, failed: {reason}. It will be retried automatically"
     assert "backup" in [check["name"] for check in node.get("/health", **ADMIN).json["checks"]]
     path.mkdir(parents=True)
-    wait_until(lambda: (path / "meta.01").exists(), "an ordinary one and a quick one")
+    wait_until(lambda: (path / "meta.01").exists(), "a regular and a quick backup exist")
     must_run("restore", "-verify", path)
     assert not [one for one in status()["problems"] if "backup" in one]
     found = status()["backup"]

@@ -357,7 +357,7 @@ def test_backup_during_writes(source: Source, single: Daemon, tmp_path: Path) ->
     written: list[int] = []
 
     def write() -> None:
-        while not stop.is_set():
+        while not stop.wait(0.01):
             number = len(written)
             time_ns = START_S * 10**9 + number
             if source.node.write(f"live v={number}i {time_ns}", db="telegraf", consistency="all").status == 204:

@@ -51,7 +51,7 @@ def send_sample(node: Daemon, port: int, time_s: int, value: float) -> None:
     with socket.create_connection(("127.0.0.1", port), 20) as agent:
         agent.sendall("".join(f"carbon{number} {value} {time_s}\n" for number in names).encode())
     last = f"carbon{NAMES - 1}"
-    wait_until(lambda: stored(node).get(last, [None])[-1] == value, "Graphite's lines are stored", 60)
+    wait_until(lambda: stored(node).get(last, [None])[-1] == value, "Graphite's lines are stored", 60, 0.1)
 
 
 def stored(node: Daemon, database: str = "d") -> dict[str, list[float]]:
@@ -67,10 +67,10 @@ def wait_stored(nodes: list[Daemon], hours: range) -> None:
     values = [hour + half for hour in hours for half in (0, 0.5)]
     wanted = {f"{sender}{number}": values for sender in ("carbon", "line", "prom") for number in range(NAMES)}
     for node in nodes:
-        wait_until(lambda node=node: stored(node) == wanted, f"{node.root.name} answers every sample", 60, 0.2)
+        wait_until(lambda node=node: stored(node) == wanted, f"{node.root.name} returns every sample", 60, 0.2)
 
 
-def logged_as_such(node: Daemon) -> bool:
+def has_samples_in_wal(node: Daemon) -> bool:
     """Return True if a node's WAL has a batch of samples: a three-element list that starts with format number 6."""
     return any(b"\x93\x06\xcf" in path.read_bytes() for path in (node.root / "wal").rglob("*") if path.is_file())
 
@@ -95,15 +95,15 @@ def test_samples_during_and_after_an_upgrade(cluster: Cluster, tmp_path: Path) -
     old.start()
     wait_stored(nodes, range(9))
 
-    assert not any(logged_as_such(node) for node in nodes), "the first release could not read it"
+    assert not any(has_samples_in_wal(node) for node in nodes), "the first release could not read it"
     old.stop()
     old.environ = {}
     old.start()
-    wait_until(lambda: any("feature level raised" in node.log for node in nodes), "nodes may send samples as such", 60)
+    wait_until(lambda: any("feature level raised" in node.log for node in nodes), "the feature level is raised", 60)
     cluster.wait_servers(3)
     send(new, port, range(9, 12))
     wait_stored(nodes, range(12))
-    assert all(logged_as_such(node) for node in nodes)
+    assert all(has_samples_in_wal(node) for node in nodes)
     for node in nodes:
         node.kill()
     for node in nodes:
@@ -129,7 +129,7 @@ def test_owner_receives_samples_missed_while_down(cluster: Cluster, handoff: boo
     wait_stored(nodes[:2], range(4))
     rest[1].start()
     wait_stored(nodes, range(4))
-    wait_until(lambda: are_equal(nodes, "d"), "all copies are equal", 60, 0.1)
+    wait_until(lambda: are_equal(nodes, "d"), "all replicas are equal", 60, 0.3)
     for node in nodes[:2]:
         node.kill()
     wait_stored(nodes[2:], range(4))

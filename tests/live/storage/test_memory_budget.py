@@ -10,6 +10,7 @@ import pytest
 from benchmarks import memory_limit
 from dsdbd.system.memory_budget import Share
 from tests.helpers.control_group import ControlGroup
+from tests.helpers.examples import by_profile
 from tests.live.daemons import Cluster, request
 
 _WEEK_S = 604_800
@@ -112,10 +113,12 @@ def test_an_import_with_queries_survives_a_cgroup_limit(tmp_path):
         group = ControlGroup(256 << 20)
     except OSError as error:
         pytest.skip(f"a cgroup with a memory limit cannot be created: {error}")
-    batches = memory_limit.history_batches(250_000_000, rows=4_000, log_every=1)
+    # With either size, a node that ignores its budget is killed.
+    size_bytes = by_profile(quick=130_000_000, full=250_000_000)
+    batches = memory_limit.history_batches(size_bytes, rows=4_000, log_every=1)
     queries = ("SELECT count(text) FROM log", "SELECT * FROM log WHERE host = 'h1'")
     with group:
         outcome = memory_limit.run(tmp_path, group, batches, queries, pause_s=1.0)
     assert outcome.oom_kills == 0
-    assert outcome.stored == outcome.written and outcome.written[0] > 250_000
+    assert outcome.stored == outcome.written and outcome.written[0] > size_bytes // 1_000
     assert outcome.queries["after the restart, 200"] == len(queries)

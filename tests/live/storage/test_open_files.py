@@ -47,7 +47,7 @@ def closed_lines() -> list[list[str]]:
 
 @pytest.fixture
 def daemon(tmp_path: Path) -> Iterator[Daemon]:
-    quick = ['cache-snapshot-write-cold-duration = "200ms"', "compact-min-file-count = 3"]
+    quick = ['cache-snapshot-write-cold-duration = "50ms"', "compact-min-file-count = 3"]
     made = Daemon(tmp_path / "node", settings={"data": quick}).start()
     yield made
     made.kill()
@@ -132,7 +132,7 @@ def test_files_of_running_daemon_match_api_results(
             if status != 204:
                 problems.append(status)
             step += 1
-            ended.wait(0.02)
+            ended.wait(0.04)
 
     writer = threading.Thread(target=write_on)
     writer.start()
@@ -142,7 +142,8 @@ def test_files_of_running_daemon_match_api_results(
         while reads < 5 or daemon.metric("dsdb_storage_merges_total") < merges + 2:
             assert while_listed(read, pattern) == expected
             reads += 1
-            assert reads < 5_000 and not problems
+            assert reads < 500 and not problems
+            ended.wait(0.1)
     finally:
         ended.set()
         writer.join()
