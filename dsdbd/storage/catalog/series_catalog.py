@@ -49,6 +49,11 @@ _catalog_ids = itertools.count(1)
 _index_build_lock = threading.Lock()
 
 
+def change_mark() -> int:
+    """Return a number above every current ``CatalogEntry.rows_changed``, and below that of any later change."""
+    return next(_changes)
+
+
 class CatalogEntry:
     """The series of one measurement. All methods are thread-safe.
 

@@ -13,7 +13,7 @@ from dsdbd.model.field_type import FieldType, add_type, has_changed_types
 from dsdbd.model.predicate import EVERY_SERIES, TagPredicate
 from dsdbd.model.scan import Extent, MeasurementSummary, MultiScanRequest, ScanChunk, ScanRequest, SeriesSet
 from dsdbd.storage.blocks.rows import Rows, column_bytes, concat_rows
-from dsdbd.storage.catalog.series_catalog import SeriesCatalog
+from dsdbd.storage.catalog.series_catalog import SeriesCatalog, change_mark
 from dsdbd.storage.measurement.memory_block import MemoryBlock
 from dsdbd.storage.measurement.shared_rows import summary_of_shared
 from dsdbd.storage.nonblocking import check_may_read, check_may_scan, check_may_wait
@@ -54,6 +54,8 @@ class ShardSet:
         self._cache = cache
         self._ids = ids or ((spans[0].state.catalog.id, *map(_SHARD_ID, spans)) if spans else ())
         self._found: tuple[list[JoinedShards], list[ShardSpan]] | None = None
+        self._found_mark = 0
+        """The ``change_mark`` from before ``_found`` was looked up."""
         self._is_complete = False
         self._is_joining = False
 
@@ -87,6 +89,7 @@ class ShardSet:
         if self._cache is None:
             return [], list(self.spans)
         if self._found is None or not self._is_complete:
+            self._found_mark = change_mark()
             self._found, self._is_complete = self._cache.values.find(self.spans, 1), True
         return self._found
 
@@ -98,6 +101,7 @@ class ShardSet:
         if self._cache is None or (self._found is None and len(self.spans) < _MIN_SHARDS_TO_CACHE):
             return [], list(self.spans)
         if self._found is None:
+            self._found_mark = change_mark()
             tables, others, self._is_joining = self._cache.values.find_soon(self.spans, _MIN_SHARDS_TO_CACHE)
             self._found = tables, others
         return self._found
@@ -348,11 +352,17 @@ class ShardSet:
         )
 
     def _entry(self, measurement: str) -> CachedMeasurement | None:
-        """Return the cache entry for a measurement, or None if reading the shards directly is just as fast."""
+        """Return the cache entry for a measurement, or None if the shards should be read directly."""
         if self._cache is None or len(self.spans) < _MIN_SHARDS_TO_CACHE:
             return None
         known = self.spans[0].state.catalog.find(measurement)
-        return None if known is None else self._cache.entry(measurement, self._ids, known.rows_changed)
+        if known is None:
+            return None
+        changed = known.rows_changed
+        if self._found is not None and changed > self._found_mark:
+            # This query's multi-shard tables predate a write, so they must not fill an entry that later queries use.
+            return None
+        return self._cache.entry(measurement, self._ids, changed)
 
     def _cache_rows(self, entry: CachedMeasurement, measurement: str) -> None:
         """Load all rows of a measurement into its cache entry if it is small and no field has several types."""

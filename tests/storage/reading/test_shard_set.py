@@ -258,3 +258,13 @@ def make_shard_at(home: Path, shard_id: int, catalog: SeriesCatalog) -> Shard:
     """Open a shard without a store, and so without its background warm-up."""
     resources = ShardResources(StoreSettings(), ColumnCache(1 << 20), pytest.fail)
     return Shard(key_of(shard_id), home / str(shard_id), resources, catalog=catalog)
+
+
+def test_write_between_summary_and_scan_is_visible_to_later_queries(store: Store) -> None:
+    for shard_id in range(1, SHARDS + 1):
+        put(store, shard_id, [("a", shard_id * WIDTH, {"f": 1.0})], key_of(shard_id))
+    running = everything(store)
+    running.summary("m")
+    put(store, 99, [("a", WIDTH + 1, {"f": 2.0})], key_of(1))
+    scan(running)
+    assert len(scan(everything(store))) == SHARDS + 1
