@@ -148,10 +148,11 @@ def run_export(args: Sequence[str], environ: Mapping[str, str]) -> int:
     if stale.warning:
         report.say(f"The export may be incomplete: {stale.warning}.")
     for cause, count in skipped.most_common(_MAX_REPORTED_CAUSES):
-        report.say(f"{count:,} points were not exported: {cause}.")
+        report.say(f"{counted(count, 'point')} {'was' if count == 1 else 'were'} not exported: {cause}.")
     if skipped:
         report.say(
-            f"The export is missing {skipped.total():,} points. Use -format parquet or dsdb backup to save them."
+            f"The export is missing {counted(skipped.total(), 'point')}. Use -format parquet or dsdb backup to "
+            "save all points."
         )
     return 1 if skipped else 0
 

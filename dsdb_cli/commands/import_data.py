@@ -24,7 +24,7 @@ Copies databases and points into the cluster. The type of each SOURCE is detecte
   table.csv                   a table with a header, such as a spreadsheet export or InfluxDB query results as CSV
   table.parquet               a Parquet file, or a directory of Parquet files
   directory                   an InfluxDB 1.x backup (influxd backup), or the data directory of a stopped InfluxDB
-  /var/lib/dsdb/data          the data directory of a stopped DSDB node, its parent, a shard, or quarantined shards
+  /var/lib/dsdb/data          the data directory of a stopped DSDB node, its parent, a shard, or set-aside shards
 
 Source flags:
   -database 'name'            import only this database; the target database if the source does not specify one

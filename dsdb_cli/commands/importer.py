@@ -60,7 +60,8 @@ class Importer:
             raise ShellError("file argument required")
         if options.precision == "rfc3339":
             raise ShellError(
-                "Timestamps in an import file are integers: -precision must be h, m, s, ms, u or ns with -import."
+                "-import does not support -precision rfc3339, because import files have integer timestamps. Use "
+                "h, m, s, ms, u or ns."
             )
         wanted = SourceOptions(database=options.database, precision=options.precision, selects=False)
         place = "the start"

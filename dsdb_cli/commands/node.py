@@ -11,7 +11,7 @@ from dsdb_cli.commands.node_losses import LOSS_COMMANDS
 from dsdb_cli.commands.node_options import NodeOptions, parse_node
 from dsdb_cli.errors import BadResponse, ConnectionFailed, RequestRejected, ShellError
 from dsdb_cli.output import exact_json
-from dsdb_cli.output.table import duration_text, size_text, table_lines, value_text
+from dsdb_cli.output.table import counted, duration_text, size_text, table_lines, value_text
 from dsdb_cli.server.client import Client
 from dsdb_cli.server.connect import open_client
 from dsdb_cli.terminal import shown_document
@@ -81,12 +81,13 @@ def _invite(post: Post) -> int:
 
 def _renew_secret(post: Post) -> int:
     found = shown_document(post("/cluster/renew-secret"))
-    print(f"{found['nodes']} nodes have a new cluster secret")
+    print(f"the cluster secret was renewed on {counted(int(found['nodes']), 'node')}")
     stale = found.get("stale_cluster_files", [])
     if stale:
         print(
-            "The cluster file is now stale: it contains the old secret, so a new node cannot join with it. Members are "
-            "not affected. Update the file on each node, and any copy that you distribute it from:",
+            "The cluster file is now stale: it contains the old secret, so a new node cannot join with it. "
+            "Members are not affected. Update the file on each node, and also update your master copy if you "
+            "have one:",
             file=sys.stderr,
         )
     for one in stale:
@@ -327,9 +328,9 @@ def _leaving_lines(plan: Mapping[str, Any]) -> list[str]:
         # At most five meta nodes are voters.
         spare = min((int(votes) - 1) // 2, 2)
         lines.append(
-            f"meta nodes left: {votes}; metadata changes remain possible with up to {spare} of them down"
+            f"remaining meta nodes: {votes}; metadata changes remain possible with up to {spare} of them down"
             if spare
-            else f"meta nodes left: {votes}; metadata changes are impossible while any of them is down"
+            else f"remaining meta nodes: {votes}; metadata changes are impossible while any of them is down"
         )
     return lines
 

@@ -114,7 +114,7 @@ def status_lines(document: Mapping[str, Any], *, colours: bool) -> list[str]:
 
 def _shards(shards: Mapping[str, Any]) -> str:
     total, groups, unavailable = (value_text(shards.get(key)) for key in ("total", "groups", "unavailable"))
-    return f"{total} in {groups} groups, {unavailable} unavailable"
+    return f"{total} in {groups} {'group' if groups == '1' else 'groups'}, {unavailable} unavailable"
 
 
 def _fault_tolerance_lines(tolerance: Mapping[str, Any]) -> list[str]:

@@ -94,7 +94,7 @@ class _Run:
         if not start.position or not start.accepted:
             return Progress(started_ns=start.started_ns)
         rows = counted(start.accepted, "row")
-        self._print(f"an earlier import stopped after {rows}. Checking that they are still stored.")
+        self._print(f"an earlier import stopped after {rows}. Checking that the imported rows are still stored.")
         reason = "the cluster no longer has all of these rows"
         try:
             if self._holds_earlier_part(start):

@@ -61,7 +61,8 @@ def open_source(location: str, options: SourceOptions) -> Source:
         return opener(found, options)
     if found.path is not None and (data := data_directory_next_to(found.path)) is not None:
         raise SourceError(
-            f"{location} has no points to import. For the points of this node, run: {import_command(data)}"
+            f"{location} has no points to import. To import the node's data directory instead, run: "
+            f"{import_command(data)}"
         )
     if found.path is not None and found.path.is_dir():
         cause = "it contains no Parquet files, no export, and no InfluxDB shards or backups"

@@ -7,7 +7,7 @@ import time
 from collections import Counter
 from typing import TextIO
 
-from dsdb_cli.output.table import duration_text
+from dsdb_cli.output.table import counted, duration_text
 from dsdb_cli.terminal import shown_lines
 
 MAX_PRINTED_ERRORS = 50
@@ -75,7 +75,7 @@ def progress_text(stored: int, share: float, share_at_start: float, elapsed_s: f
 
     ``share_at_start`` is the fraction of the input that an earlier run had already imported.
     """
-    parts = [f"{stored:,} points"]
+    parts = [counted(stored, "point")]
     if share > 0:
         parts.append(f"{min(99, int(share * 100))} %")
         done = share - share_at_start

@@ -81,7 +81,9 @@ class BackupClient:
         if left_bytes or len(trailer) != DIGEST_BYTES:
             raise BadResponse(f"{self.url} sent {size_bytes - left_bytes} of the {size_bytes} bytes of a file")
         if trailer != digest.digest():
-            raise BadResponse(f"{self.url} sent a file that does not match its owner's checksum")
+            raise BadResponse(
+                f"a file downloaded from {self.url} does not match the checksum that the shard's owner computed"
+            )
 
     def _exchange(self, method: str, target: str, body: bytes) -> bytes:
         headers = {"Content-Type": "application/octet-stream"} if body else {}

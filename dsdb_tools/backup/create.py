@@ -157,7 +157,9 @@ class Backup:
         if removal.removed:
             self._report(f"removed older backups, keeping the newest {self._options.keep}: {_names(removal.removed)}")
         if removal.in_use:
-            self._report(f"kept until a later backup, because a restore is reading them: {_names(removal.in_use)}")
+            self._report(
+                f"older backups that a restore is reading are kept until the next backup: {_names(removal.in_use)}"
+            )
 
     def _require_backup_of(self, after_ns: int) -> None:
         """Raise ShellError unless the destination contains a backup taken at or after ``after_ns``.
@@ -342,8 +344,8 @@ class Backup:
             self._client.send("DELETE", resource, lease)
         except (ConnectionFailed, BadResponse, RequestRejected) as error:
             self._report(
-                "cannot release the lease, so the owner keeps the files until it expires: "
-                f"{error.message.splitlines()[0]}"
+                "cannot release the backup's lease on a shard, so the shard's owner keeps the files until the "
+                f"lease expires: {error.message.splitlines()[0]}"
             )
 
     def _copy_file(self, entry: ShardEntry, opened: OpenedShard, index: int, name: str) -> FileRecord:
@@ -397,7 +399,10 @@ class Backup:
                 raise CorruptData("\n".join(damages))
             for file in read.files:
                 if file.path and (rows := pq.read_metadata(near[file.path]).num_rows) != file.rows:
-                    raise CorruptData(f"{files.shown(file.path)} has {rows} rows, but its owner reports {file.rows}")
+                    raise CorruptData(
+                        f"{files.shown(file.path)} has {quantity(rows, 'row')}, but the shard's owner reports "
+                        f"{file.rows}"
+                    )
             if is_quick or not record.whole:
                 return
             with open_shard(near, record) as replica:

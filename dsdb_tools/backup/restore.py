@@ -89,7 +89,10 @@ class Restore:
                 target = self._target(part.record)
                 sent[target].append(self._send_shard(part, target))
         except BaseException:
-            self._report(f"{self._rows} rows were restored so far and are kept; rerun the same restore to add the rest")
+            self._report(
+                f"the restore stopped after {quantity(self._rows, 'row')}; the restored rows are kept, so rerun "
+                "the same restore to add the rest"
+            )
             raise
         for reason, count in self._dropped.items():
             self._report(f"{quantity(count, 'row')} {'was' if count == 1 else 'were'} not stored: {reason}")
@@ -104,11 +107,14 @@ class Restore:
         missing = sum(policy.missing for policy in compared) - dropped
         deleted = sum(policy.deleted for policy in compared)
         if missing > 0:
-            raise ShellError(f"{missing} of {self._rows} rows are not in the cluster; run the same restore again")
+            raise ShellError(
+                f"the cluster is missing {missing} of {quantity(self._rows, 'row')}; run the same restore again"
+            )
         if deleted:
             raise ShellError(
-                f"{deleted} of {self._rows} rows remain deleted, because this cluster deleted them after they "
-                "were written. To recover them, restore under a new name with -newdb."
+                f"{deleted} of {quantity(self._rows, 'row')} {'remains' if deleted == 1 else 'remain'} deleted, "
+                "because the data was deleted in this cluster after it was written. To recover deleted rows, "
+                "restore under a new name with -newdb."
             )
         self._report("restore complete")
 
@@ -125,8 +131,8 @@ class Restore:
         missing = sum(1 for shard in shards for file in shard.files if not file.path)
         if missing:
             self._report(
-                f"{missing} older files are not in this backup, because it was taken with -since: also restore an "
-                "earlier backup"
+                f"this backup omits {quantity(missing, 'older file')}, because it was taken with -since: also "
+                "restore an earlier backup"
             )
 
     def _prepare(self, moment: RestorePoint, shards: list[ShardRecord]) -> None:

@@ -40,8 +40,8 @@ def open_backup(
     with directory.protect(moment.numbers) as problem:
         if problem:
             report(
-                f"warning: cannot protect this backup from retention: {problem}. Pause backups to "
-                f"{directory.files.place} until this command has finished"
+                f"warning: cannot protect this backup from being removed by retention: {problem}. Pause backups "
+                f"to {directory.files.place} until this command has finished"
             )
         _require_backups(directory, moment)
         try:

@@ -93,7 +93,10 @@ def _data_of(wal: Path, findings: Findings) -> Path:
     found = _sibling(wal, _read_mark(wal), Kind.WAL, Kind.DATA)
     if found is None:
         findings.problem(
-            f"the data directory of {wal} was not found, so only the points in the WAL are read. If it exists, run: "
+            (
+                f"the data directory that belongs to {wal} was not found, so only the points in the WAL are read. If "
+                "you have the data directory, run: "
+            )
             + import_command("DATA_DIRECTORY", wal)
         )
     return found or wal / "data"
@@ -120,7 +123,10 @@ def _node_files(path: Path, depth: int, wal_flag: str, meta_flag: str, findings:
             )
     wal_mark = None if wal is None else _read_mark(wal)
     if mark is not None and wal_mark is not None and wal_mark.number < mark.number - 1:
-        findings.problem(f"{wal} is older than {data}, so the most recent points may be missing; see -wal-dir")
+        findings.problem(
+            f"{wal} is older than {data}, so the most recent points may be missing; specify the current WAL "
+            "directory with -wal-dir"
+        )
     mark = mark or wal_mark
     metadata = _metadata(data if is_directory(data) else wal or data, mark, meta_flag, findings)
     if path == data:
@@ -207,7 +213,9 @@ def _is_metadata_locked(directory: Path) -> bool:
 def _note_other_points(data: Path, findings: Findings) -> None:
     """Tell the user that the import includes neither the shards that the node has set aside nor its hints."""
     if subdirectories(data / SET_ASIDE):
-        findings.note(f"Quarantined shards are not included. To import them, run: {import_command(data / SET_ASIDE)}")
+        findings.note(
+            f"Shards that were set aside are not included. To import them, run: {import_command(data / SET_ASIDE)}"
+        )
     queues = subdirectories(data.parent / "hh") if data.name == "data" else []
     if any(file.stat().st_size > HEADER_BYTES for queue in queues for _, file in log_files(queue)):
         findings.note(f"The hints in {data.parent / 'hh'} are writes for other nodes and are not imported.")

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 import msgspec
 import numpy as np
 
+from dsdb_cli.output.table import counted
 from dsdb_tools.offline.target import find_policy, plan_database, with_keys
 from dsdbd import limits
 from dsdbd.coordinator.backup.manifest import Contents
@@ -141,9 +142,9 @@ class Importer:
         if compared.missing and self._may_be_deleted(shard, newest_version):
             self._findings.problem(
                 (
-                    f"{shard.label} was not imported: the cluster is missing {compared.missing:,} of its "
-                    f"{shard.rows:,} rows. They were either lost or deleted, and the directory is so old that the "
-                    "tombstones may have expired. "
+                    f"{shard.label} was not imported: the cluster is missing {compared.missing:,} of the shard's "
+                    f"{counted(shard.rows, 'row')}. The missing rows may have been deleted rather than lost, "
+                    "because the directory is so old that their tombstones may have expired. "
                 )
                 + _alternatives(shard)
             )
@@ -196,8 +197,15 @@ class Importer:
             if copy.points_per_second:
                 time.sleep(max(0.0, started_s + rows / copy.points_per_second - time.monotonic()))
         for reason, count in dropped.items():
-            advice = ". Extend it with ALTER RETENTION POLICY and run the import again" if "retention" in reason else ""
-            self._findings.problem(f"{count:,} rows of {shard.label} were not stored: {reason}{advice}")
+            advice = (
+                ". Extend the retention policy with ALTER RETENTION POLICY and run the import again"
+                if "retention" in reason
+                else ""
+            )
+            self._findings.problem(
+                f"{counted(count, 'row')} of {shard.label} {'was' if count == 1 else 'were'} not stored: "
+                f"{reason}{advice}"
+            )
         return dropped.total()
 
     def _requests(self, shard: SourceShard, policy: Policy) -> Iterator[tuple[int, bytes]]:
@@ -256,7 +264,7 @@ def _alternatives(shard: SourceShard) -> str:
 
 def describe_counts(counts: Counter[str]) -> str:
     """Format the numbers of added, already present and deleted rows for a message."""
-    parts = [f"{counts['added']:,} rows added"]
+    parts = [f"{counted(counts['added'], 'row')} added"]
     if counts["present"]:
         parts.append(f"{counts['present']:,} already in the cluster with the same or newer values")
     if counts["deleted"]:

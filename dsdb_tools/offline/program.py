@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 from dsdb_cli.commands.import_data import USAGE
 from dsdb_cli.commands.import_options import parse_import
 from dsdb_cli.errors import ShellError, run_program
+from dsdb_cli.output.table import counted
 from dsdb_cli.process_list import hide_passwords
 from dsdb_cli.terminal import shown_lines
 from dsdb_tools.backup.client import BackupClient
@@ -69,7 +70,9 @@ def _run(options: ImportOptions) -> int:
             findings.problem(
                 "the files changed during the import; stop the daemon that uses them and run the import again"
             )
-    problems = f" The import is incomplete; number of errors: {findings.problems}." if findings.problems else ""
+    problems = (
+        f" The import is incomplete because of {counted(findings.problems, 'error')}." if findings.problems else ""
+    )
     _show(f"Total: {outcome}.{problems}")
     return 1 if findings.problems else 0
 
@@ -101,8 +104,8 @@ def _import(importer: Importer, shards: Sequence[SourceShard]) -> None:
 
 def _list(shards: Sequence[SourceShard]) -> str:
     for shard in shards:
-        _show(f"{shard.label}: {shard.rows:,} rows from {_time(shard.min_ns)} to {_time(shard.max_ns)}")
-    return f"{sum(shard.rows for shard in shards):,} rows can be imported. Nothing was written"
+        _show(f"{shard.label}: {counted(shard.rows, 'row')} from {_time(shard.min_ns)} to {_time(shard.max_ns)}")
+    return f"{counted(sum(shard.rows for shard in shards), 'row')} can be imported. Nothing was written"
 
 
 def _file_sizes(nodes: Sequence[NodeFiles]) -> dict[Path, int]:

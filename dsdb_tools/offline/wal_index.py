@@ -51,7 +51,7 @@ class WalIndex:
             # Report gaps in the file numbers. The daemon removes only the oldest files, and files that a crash or a
             # full disk left empty.
             if after > before + 1:
-                findings.note(f"The WAL in {directory} has no files between {before} and {after}.")
+                findings.note(f"The WAL in {directory} has a gap between files {before} and {after}.")
         for _, path in log_files(directory / CORRUPT_DIR):
             findings.problem(
                 f"{path} was not read: the daemon quarantined it as corrupt after recovering its intact records"

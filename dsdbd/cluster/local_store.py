@@ -10,6 +10,7 @@ from dsdbd.errors import Unavailable
 from dsdbd.meta.refusals import shard_list
 from dsdbd.meta.state import lookups
 from dsdbd.storage.problems import Quarantined
+from dsdbd.text.counts import plural
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -84,11 +85,11 @@ class LocalStore:
         live = lookups.all_shards(self._node.metadata.state) if losses.incomplete else ()
         if shards := sorted(place.shard.id for place in live if place.shard.id in losses.incomplete):
             yield (
-                f"points are lost: this node had the only replica of shards {shard_list(shards)}. Restore a "
-                f"backup if you have one, then {clear}"
+                f"points are lost: this node had the only replica of {plural(len(shards), 'shard')} "
+                f"{shard_list(shards)}. Restore a backup if you have one, then {clear}"
             )
         for directory in losses.set_aside:
             yield (
-                "shards that are not in the metadata were quarantined, and their points are not served. Load "
-                f"them with 'sudo dsdb import {directory}', then {clear}"
+                "shards that are not in the metadata were set aside, and their points are not served. Load them "
+                f"with 'sudo dsdb import {directory}', then {clear}"
             )

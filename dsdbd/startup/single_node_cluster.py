@@ -68,9 +68,9 @@ def _move_directories_aside(config: Config) -> None:
                 fsync_dir(path.parent)
         except OSError as error:
             raise IdentityError(
-                "this node previously ran alone without storing data and must now join a cluster, but "
-                f"{error.filename} cannot be renamed: {error.strerror}. Move the contents of "
-                f"{', '.join(map(str, found))} elsewhere, and restart the node"
+                f"cannot reset this empty standalone node to join the cluster: renaming {error.filename} failed: "
+                f"{error.strerror}. Move the contents of {', '.join(map(str, found))} elsewhere, and restart the "
+                "node"
             ) from error
     make_dirs(config.meta.dir)
     log.warning(

@@ -153,7 +153,7 @@ async def _finish_accepting_loss(services: Services, store: Store) -> None:
                 await asyncio.to_thread(hold_older_copy, node, store, storage.losses)
             await asyncio.to_thread(marks.refilled)
         except (DSDBError, OSError) as error:
-            storage.progress = f"the accepted loss cannot be completed yet: {error}"
+            storage.progress = f"cannot finish recovering from the accepted disk loss yet: {error}"
             await asyncio.sleep(_DISK_POLL_INTERVAL_S)
         else:
             return

@@ -12,6 +12,7 @@ from dsdb_cli.importing.exports.exported_file import ExportedFile, NotAsExported
 from dsdb_cli.importing.exports.manifest import FILE_NAME, ExportedMeasurement, ExportedPolicy, Manifest, read_manifest
 from dsdb_cli.importing.exports.parquet_file import open_parquet
 from dsdb_cli.importing.source import InputProblem, Note
+from dsdb_cli.output.table import counted
 
 _LEVELS_BELOW_MANIFEST = 4
 """The maximum directory depth of an exported file below its database's manifest: POLICY/MEASUREMENT/day=…/FILE."""
@@ -137,6 +138,6 @@ def _differences(expected: list[tuple[Path, ExportedMeasurement]], files: list[E
     for place, measurement in expected:
         if found[place] != measurement.points:
             yield Note(
-                f"Warning: {place} has {found[place]:,} points, but {measurement.points:,} were exported. Unless it "
-                "was changed on purpose, copy the export again."
+                f"Warning: {place} has {counted(found[place], 'point')}, but the manifest lists "
+                f"{measurement.points:,}. Unless you changed the files on purpose, copy the export again."
             )

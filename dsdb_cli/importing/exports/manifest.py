@@ -83,8 +83,8 @@ def read_manifest(path: Path) -> Manifest:
         raise SourceError(f"Cannot read {path}: {error.strerror or error}") from error
     except msgspec.MsgspecError as error:
         raise SourceError(
-            f"{path} is corrupt or was written by a later version of DSDB: {error}. Copy it again, or rename it to "
-            "import the files without it."
+            f"{path} is corrupt or was written by a later version of DSDB: {error}. Copy the manifest again, or "
+            "rename it to import the data files without a manifest."
         ) from error
 
 

@@ -82,7 +82,7 @@ class ExportSource:
     def _notes(self) -> Iterator[Note]:
         origins = {(file.database, file.policy.name, file.measurement) for file in self._contents.files}
         measurements = counted(len(origins), "measurement")
-        yield Note(f"{self._path}: a DSDB export with {self._total_points:,} points in {measurements}")
+        yield Note(f"{self._path}: a DSDB export with {counted(self._total_points, 'point')} in {measurements}")
         for target, count in Counter(self._target(*origin) for origin in sorted(origins)).items():
             if count > 1:
                 yield Note(

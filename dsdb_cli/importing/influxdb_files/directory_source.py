@@ -35,6 +35,7 @@ from dsdb_cli.importing.schema import (
     is_copied,
 )
 from dsdb_cli.importing.source import InputProblem, Item, Note, Points, SourceError, Total
+from dsdb_cli.output.table import counted
 from dsdbd.model.field_type import FieldType
 
 _TYPES = {
@@ -285,7 +286,10 @@ class DirectorySource:
                 for problem in batch.cells.problems:
                     self._remark_once(InputProblem(place, problem))
                 if skipped := batch.cells.skipped:
-                    cause = f"{skipped} values are infinite, NaN, or integers above {(1 << 63) - 1}"
+                    cause = (
+                        f"{counted(skipped, 'value')} {'is' if skipped == 1 else 'are'} infinite, NaN, or above "
+                        f"the maximum integer {(1 << 63) - 1}"
+                    )
                     self._remarks.append(InputProblem(f"{place}, shard {shard.number}", cause))
                 del batch  # Free the decoded values, which use more memory than the line protocol.
                 for body in bodies(lines, done):
@@ -308,14 +312,15 @@ class DirectorySource:
             )
         if shards := [number for number, history in histories if history.may_restore]:
             yield Note(
-                f"An older backup has points of {shard_list(shards)} that a newer, compacted file does not have. They "
-                "were copied, because the newer backup may have been made with -start or -end. If you had deleted "
-                "them in InfluxDB, repeat that DELETE or DROP statement in the cluster."
+                f"An older backup contains points of {shard_list(shards)} that are missing from a newer, "
+                "compacted file. These points were copied, because the newer backup may have been made with "
+                "-start or -end. If you had deleted them in InfluxDB, repeat that DELETE or DROP statement in "
+                "the cluster."
             )
         if shards := [number for number, history in histories if history.omits_older]:
             yield Note(
-                f"Not copied: points of {shard_list(shards)} that an older backup has and that were deleted before a "
-                "newer backup. To copy them as well, import a directory that has only the older backups."
+                f"Not copied: points of {shard_list(shards)} that were deleted between an older and a newer "
+                "backup. To copy them as well, import a directory that has only the older backups."
             )
         if self._recoded:
             yield recoding_note(self._recoded)

@@ -52,13 +52,13 @@ class Metadata:
 
 def load_metadata(file: Path | None, directory: Path | None = None) -> Metadata | InputProblem:
     """Read a metadata file, or report why it cannot be read. ``file`` is None if ``directory`` has no such file."""
-    unknown = "continuous queries, users and the durations of retention policies are not known"
+    unknown = "continuous queries, users and retention policy durations are unknown"
     if file is None:
         return InputProblem(str(directory), f"the metadata is missing, so {unknown}")
     try:
         return read_metadata(file.read_bytes())
     except (CorruptBlock, OSError) as error:
-        return InputProblem(str(file), f"the metadata cannot be read, so its {unknown}: {error}")
+        return InputProblem(str(file), f"the metadata cannot be read, so {unknown}: {error}")
 
 
 def is_backup_of_metadata(path: Path) -> bool:

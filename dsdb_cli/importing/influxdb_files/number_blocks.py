@@ -57,7 +57,7 @@ def count_numbers(block: bytes, *, times: bool) -> int:
     else:
         count = len(block) // _WORD_BYTES
     if not 0 < count <= MAX_BLOCK_POINTS:
-        raise CorruptBlock(f"it claims to have {count} values")
+        raise CorruptBlock(f"its value count ({count}) is invalid")
     return count
 
 

@@ -174,7 +174,7 @@ class WriteAheadLog:
                 start = offset + _ENTRY_HEADER.size
                 kind, length = _ENTRY_HEADER.unpack(header) if len(header) == _ENTRY_HEADER.size else (0, 0)
                 if kind not in (_WRITE, _DELETE, _DELETE_RANGE) or start + length > size:
-                    report(name, offset, "the log ends in the middle of an entry")
+                    report(name, offset, "the write-ahead log ends in the middle of an entry")
                     break
                 yield _Entry(number, kind, name, offset, lambda: os.pread(descriptor, length, start))  # noqa: B023
                 number += 1

@@ -106,9 +106,9 @@ class TableSource:
             self._weeks.update(pc.unique(pa.array(rows.times // _WEEK_NS)).to_pylist())
         if len(self._weeks) > _MAX_WEEKS_WITHOUT_WARNING:
             self._warnings["shards"] = (
-                f"the rows fall in more than {_MAX_WEEKS_WITHOUT_WARNING} weeks, and by default each week gets "
-                "its own shard group. For faster imports and queries, create the database first: CREATE DATABASE "
-                "name WITH SHARD DURATION 520w."
+                f"the rows span more than {_MAX_WEEKS_WITHOUT_WARNING} different weeks, and by default each week "
+                "gets its own shard group. For faster imports and queries, create the database first: CREATE "
+                "DATABASE name WITH SHARD DURATION 520w."
             )
         for key, values in rows.tags.items():
             for value in pc.unique(values).cast(pa.string()).drop_null().to_pylist():

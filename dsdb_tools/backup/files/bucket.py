@@ -91,8 +91,8 @@ class BucketFiles(BackupFiles):
         """
         if not self.is_locked():
             raise ShellError(
-                f"another backup has started writing to {self.place}, because this backup stalled for more than "
-                f"{leases.EXPIRY_S / 60:.0f} minutes: run it again"
+                f"this backup stalled for more than {leases.EXPIRY_S / 60:.0f} minutes, so its lock on "
+                f"{self.place} expired and another backup has taken over; run the backup again"
             )
         with self._explained():
             target: Any = self._system.open_output_stream(self._at(path))

@@ -189,7 +189,7 @@ def problem(paths: Mapping[Kind, str], situation: Situation, mark: Mark | None, 
             return (
                 f"{where} {'are' if many else 'is'} newer than the metadata directory, which is an older copy: "
                 f"restore the newest metadata directory. If it is lost, {flag}: shards that are missing from the "
-                "older metadata are quarantined, not "
+                "older metadata are set aside, not "
                 f"removed{_import_advice(paths, 'While the node is stopped, the')}"
             )
         case _:

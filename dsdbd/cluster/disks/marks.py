@@ -129,8 +129,8 @@ class DiskMarks:
             if not _has_shards(data) and not _has_records(wal):
                 return message
         return (
-            f"{message.rstrip('.')}. Keep this node's directories. Wherever you move them, their points can be copied "
-            f"into a running cluster (see docs/guides/recover-data.md): {import_command(data, wal)}"
+            f"{message.rstrip('.')}. Keep this node's directories. Even if you move them, their points can be "
+            f"copied into a running cluster (see docs/guides/recover-data.md): {import_command(data, wal)}"
         )
 
     @property

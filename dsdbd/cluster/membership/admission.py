@@ -221,7 +221,7 @@ class Admission:
         between, since_s = self._between_votes
         # Check the voter set, because a different leader may already have promoted the other node.
         if between not in (request.tcp_addr, *raft.status().voters) and now_s - since_s < CATCH_UP_S:
-            raise Unavailable("another node is still becoming a voter under its new address")
+            raise Unavailable("another node is still registering its new address as a voter")
         loss = vote_loss(raft.status().voters, _reachable_voters(raft), former)
         if loss is not None:
             raise Unavailable(f"the voter {former} is needed for a quorum: {loss}")
@@ -430,11 +430,11 @@ class Admission:
                 else ""
             )
             raise MetaRejected(
-                f'{error.message}: data node {data.id} has the only replica of these shards. "dsdb node remove '
-                f'{data.id}" moves them to another node first, if this node is running. If it cannot start, keep '
-                'its data directory, use FORCE, and load the points with "sudo dsdb import DIRECTORY". Without '
-                "that directory or a backup, FORCE loses them, unless the handover check of /health lists an "
-                f"older copy on another node.{kept}"
+                f"{error.message}: data node {data.id} has the only replica of these shards. If that node is "
+                f'running, use "dsdb node remove {data.id}", which first moves the shards to another node. If '
+                'the node cannot start, keep its data directory, use FORCE, and load the points with "sudo dsdb '
+                'import DIRECTORY". Without that directory or a backup, FORCE loses them, unless the handover '
+                f"check of /health lists an older copy on another node.{kept}"
             ) from error
         log.info("data node dropped", id=data.id, address=data.tcp_addr, force=force, value=str(result.value))
 

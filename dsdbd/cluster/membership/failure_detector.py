@@ -616,9 +616,9 @@ class FailureDetector:
             # reachable.
             self._node.fail(
                 StartError(
-                    f"{watched.address} has seen a newer state of this node's directories: the current "
-                    "directories are older copies, so this node must not store or read data. Restart the node to "
-                    "see recovery instructions"
+                    f"this node's directories are older copies: {watched.address} has recorded a newer generation "
+                    "of them, so this node must not store or read data. Restart the node to see recovery "
+                    "instructions"
                 )
             )
             marks.is_refuted = True

@@ -106,7 +106,7 @@ def decide(me: LocalCandidate, answers: Mapping[str, Answer]) -> Decision:
     heard = frozenset(others) | {me.uuid}
     undecided = [other.address for other in others.values() if other.heard != heard]
     if undecided:
-        return Wait("waiting until " + ", ".join(sorted(undecided)) + " has discovered the same nodes")
+        return Wait("waiting for " + ", ".join(sorted(undecided)) + " to discover the same set of nodes")
     founders = [(other.address, other.uuid) for other in others.values() if other.can_found]
     founders += [(me.address, me.uuid)] if me.can_found else []
     if not founders:

@@ -307,7 +307,8 @@ class PeerClient:
             return _too_long(address)
         if not isinstance(failure, NoConnection | aiohttp.ClientConnectorError | aiohttp.ConnectionTimeoutError):
             closed = isinstance(failure, _CLOSED)
-            return PeerUnreachable(f"no response from {address}: {_reason(failure)}", sent=True, closed=closed)
+            problem = "invalid response" if isinstance(failure, MalformedResponse) else "no response"
+            return PeerUnreachable(f"{problem} from {address}: {_reason(failure)}", sent=True, closed=closed)
         error = failure.__cause__ if isinstance(failure, NoConnection) and failure.__cause__ else failure
         if len(self._away_since_s) >= limits.MAX_PEER_POOLS:
             self._away_since_s.clear()

@@ -110,8 +110,8 @@ def secret_encoding_warning(configured: Path | None, meta_dir: Path) -> str:
         return ""
     oddity = f"contains an invisible character, {hidden}," if hidden else "has a byte-order mark or is UTF-16"
     return (
-        f"the cluster secret {path} {oddity} and so differs from its plain-text form: save it as plain text "
-        "(ASCII), or copy the file itself from a member"
+        f"the cluster secret {path} {oddity} and may therefore not match the secret of the other nodes: save it "
+        "as plain text (ASCII), or copy the file itself from a member"
     )
 
 

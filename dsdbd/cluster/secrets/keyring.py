@@ -195,7 +195,7 @@ class Keyring:
         if request.process != self._process:
             raise MembershipRejected(f"{here} has restarted during the renewal; {_REPEAT}")
         if request.renewal < self._renewal:
-            raise MembershipRejected("a later renewal has superseded this renewal; there is no need to repeat it")
+            raise MembershipRejected("this secret renewal was superseded by a later one; there is no need to repeat it")
         joining = next(iter(self._admitting), "" if request.step is Step.BEGIN else self._cancelled_by)
         if joining:
             raise MembershipRejected(f'{joining} is joining the cluster; when "dsdb node list" shows it, {_REPEAT}')

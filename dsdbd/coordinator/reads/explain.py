@@ -142,7 +142,7 @@ def _shard_lines(node: LocalNode, reads: SelectExecutor, nested: NestedPlan, sou
             owners = ", ".join(map(str, place.shard.owners))
             lines.append(f"shard {place.shard.id}, {times}: read from {_node_text(node, owner)}, owners {owners}")
     more = len(lines) - MAX_EXPLAINED_SHARDS
-    return lines if more <= 0 else [*lines[:MAX_EXPLAINED_SHARDS], f"{more} more shards"]
+    return lines if more <= 0 else [*lines[:MAX_EXPLAINED_SHARDS], quantity(more, "more shard")]
 
 
 def _node_text(node: LocalNode, owner: int) -> str:

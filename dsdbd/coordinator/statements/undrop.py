@@ -20,6 +20,7 @@ from dsdbd.meta.results import Undropped
 from dsdbd.meta.state import DroppedKind, lookups
 from dsdbd.model.field_type import FieldType, key_for
 from dsdbd.replication.transfer import file_client
+from dsdbd.text.counts import quantity
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -160,7 +161,10 @@ async def _copy_back(entry: DroppedObject, back: Undropped, context: StatementCo
                 f"copied into it: {error.message}; to retry the copy, run: {to_text(select)}"
             ) from error
     refused = sum(points.count for points in refused_points)
-    note = f"{written - refused} points written since the drop were copied into the restored object"
+    note = (
+        f"{quantity(written - refused, 'point')} written since the drop "
+        f"{'was' if written - refused == 1 else 'were'} copied into the restored object"
+    )
     if refused:
         return f"{note}; {refused} could not be copied and remain in {back.beside}: {refused_points[0].reason}"
     await node.metadata.propose(drop)

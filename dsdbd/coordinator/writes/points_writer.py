@@ -450,8 +450,8 @@ class PointsWriter:
                 if one.check_version and batch.version < floor:
                     behind_s, seen = (self.clock.last - batch.version) / 1e9, self.clock.last
                     raise VersionBehind(
-                        f"data node {node.data_id} has already seen write versions that are {behind_s:.1f}s newer "
-                        "than this write",
+                        f"the write's version is too old: data node {node.data_id} has already seen write "
+                        f"versions that are {behind_s:.1f}s newer",
                         seen,
                     )
                 store.number_series(key, batch.points)

@@ -55,7 +55,7 @@ class LossHandlers:
         try:
             directory = str(await asyncio.to_thread(store.set_aside, shards))
         except OSError as error:
-            raise ShardUnavailable(f"cannot quarantine the shards: {error}") from error
+            raise ShardUnavailable(f"cannot set aside the shards: {error}") from error
         shard_ids = sorted(shard.shard_id for shard in shards)
         log.warning("unknown shards set aside", shards=shard_ids, directory=directory)
         return json_response({"shards": shard_ids, "directory": directory})

@@ -20,6 +20,7 @@ from dsdbd.meta.commands import BeginMoves, ShardMove
 from dsdbd.meta.placement.cluster_load import BYTES, MEASURES, ClusterLoad, largest_first
 from dsdbd.meta.refusals import shard_list
 from dsdbd.meta.state import lookups
+from dsdbd.text.counts import plural, quantity
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
@@ -242,7 +243,8 @@ def _move_all_copies(cluster: ClusterLoad, node_id: int, preferred: Collection[i
     if lost:
         given_up = (
             f"; if no owner comes back, DROP DATA SERVER {node_id} FORCE removes the shards that have no other "
-            "replica, and only dsdb import of its data directory or a backup restores their points"
+            "replica; their points can then be recovered only from a backup or with dsdb import of the node's "
+            "data directory"
         )
         refusals.append(_all_owners_down(lost) + given_up)
     refusals += [_no_receiver(cluster, policy, ids, receivers, node_id) for policy, ids in unplaced.items()]
@@ -251,12 +253,12 @@ def _move_all_copies(cluster: ClusterLoad, node_id: int, preferred: Collection[i
 
 def _no_receiver(cluster: ClusterLoad, policy: str, shard_ids: list[int], receivers: list[int], donor: int) -> str:
     """Return a message that explains why no node can receive some of the source node's shards, and what to do."""
-    listed = shard_list(sorted(shard_ids))
+    listed = f"{plural(len(shard_ids), 'shard')} {shard_list(sorted(shard_ids))}"
     copies = max(cluster.shards[shard_id].copies for shard_id in shard_ids)
     if len(receivers) >= copies:
         return (
-            f"shards {listed} of {policy} are being transferred between other nodes, so no node can receive a "
-            "replica now: retry when those transfers have finished"
+            f"no node can receive a replica of {listed} of {policy} while transfers between other nodes are in "
+            "progress: retry when those transfers have finished"
         )
     silent, draining = sorted(cluster.down), sorted(cluster.draining - cluster.down)
     others = [f"data node {node_id}, which is unreachable" for node_id in silent]
@@ -267,11 +269,11 @@ def _no_receiver(cluster: ClusterLoad, policy: str, shard_ids: list[int], receiv
     remedies = ["start the unreachable node"] if silent else []
     remedies += ["resume the paused node or free disk space on the full node"] if closed else []
     remedies += [f"cancel a drain (dsdb node cancel {draining[0]})"] if draining else []
-    left = f"{len(receivers)} data node{'' if len(receivers) == 1 else 's'}"
+    left = quantity(len(receivers), "data node")
     return (
-        f"retention policy {policy} would lose replicas: {left} would remain{aside} for {copies} replicas of "
-        f"{'shard' if len(shard_ids) == 1 else 'shards'} {listed}; "
-        f"first {', '.join([*remedies, 'add a node'])}, or lower its REPLICATION"
+        f"retention policy {policy} would lose replicas: {left} would remain{aside}, but {listed} "
+        f"{'needs' if len(shard_ids) == 1 else 'need'} {quantity(copies, 'replica')}; first "
+        f"{', '.join([*remedies, 'add a node'])}, or lower its REPLICATION"
     )
 
 
@@ -371,6 +373,6 @@ def _unknown(node_id: int) -> str:
 
 def _all_owners_down(shard_ids: list[int]) -> str:
     return (
-        f"every owner of shards {shard_list(shard_ids)} is down, so the shards cannot be copied and their last "
-        "replica would be lost: start an owner first"
+        f"every owner of {plural(len(shard_ids), 'shard')} {shard_list(shard_ids)} is down, so the data cannot be "
+        "copied and its last replica would be lost: start an owner first"
     )

@@ -167,7 +167,9 @@ class _PartialFile:
         try:
             received = 0 if self._connection is None else self._connection.recv_into(space)
         except OSError as error:
-            raise PeerUnreachable(f"no response from {self._address}: {error.strerror or error}", sent=True) from error
+            raise PeerUnreachable(
+                f"the file download from {self._address} failed: {error.strerror or error}", sent=True
+            ) from error
         if not received:
             raise _truncated_error(self._address)
         return received
@@ -216,4 +218,4 @@ class _PartialFile:
 
 
 def _truncated_error(address: str) -> PeerUnreachable:
-    return PeerUnreachable(f"no response from {address}: the file stream ended unexpectedly", sent=True)
+    return PeerUnreachable(f"the file download from {address} failed: the file stream ended unexpectedly", sent=True)

@@ -14,6 +14,7 @@ from dsdbd.errors import RequestError
 from dsdbd.limits import MAX_PAUSE_S
 from dsdbd.meta.refusals import shard_list
 from dsdbd.meta.state import lookups
+from dsdbd.text.counts import plural
 
 if TYPE_CHECKING:
     from collections.abc import Collection
@@ -52,4 +53,7 @@ def unreadable_shards_warning(state: MetaState, data_id: int, down: Collection[i
     ]
     if not found:
         return ""
-    return f"while data node {data_id} is down, shards {shard_list(found)} cannot be read: no other owner is reachable"
+    return (
+        f"while data node {data_id} is down, {plural(len(found), 'shard')} {shard_list(found)} cannot be read: no "
+        "other owner is reachable"
+    )

@@ -111,7 +111,7 @@ def test_import_respects_rate_limit(influxd: Any, dsdb: Any, database: str, tmp_
         (["-import", "-path", "nope"], "Cannot read nope: No such file or directory\n"),
         (["-import", "-path", "."], ". cannot be imported: "),
         (["-import", "-path", "other"], "other cannot be imported: "),
-        (["-import", "-path", "plain", "-precision", "rfc3339"], "Timestamps in an import file are integers"),
+        (["-import", "-path", "plain", "-precision", "rfc3339"], "-import does not support -precision rfc3339"),
         (["-import", "-path", "plain"], "plain:2 contains a point, but no target database is specified"),
     ],
 )

@@ -91,7 +91,7 @@ def test_plan_lists_leaving_nodes_and_remaining_meta_nodes() -> None:
     assert plan_lines({**plan, "leaves": leaves, "votes_left": 2}) == [
         "no shards need to move",
         "then data node 4 and meta node 3 leave the cluster",
-        "meta nodes left: 2; metadata changes are impossible while any of them is down",
+        "remaining meta nodes: 2; metadata changes are impossible while any of them is down",
     ]
     assert plan_lines({**plan, "leaves": leaves, "votes_left": 4})[-1].endswith("with up to 1 of them down")
     assert plan_lines({**plan, "leaves": leaves[:1], "votes_left": 3}) == [

@@ -230,7 +230,7 @@ def test_changed_csv_files(plant: Daemon, new: Daemon, tmp_path: Path, dsdb: Run
     result = dsdb("import", "-port", new.http_port, tmp_path / "out")
     output = result.stderr
     assert result.returncode == 1
-    assert f"{raw} has 1 points, but 2 were exported" in output
+    assert f"{raw} has 1 point, but the manifest lists 2" in output
     command = re.search(rf"{re.escape(str(archive))}: skipped .* separately: dsdb (.*)", output)
     assert command
     assert run([*shlex.split(command[1]), "-port", str(new.http_port)]) == 0
@@ -244,7 +244,7 @@ def test_changed_parquet_files(plant: Daemon, new: Daemon, tmp_path: Path, dsdb:
     result = dsdb("import", "-port", new.http_port, tmp_path / "out")
     output = result.stderr
     assert result.returncode == 1
-    assert "raw/pump has 1 points, but 2 were exported" in output
+    assert "raw/pump has 1 point, but the manifest lists 2" in output
     assert "other.parquet: skipped because it was not written by dsdb export" in output
 
 

@@ -261,7 +261,7 @@ def test_restore_preserves_newer_points_and_deletes(source: Source, single: Daem
     must_query(single, "DELETE FROM cpu WHERE host = 'one'", db="kept")
     done = run(*place)
     assert done.code == 1
-    assert re.search(r"[1-9]\d* of \d+ rows remain deleted", done.output), done.output
+    assert re.search(r"[1-9]\d* of \d+ rows? remains? deleted", done.output), done.output
     assert single.rows("SELECT count(idle) FROM cpu WHERE host = 'one'", db="kept") == []
     # A dropped database leaves no tombstones that could hide restored points.
     must_query(single, "DROP DATABASE kept")

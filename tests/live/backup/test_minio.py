@@ -140,7 +140,7 @@ def test_read_only_credentials_verify_with_a_warning(
     must_run("backup", "-host", node.address, "-database", "d", place)
     minio.restrict(monkeypatch, "s3:ListBucket", "s3:GetObject")
     output = must_run("restore", "-verify", place)
-    assert "warning: cannot protect this backup from retention" in output and "Access Denied" in output
+    assert "warning: cannot protect this backup from being removed by retention" in output and "Access Denied" in output
 
 
 def test_automatic_backups_report_a_full_quota(minio: Minio, cluster: Cluster) -> None:

@@ -238,7 +238,7 @@ def test_restored_snapshot_is_detected_after_all_nodes_crash(cluster: Cluster) -
     wait_until(lambda: record(victim)["numbers"] != restored, "it starts without its peers")
     for node in others:
         node.start(wait=False)
-    wait_until(lambda: "has seen a newer state of this node's directories" in victim.log, "it stops")
+    wait_until(lambda: "this node's directories are older copies" in victim.log, "it stops")
     victim.kill()
     others[0].wait_ready()
     assert "older copies" in started_without_disk(victim)

@@ -178,7 +178,7 @@ def test_lost_warning_persists_until_acknowledged_or_shard_is_dropped(cluster: C
     node.start()
     wait_until(lambda: "shards 1, 2." in warning(node, "lost"), "the warning survives a restart")
     node.rows("DROP DATABASE dropped")
-    assert "shards 1." in warning(node, "lost")
+    assert "shard 1." in warning(node, "lost")
     refused = dsdb(node, "dsdb node acknowledge-loss 99")
     assert refused.returncode == 1 and "data node 99 not found" in refused.stderr
     assert dsdb(node, warning(node, "lost").rpartition(": ")[2]).returncode == 0

@@ -68,7 +68,7 @@ def test_invited_nodes_join_and_get_new_secrets(cluster: Cluster, capsys: pytest
     first.query("CREATE DATABASE d WITH REPLICATION 2")
     before = secret_of(first)
     for value in range(2):
-        assert ask("renew-secret") == "2 nodes have a new cluster secret\n"
+        assert ask("renew-secret") == "the cluster secret was renewed on 2 nodes\n"
         assert second.write(f"m v={value}i {value}", db="d", consistency="all").status == 204
     assert secret_of(first) == secret_of(second) != before
     before = secret_of(first)

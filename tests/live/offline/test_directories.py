@@ -48,7 +48,7 @@ def root(original: Path, tmp_path: Path) -> Path:
 
 
 def _rows(output: str) -> int:
-    found = re.search(r"Total: ([\d,]+) rows", output)
+    found = re.search(r"Total: ([\d,]+) rows?", output)
     assert found, output
     return int(found[1].replace(",", ""))
 

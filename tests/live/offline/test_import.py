@@ -152,7 +152,7 @@ def test_field_types_expiry_and_selection(cluster: Cluster, target: Daemon) -> N
     assert "is string in the cluster and" in output and "Nothing was imported" in output
     assert points(target, "strings") == {("m", 1, "v"): "text"}
     output = run_import(target, node.root, "-database", "d", "-newdb", "brief", code=1)
-    assert "were not stored: points beyond retention policy" in output
+    assert "not stored: points beyond retention policy" in output
 
     run_import(target, node.root, "-database", "d", "-newdb", "late", "-since", "1970-01-20", "-pps", "1000")
     write(target, f"m v=7i {30 * DAY_NS}", "late")
@@ -179,7 +179,7 @@ def test_older_copy_does_not_undo_later_changes(cluster: Cluster, monkeypatch: p
     with monkeypatch.context() as patch:
         patch.setattr(limits, "LATE_BATCH_NS", 0)
         output = run_import(node, aside.parents[1], code=1)
-    assert "is missing 1 of its 3 rows" in output
+    assert "is missing 1 of the shard's 3 rows" in output
     assert "this cluster has dropped it" in output
     assert points(node) == {("m", 1, "v"): 10}
     assert node.rows("SHOW DATABASES") == [["d"]]

@@ -249,7 +249,8 @@ def test_operations_that_would_lose_data_or_quorum_are_rejected(cluster: Cluster
         refused = node_command(asked, *words)
         assert refused.returncode == 1, refused.stdout
         assert "rejected:" in refused.stdout
-        assert f"every owner of shards {', '.join(map(str, shards))} is down" in refused.stdout
+        noun = "shard" if len(shards) == 1 else "shards"
+        assert f"every owner of {noun} {', '.join(map(str, shards))} is down" in refused.stdout
     # With one of three meta nodes down, removing another voter would lose the quorum.
     refused = node_command(asked, "remove", data_id(nodes[1]), "-dry-run")
     assert refused.returncode == 1

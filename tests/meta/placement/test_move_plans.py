@@ -142,7 +142,8 @@ def test_replace_moves_all_replicas_to_new_node(shape, dead):
     if dead and min(copies, nodes) == 1:
         only = [shard_id for shard_id, nodes in before.items() if nodes == (1,)]
         assert plan.moves == ()
-        assert plan.refusals[0].startswith(f"every owner of shards {', '.join(map(str, only[:10]))}")
+        noun = "shard" if len(only) == 1 else "shards"
+        assert plan.refusals[0].startswith(f"every owner of {noun} {', '.join(map(str, only[:10]))}")
         return
     assert not plan.refusals
     carry_out(machine, plan)
@@ -277,7 +278,7 @@ def test_concurrent_plans_do_not_remove_too_many_replicas():
 def test_drain_removes_surplus_replicas_without_replacement():
     machine = cluster(3, 4, 3)
     assert (
-        "3 replicas of shards 1, 2, 3, 4; first add a node, or lower"
+        "but shards 1, 2, 3, 4 need 3 replicas; first add a node, or lower"
         in move_plans.plan_drain(machine.state, {}, (), 2).refusals[0]
     )
     machine.submit(c.UpdateRetentionPolicy("d", "autogen", replica_n=2))
@@ -326,8 +327,8 @@ def test_rejection_lists_ineligible_nodes_and_remedies():
     (refusal,) = move_plans.plan_drain(machine.state, {}, (1,), 2).refusals
     assert refusal == (
         "retention policy d.autogen would lose replicas: 1 data node would remain (not counting data "
-        f"node 1, which is unreachable, data node 4, which is draining) for 3 replicas of shards {shards}; first start "
-        "the unreachable node, cancel a drain (dsdb node cancel 4), add a node, or lower its REPLICATION"
+        f"node 1, which is unreachable, data node 4, which is draining), but shards {shards} need 3 replicas; first "
+        "start the unreachable node, cancel a drain (dsdb node cancel 4), add a node, or lower its REPLICATION"
     )
 
 
@@ -339,8 +340,8 @@ def test_a_drain_waits_for_shards_that_are_moving():
     assert machine.submit(c.BeginMoves((c.ShardMove(shard, free, first),))).ok
     (refusal,) = move_plans.plan_drain(machine.state, {}, (), second).refusals
     assert refusal == (
-        f"shards {shard} of d.autogen are being transferred between other nodes, so no node can receive a replica "
-        "now: retry when those transfers have finished"
+        f"no node can receive a replica of shard {shard} of d.autogen while transfers between other nodes are in "
+        "progress: retry when those transfers have finished"
     )
     complete(machine)
     plan = move_plans.plan_drain(machine.state, {}, (), second)

@@ -26,6 +26,6 @@ def test_remaining_pause_is_formatted_compactly(seconds: float, text: str) -> No
 
 def test_warning_lists_shards_without_other_available_replica() -> None:
     state = state_of(Shard(1, (1,)), Shard(2, (1, 2)), Shard(3, (1, 2, 3)), Shard(4, (2, 3)))
-    assert "shards 1 cannot be read:" in unreadable_shards_warning(state, 1, ())
+    assert "shard 1 cannot be read:" in unreadable_shards_warning(state, 1, ())
     assert "shards 1, 2 cannot be read:" in unreadable_shards_warning(state, 1, (2,))
     assert unreadable_shards_warning(state, 3, ()) == ""

@@ -169,7 +169,7 @@ class CsvTable:
             if not is_valid.all():
                 is_text = _are_text(columns, ~is_valid)
                 if is_text.any():
-                    yield Skipped("of text only", int(is_text.sum()))
+                    yield Skipped("with only text", int(is_text.sum()))
                 is_wrong = ~is_valid & ~is_text
                 yield from rejected_rows(
                     prefix, lines[is_wrong], "the row has no valid timestamp", cells.filter(is_wrong)

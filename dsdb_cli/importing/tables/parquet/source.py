@@ -18,6 +18,7 @@ from dsdb_cli.importing.source import InputProblem, SourceError
 from dsdb_cli.importing.tables.parquet.columns import ParquetColumns, flattened
 from dsdb_cli.importing.tables.rows import Rows, rejected_rows
 from dsdb_cli.importing.tables.table_source import TableSource
+from dsdb_cli.output.table import counted
 
 _MAGIC = b"PAR1"
 _BATCH_CELLS = 150_000
@@ -91,7 +92,8 @@ class ParquetTable:
             )
         if self._other_files:
             first, count = self._other_files[0], len(self._other_files)
-            yield f"{first}{f' and {count - 1:,} more files' if count > 1 else ''}: not Parquet, not imported."
+            more = f" and {counted(count - 1, 'more file')}" if count > 1 else ""
+            yield f"{first}{more}: not Parquet, not imported."
 
     def rows(self, *, with_fields: bool) -> Iterator[Rows | InputProblem]:
         """Yield the rows that have a valid time, and reject the other rows."""

@@ -68,8 +68,8 @@ async def take_address(
         )
     if stored.voters and not votes_alone(identity, stored) and stored.state.feature_level < 2:
         raise IdentityError(
-            f"this node votes as {identity.tcp_addr} but is configured as {tcp_addr}, and when it stopped, its "
-            "cluster had nodes of an older version that cannot change voter addresses: start it as "
+            f"this node is registered as the voter {identity.tcp_addr} but is configured as {tcp_addr}. When it "
+            "stopped, some nodes ran an older version that cannot change voter addresses. Start it as "
             f'{identity.tcp_addr}, install this version on all nodes, and change the address once "dsdb status" '
             "shows that they are upgraded"
         )

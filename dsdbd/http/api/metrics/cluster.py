@@ -92,7 +92,7 @@ def peer_families(peers: FiguresByTag) -> Iterator[Metric]:
     )
     yield gauges(
         "dsdb_peer_resent_packets",
-        "Packets retransmitted to the peer within 2.5 seconds, excluding spurious retransmissions.",
+        "Packets retransmitted to the peer in the last 2.5 seconds, excluding spurious retransmissions.",
         "peer",
         each(peers, "packetsResentLately"),
     )

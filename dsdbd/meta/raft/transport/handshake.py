@@ -141,9 +141,10 @@ def _explain(kind: RefusalKind, ours: Credentials, peer: str, their_cluster: str
     match kind:
         case "cluster" if their_cluster.split(",")[0] == ours.cluster_id.split(",")[0]:
             return (
-                f"{peer} votes in {their_cluster!r} and this node ({ours.address}) in {ours.cluster_id!r}: the "
-                "cluster was recovered from a lost quorum with dsdbd recover. The node that missed the recovery "
-                "rejoins automatically; if it runs an older version, it rejoins after it is upgraded"
+                f"{peer} belongs to the Raft group {their_cluster!r}, but this node ({ours.address}) belongs to "
+                f"{ours.cluster_id!r}: the cluster was recovered from a lost quorum with dsdbd recover. The node "
+                "that missed the recovery rejoins automatically; if it runs an older version, it rejoins after "
+                "it is upgraded"
             )
         case "cluster":
             return (
@@ -159,7 +160,7 @@ def _explain(kind: RefusalKind, ours: Credentials, peer: str, their_cluster: str
             where = (
                 f"the node at that address identifies itself as {stands_at}"
                 if stands_at
-                else "it was addressed by another name"
+                else "that node has a different advertised address"
             )
             return (
                 f"{ours.address} connected to {peer}, but {where} (clusters {their_cluster!r} and "

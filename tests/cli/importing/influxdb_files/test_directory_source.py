@@ -198,7 +198,10 @@ def test_corruption_is_reported_and_remaining_points_are_imported(data_directory
     block = "v of m,t=a from 1970-01-01T00:00:00Z to 1970-01-01T00:00:00Z"
     assert _mistakes(items) == [
         f"{shard}/000000002-000000001.tsm, byte {len(whole) - 100}: the file is corrupt: {lost}",
-        f"{data_directory}/wal/home/autogen/1/_00004.wal, byte {len(log)}: the log ends in the middle of an entry",
+        (
+            f"{data_directory}/wal/home/autogen/1/_00004.wal, byte {len(log)}: the write-ahead log ends in the "
+            "middle of an entry"
+        ),
         f"{shard}/000000001-000000001.tsm, byte 5: a block is corrupt: checksum mismatch. It contained {block}",
     ]
     assert _lines(items)[0] == b"m,t=a v=50 100"
@@ -208,7 +211,7 @@ def test_corruption_is_reported_and_remaining_points_are_imported(data_directory
 def test_points_are_imported_without_metadata(data_directory: Path) -> None:
     (data_directory / "meta/meta.db").unlink()
     items = _read(data_directory)
-    unknown = "continuous queries, users and the durations of retention policies are not known"
+    unknown = "continuous queries, users and retention policy durations are unknown"
     assert _mistakes(items) == [f"{data_directory}: the metadata is missing, so {unknown}"]
     assert items[1] == Definition('CREATE DATABASE "home" WITH DURATION INF NAME "autogen"')
     assert len(_lines(items)) == 2002
@@ -269,7 +272,7 @@ def test_a_file_is_used_until_a_compaction_replaces_it(
 ) -> None:
     items = _backups(tmp_path, {older: _values(range(10))}, {newer: _values(times)})
     assert _times(items) == list(times if is_replaced else range(20))
-    assert ("were deleted before a newer backup" if is_replaced else "can reappear") in _notes(items)
+    assert ("deleted between an older and a newer backup" if is_replaced else "can reappear") in _notes(items)
     assert _mistakes(items) == []
 
 

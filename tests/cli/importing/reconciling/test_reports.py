@@ -29,7 +29,8 @@ def test_every_row_of_a_table_is_accounted_for(run):
         "time,v\n2025-01-01,0\n2026-01-01,1\n2026-01-02,2\n2026-01-01,1\n2026-01-03,\n2026-02-30,4\nChecked by hand\n"
     )
     summary = (
-        "7 rows read: 2 points {}, 1 rejected, 1 duplicate, 1 of text only, 1 outside the time range, 1 without values."
+        "7 rows read: 2 points {}, 1 rejected, 1 duplicate, 1 with only text, 1 outside the time range, "
+        "1 without values."
     )
     status, lines = run("t.csv", text, "table", "-since", "2026-01-01", "-dry-run")
     assert (status, lines[-1]) == (1, f"t.csv: {summary.format('would be stored')} Nothing was written.")
