@@ -49,7 +49,7 @@ def _candidates(path: Path) -> list[Path]:
 
 
 def data_directories_below(path: Path) -> list[Path]:
-    """Return the data directories under a directory that contains one or more nodes or quarantined shards."""
+    """Return the data directories under a directory that contains one or more nodes or shards that were set aside."""
     children = subdirectories(path)
     own = [child for child in children if _is_data_directory(child)]
     if own:

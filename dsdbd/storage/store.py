@@ -43,8 +43,8 @@ from dsdbd.system.free_space import Disks
 from dsdbd.system.memory import return_freed_memory
 from dsdbd.system.memory_budget import MemoryBudget, Share
 
-QUARANTINED_SHARDS_DIR = ".set-aside"
-"""Subdirectory of the data directory for quarantined shards. The name cannot collide with a database directory."""
+SET_ASIDE_DIR = ".set-aside"
+"""Subdirectory of the data directory for set-aside shards. The name cannot collide with a database directory."""
 _MAX_PROBLEMS = 100
 """Maximum number of messages kept for ``problems()``. Older messages remain available in the daemon log."""
 _DISKS = ("data", "wal")
@@ -474,7 +474,7 @@ class Store:
         return len(dropped)
 
     def set_aside(self, shards: Sequence[Shard]) -> Path:
-        """Move shards to a new data directory below ``QUARANTINED_SHARDS_DIR``, and return that directory.
+        """Move shards to a new data directory below ``SET_ASIDE_DIR``, and return that directory.
 
         Unflushed rows are flushed first, so each shard's directory is complete: segments, tombstones, and the names of
         its database and retention policy. After a crash, a shard may reappear with the rows that the WAL still holds.
@@ -485,7 +485,7 @@ class Store:
         names = (time.strftime("%Y%m%dT%H%M%SZ", time.gmtime(at_s)) for at_s in itertools.count(int(time.time())))
         # The destination is one level deeper than ``find_shards`` searches, so startup ignores these shards.
         destination = next(
-            path for name in names if not (path := self._data_dir / QUARANTINED_SHARDS_DIR / name / "data").exists()
+            path for name in names if not (path := self._data_dir / SET_ASIDE_DIR / name / "data").exists()
         )
         for shard in shards:
             shard.remove_files(destination / shard.directory.relative_to(self._data_dir))

@@ -57,7 +57,7 @@ class Losses:
 
     @property
     def set_aside(self) -> tuple[str, ...]:
-        """The directories of shards that were quarantined because the metadata never listed them."""
+        """The directories of shards that were set aside because the metadata never listed them."""
         return self._content.set_aside
 
     @property

@@ -68,7 +68,7 @@ def hold_older_copy(node: LocalNode, store: Store, losses: Losses) -> None:
     """Take the shards of an outdated data directory out of service; call this before the store is used.
 
     Shards that other nodes own wait until an owner has pulled their rows (``replication.transfer.older_copies``).
-    Shards that the metadata does not list are quarantined, except for shards lost in a metadata recovery, whose points
+    Shards that the metadata does not list are set aside, except for shards lost in a metadata recovery, whose points
     are rewritten. Blocks; raises OSError and DSDBError.
     """
     state = node.metadata.state
@@ -92,7 +92,7 @@ def hold_older_copy(node: LocalNode, store: Store, losses: Losses) -> None:
 
 
 def set_aside_unknown(store: Store, shards: list[Shard], losses: Losses) -> None:
-    """Quarantine and report shards that the metadata never listed. Blocks; raises OSError and DSDBError."""
+    """Set aside and report shards that the metadata never listed. Blocks; raises OSError and DSDBError."""
     directory = str(store.set_aside(shards))
     log.warning("unknown shards set aside", shards=[shard.shard_id for shard in shards], directory=directory)
     losses.add(set_aside=[directory])

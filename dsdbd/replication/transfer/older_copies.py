@@ -5,8 +5,8 @@ whose tombstones have expired. Each shard is therefore neither read nor replaced
 following happens:
 
 - An owner with an intact replica pulls the rows that are too recent to be masked by an expired tombstone. Older rows
-  that this owner does not have must have been deleted. The shard is then quarantined.
-- An owner that has lost its replica pulls all rows. The shard is then quarantined.
+  that this owner does not have must have been deleted. The shard is then set aside.
+- An owner that has lost its replica pulls all rows. The shard is then set aside.
 - All other owners are removed from the cluster. The shard is now the best available replica, and is used normally.
 """
 

@@ -37,7 +37,7 @@ class ShardCleanup:
 
     After a restart, the metadata may be older than the local shards, so nothing is removed until a barrier confirms
     that the metadata is current. A moved shard's files are removed only after an owner confirms that it has all their
-    rows. Shards that never appeared in the metadata are quarantined. After a crash, the next run removes the remaining
+    rows. Shards that never appeared in the metadata are set aside. After a crash, the next run removes the remaining
     files.
     """
 
@@ -146,7 +146,7 @@ class ShardCleanup:
             await self._retry_after(_BACKOFF.pause_s(self._waiting))
 
     def _remove_confirmed(self, store: Store, shard: Shard, changes: int) -> int:
-        """Remove a moved shard, or quarantine it if corrupt files kept the new owner from pulling all rows.
+        """Remove a moved shard, or set it aside if corrupt files kept the new owner from pulling all rows.
 
         This method blocks.
         """
