@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.helpers.examples import by_profile
 from tests.live.daemons import Cluster
 from tests.live.http.servers import dsdbd_settings
 from tests.reference.servers.compare import difference
@@ -19,7 +20,7 @@ from tests.reference.statements.notation import tables
 
 ELSEWHERE = frozenset({"statements_ddl", "show_cardinality", "parse_errors", "forecasts"})
 """Statement tables that are skipped because they read no points, change metadata, or are slow."""
-SAMPLE = 300
+SAMPLE = by_profile(quick=100, full=300)
 NODES = 3
 
 pytestmark = [pytest.mark.slow, pytest.mark.debian, needs_influxd]

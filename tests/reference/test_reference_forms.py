@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from tests.helpers.examples import by_profile
 from tests.reference.servers.compare import difference
 from tests.reference.servers.influxd import needs_influxd
 from tests.reference.servers.pair import Pair
@@ -11,7 +12,8 @@ from tests.reference.statements.notation import tables
 
 SLOW = frozenset({"forecasts"})
 STATEMENTS = [statement for rule in tables(exclude=SLOW) if not rule.parameters for statement in rule.statements]
-EVERY = 67
+THINNING = by_profile(quick=4, full=1)
+EVERY = 67 * THINNING
 FORMS = [
     ("application/csv", {}),
     ("application/csv", {"epoch": "ms"}),
@@ -29,8 +31,8 @@ pytestmark = [pytest.mark.slow, pytest.mark.debian, needs_influxd]
 def test_responses_match_in_every_format(pair: Pair, number: int) -> None:
     accept, parameters = FORMS[number]
     # Skip statements whose JSON responses differ, because intended differences are defined only for JSON.
-    sample = [statement for statement in STATEMENTS[number::EVERY] if not difference(*pair.ask(statement))]
-    assert len(sample) > 50
+    sample = [statement for statement in STATEMENTS[number * THINNING :: EVERY] if not difference(*pair.ask(statement))]
+    assert len(sample) > 50 / THINNING
     found = {statement: pair.difference(statement, accept, **parameters) for statement in sample}
     report = [f"{statement}\n    {where}" for statement, where in found.items() if where]
     assert not report, f"{len(report)} of {len(found)} differ:\n" + "\n".join(report)

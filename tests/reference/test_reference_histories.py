@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
+from tests.helpers.examples import by_profile
 from tests.reference.histories.history import History, Write
 from tests.reference.histories.replay import Replay, running_replay
 from tests.reference.servers.influxd import needs_influxd
@@ -15,6 +16,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
 SEED = 3
+WEEKS = by_profile(quick=4, full=12)
 STEPS = 6
 WEEK_NS = 7 * 24 * 3600 * 10**9
 
@@ -29,7 +31,7 @@ def replay(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Replay]:
 
 @pytest.mark.parametrize("is_typed", [False, True])
 def test_random_history_matches_influxdb(replay: Replay, is_typed: bool) -> None:
-    steps = list(History(SEED, is_typed=is_typed, items=24, weeks=12).steps(STEPS))
+    steps = list(History(SEED, is_typed=is_typed, items=24, weeks=WEEKS).steps(STEPS))
     assert sum(isinstance(step, Write) for step in steps) > 2
     report = list(replay.run(steps))
     assert not report, f"{len(report)} differ:\n" + "\n".join(report)

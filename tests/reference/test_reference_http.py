@@ -7,10 +7,12 @@ from __future__ import annotations
 
 import gzip
 import json
+from itertools import product
 from typing import TYPE_CHECKING, Any
 
 import pytest
 
+from tests.helpers.examples import by_profile
 from tests.reference.servers.http_pair import HttpPair, Request, ask, assert_equal_replies, query, running_http_pair
 from tests.reference.servers.influxd import needs_influxd
 from tests.reference.servers.wording import same_error
@@ -27,7 +29,9 @@ POINTS = "\n".join(
         "a,h=y i=70000i,j=9223372036854775807i -5",
     ]
 )
-FORMS = ("application/json", "application/csv", "text/csv", "application/x-msgpack", "*/*", "text/csv, */*")
+FORMS = ("application/json", "application/csv", "application/x-msgpack")
+ALIASES = ("text/csv", "*/*", "text/csv, */*")
+"""Other Accept headers, each of which selects one of ``FORMS``."""
 
 
 @pytest.fixture(scope="module")
@@ -78,16 +82,14 @@ CHUNKS = (
 )
 
 
-@pytest.mark.parametrize("form", FORMS)
 @pytest.mark.parametrize("statement", STATEMENTS)
-def test_statements_in_every_format(filled: HttpPair, statement: str, form: str) -> None:
-    for parameters in CHUNKS:
-        if "chunked" in parameters and "csv" not in form and "pretty" in parameters:
-            continue
+def test_statements_in_every_format(filled: HttpPair, statement: str) -> None:
+    in_turn = [CHUNKS[STATEMENTS.index(statement) % len(CHUNKS)]]
+    for form, parameters in (*product(FORMS, CHUNKS), *product(ALIASES, by_profile(quick=in_turn, full=CHUNKS))):
         assert_equal_replies(filled, query(statement, headers={"Accept": form}, db="d", **parameters))
 
 
-@pytest.mark.parametrize("form", ["application/json", "application/csv", "application/x-msgpack"])
+@pytest.mark.parametrize("form", FORMS)
 def test_compressed_responses(filled: HttpPair, form: str) -> None:
     for statement in ("SELECT * FROM a", "SELECT v FROM"):
         reply = assert_equal_replies(
