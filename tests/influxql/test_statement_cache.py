@@ -8,6 +8,7 @@ from dsdbd.errors import QueryParseError
 from dsdbd.influxql import parse, statement_cache, to_text
 from dsdbd.influxql.parser.statements import parse as parse_anew
 from dsdbd.limits import MAX_CACHED_STATEMENT_CHARS, MAX_STATEMENT_CACHE_BYTES
+from tests.helpers.examples import by_profile
 
 
 def test_repeated_query_returns_cached_statements() -> None:
@@ -133,7 +134,7 @@ def outcome(parser, text: str):
 @pytest.mark.parametrize("shape", SHAPES)
 def test_bound_statements_equal_parsed_statements(shape: str) -> None:
     rng = random.Random(shape)
-    for _ in range(500):
+    for _ in range(by_profile(quick=150, full=500)):
         text = shape
         for kind, values in PARAMETERS.items():
             while f"{{{kind}}}" in text:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
+from itertools import chain
 
 import numpy as np
 import pyarrow as pa
@@ -77,32 +78,35 @@ class MemoryShard:
     ):
         self.deal = deal
         self.shard_id, self.start_ns, self.end_ns = shard_id, start_ns, end_ns
-        self.points: dict[tuple[Series, int], dict[str, Value]] = {}
+        self._points: dict[str, dict[Series, dict[int, dict[str, Value]]]] = {}
+        """Fields by measurement, series and time."""
+        self._types: dict[str, dict[str, FieldType]] = {}
+        points: dict[tuple[Series, int], dict[str, Value]] = {}
         for row in rows:
             series = Series(row.measurement, tuple(sorted(row.tags)))
-            self.points.setdefault((series, row.time_ns), {}).update(row.fields)
+            points.setdefault((series, row.time_ns), {}).update(row.fields)
+        for (series, time), fields in points.items():
+            self._points.setdefault(series.measurement, {}).setdefault(series, {})[time] = fields
+            self._types.setdefault(series.measurement, {}).update({name: type_of(one) for name, one in fields.items()})
 
     def measurements(self) -> list[str]:
-        return sorted({series.measurement for series, _ in self.points})
+        return sorted(self._points)
 
     def between(self, min_ns: int, max_ns: int) -> MemoryShard | None:
         return self if self.start_ns <= max_ns and self.end_ns > min_ns else None
 
     def summary(self, measurement: str) -> MeasurementSummary:
-        tags = frozenset(k for series, _ in self.points if series.measurement == measurement for k, _ in series.tags)
-        times = [time for series, time in self.points if series.measurement == measurement]
+        points = self._points.get(measurement, {})
+        tags = frozenset(key for series in points for key, _ in series.tags)
+        times = list(chain.from_iterable(points.values()))
         extents = (Extent(len(times), min(times), max(times)),) if times else ()
         return MeasurementSummary(self.field_types(measurement), tags, extents)
 
     def field_types(self, measurement: str) -> dict[str, FieldType]:
-        found: dict[str, FieldType] = {}
-        for (series, _), fields in self.points.items():
-            if series.measurement == measurement:
-                found.update({name: type_of(value) for name, value in fields.items()})
-        return found
+        return dict(self._types.get(measurement, {}))
 
     def matching(self, measurement: str, predicate: TagPredicate) -> list[Series]:
-        found = {s for s, _ in self.points if s.measurement == measurement and matches(predicate, s)}
+        found = [series for series in self._points.get(measurement, ()) if matches(predicate, series)]
         return sorted(found, key=Series.key)
 
     def series(self, measurement: str, predicate: TagPredicate) -> SeriesSet:
@@ -111,20 +115,19 @@ class MemoryShard:
     def scan(self, request: ScanRequest) -> Iterator[ScanChunk]:
         measurement, min_ns, max_ns = request.measurement, request.min_ns, request.max_ns
         series = tuple(self.matching(measurement, request.predicate))
-        place = {one: position for position, one in enumerate(series)}
-        keys = sorted(
-            (key for key in self.points if key[0] in place and min_ns <= key[1] <= max_ns),
-            key=lambda key: (place[key[0]], key[1]),
-        )
+        points = [self._points[measurement][one] for one in series]
+        keys = [
+            (place, time) for place, times in enumerate(points) for time in sorted(times) if min_ns <= time <= max_ns
+        ]
         if not keys:
             return
         types = self.field_types(measurement)
         columns = {
-            name: column_of([self.points[key].get(name) for key in keys], types[name])
+            name: column_of([points[place][time].get(name) for place, time in keys], types[name])
             for name in request.fields
             if name in types
         }
-        index = np.array([place[one] for one, _ in keys], dtype=np.int32)
+        index = np.array([place for place, _ in keys], dtype=np.int32)
         times = np.array([time for _, time in keys], dtype=np.int64)
         shared = SeriesSet.of(measurement, series)
         for rows in self.pieces(len(keys)):

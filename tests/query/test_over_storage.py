@@ -30,6 +30,7 @@ def test_stored_shard_results_match_in_memory_rows(tmp_path: Path) -> None:
         "select * from sys",
         "select mean(load), max(jobs), last(state) from sys where time >= 0 and time < 1h group by time(5m), *",
     ]
+    expected = {statement: json_answer(statement, memory, 100 * S) for statement in statements}
     store = Store(data_dir=tmp_path / "data", wal_dir=tmp_path / "wal")
     store.open(lambda _: None)
     try:
@@ -40,7 +41,7 @@ def test_stored_shard_results_match_in_memory_rows(tmp_path: Path) -> None:
             assert shard is not None
             stored = [[ShardSet([ShardSpan(shard)])]]
             for statement in statements:
-                assert json_answer(statement, stored, 100 * S) == json_answer(statement, memory, 100 * S), statement
+                assert json_answer(statement, stored, 100 * S) == expected[statement], statement
             store.flush()
     finally:
         store.close()
@@ -90,12 +91,12 @@ def test_many_small_measurements_match_in_memory_rows(tmp_path: Path, shards: in
             points = parse_lines("\n".join(map(line_of, mine)).encode(), precision="ns", default_time_ns=0).points
             store.submit(ShardKey("d", "autogen", shard + 1), Batch(1, points)).result(20)
         memory = [[MemoryShard(rows)]]
+        expected = {statement: json_answer(statement, memory, shards * day) for statement in MANY}
         for _ in ("head", "files"):
             spans = [ShardSpan(one, (one.shard_id - 1) * day, one.shard_id * day) for one in store.shards()]
             for statement in MANY * 2:
                 stored = [ShardSet.group(spans, store.measurement_cache)]
-                found = json_answer(statement, stored, shards * day)
-                assert found == json_answer(statement, memory, shards * day), statement
+                assert json_answer(statement, stored, shards * day) == expected[statement], statement
             store.flush()
     finally:
         store.close()

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.helpers.examples import by_profile
 from tests.query.influx_reference import same_json
 from tests.query.query_engine import json_answer
 from tests.query.random_subqueries import RandomStatements
@@ -19,7 +20,7 @@ STATEMENTS = [
     for line in (Path(__file__).parent / "subqueries.txt").read_text().splitlines()
     if line and not line.startswith("#")
 ]
-SEEDS = range(4)
+SEEDS = range(by_profile(quick=2, full=4))
 OF_A_SEED = 25
 
 pytestmark = [pytest.mark.slow, pytest.mark.debian, needs_influxd]

@@ -64,6 +64,9 @@ def test_ten_thousand_shard_groups_do_not_slow_commands_down(policies, floor):
         "users": [c.CreateUser(f"u{n}", "h") for n in range(1000)],
         "databases": [c.CreateDatabase(f"d{n}") for n in range(1000)],
     }
-    rates = {name: max(rate(state, commands)[1] for _ in range(3)) for name, commands in kinds.items()}
+    rates = dict.fromkeys(kinds, 0.0)
+    for name, commands in [*kinds.items()] * 3:
+        if rates[name] < floor:
+            rates[name] = max(rates[name], rate(state, commands)[1])
     print({name: round(value) for name, value in rates.items()}, len(blob))
     assert min(rates.values()) >= floor, rates

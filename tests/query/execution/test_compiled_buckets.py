@@ -10,6 +10,7 @@ import pytest
 
 from dsdbd.query.execution import aggregate_scan, fill
 from dsdbd.query.tables import groups
+from tests.helpers.examples import by_profile
 from tests.query.influx_reference import same_json
 from tests.query.query_engine import MemoryShard, Row, json_answer
 
@@ -17,6 +18,7 @@ KERNEL = aggregate_scan.compiled_buckets
 pytestmark = pytest.mark.skipif(KERNEL is None, reason="the kernel is not compiled")
 
 SECOND_NS = 10**9
+QUERIES = by_profile(quick=100, full=250)
 FUNCTIONS = ("count", "sum", "mean", "min", "max", "spread", "first", "last")
 
 
@@ -67,7 +69,7 @@ def test_kernel_equals_numpy(monkeypatch, seed):
 
     kernel = SimpleNamespace(aggregate=counted("aggregate"), lay_out=counted("lay_out"))
     nodes = [[random_shard(rng)]]
-    for _ in range(250):
+    for _ in range(QUERIES):
         text, results = random_query(rng), []
         for compiled, few_series in ((kernel, 64), (None, 0)):
             for module in (aggregate_scan, fill):
@@ -76,4 +78,4 @@ def test_kernel_equals_numpy(monkeypatch, seed):
             monkeypatch.setattr(groups, "_MAX_SERIES_WITHOUT_ARROW", few_series)
             results.append(json_answer(text, nodes, 100 * SECOND_NS))
         assert same_json(*results), text
-    assert used["aggregate"] > 100 and used["lay_out"] > 40, used
+    assert used["aggregate"] > 0.4 * QUERIES and used["lay_out"] > 0.16 * QUERIES, used

@@ -74,8 +74,9 @@ def test_sample_has_the_requested_size_and_is_independent_of_shards(
 def test_sample_is_uniform() -> None:
     rows = [Row("m", (("host", "abcde"[place % 5]),), place // 5, (("n", place),)) for place in range(20)]
     seen: Counter[object] = Counter()
+    nodes = [[MemoryShard(rows)]]
     for now_ns in range(400):
-        seen.update(row[1] for row in cells(run_query("select sample(n, 5) from m", [[MemoryShard(rows)]], now_ns))[()])
+        seen.update(row[1] for row in cells(run_query("select sample(n, 5) from m", nodes, now_ns))[()])
     # 100 times each on average, with a standard deviation below 9.
     assert len(seen) == 20
     assert all(55 < count < 145 for count in seen.values())

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
+from functools import cache
 
 import msgspec
 import numpy as np
@@ -214,12 +215,17 @@ def test_arbitrary_bytes_raise_only_corrupt_data(data: bytes) -> None:
             assert msgspec.msgpack.decode(found.encode()) == msgspec.msgpack.decode(data)
 
 
+@cache
+def large_partial_result(text: str) -> bytes:
+    shard = IndexedShard([b"m,h=%d" % number for number in range(4_200)])
+    return show_partial(parse_one(text), [shard], 0, lambda: False).encode()
+
+
 @settings(deadline=None, max_examples=examples(200))
 @given(st.integers(0, 10**6), st.integers(0, 255), st.booleans())
 def test_mutated_partial_result_is_rejected_or_decoded(at: int, byte: int, series: bool) -> None:
-    statement = parse_one("show series exact cardinality" if series else "show series")
-    shard = IndexedShard([b"m,h=%d" % number for number in range(4_200)])
-    part = bytearray(show_partial(statement, [shard], 0, lambda: False).encode())
+    text = "show series exact cardinality" if series else "show series"
+    statement, part = parse_one(text), bytearray(large_partial_result(text))
     part[at % len(part)] = byte
     try:
         found = list(show_finish(statement, [bytes(part)]))
