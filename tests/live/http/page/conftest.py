@@ -1,4 +1,4 @@
-"""A browser for all tests of a process, and a tab for each test."""
+"""A browser and a tab for all tests of a process."""
 
 from __future__ import annotations
 
@@ -33,11 +33,19 @@ def browser() -> Iterator[Browser]:
     made.close()
 
 
+@pytest.fixture(scope="session")
+def idle_tabs() -> list[Page]:
+    """The tabs that tests can reuse, because opening a tab costs Chromium more than a second of CPU time."""
+    return []
+
+
 @pytest.fixture
-def page(browser: Browser) -> Iterator[Page]:
-    """A new tab; any JavaScript or console error in it fails the test."""
-    made = browser.new_page()
-    yield made
-    problems = made.problems
-    made.close()
+def page(browser: Browser, idle_tabs: list[Page]) -> Iterator[Page]:
+    """A blank tab without stored data; any JavaScript or console error in it fails the test."""
+    tab = idle_tabs.pop() if idle_tabs else browser.new_page()
+    yield tab
+    tab.js("if (location.protocol === 'http:') { localStorage.clear(); sessionStorage.clear(); }")
+    tab.open("about:blank")
+    problems, tab.problems = tab.problems, []
+    idle_tabs.append(tab)
     assert problems == []

@@ -30,13 +30,13 @@ def test_view_shows_node_failure_recovery_and_drain(cluster: Cluster, page: Page
     page.wait_text(f"dsdb node replace {number} NEW")
     page.wait_text("2 of 3 shards are under-replicated.")
     assert page.js("document.querySelectorAll('.shards .copy.down[data-key]').length") == 2, (
-        "of the policy and its group"
+        "one for the retention policy and one for its shard group"
     )
-    assert "shards 1, 2, 3" in page.text(), "what was open stays open"
+    assert "shards 1, 2, 3" in page.text(), "expanded rows stay expanded"
 
     third.start()
     page.wait_text("All 3 nodes are up and every shard is fully replicated.")
-    page.until("!document.querySelector('.shards .copy.down[data-key]')", "no copy is missing")
+    page.until("!document.querySelector('.shards .copy.down[data-key]')", "no replica is missing")
 
     for field, value in (("op", "drain"), ("node", str(number))):
         page.choose(f"#order-{field}", value)
@@ -62,7 +62,7 @@ def test_view_shows_node_failure_recovery_and_drain(cluster: Cluster, page: Page
     first.stop()
     page.wait_text("This node is unreachable.")
     first.start()
-    page.until("!document.body.innerText.includes('This node is unreachable.')", "the page goes on")
+    page.until("!document.body.innerText.includes('This node is unreachable.')", "the page reconnects")
     page.wait_text("All 3 nodes are up and every shard is fully replicated.")
 
 

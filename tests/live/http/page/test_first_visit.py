@@ -20,7 +20,7 @@ def test_empty_node_offers_to_write_sample_data(cluster: Cluster, page: Page) ->
     page.wait_text("Write the first point")
     assert node.address in page.text()
     page.click_text("Write sample data")
-    page.until("location.hash.startsWith('#explore?db=sample&q=')", "the sample data are opened")
+    page.until("location.hash.startsWith('#explore?db=sample&q=')", "the sample data is shown")
     assert node.rows("SELECT count(temperature) FROM weather GROUP BY place", db="sample")[0][1] == 361
     page.click_text("Start")
     page.until("document.querySelector('.databases a').innerText === 'sample'", "the database is listed")
@@ -34,9 +34,9 @@ def test_first_write_appears_and_names_are_escaped(cluster: Cluster, page: Page)
     node.query(f'CREATE DATABASE "{NAME}"')
     assert node.write("m v=1", db=NAME).status == 204
     page.wait_text(NAME)
-    page.until("!document.body.innerText.includes('Write the first point')", "the invitation is gone")
+    page.until("!document.body.innerText.includes('Write the first point')", "the prompt is hidden")
     page.click_text(NAME)
-    page.until(f"new URLSearchParams(location.hash.split('?')[1]).get('db') === {NAME!r}", "its data are opened")
+    page.until(f"new URLSearchParams(location.hash.split('?')[1]).get('db') === {NAME!r}", "its data is shown")
     assert page.js("document.title") != "run"
 
 

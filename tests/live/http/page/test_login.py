@@ -51,4 +51,4 @@ def test_user_sees_only_readable_databases(daemon: Daemon, page: Page) -> None:
     page.open(daemon.url("/?again#explore?db=hidden&q=select+*+from+hidden..m"))
     page.wait_text("not authorized")
     page.click_text("Log out")
-    page.until("document.querySelector('dialog[open]')", "asks again")
+    page.until("document.querySelector('dialog[open]')", "the login dialog is shown")

@@ -11,7 +11,9 @@ from dsdbd.influxql import parse
 from dsdbd.influxql.parser.lexer import KEYWORDS
 
 if TYPE_CHECKING:
-    from tests.helpers.browser import Page
+    from collections.abc import Iterator
+
+    from tests.helpers.browser import Browser, Page
     from tests.live.daemons import Daemon
 
 
@@ -21,10 +23,21 @@ def call(page: Page, module: str, function: str, *arguments: Any) -> Any:
     return page.js(f"import('./page/{module}.js').then((module) => module.{function}({texts}))")
 
 
+@pytest.fixture(scope="module")
+def loaded(open_daemon: Daemon, browser: Browser, idle_tabs: list[Page]) -> Iterator[Page]:
+    """One page for all tests, which is enough because the modules have no state."""
+    tab = idle_tabs.pop() if idle_tabs else browser.new_page()
+    tab.open(open_daemon.url("/"))
+    yield tab
+    tab.open("about:blank")
+    idle_tabs.append(tab)
+
+
 @pytest.fixture
-def modules(open_daemon: Daemon, page: Page) -> Page:
-    page.open(open_daemon.url("/"))
-    return page
+def modules(loaded: Page) -> Iterator[Page]:
+    yield loaded
+    problems, loaded.problems = loaded.problems, []
+    assert problems == []
 
 
 def test_numbers_sizes_and_durations_are_human_readable(modules: Page) -> None:

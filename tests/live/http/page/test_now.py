@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
+from tests.live.coordinator.test_running_queries import Stalled
 from tests.live.daemons import wait_until
 
 if TYPE_CHECKING:
@@ -14,28 +15,27 @@ if TYPE_CHECKING:
 
 pytestmark = pytest.mark.slow
 NAME = "<img src=x onerror=document.title='run'>"
-SLOW = "SELECT holt_winters(first(v), 10, 2000) FROM m WHERE time < 900h GROUP BY time(3m) fill(0)"
-"""A query that runs for minutes."""
+SLOW = "SELECT max(v) FROM m WHERE time >= 0 AND time < 400000s GROUP BY time(1s)"
+"""A large result from one point. The query runs until its client has read the result."""
 QUERY = "document.querySelector('.queries pre')"
 
 
 def test_slow_query_can_be_viewed_copied_and_killed(cluster: Cluster, page: Page) -> None:
     node = cluster.add().start()
     node.query(f'CREATE DATABASE "{NAME}"')
-    lines = "\n".join(f"m v={hour * hour % 37} {hour * 3600 * 10**9}" for hour in range(900))
-    assert node.write(lines, db=NAME).status == 204
+    assert node.write("m v=1 0", db=NAME).status == 204
     page.open(node.url("/#now"))
     page.wait_text("No queries are running.")
     page.wait_text(f"{NAME} · m")  # a measurement that was written just now
-    assert node.get("/query", q=SLOW, db=NAME, **{"async": "true"}).status == 204
-    page.until(f"{QUERY}.innerText.startsWith('SELECT holt_winters(')", "the query is seen")
-    page.js(f"getSelection().selectAllChildren({QUERY})")
-    before = page.js("document.querySelector('.queries td').innerText")
-    page.until(f"document.querySelector('.queries td').innerText !== {before!r}", "the page is renewed")
-    assert page.js("getSelection().toString()").startswith("SELECT holt_winters(")
-    page.click_text("Kill")
-    wait_until(lambda: len(node.rows("SHOW QUERIES")) == 1, "the query has ended")
-    page.until("document.querySelector('.queries td').innerText === 'ended'", "the page says so, and keeps the text")
+    with Stalled(node.host, node.http_port, SLOW, db=NAME):
+        page.until(f"{QUERY}.innerText.startsWith('SELECT max(')", "the query is listed")
+        page.js(f"getSelection().selectAllChildren({QUERY})")
+        before = page.js("document.querySelector('.queries td').innerText")
+        page.until(f"document.querySelector('.queries td').innerText !== {before!r}", "the page is refreshed")
+        assert page.js("getSelection().toString()").startswith("SELECT max(")
+        page.click_text("Kill")
+        wait_until(lambda: len(node.rows("SHOW QUERIES")) == 1, "the query has ended")
+    page.until("document.querySelector('.queries td').innerText === 'ended'", "the query is shown as ended")
     assert page.js("document.title") != "run"
 
 
@@ -47,7 +47,7 @@ def test_statistics_appear_after_restart_enables_monitoring(cluster: Cluster, pa
     page.wait_text("This node is unreachable.")
     node.monitored = True
     node.start()
-    page.until("!document.body.innerText.includes('This node is unreachable.')", "the page goes on")
-    page.until(f"/{node.address}\\s*\\d+ MiB/.test(document.body.innerText)", "the curve of the node's memory is there")
+    page.until("!document.body.innerText.includes('This node is unreachable.')", "the page reconnects")
+    page.until(f"/{node.address}\\s*\\d+ MiB/.test(document.body.innerText)", "the memory chart shows the node")
     page.click_text("15 min")
-    page.until("location.hash === '#now?last=15m'", "the address has the range")
+    page.until("location.hash === '#now?last=15m'", "the URL has the range")
