@@ -13,6 +13,7 @@ import psycopg
 import pytest
 from psycopg.pq import TransactionStatus
 
+from tests.helpers.examples import by_profile
 from tests.helpers.certificates import make_certificate
 from tests.live.daemons import Daemon, free_port, wait_until
 from tests.live.pgsql.wire import CANCEL, ENCRYPTION, VERSION, Wire, fields, letters
@@ -31,6 +32,19 @@ def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Daemon]:
     try:
         daemon.query("CREATE DATABASE d")
         daemon.write("m v=1,w=2 1", db="d")
+        yield daemon
+        assert "Traceback" not in daemon.log
+    finally:
+        daemon.kill()
+
+
+@pytest.fixture(scope="module")
+def one_slot(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Daemon]:
+    """A node that runs one statement at a time, so that a single occupied slot blocks all other clients."""
+    settings = {"sql": ["max-concurrent-queries = 1"]}
+    daemon = Daemon(tmp_path_factory.mktemp("one_slot"), pgsql_port=free_port(), settings=settings).start()
+    try:
+        daemon.query("CREATE DATABASE d")
         yield daemon
         assert "Traceback" not in daemon.log
     finally:
@@ -118,22 +132,21 @@ def test_cursor_with_a_complete_result_is_not_a_running_query(node: Daemon, wire
     assert running(node) == 0
 
 
-def test_disconnected_clients_release_their_slots(node: Daemon) -> None:
-    for _ in range(8):
-        with Wire(node) as wire:
+def test_disconnected_clients_release_their_slots(one_slot: Daemon) -> None:
+    for _ in range(by_profile(quick=2, full=8)):
+        with Wire(one_slot) as wire:
             wire.begin(user="ann", database="d")
             wire.ask("BEGIN; DECLARE c CURSOR FOR SELECT range FROM range(1000000000); FETCH c")
             wire.send((b"Q", b"CLOSE c\0"))
-    with contextlib.ExitStack() as stack:
-        for _ in range(4):
-            wire = stack.enter_context(Wire(node))
-            wire.begin(user="ann", database="d")
-            assert letters(wire.ask("BEGIN; DECLARE c CURSOR FOR SELECT range FROM range(200000); FETCH c")) == "CCTDCZ"
+    with Wire(one_slot) as wire:
+        wire.begin(user="ann", database="d")
+        assert letters(wire.ask("BEGIN; DECLARE c CURSOR FOR SELECT range FROM range(200000); FETCH c")) == "CCTDCZ"
+        assert wire.ask("MOVE ALL FROM c")[0] == (b"C", b"MOVE 199999\0")
 
 
-def test_idle_cursors_free_their_slots_for_other_clients(node: Daemon) -> None:
+def test_idle_cursors_free_their_slots_for_other_clients(one_slot: Daemon) -> None:
     with contextlib.ExitStack() as stack:
-        wires = [stack.enter_context(Wire(node)) for _ in range(5)]
+        wires = [stack.enter_context(Wire(one_slot)) for _ in range(3)]
         for wire in wires:
             wire.begin(user="ann", database="d")
             found = wire.ask("BEGIN; DECLARE c CURSOR FOR SELECT range FROM range(200000); FETCH c")

@@ -12,6 +12,7 @@ from typing import Any
 import pyarrow as pa
 import pytest
 
+from tests.helpers.examples import by_profile
 from tests.live.daemons import Cluster, Daemon
 from tests.live.released import released_environ
 
@@ -70,7 +71,10 @@ def sql_rows(node: Daemon, text: str, shards: str = "") -> list[dict[str, Any]]:
 def test_sql_and_influxql_aggregates_match(nodes: tuple[Daemon, Daemon], group: str) -> None:
     compared, keys = 0, GROUPS[group]
     time = f"date_trunc('{'day' if '1d' in group else 'hour'}', time) AS t"
-    for condition, field, functions in product(CONDITIONS, ("v", "n"), FUNCTIONS):
+    every_case = list(product(CONDITIONS, ("v", "n"), FUNCTIONS))
+    # These cases contain every pair of condition, field and function group.
+    cases = by_profile(quick=[every_case[number] for number in (0, 3, 5, 6, 8, 11)], full=every_case)
+    for condition, field, functions in cases:
         columns = [time if key == "t" else key for key in keys]
         columns += [text.format(f=field) + f" AS {name}" for name, text in functions.items()]
         text = f"SELECT {', '.join(columns)} FROM cpu WHERE {condition}" + (
@@ -98,7 +102,7 @@ def test_sql_and_influxql_aggregates_match(nodes: tuple[Daemon, Daemon], group: 
                     else:
                         assert math.isclose(float(row[name]), value, rel_tol=1e-9, abs_tol=1e-9), (text, key, name)
             compared += len(found)
-    assert compared > 20
+    assert compared >= len(cases) * len(nodes)
 
 
 def test_per_shard_queries_return_every_row_once(nodes: tuple[Daemon, Daemon]) -> None:

@@ -3,8 +3,6 @@
 import asyncio
 import os
 import signal
-import subprocess
-import sys
 from pathlib import Path
 
 import pytest
@@ -185,9 +183,15 @@ def test_idle_workers_are_released(tmp_path):
     assert asyncio.run(use_once()) is False
 
 
-def test_the_daemon_does_not_load_duckdb():
-    code = "import sys, dsdbd.node, dsdbd.sql.output; print('duckdb' in sys.modules)"
-    assert subprocess.run([sys.executable, "-c", code], capture_output=True, text=True).stdout == "False\n"
+def test_the_daemon_does_not_load_duckdb(node):
+    def has_duckdb(pid):
+        return "duckdb" in Path(f"/proc/{pid}/maps").read_text()
+
+    for name in ("json", "csv", "arrow", "parquet"):
+        assert ask(node, "SELECT 1", format=name, **GUEST).status == 200
+    (worker,) = workers(node.process.pid)
+    assert has_duckdb(worker)
+    assert not has_duckdb(node.process.pid)
 
 
 def test_wide_rows_are_streamed_within_the_memory_limit(node):

@@ -99,7 +99,7 @@ def traffic(node, **params):
     written, done = [], threading.Event()
 
     def work():
-        while not done.wait(0.01):
+        while not done.wait(0.05):
             assert node.write(f"traffic v=1 {len(written)}", db="d", **params).status == 204
             written.append(1)
             assert node.rows("SELECT count(v) FROM traffic", db="d", **params)[0][1] == len(written)

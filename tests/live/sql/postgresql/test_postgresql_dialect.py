@@ -11,6 +11,7 @@ from pathlib import Path
 import psycopg
 import pytest
 
+from tests.helpers.examples import by_profile
 from tests.live.sql.postgresql import generated, listed
 from tests.live.sql.postgresql.servers import Servers, difference, result_of, started
 from tests.sql.catalog.asking import DATABASE
@@ -42,8 +43,9 @@ def test_listed_statements(servers: Servers, path: Path) -> None:
 
 def test_random_statements(servers: Servers) -> None:
     outcomes: Counter[str] = Counter()
-    assert list(generated.problems(servers, 1, 200, outcomes)) == []
-    assert outcomes["result in both"] >= 160, outcomes
+    count = by_profile(quick=60, full=200)
+    assert list(generated.problems(servers, 1, count, outcomes)) == []
+    assert outcomes["result in both"] >= 0.8 * count, outcomes
 
 
 def test_declared_and_inferred_parameter_types(servers: Servers) -> None:
