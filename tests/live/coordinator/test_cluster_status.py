@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import subprocess
-import sys
 from typing import TYPE_CHECKING
 
 import pytest
 
 from tests.live.daemons import wait_until
+from tests.live.preloaded import run_cli
 
 if TYPE_CHECKING:
     from tests.live.daemons import Cluster, Daemon
@@ -17,8 +17,7 @@ pytestmark = pytest.mark.slow
 
 
 def shown(daemon: Daemon) -> subprocess.CompletedProcess[str]:
-    command = [sys.executable, "-m", "dsdb_cli.main", "status", "-host", daemon.host, "-port", str(daemon.http_port)]
-    return subprocess.run(command, capture_output=True, text=True, timeout=30)
+    return run_cli("status", "-host", daemon.host, "-port", daemon.http_port)
 
 
 def test_status_distinguishes_healthy_and_degraded_cluster(cluster: Cluster) -> None:
@@ -26,7 +25,7 @@ def test_status_distinguishes_healthy_and_degraded_cluster(cluster: Cluster) -> 
     first.query("CREATE DATABASE one WITH REPLICATION 1")
     lines = "\n".join(f"m,host=h{number} v=1 1" for number in range(60))
     assert first.write(lines, db="one").status == 204
-    wait_until(lambda: first.status()["status"] == "pass", "a whole cluster")
+    wait_until(lambda: first.status()["status"] == "pass", "a healthy cluster")
     document = first.status()
     others = [node for node in document["nodes"] if node["tcp_addr"] != first.address]
     assert [node["state"] for node in document["nodes"]] == ["up"] * 3

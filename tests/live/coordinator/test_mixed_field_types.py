@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from dsdbd.limits import MAX_TYPE_COMBINATIONS
+from tests.helpers.examples import by_profile
 from tests.live.daemons import Cluster
 
 if TYPE_CHECKING:
@@ -76,10 +77,12 @@ def write(node: Daemon, *lines: str) -> None:
 def test_multi_measurement_result_matches_individual_queries(nodes: list[Daemon], statement: str) -> None:
     # Measurements of one type have the same points.
     alone = [result(nodes[0], statement.format(name))["series"] for name in NAMES[:4]]
+    # In the quick profile, the statements are spread over the nodes.
+    coordinators = by_profile(quick=[nodes[len(statement) % len(nodes)]], full=nodes)
     for sources, names in (("/.*/", NAMES), ("m03, m00, m01", ["m00", "m01", "m03"])):
         ordered = names[::-1] if "DESC" in statement else names
         expected = [{**series, "name": name} for name in ordered for series in alone[NAMES.index(name) % 4]]
-        for node in nodes:
+        for node in coordinators:
             assert result(node, statement.format(sources)) == {"statement_id": 0, "series": expected}
 
 

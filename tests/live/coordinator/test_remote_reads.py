@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import random
+from collections import Counter
 from typing import TYPE_CHECKING
 
 import pytest
@@ -125,7 +126,7 @@ def test_a_large_result_takes_several_requests(nodes: tuple[Daemon, Daemon]) -> 
 def test_an_outdated_schema_does_not_change_the_result(nodes: tuple[Daemon, Daemon]) -> None:
     """Each week has different fields, types and tags, so the schema from the previous query is often wrong."""
     owner, other = nodes
-    rng, week_s, requests = random.Random(33), 7 * 86_400, []
+    rng, week_s = random.Random(33), 7 * 86_400
     statements = (
         "SELECT * FROM shifting WHERE {}",
         "SELECT count(*), last(a) FROM shifting WHERE {} GROUP BY *",
@@ -133,6 +134,8 @@ def test_an_outdated_schema_does_not_change_the_result(nodes: tuple[Daemon, Daem
         "SELECT difference(max(a)) FROM shifting WHERE {} GROUP BY time(1w, 4d)",
         "SELECT a + 1, x FROM shifting WHERE {} LIMIT 2",
     )
+    requests: Counter[int] = Counter()
+    served = reads_served(owner)
     for step in range(40):
         week = rng.randrange(1, 7)
         value = (f"{step}", f"{step}i", f'"{step}"')[week % 3]
@@ -146,10 +149,12 @@ def test_an_outdated_schema_does_not_change_the_result(nodes: tuple[Daemon, Daem
             text = statement.format(f"time >= {first * week_s}s AND time < {(first + rng.choice([1, 3])) * week_s}s")
             # The other node may not know a new shard group yet.
             other.query("SHOW DATABASES", consistency="linearizable")
-            before = reads_served(owner)
             assert ask(other, text).body == ask(owner, text).body, text
-            requests.append(reads_served(owner) - before)
-    assert requests.count(1) > 10 and requests.count(2) > 10
+            # Reading the metrics costs more than the queries, so stop counting once both cases are covered.
+            if min(requests[1], requests[2]) <= 10:
+                before, served = served, reads_served(owner)
+                requests[served - before] += 1
+    assert requests[1] > 10 and requests[2] > 10
 
 
 def test_read_fails_over_to_other_replica_immediately(tmp_path: Path) -> None:

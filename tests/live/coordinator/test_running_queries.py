@@ -171,10 +171,12 @@ SLOW = "SELECT holt_winters(first(v), 10, 2000) FROM m WHERE time < 900h GROUP B
 """A query that computes for minutes on 18,000 windows after it has fetched the remote data."""
 
 
-@pytest.fixture
-def split(cluster: Cluster) -> Iterator[list[Daemon]]:
-    """Start three nodes with replication factor 2, so that queries continue if the third node hangs."""
-    settings = {"cluster": ['query-timeout = "3s"']}
+def start_three(cluster: Cluster, query_timeout: str) -> list[Daemon]:
+    """Start three nodes with replication factor 2, so that queries continue if the third node hangs.
+
+    The first node has no query timeout.
+    """
+    settings = {"cluster": [f'query-timeout = "{query_timeout}"']}
     first = cluster.add().start()
     second = cluster.add(join=[first.meta_address], settings=settings).start()
     third = cluster.add(join=[first.meta_address], settings=settings).start()
@@ -182,22 +184,21 @@ def split(cluster: Cluster) -> Iterator[list[Daemon]]:
     first.query("CREATE DATABASE d WITH DURATION INF REPLICATION 2 SHARD DURATION 300h NAME p")
     lines = "\n".join(f"m v={hour * hour % 37} {hour * 3600 * 10**9}" for hour in range(900))
     assert first.write(lines, db="d", consistency="all").status == 204
-    yield [first, second, third]
-    assert third.process is not None
-    os.kill(third.process.pid, signal.SIGCONT)
+    return [first, second, third]
 
 
-def test_query_can_be_killed_from_any_node_and_hung_node_is_reported(split: list[Daemon]) -> None:
-    first, second, third = split
+def test_query_can_be_killed_from_any_node_and_hung_node_is_reported(cluster: Cluster) -> None:
+    first, second, third = start_three(cluster, "3s")
     thread, answers = in_background(lambda: first.query(f"{SLOW}; SHOW DATABASES", db="d", timeout_s=100))
     wait_until(lambda: running_at(first, first, "SELECT"), "the query is listed", pause_s=0.1)
     wait_until(lambda: not first.is_leader() or not third.is_leader(), "a leader that is not the third")
     assert third.process is not None
     os.kill(third.process.pid, signal.SIGSTOP)
-    ((qid, text, database, _, status, host),) = running_at(second, first, "SELECT")
+    listed = second.rows("SHOW QUERIES")
+    ((qid, text, database, _, status, host),) = [row for row in listed if row[1].startswith("SELECT")]
     assert text.endswith(";\nSHOW DATABASES")
     assert (database, status, host) == ("d", "running", first.address)
-    ((unknown, *_, why, _),) = [row for row in second.rows("SHOW QUERIES") if row[5] == third.address]
+    ((unknown, *_, why, _),) = [row for row in listed if row[5] == third.address]
     assert unknown == 0
     assert why.startswith("unknown: ")
     assert third.address in why
@@ -216,8 +217,8 @@ def running_at(asked: Daemon, node: Daemon, word: str) -> list[list[Any]]:
     return [row for row in found if row[1].startswith(word)]
 
 
-def test_query_timeout_cancels_query(split: list[Daemon]) -> None:
-    second = split[1]
+def test_query_timeout_cancels_query(cluster: Cluster) -> None:
+    second = start_three(cluster, "1s")[1]
     answer = second.query(SLOW, db="d", timeout_s=100)
     assert answer == {"results": [{"statement_id": 0, "error": "query-timeout limit exceeded"}]}
     assert second.query(SLOW, db="d", chunked="true", timeout_s=100) == answer

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from dsdbd.coordinator.writes.remote_writer import BATCHES_PATH
+from tests.helpers.examples import by_profile
 from tests.live.daemons import wait_until
 from tests.live.released import released_environ
 
@@ -20,7 +21,7 @@ if TYPE_CHECKING:
     from tests.live.daemons import Cluster, Daemon
 
 pytestmark = [pytest.mark.slow]
-CLIENTS, TURNS = 16, 40
+CLIENTS, TURNS = 16, by_profile(quick=20, full=40)
 ROUTES = ("/internal/shards/{shard_id}", BATCHES_PATH)
 
 

@@ -13,6 +13,7 @@ import pytest
 from dsdbd import errors
 from dsdbd.coordinator.writes.consistency import client_error
 from tests.clients.write_rules import REPEATS_PERMANENT_ERRORS, RULES, Reaction, clients_that
+from tests.helpers.examples import by_profile
 from tests.live.daemons import Cluster, request, wait_until
 
 if TYPE_CHECKING:
@@ -128,7 +129,7 @@ def test_acknowledged_points_are_seen_through_every_node(nodes: list[Daemon]) ->
     """Create a shard group with each point, overwrite it through other nodes, and read it back immediately."""
     for copies in (1, 2, 3):
         name = f"seen{copies}"
-        for number in range(12):
+        for number in range(by_profile(quick=4, full=12)):
             first, *others = nodes[number % 3 :] + nodes[: number % 3]
             if number == 0:
                 first.query(f"CREATE DATABASE {name} WITH REPLICATION {copies}")
@@ -146,12 +147,12 @@ def test_acknowledged_points_are_visible_during_node_restart(nodes: list[Daemon]
     first, second, third = nodes
     first.query("CREATE DATABASE back WITH REPLICATION 2")
     number = 0
-    for turn in range(4):
+    for turn in range(by_profile(quick=2, full=4)):
         third.kill()
         assert first.write(f"m{number} v=0 1", db="back").status == 204
         third.start(wait=False)
-        come_s = time.monotonic() + DEADLINE_S
-        while time.monotonic() < come_s:
+        end_s = time.monotonic() + DEADLINE_S
+        while time.monotonic() < end_s:
             number += 1
             at_ns = 1 if number % 2 else number * 14 * 86400 * 10**9
             assert (first, second)[turn % 2].write(f"m{number} v={number} {at_ns}", db="back").status == 204
@@ -161,7 +162,7 @@ def test_acknowledged_points_are_visible_during_node_restart(nodes: list[Daemon]
                     assert "error" in answer or "series" in answer["results"][0], (turn, reader is third, answer)
                     if reader is third:
                         # The peers detect the node within a second of its first response.
-                        come_s = min(come_s, time.monotonic() + 1)
+                        end_s = min(end_s, time.monotonic() + 1)
     third.wait_ready()
 
 
@@ -207,7 +208,7 @@ def test_unavailable_write_stores_nothing_and_can_be_retried(nodes: list[Daemon]
         first.wait_down(third)
         answers = {line: first.write(line, db="lone") for line in lines}
         failed = [line for line, answer in answers.items() if answer.status != 204]
-        assert failed, "a third of the series is of the node that is gone"
+        assert failed, "the killed node owns a third of the series"
         assert {(answers[line].status, code(answers[line])) for line in failed} == {(503, "shard_unavailable")}
         assert all(int(answers[line].headers["Retry-After"]) >= 1 for line in failed)
         second.kill()
@@ -221,7 +222,9 @@ def test_unavailable_write_stores_nothing_and_can_be_retried(nodes: list[Daemon]
                 node.start(wait=False)
         for node in (second, third):
             node.wait_ready()
-    wait_until(lambda: all(first.write(line, db="lone").status == 204 for line in failed), "they are back", DEADLINE_S)
+    wait_until(
+        lambda: all(first.write(line, db="lone").status == 204 for line in failed), "the nodes are back", DEADLINE_S
+    )
     wait_until(lambda: first.write("m,host=new fresh=1 1", db="d").status == 204, "a leader", DEADLINE_S)
 
 
@@ -229,7 +232,7 @@ def test_unavailable_write_stores_nothing_and_can_be_retried(nodes: list[Daemon]
 def test_write_with_unknown_outcome_is_safe_to_retry(nodes: list[Daemon]) -> None:
     """A hung owner prevents a write at ``all`` from being confirmed. A retry does not duplicate the point."""
     first, _, third = nodes
-    wait_until(lambda: first.status()["status"] == "pass", "a whole cluster", DEADLINE_S)
+    wait_until(lambda: first.status()["status"] == "pass", "a healthy cluster", DEADLINE_S)
     line = "m,host=unknown v=1 7"
     assert third.process is not None
     os.kill(third.process.pid, signal.SIGSTOP)

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
+from tests.helpers.examples import by_profile
 from tests.live.coordinator.test_writes_during_failures import create
 from tests.live.daemons import Cluster, Daemon, wait_until
 from tests.live.digests import are_equal
@@ -130,12 +131,12 @@ def test_sharded_results_match_single_node(nodes: list[Daemon], lone: Daemon, re
     for number, node in enumerate(nodes):
         assert node.write("\n".join(parts[number::3]), db=name, consistency="all").status == 204
     wrong = []
-    for statement in STATEMENTS:
+    for number, statement in enumerate(STATEMENTS):
         expected = lone.query(statement, db=name, epoch="ns")
         assert "error" not in expected["results"][0], (statement, expected)
-        for node in nodes:
+        for node in by_profile(quick=[nodes[(number + replication) % 3]], full=nodes):
             found = node.query(statement, db=name, epoch="ns")
-            if not close(found, expected):
+            if found != expected and not close(found, expected):
                 wrong.append((statement, node.address, found, expected))
     assert not wrong
 
@@ -159,11 +160,13 @@ def test_batch_over_many_shard_groups(nodes: list[Daemon]) -> None:
         assert rows == [[0, 150, sum(range(150))]]
     groups = [row for row in nodes[2].rows("SHOW SHARD GROUPS") if row[1] == "spread"]
     assert len(groups) == 150
+    # Otherwise the nodes would flush all of these shards during the next tests.
+    nodes[0].rows("DROP DATABASE spread NOW")
 
 
 def test_nodes_agree_after_concurrent_writes_of_three_field_types(nodes: list[Daemon]) -> None:
     create(nodes, "typed", "REPLICATION 3")
-    for turn in range(20):
+    for turn in range(by_profile(quick=6, full=20)):
         write_three_types(nodes, f"m{turn}")
     wait_until(lambda: are_equal(nodes, "typed"), "equal replicas")
 

@@ -138,9 +138,10 @@ class Writer(threading.Thread):
         self.acknowledged: set[int] = set()
         self.statuses: set[int] = set()
         self.stop = threading.Event()
+        self.pause_s = 0.0
 
     def run(self) -> None:
-        while not self.stop.is_set():
+        while not self.stop.wait(self.pause_s):
             number, self.next = self.next, self.next + 1
             node = self.nodes[number % len(self.nodes)]
             try:
@@ -161,9 +162,14 @@ def test_kill_under_load_loses_no_acknowledged_point(cluster: Cluster, replicati
     for writer in writers:
         writer.start()
     for victim in (nodes[2], cluster.leader()):
+        for writer in writers:
+            writer.pause_s = 0.0
         before = sum(len(writer.acknowledged) for writer in writers)
-        wait_until(lambda before=before: sum(len(w.acknowledged) for w in writers) > before + 100, "writes go on")
+        wait_until(lambda before=before: sum(len(w.acknowledged) for w in writers) > before + 100, "writes continue")
         victim.kill()
+        # Only the kill needs the full load.
+        for writer in writers:
+            writer.pause_s = 0.04
         if replication == 3:
             before = sum(len(writer.acknowledged) for writer in writers)
             wait_until(lambda before=before: sum(len(w.acknowledged) for w in writers) > before + 50, "quorum writes")
@@ -292,7 +298,7 @@ def test_full_disk_rejects_writes_serves_reads_and_recovers_automatically(cluste
         "results": [{"statement_id": 0}, {"statement_id": 1}]
     }
     ballast.unlink()
-    wait_until(lambda: node.write("cpu value=2 2", db="d").status == 204, "writes go on", 30)
+    wait_until(lambda: node.write("cpu value=2 2", db="d").status == 204, "writes resume", 30)
     assert node.rows("SELECT value FROM cpu", db="d", epoch="ns") == [[1, 1], [2, 2]]
     node.kill()
     node.start()
@@ -312,12 +318,16 @@ def fill(path: Path) -> None:
 BUSY = """
 import pathlib, signal, time
 def busy(*_):
-    pathlib.Path({marker!r}).touch()
-    end = time.monotonic() + 5.0
-    while time.monotonic() < end:
-        pass
+    marker = pathlib.Path({marker!r})
+    marker.touch()
+    end = time.monotonic() + 3.0
+    while marker.exists():
+        while time.monotonic() < end:
+            pass
+        end += 0.5
 signal.signal(signal.SIGUSR1, busy)
 """
+"""Keeps the event loop busy for longer than the longest election timeout, and then until the marker is removed."""
 
 
 def test_blocked_event_loop_on_leader_causes_no_election(cluster: Cluster, tmp_path: Path) -> None:
@@ -336,6 +346,7 @@ def test_blocked_event_loop_on_leader_causes_no_election(cluster: Cluster, tmp_p
         # Other nodes can still change the metadata through the busy leader.
         assert other.query("CREATE DATABASE meanwhile") == {"results": [{"statement_id": 0}]}
         assert not ping.done(), "the loop was not busy"
+        marker.unlink()
         assert ping.result().status == 204
     assert terms(nodes) == before
     assert leader.is_leader()
