@@ -24,18 +24,13 @@ ALL_ROWS = "SELECT * FROM wide"
 """The response is larger than the buffers of a connection."""
 
 
-def start(root, **settings):
-    node = Daemon(root, settings=settings).start()
+@pytest.fixture(scope="module")
+def daemon(tmp_path_factory):
+    node = Daemon(tmp_path_factory.mktemp("queries")).start()
     node.query("CREATE DATABASE d")
     assert node.write('m,host=a v=1.5,s="ü x" 1000000000\nm,host=b v=2 2000000000', db="d").status == 204
     lines = "".join(f"wide v={row / 7},w={row / 3},x={row / 11} {row}\n" for row in range(ROWS))
     assert node.write(lines, db="d", timeout_s=60).status == 204
-    return node
-
-
-@pytest.fixture(scope="module")
-def daemon(tmp_path_factory):
-    node = start(tmp_path_factory.mktemp("queries"))
     yield node
     assert "Traceback" not in node.log
     node.kill()
@@ -207,13 +202,13 @@ def test_credentials_privileges_and_the_access_log(tmp_path):
         assert "p=secret" not in node.log
 
 
-def test_stalled_client_does_not_prevent_shutdown(tmp_path):
-    node = start(tmp_path)
-    with connect(node) as sock, contextlib.ExitStack() as stack:
-        stack.callback(node.kill)
+def test_stalled_client_does_not_prevent_shutdown(daemon):
+    with connect(daemon) as sock, contextlib.ExitStack() as stack:
+        stack.callback(daemon.start)
+        stack.callback(daemon.kill)
         sock.sendall(message({"q": ALL_ROWS}))
         assert sock.recv(1, socket.MSG_PEEK)
-        node.process.send_signal(signal.SIGTERM)
-        assert node.wait_exit(60) == 0 and "Traceback" not in node.log
+        daemon.process.send_signal(signal.SIGTERM)
+        assert daemon.wait_exit(60) == 0 and "Traceback" not in daemon.log
         with pytest.raises((http.client.IncompleteRead, ConnectionResetError)):
             receive(sock)

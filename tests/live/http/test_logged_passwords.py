@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
+from tests.helpers.examples import by_profile
 from tests.helpers.passwords import encode, leaks, new_password, spell_parameters, spell_statement
 from tests.live.daemons import wait_until
 
@@ -37,7 +38,8 @@ def test_no_accepted_spelling_is_logged(cluster: Cluster) -> None:
     send("/query", q="CREATE USER root WITH PASSWORD $pw WITH ALL PRIVILEGES", params=json.dumps({"pw": password}))
     send("/query", q="CREATE DATABASE d")
     send("/query", q="CREATE SUBSCRIPTION s ON d.autogen DESTINATIONS ALL 'http://u:zq7x@127.0.0.1:1/?p=zq7x'")
-    for _ in range(20):
+    rounds = by_profile(quick=6, full=20)
+    for _ in range(rounds):
         send("/query", db="d", q=spell_statement(random, new_password(random)))
         send("/write", 204, "m v=1", db="d")
     send("/sql", 400, db="d", q="ALTER ROLE root PASSWORD 'zq7x''zq7x'")
@@ -46,5 +48,5 @@ def test_no_accepted_spelling_is_logged(cluster: Cluster) -> None:
     connection.close()
     wait_until(lambda: "finished" in node.log and "delivery to a subscription" in node.log, "everything is logged")
     assert "SHOW QUERIES" in shown and not leaks(shown)
-    assert node.log.count("POST /query") >= 20
+    assert node.log.count("POST /query") >= rounds
     assert [line for line in node.log.splitlines() if leaks(line)] == []

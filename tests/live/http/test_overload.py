@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from tests.live.daemons import Daemon, request, wait_until
+from tests.live.daemons import Cluster, Daemon, request, wait_until
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -44,7 +44,7 @@ def test_writes_are_rejected_while_memory_is_full_and_then_resume(tmp_path: Path
     try:
         while (answer := daemon.write(body(), db="d")).status == 204:
             stored += 2_000
-            assert stored * 24 < 4 * HEAD_BYTES, "nothing was refused"
+            assert stored * 24 < 4 * HEAD_BYTES, "no write was rejected"
         assert (answer.status, answer.json["code"]) == (503, "overloaded")
         assert int(answer.headers["Retry-After"]) > 0
         # One more batch may have arrived while the head sizes were being summed.
@@ -54,7 +54,7 @@ def test_writes_are_rejected_while_memory_is_full_and_then_resume(tmp_path: Path
         assert daemon.rows("SELECT count(v) FROM m", db="d", epoch="ns") == [[0, stored]]
         assert daemon.process is not None
         daemon.process.send_signal(signal.SIGUSR1)
-        wait_until(lambda: daemon.write(body(), db="d").status == 204, "writes go on when there is memory again")
+        wait_until(lambda: daemon.write(body(), db="d").status == 204, "writes resume after the flush")
         stored += 2_000
         assert daemon.rows("SELECT count(v) FROM m", db="d", epoch="ns") == [[0, stored]]
         assert daemon.stop() == 0
@@ -93,8 +93,10 @@ def test_chunked_gigabyte_body_is_rejected_during_upload(daemon: Daemon) -> None
     assert daemon.get("/ping").status == 204
 
 
-def test_daemon_stays_responsive_while_creating_many_series(daemon: Daemon) -> None:
-    """A million distinct tag values."""
+def test_daemon_stays_responsive_while_creating_many_series(cluster: Cluster) -> None:
+    """A million distinct tag values, on a separate daemon that is killed before it has to flush them."""
+    daemon = cluster.add().start()
+    daemon.query("CREATE DATABASE pressure")
     count = 1_000_000
     body = b"".join(b"wide,t=%d v=1 1\n" % n for n in range(count))
     assert len(body) < 25_000_000
@@ -106,10 +108,10 @@ def test_daemon_stays_responsive_while_creating_many_series(daemon: Daemon) -> N
     writer = threading.Thread(target=write)
     writer.start()
     pings = 0
-    while not outcome:
+    while writer.is_alive():
         assert daemon.get("/ping", timeout_s=5).status == 204
         pings += 1
-    writer.join()
+        writer.join(0.02)
     # Creating the series may exceed the write timeout. The outcome is then unknown, but the points are stored.
     assert outcome[0] in (204, 504)
     assert pings > 10

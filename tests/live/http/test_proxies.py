@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import http.client
-import subprocess
-import sys
 from typing import TYPE_CHECKING
 
 import dsdb
@@ -14,6 +12,7 @@ import pytest
 from tests.live.backup.programs import must_run
 from tests.live.daemons import Cluster, Daemon, free_port, request, wait_until
 from tests.live.http.proxies import bare_nginx, documented, haproxy, nginx
+from tests.live.preloaded import run_cli
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -69,7 +68,7 @@ def proxy(
 
 
 def shell(*words: str) -> str:
-    done = subprocess.run([sys.executable, "-m", "dsdb_cli.main", *words], capture_output=True, text=True, timeout=120)
+    done = run_cli(*words)
     assert done.returncode == 0, done.stdout + done.stderr
     return done.stdout
 

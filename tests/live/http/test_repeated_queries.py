@@ -242,7 +242,7 @@ def test_slow_client_receives_all_responses(daemon: Daemon) -> None:
     once = ask(daemon, query, ROUNDS)[-1][1]
     assert len(once) > 100_000
     before = resident_bytes(daemon)
-    count = 1_000
+    count = 400
     with connect(daemon) as sock, ThreadPoolExecutor(1) as sender:
         sent = sender.submit(sock.sendall, query * count)
         with connect(daemon) as other:

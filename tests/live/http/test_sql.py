@@ -7,7 +7,6 @@ import http.client
 import io
 import json
 import subprocess
-import sys
 import threading
 from collections.abc import Iterator
 from typing import Any
@@ -19,6 +18,7 @@ import pytest
 
 from tests.live.coordinator.test_running_queries import Stalled
 from tests.live.daemons import META_ONLY, Answer, Cluster, Daemon, request, wait_until
+from tests.live.preloaded import run_cli
 from tests.live.startup.test_reload import reload
 
 pytestmark = pytest.mark.slow
@@ -118,7 +118,7 @@ def test_statement_can_be_sent_as_json_url_or_form(nodes: dict[str, Daemon]) -> 
 def test_shell_runs_sql(nodes: dict[str, Daemon]) -> None:
     def shell(statement: str, flag: str = "-execute") -> subprocess.CompletedProcess[str]:
         words = ["-port", str(nodes["stranger"].http_port), "-database", "d", "-format", "csv", flag, statement]
-        return subprocess.run([sys.executable, "-m", "dsdb_cli.main", *words], capture_output=True, text=True)
+        return run_cli(*words)
 
     assert shell("sql SELECT host, max(n) AS n\nFROM cpu GROUP BY host ORDER BY n").stdout == "host,n\nh0,2\nh1,3\n"
     assert shell("WITH one AS (SELECT max(n) AS n FROM cpu)\n\nSELECT n FROM one;", "-sql").stdout == "n\n3\n"

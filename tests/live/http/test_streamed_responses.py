@@ -5,12 +5,12 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import itertools
-import json
 import socket
 import urllib.parse
 import urllib.request
 from typing import TYPE_CHECKING, Any
 
+import msgspec
 import pytest
 from aiohttp import web
 
@@ -19,6 +19,7 @@ from dsdbd.http.api.influxql.response_stream import ResponseStream
 from dsdbd.http.api.influxql.result_events import ResultBegin, ResultEnd
 from dsdbd.http.server.client import AiohttpClient
 from dsdbd.query import ResultPart
+from tests.helpers.examples import by_profile
 from tests.helpers.lone_node import lone_node, services_of, state_of
 from tests.live.daemons import Cluster, Daemon, free_port, wait_until
 from tests.query.output.test_documents import rows_of
@@ -86,7 +87,7 @@ def test_a_million_rows_need_little_memory(big: Daemon, chunked: str) -> None:
     assert memory_mb(big, "VmHWM") - before_mb < GROWTH_MB
     rows: list[list[int]] = []
     for text in body.splitlines():
-        (result,) = json.loads(text)["results"]
+        (result,) = msgspec.json.decode(text)["results"]
         rows += [row for series in result["series"] for row in series["values"]]
     assert len(rows) == ROWS
     assert rows[:: ROWS // 10] == [[number // HOSTS, number] for number in range(0, ROWS, ROWS // 10)]
@@ -95,7 +96,7 @@ def test_a_million_rows_need_little_memory(big: Daemon, chunked: str) -> None:
 
 
 def test_groups_are_ordered_and_complete(big: Daemon) -> None:
-    (result,) = json.loads(received(big, "SELECT a FROM cpu GROUP BY host ORDER BY time DESC"))["results"]
+    (result,) = msgspec.json.decode(received(big, "SELECT a FROM cpu GROUP BY host ORDER BY time DESC"))["results"]
     hosts = [series["tags"]["host"] for series in result["series"]]
     assert hosts == [f"h{host:02}" for host in reversed(range(HOSTS))]
     times = list(reversed(range(ROWS // HOSTS)))
@@ -123,7 +124,7 @@ def test_limit_and_offset_on_large_results(big: Daemon) -> None:
             [[19_990, ROWS - 1]],
         ),
     ):
-        assert json.loads(received(big, statement))["results"][0]["series"][0]["values"] == expected
+        assert msgspec.json.decode(received(big, statement))["results"][0]["series"][0]["values"] == expected
 
 
 def stalled(daemon: Daemon, statement: str, **parameters: str) -> socket.socket:
@@ -187,10 +188,12 @@ def test_node_failure_ends_streamed_response_with_error(spread: list[Daemon]) ->
     fill(spread[0], rows)
     owners = {str(row[-1]) for row in spread[0].rows("SHOW SHARDS")}
     assert len(owners) > 1
-    for daemon in spread:
-        (result,) = json.loads(received(daemon, "SELECT a FROM cpu"))["results"]
+    for daemon in by_profile(quick=spread[-1:], full=spread):
+        (result,) = msgspec.json.decode(received(daemon, "SELECT a FROM cpu"))["results"]
         assert [row[1] for row in result["series"][0]["values"]][::1000] == list(range(0, rows, 1000))
-        (result,) = json.loads(received(daemon, "SELECT a FROM cpu GROUP BY rack ORDER BY time DESC"))["results"]
+        (result,) = msgspec.json.decode(received(daemon, "SELECT a FROM cpu GROUP BY rack ORDER BY time DESC"))[
+            "results"
+        ]
         assert [series["tags"]["rack"] for series in result["series"]] == [f"r{n}" for n in reversed(range(7))]
         assert sum(len(series["values"]) for series in result["series"]) == rows
     lost = next(daemon for daemon in spread[1:] if not daemon.is_leader())

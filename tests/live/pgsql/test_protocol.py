@@ -13,8 +13,8 @@ import psycopg
 import pytest
 from psycopg.pq import TransactionStatus
 
-from tests.helpers.examples import by_profile
 from tests.helpers.certificates import make_certificate
+from tests.helpers.examples import by_profile
 from tests.live.daemons import Daemon, free_port, wait_until
 from tests.live.pgsql.wire import CANCEL, ENCRYPTION, VERSION, Wire, fields, letters
 

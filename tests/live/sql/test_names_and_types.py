@@ -1,12 +1,10 @@
 """Names that DuckDB would confuse, fields whose type changed, first and last, and gap filling."""
 
-import subprocess
-import sys
-
 import dsdb
 import pytest
 
 from tests.live.daemons import Daemon
+from tests.live.preloaded import run_cli
 from tests.live.sql.workers import ask
 
 pytestmark = pytest.mark.slow
@@ -159,7 +157,7 @@ def test_clients_show_the_warning(node):
     with dsdb.connect(node.address, database="d") as client, pytest.warns(UserWarning, match="v::string"):
         client.sql("SELECT v FROM state").arrow()
     words = ["-port", str(node.http_port), "-database", "d", "-execute", "sql SELECT v FROM state"]
-    shell = subprocess.run([sys.executable, "-m", "dsdb_cli.main", *words], capture_output=True, text=True)
+    shell = run_cli(*words)
     assert "v::string" in shell.stdout + shell.stderr
 
 

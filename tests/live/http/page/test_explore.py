@@ -49,7 +49,10 @@ def test_click_shows_chart_and_drag_zooms_in(daemon: Daemon, page: Page) -> None
     )
     for kind, part in (("mouseMoved", 0.5), ("mousePressed", 0.5), ("mouseMoved", 0.7), ("mouseReleased", 0.7)):
         page.mouse(kind, left + part * width, top + height / 2)
-    page.until("location.hash.includes('from=') && /\\b(2|3|4)\\d points/.test(document.body.innerText)", "the chart is zoomed in")
+    page.until(
+        "location.hash.includes('from=') && /\\b(2|3|4)\\d points/.test(document.body.innerText)",
+        "the chart is zoomed in",
+    )
     page.js("history.back()")
     page.wait_text("150 points · 3 series")
 
