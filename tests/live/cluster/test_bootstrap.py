@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from dsdbd.meta.identity import Identity, Phase, save_identity
+from tests.helpers.examples import by_profile
 from tests.live.daemons import free_port, wait_until
 
 if TYPE_CHECKING:
@@ -19,6 +20,11 @@ if TYPE_CHECKING:
 
 pytestmark = pytest.mark.slow
 ORDERS = list(itertools.permutations(range(3)))
+STARTS = by_profile(
+    # Nodes with equal join lists are interchangeable, so these cases cover every position of the bootstrapping node.
+    quick=[("guide", (0, 1, 2)), ("guide", (1, 0, 2)), ("guide", (2, 1, 0)), ("identical", (0, 1, 2))],
+    full=list(itertools.product(("guide", "identical"), ORDERS)),
+)
 
 
 def no_traceback(daemons: Sequence[Daemon]) -> None:
@@ -48,7 +54,7 @@ def start_in_order(daemons: Sequence[Daemon], order: Sequence[int], gap_s: float
         daemons[number].start(wait=False)
 
 
-def lists(kind: str, daemons: Sequence[Daemon]) -> None:
+def set_join_lists(kind: str, daemons: Sequence[Daemon]) -> None:
     """Set each daemon's join list."""
     addresses = [daemon.meta_address for daemon in daemons]
     for number, daemon in enumerate(daemons):
@@ -65,12 +71,11 @@ def lists(kind: str, daemons: Sequence[Daemon]) -> None:
                 daemon.join = [addresses[(number + 1) % len(addresses)]]
 
 
-@pytest.mark.parametrize("order", ORDERS, ids=lambda order: "".join(str(n + 1) for n in order))
-@pytest.mark.parametrize(("kind", "gap_s"), [("guide", 0.5), ("identical", 0.0)])
-def test_any_start_order_forms_one_cluster(cluster: Cluster, kind: str, order: tuple[int, ...], gap_s: float) -> None:
+@pytest.mark.parametrize(("kind", "order"), STARTS, ids=lambda value: "".join(map(str, value)))
+def test_any_start_order_forms_one_cluster(cluster: Cluster, kind: str, order: tuple[int, ...]) -> None:
     daemons = [cluster.add() for _ in range(3)]
-    lists(kind, daemons)
-    start_in_order(daemons, order, gap_s)
+    set_join_lists(kind, daemons)
+    start_in_order(daemons, order, 0.5 if kind == "guide" else 0.0)
     one_cluster(cluster)
 
 
@@ -89,14 +94,14 @@ def test_other_join_lists_and_longer_start_delays(
     cluster: Cluster, kind: str, order: tuple[int, ...], gap_s: float
 ) -> None:
     daemons = [cluster.add() for _ in range(3)]
-    lists(kind, daemons)
+    set_join_lists(kind, daemons)
     start_in_order(daemons, order, gap_s)
     one_cluster(cluster)
 
 
 def test_lowest_address_bootstraps_when_join_lists_are_identical(cluster: Cluster) -> None:
     daemons = [cluster.add() for _ in range(3)]
-    lists("identical", daemons)
+    set_join_lists("identical", daemons)
     start_in_order(daemons, (2, 1, 0), 0.0)
     servers = one_cluster(cluster)
     assert servers["meta_nodes"][0][:2] == [1, min(daemon.meta_address for daemon in daemons)]
@@ -121,7 +126,7 @@ def test_cluster_forms_after_kill_during_bootstrap(cluster: Cluster) -> None:
     """Kill two nodes at a different point of the bootstrap in each round, then restart them unchanged."""
     for moment_s in (0.1, 0.3, 0.6, 1.2):
         daemons = [cluster.add() for _ in range(3)]
-        lists("identical", daemons)
+        set_join_lists("identical", daemons)
         start_in_order(daemons, (0, 1, 2), 0.0)
         time.sleep(moment_s)
         for daemon in daemons[:2]:
@@ -178,7 +183,7 @@ def test_waiting_node_responds_and_reports_awaited_address(cluster: Cluster) -> 
         except OSError:
             return False
 
-    wait_until(waiting, "the node says for whom it waits")
+    wait_until(waiting, "the node reports the address that it waits for")
     assert daemon.get("/ping").status == 204
     health = daemon.get("/health")
     assert (health.status, health.json["status"]) == (503, "fail")

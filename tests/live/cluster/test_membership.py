@@ -62,7 +62,7 @@ def test_joining_while_the_leader_is_killed(cluster: Cluster) -> None:
     others = [daemon for daemon in cluster.daemons if daemon is not leader]
     newcomer = cluster.add(join=[leader.meta_address, *(daemon.meta_address for daemon in others)])
     newcomer.start(wait=False)
-    wait_until(lambda: (newcomer.root / "meta" / "node.json").exists(), "the newcomer begins to join")
+    wait_until(lambda: (newcomer.root / "meta" / "node.json").exists(), "the new node starts to join")
     leader.kill()
     newcomer.wait_ready()
     leader.start()
@@ -77,7 +77,7 @@ def test_node_killed_while_joining_gets_one_pair_of_ids(cluster: Cluster, moment
     cluster.grow(3)
     joiner = cluster.add(join=[cluster.daemons[1].meta_address])
     joiner.start(wait=False)
-    wait_until(lambda: (joiner.root / "meta" / "node.json").exists(), "it begins to join", pause_s=0.002)
+    wait_until(lambda: (joiner.root / "meta" / "node.json").exists(), "the node starts to join", pause_s=0.002)
     time.sleep(moment_s)
     joiner.kill()
     # A node that died while joining does not block the cluster.
@@ -93,7 +93,7 @@ def test_dead_joiner_does_not_block_another_join(cluster: Cluster) -> None:
     first = cluster.grow(2)[0]
     dead = cluster.add(join=[first.meta_address])
     dead.start(wait=False)
-    wait_until(lambda: (dead.root / "meta" / "node.json").exists(), "it begins to join", pause_s=0.002)
+    wait_until(lambda: (dead.root / "meta" / "node.json").exists(), "the node starts to join", pause_s=0.002)
     dead.kill()
     began_s = time.monotonic()
     other = cluster.add(join=[first.meta_address]).start()
@@ -104,20 +104,20 @@ def test_dead_joiner_does_not_block_another_join(cluster: Cluster) -> None:
 
 def test_joiner_keeps_waiting_if_listed_node_has_no_cluster(cluster: Cluster) -> None:
     """A listed node that has no cluster yet is not a foreign cluster, so the half-joined node keeps waiting."""
-    founder = cluster.add().start()
+    first = cluster.add().start()
     waits = cluster.add(join=[f"127.0.0.1:{free_port()}"])
     waits.start(wait=False)
     wait_until(lambda: "waiting for" in waits.log, "the other node waits")
-    joiner = cluster.add(join=[founder.meta_address, waits.meta_address])
+    joiner = cluster.add(join=[first.meta_address, waits.meta_address])
     joiner.start(wait=False)
-    wait_until(lambda: (joiner.root / "meta" / "node.json").exists(), "it begins to join", pause_s=0.002)
+    wait_until(lambda: (joiner.root / "meta" / "node.json").exists(), "the node starts to join", pause_s=0.002)
     joiner.kill()
-    founder.kill()
+    first.kill()
     before = len(joiner.log)
     joiner.start(wait=False)
     if '"joining"' in (joiner.root / "meta" / "node.json").read_text():
-        wait_until(lambda: waits.address in joiner.log[before:], "it asked the node without a cluster", 30)
-    founder.start(wait=False)
+        wait_until(lambda: waits.address in joiner.log[before:], "it contacted the node without a cluster", 30)
+    first.start(wait=False)
     joiner.wait_ready()
     assert numbers(joiner) == [1, 2, 3, 4]
     assert "Traceback" not in joiner.log
@@ -183,7 +183,7 @@ def test_leader_can_be_dropped(cluster: Cluster) -> None:
     new = wait_until(lambda: next((d for d in others if d.is_leader()), None), "a new leader")
     assert len(new.servers()["meta_nodes"]) == 2
     # It continues as a data node: it serves requests, forwards metadata changes, and restarts in that role.
-    wait_until(lambda: "meta role removed" in leader.log, "the dropped leader goes on as a data node")
+    wait_until(lambda: "meta role removed" in leader.log, "the dropped leader continues as a data node")
     leader.rows("CREATE DATABASE after")
     assert leader.write("cpu value=1 1", db="after", consistency="all").status == 204
     assert new.rows("SELECT * FROM cpu", db="after")
@@ -207,7 +207,7 @@ def test_node_continues_as_meta_node_after_losing_data_role(cluster: Cluster) ->
     # The role can now be disabled in the configuration.
     node.settings = META_ONLY
     node.start()
-    wait_until(lambda: node.rows("SELECT * FROM cpu", db="d"), "it answers queries")
+    wait_until(lambda: node.rows("SELECT * FROM cpu", db="d"), "it serves queries")
     no_traceback(cluster.daemons)
 
 
@@ -244,9 +244,9 @@ def test_dropping_voter_needed_for_quorum_is_rejected(cluster: Cluster) -> None:
     def refused() -> str:
         return error(leader.query(f"DROP META SERVER {needed}"))
 
-    said = refused()
-    assert dead.address in said, said
-    assert "FORCE" in said
+    message = refused()
+    assert dead.address in message, message
+    assert "FORCE" in message
     assert "FORCE" in error(leader.query(f"DROP META SERVER {meta_id(cluster, leader)}"))
     assert len(leader.servers()["meta_nodes"]) == 3
     # The dead voter can be dropped; after that, one of the two live voters can also be dropped.
@@ -292,8 +292,8 @@ def mixed(cluster: Cluster) -> list[Daemon]:
 def test_nodes_with_one_role(cluster: Cluster, mixed: list[Daemon]) -> None:
     meta, hybrid, data = mixed
     data.rows("CREATE DATABASE d WITH REPLICATION 2")
-    told = data.status()
-    assert min(told["term"], told["commit_index"]) > 0, "which a node without a vote has from the others"
+    status = data.status()
+    assert min(status["term"], status["commit_index"]) > 0, "a non-voter reports the values of the voters"
     for position, daemon in enumerate(mixed):
         wait_until(lambda daemon=daemon: ["d"] in daemon.rows("SHOW DATABASES"), "the database is everywhere")
         assert (
@@ -353,7 +353,7 @@ def test_changes_reach_all_nodes_during_membership_changes(cluster: Cluster) -> 
 
     def work() -> None:
         number = 0
-        while not stop.is_set():
+        while not stop.wait(0.02 if number else 0):
             name = f"d{number}"
             number += 1
             if not error({"results": [{}], **cluster.daemons[0].query(f"CREATE DATABASE {name}", timeout_s=30)}):
@@ -372,5 +372,8 @@ def test_changes_reach_all_nodes_during_membership_changes(cluster: Cluster) -> 
         worker.join()
     assert made
     for daemon in cluster.running():
-        wait_until(lambda daemon=daemon: {row[0] for row in daemon.rows("SHOW DATABASES")} >= set(made), "all is there")
+        wait_until(
+            lambda daemon=daemon: {row[0] for row in daemon.rows("SHOW DATABASES")} >= set(made),
+            "the node has every database",
+        )
     assert fourth in cluster.running()

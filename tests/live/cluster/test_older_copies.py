@@ -5,10 +5,7 @@ from __future__ import annotations
 import json
 import shlex
 import shutil
-import subprocess
-import sys
 import time
-from pathlib import Path
 from typing import TYPE_CHECKING
 
 import numpy as np
@@ -21,9 +18,11 @@ from dsdbd.storage import Store
 from tests.live.cluster.test_disks import checks, count, fill
 from tests.live.coordinator.test_writes_during_failures import data_id
 from tests.live.daemons import META_ONLY, request, wait_until
+from tests.live.preloaded import run_cli
 from tests.storage.storage_model import make_points
 
 if TYPE_CHECKING:
+    import subprocess
     from collections.abc import Sequence
 
     from tests.live.daemons import Cluster, Daemon
@@ -36,10 +35,8 @@ MONTH_NS = 30 * 86_400 * 10**9
 def dsdb(daemon: Daemon, command: str) -> subprocess.CompletedProcess[str]:
     """Run a ``dsdb`` command line from a message against a node."""
     program, *words = shlex.split(command)
-    address = ["-host", daemon.host, "-port", str(daemon.http_port)]
-    return subprocess.run(
-        [Path(sys.executable).with_name(program), *words, *address], capture_output=True, text=True, timeout=60
-    )
+    assert program == "dsdb", command
+    return run_cli(*words, "-host", daemon.host, "-port", daemon.http_port)
 
 
 def warning(daemon: Daemon, name: str) -> str:
@@ -200,7 +197,7 @@ def test_lost_warning_clears_when_data_role_is_removed(cluster: Cluster) -> None
     wait_until(lambda: "points are lost" in warning(node, "lost"), "the loss is reported")
     node.rows(f"DROP DATA SERVER {own} FORCE")
     wait_until(lambda: "data role removed" in node.log, "it continues as a meta node")
-    wait_until(lambda: not any("points are lost" in one for one in other.status()["problems"]), "the warning ends")
+    wait_until(lambda: not any("points are lost" in one for one in other.status()["problems"]), "the warning clears")
 
 
 def test_shards_with_ids_reused_by_older_metadata_are_quarantined(cluster: Cluster) -> None:

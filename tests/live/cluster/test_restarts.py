@@ -38,7 +38,7 @@ def fill(daemon: Daemon, count: int = 20) -> None:
 
 def check(daemons: list[Daemon], count: int = 20) -> None:
     for daemon in daemons:
-        wait_until(lambda daemon=daemon: ["d"] in daemon.rows("SHOW DATABASES"), "the metadata is there")
+        wait_until(lambda daemon=daemon: ["d"] in daemon.rows("SHOW DATABASES"), "the node has the metadata")
         assert daemon.rows("SELECT count(value) FROM cpu", db="d") == [["1970-01-01T00:00:00Z", count]]
         assert "Traceback" not in daemon.log, daemon.log
 
@@ -59,21 +59,23 @@ def test_restart_all_with_join_still_set(cluster: Cluster) -> None:
     check(daemons)
 
 
-@pytest.mark.parametrize("stays", [0, 1, 2])
-def test_restart_any_two_with_join_still_set(cluster: Cluster, stays: int) -> None:
+def test_restart_any_two_with_join_still_set(cluster: Cluster) -> None:
     daemons = three_with_lists(cluster)
     fill(daemons[0])
     before = daemons[0].servers()
-    two = [daemon for number, daemon in enumerate(daemons) if number != stays]
-    for daemon in two:
-        daemon.kill()
-    for daemon in two:
-        daemon.start(wait=False)
-    for daemon in two:
-        daemon.wait_ready()
-    cluster.wait_servers(3)
-    assert daemons[stays].servers() == before
-    check(daemons)
+    for leader_survives in (True, False):
+        leader = cluster.leader()
+        survivor = leader if leader_survives else next(daemon for daemon in daemons if daemon is not leader)
+        two = [daemon for daemon in daemons if daemon is not survivor]
+        for daemon in two:
+            daemon.kill()
+        for daemon in two:
+            daemon.start(wait=False)
+        for daemon in two:
+            daemon.wait_ready()
+        cluster.wait_servers(3)
+        assert survivor.servers() == before
+        check(daemons)
 
 
 def test_kill_all_and_start_two(cluster: Cluster) -> None:
@@ -120,7 +122,7 @@ def test_behaviour_without_quorum(cluster: Cluster) -> None:
     daemons = three_with_lists(cluster)
     fill(daemons[0])
     survivor, *dead = daemons
-    wait_until(lambda: ["d"] in survivor.rows("SHOW DATABASES"), "the metadata is there")
+    wait_until(lambda: ["d"] in survivor.rows("SHOW DATABASES"), "the node has the metadata")
     for daemon in dead:
         daemon.kill()
     wait_until(lambda: survivor.get("/health").status == 503, "the node sees that the leader is gone")
@@ -129,7 +131,7 @@ def test_behaviour_without_quorum(cluster: Cluster) -> None:
         answer = survivor.get("/health")
         return all(daemon.address in answer.json["message"] for daemon in dead)
 
-    wait_until(leaderless, "its health names who is missing")
+    wait_until(leaderless, "/health lists the nodes that are down")
     began_s = time.monotonic()
     answer = survivor.get("/query", q="CREATE DATABASE x", timeout_s=30)
     assert time.monotonic() - began_s < 15
@@ -199,7 +201,7 @@ def test_sigterm_while_joining(cluster: Cluster) -> None:
     assert follower.process is not None
     joiner = cluster.add(join=[leader.meta_address])
     joiner.start(wait=False)
-    wait_until(lambda: (joiner.root / "meta" / "node.json").exists(), "it begins to join", pause_s=0.005)
+    wait_until(lambda: (joiner.root / "meta" / "node.json").exists(), "the node starts to join", pause_s=0.005)
     follower.process.send_signal(signal.SIGSTOP)
     try:
         stops(joiner)
@@ -229,7 +231,7 @@ def test_sigterm_at_any_point_during_startup(cluster: Cluster, installed: bool, 
     # Until the daemon has installed its handler, the signal terminates it like any other process.
     assert code in (0, -signal.SIGTERM), daemon.log
     assert "Traceback" not in daemon.log, daemon.log
-    daemon.process = None
+    daemon.process, daemon.installed = None, False
     daemon.start()
     assert daemon.servers()["meta_nodes"][0][0] == 1
 

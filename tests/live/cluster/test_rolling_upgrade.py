@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import http.client
 import threading
+from collections import Counter
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
@@ -12,6 +13,7 @@ import pyarrow.parquet as pq
 import pytest
 
 from dsdbd.version import VERSION
+from tests.helpers.examples import by_profile
 from tests.live.daemons import Daemon, wait_until
 from tests.live.released import RELEASES, released_environ
 
@@ -19,12 +21,13 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
     from pathlib import Path
 
-    from dsdbd.version import VERSION
-from tests.live.daemons import Cluster
+    from tests.live.daemons import Cluster
 
 pytestmark = pytest.mark.slow
 
 BY_TIME_AND_TAG = ("time = {}", "id = '{}'")
+PAUSE_S = by_profile(quick=0.25, full=0.05)
+"""The delay before each background write and count."""
 
 
 def beyond_loopback(cluster: Cluster, environ: Mapping[str, str], secret: Path, **settings: Sequence[str]) -> Daemon:
@@ -64,7 +67,7 @@ class Traffic:
         self._conditions = conditions
         self._ended = threading.Event()
         self._threads = [threading.Thread(target=work) for work in (self._write, self._count, self._delete)]
-        self._turn = 0
+        self._turns: Counter[int] = Counter()
         self.sent = self.acknowledged = self.answers = self.rounds = 0
         self.wrong: list[str] = []
 
@@ -79,12 +82,15 @@ class Traffic:
         for thread in self._threads:
             thread.join()
 
-    def _ask(self, ask: Callable[[Daemon], Any]) -> Any:
-        """Send a request to the next node; return None if it is down. The delay leaves CPU time to starting nodes."""
-        self._ended.wait(0.05)
-        self._turn += 1
+    def _send(self, send: Callable[[Daemon], Any], pause_s: float = PAUSE_S) -> Any:
+        """Send a request to the next node; return None if it is down. The delay leaves CPU time to starting nodes.
+
+        Each thread has its own turn, so three rounds of deletes send every statement to every node.
+        """
+        self._ended.wait(pause_s)
+        self._turns[thread := threading.get_ident()] += 1
         try:
-            return ask(self._cluster.daemons[self._turn % 3])
+            return send(self._cluster.daemons[self._turns[thread] % 3])
         except (OSError, ValueError, http.client.HTTPException):
             return None
 
@@ -93,7 +99,7 @@ class Traffic:
             self.sent += 1
             line = f"m v=1i {self.sent}"
             while not self._ended.is_set():
-                answer = self._ask(partial(Daemon.write, lines=line, db="live", consistency="quorum"))
+                answer = self._send(partial(Daemon.write, lines=line, db="live", consistency="quorum"))
                 if answer is not None and answer.status == 204:
                     self.acknowledged += 1
                     break
@@ -101,8 +107,10 @@ class Traffic:
     def _count(self) -> None:
         while not self._ended.is_set():
             before = self.acknowledged
-            document = self._ask(lambda daemon: daemon.query("SELECT count(v) FROM m", db="live", consistency="quorum"))
-            result = {"error": "away"} if document is None else document.get("results", [{"error": "refused"}])[0]
+            document = self._send(
+                lambda daemon: daemon.query("SELECT count(v) FROM m", db="live", consistency="quorum")
+            )
+            result = {"error": "down"} if document is None else document.get("results", [{"error": "rejected"}])[0]
             if "error" in result:
                 continue
             self.answers += 1
@@ -134,16 +142,16 @@ class Traffic:
         """Return the values that the finished rounds of deletes leave."""
         return [number * 10 + len(self._conditions) for number in range(self.rounds)]
 
-    def _until_done(self, ask: Callable[[Daemon], Any]) -> Any:
+    def _until_done(self, send: Callable[[Daemon], Any]) -> Any:
         """Repeat a request until it returns something other than None; return None if the traffic stops first."""
         while not self._ended.is_set():
-            if (result := self._ask(ask)) is not None:
+            if (result := self._send(send, 0.05)) is not None:
                 return result
         return None
 
 
 def rows_or_none(daemon: Daemon, statement: str) -> list[list[Any]] | None:
-    result = daemon.query(statement, db="live", consistency="quorum").get("results", [{"error": "refused"}])[0]
+    result = daemon.query(statement, db="live", consistency="quorum").get("results", [{"error": "rejected"}])[0]
     return None if "error" in result else [row for series in result.get("series", ()) for row in series["values"]]
 
 
@@ -154,14 +162,23 @@ def test_writes_and_deletes_continue_during_a_rolling_upgrade(cluster: Cluster, 
     conditions = BY_TIME_AND_TAG if version == "0.1.0" else (*BY_TIME_AND_TAG, "v = {}")
     with Traffic(cluster, conditions) as traffic:
 
-        def wait_for_progress() -> None:
-            rounds, acknowledged = traffic.rounds, traffic.acknowledged
-            wait_until(lambda: traffic.rounds > rounds + 2 and traffic.acknowledged > acknowledged, "progress", 60)
+        def wait_for_progress(more_rounds: int = 3) -> None:
+            rounds, acknowledged, answers = traffic.rounds, traffic.acknowledged, traffic.answers
+            wait_until(
+                lambda: (
+                    traffic.rounds >= rounds + more_rounds
+                    and traffic.acknowledged > acknowledged
+                    and traffic.answers > answers
+                ),
+                "deletes, writes and queries succeed",
+                60,
+            )
 
-        wait_for_progress()
+        wait_for_progress(by_profile(quick=1, full=3))
         for upgraded, daemon in enumerate(cluster.daemons, 1):
             daemon.stop()
-            wait_for_progress()
+            # At least one round starts and finishes while the node is down.
+            wait_for_progress(by_profile(quick=2, full=3))
             daemon.environ = {}
             daemon.start()
             expected = sorted([VERSION] * upgraded + [version] * (3 - upgraded))
@@ -203,7 +220,7 @@ def test_rolling_upgrade_keeps_all_points_and_raises_feature_level(cluster: Clus
                 lambda daemon=daemon, encrypting=encrypting: (
                     [node["encrypts"] for node in daemon.status()["nodes"]] == encrypting
                 ),
-                "those of this version encrypt",
+                "the upgraded nodes encrypt",
             )
             for position, through in enumerate(cluster.daemons):
                 write = partial(through.write, f"m,through={written} v={written}i {written}", db="d", consistency="all")
@@ -222,21 +239,23 @@ def test_rolling_upgrade_keeps_all_points_and_raises_feature_level(cluster: Clus
                     lambda daemon=daemon, count=written: len(stored_units(daemon)) >= count, "files hold the points"
                 )
                 assert set(stored_units(daemon)) == {"ns"}
+        wait_until(lambda: traffic.answers > 3 and traffic.acknowledged > 3, "queries and writes succeed")
     assert traffic.wrong == []
-    assert traffic.answers > 3
     for reader in cluster.daemons:
         assert reader.rows("SELECT count(v) FROM m", db="live")[0][1] >= traffic.acknowledged > 3
     wait_until(lambda: any(is_raised(one) for one in cluster.daemons), "the feature level of the new version")
 
     identity = cluster.daemons[0].root / "meta" / "node.json"
-    wait_until(lambda: '"format": 2' in identity.read_text(), "the first release refuses these directories")
+    wait_until(
+        lambda: '"format": 2' in identity.read_text(), "the directories have a format that the first release rejects"
+    )
     assert cluster.daemons[0].write(f"m v=1i {written}", db="d").status == 204
     wait_until(lambda: "us" in stored_units(cluster.daemons[0]), "a file of the new format")
 
     late = beyond_loopback(cluster, environ, secret).start(wait=False)
     wait_until(
         lambda: "install the same version as on the other members" in late.log,
-        "the refusal of a node of the first release",
+        "a node of the first release is rejected",
     )
     # The first release also rejects a member's directories, whose files it would quarantine as corrupt.
     back = cluster.daemons[2]
@@ -244,7 +263,7 @@ def test_rolling_upgrade_keeps_all_points_and_raises_feature_level(cluster: Clus
     files = sorted((back.root / "data").rglob("*.parquet"))
     back.environ = {**back.environ, **environ}
     back.start(wait=False)
-    wait_until(lambda: "node.json has format 2" in back.log, "the refusal of the first release")
+    wait_until(lambda: "node.json has format 2" in back.log, "the first release rejects the directories")
     assert files and sorted((back.root / "data").rglob("*.parquet")) == files
     names = {row[0] for row in cluster.daemons[0].rows("SHOW DATABASES")}
     assert names == {"d", "live", "after_0", "after_1", "after_2"}

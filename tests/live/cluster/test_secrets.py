@@ -17,6 +17,7 @@ from dsdbd.cluster.rpc.secret import store_secrets
 from dsdbd.cluster.rpc.signing import signed_headers
 from dsdbd.cluster.secrets.keyring import PATH, Step, StepRequest, StepResponse
 from dsdbd.meta.identity import load_identity
+from tests.helpers.examples import by_profile
 from tests.live.daemons import request, wait_until
 from tests.live.released import released_environ
 
@@ -27,6 +28,7 @@ if TYPE_CHECKING:
 
 pytestmark = pytest.mark.slow
 OLD, NEW = b"the first secret of the cluster", b"the second secret of the cluster"
+SECRETS_BY_KIND = {"word": b"0123456789abcdef", "whitespace": b"a passphrase\nof two lines", "binary": b"\xff" * 16}
 
 
 def beyond_loopback(cluster: Cluster, *arguments: str, **options: object) -> Daemon:
@@ -43,13 +45,13 @@ def secret_of(daemon: Daemon) -> str:
 def test_invited_nodes_join_and_get_new_secrets(cluster: Cluster, capsys: pytest.CaptureFixture[str]) -> None:
     first = beyond_loopback(cluster).start()
 
-    def ask(command: str) -> str:
+    def run_command(command: str) -> str:
         status = run_node([command, "-host", first.address], {})
         printed = capsys.readouterr()
         assert status == 0, printed.err
         return printed.out
 
-    line = ask("invite").split()
+    line = run_command("invite").split()
     assert line[:3] == ["dsdbd", "-join", first.meta_address]
     second = beyond_loopback(cluster, *line[1:]).start()
     cluster.wait_servers(2)
@@ -68,7 +70,7 @@ def test_invited_nodes_join_and_get_new_secrets(cluster: Cluster, capsys: pytest
     first.query("CREATE DATABASE d WITH REPLICATION 2")
     before = secret_of(first)
     for value in range(2):
-        assert ask("renew-secret") == "the cluster secret was renewed on 2 nodes\n"
+        assert run_command("renew-secret") == "the cluster secret was renewed on 2 nodes\n"
         assert second.write(f"m v={value}i {value}", db="d", consistency="all").status == 204
     assert secret_of(first) == secret_of(second) != before
     before = secret_of(first)
@@ -77,14 +79,21 @@ def test_invited_nodes_join_and_get_new_secrets(cluster: Cluster, capsys: pytest
     assert secret_of(first) == before
     second.start()
     cluster.wait_servers(2)
-    wait_until(lambda: first.write("m v=2i 2", db="d", consistency="all").status == 204, "the other one takes writes")
+    wait_until(
+        lambda: first.write("m v=2i 2", db="d", consistency="all").status == 204, "the second node accepts writes"
+    )
     assert second.rows("SELECT count(v) FROM m", db="d") == [["1970-01-01T00:00:00Z", 3]]
 
 
 @pytest.mark.parametrize(
-    "old", [b"0123456789abcdef", b"a passphrase\nof two lines", b"\xff" * 16], ids=["word", "whitespace", "binary"]
+    ("old_kind", "newest_kind"),
+    by_profile(
+        quick=[("whitespace", "binary")], full=[("whitespace", "binary"), ("word", "whitespace"), ("binary", "word")]
+    ),
 )
-def test_failed_renewals_do_not_split_the_cluster(cluster: Cluster, old: bytes) -> None:
+def test_failed_renewals_do_not_split_the_cluster(cluster: Cluster, old_kind: str, newest_kind: str) -> None:
+    """Two kinds of secret are in use at the same time, and all nodes must accept both after a restart."""
+    old, newest = SECRETS_BY_KIND[old_kind], SECRETS_BY_KIND[newest_kind]
     nodes = first, second, third = [beyond_loopback(cluster) for _ in range(3)]
     for node in nodes:
         (node.root / "meta").mkdir(parents=True)
@@ -110,7 +119,7 @@ def test_failed_renewals_do_not_split_the_cluster(cluster: Cluster, old: bytes) 
         )
 
     # Seven renewals have failed early, and the eighth was interrupted after the first node had switched.
-    *unused, newest = [b"%064d" % number for number in range(8)]
+    unused = [b"%064d" % number for number in range(7)]
     restart([newest, old, *unused], [old, *unused, newest], [old, *unused, newest])
     blocked = third.root / "meta" / "cluster.secret.accepted"
     stored = blocked.rename(third.root / "accepted")
@@ -186,7 +195,7 @@ def test_concurrent_renewals_agree_on_one_secret(cluster: Cluster) -> None:
     nodes = form(cluster, 3)
     used = {secret_of(nodes[0])}
     with ThreadPoolExecutor(4) as pool:
-        for _ in range(8):
+        for _ in range(by_profile(quick=3, full=8)):
             answers = list(pool.map(renew, [*nodes, nodes[0]]))
             assert {answer.status for answer in answers} in ({200}, {200, 409}), [one.body for one in answers]
             (secret,) = {secret_of(node) for node in nodes}
@@ -223,7 +232,7 @@ def test_interrupted_leader_does_not_block_later_renewals(cluster: Cluster, numb
     other = next(node for node in nodes if node is not leader)
     with ThreadPoolExecutor(2) as pool:
         interrupted = pool.submit(renew, leader)
-        wait_until(lambda: secret_of(other).strip().encode() != OLD, "a node uses the new secret", pause_s=0.0)
+        wait_until(lambda: secret_of(other).strip().encode() != OLD, "a node uses the new secret", pause_s=0.001)
         leader.process.send_signal(number)
         wait_until(lambda: any(node.is_leader() for node in nodes if node is not leader), "another leader")
         if number == signal.SIGKILL:

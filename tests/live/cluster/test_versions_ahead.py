@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from tests.fault.machine.clock import Clock, build_or_skip
+from tests.helpers.examples import by_profile
 from tests.live.daemons import Cluster, wait_until
 
 if TYPE_CHECKING:
@@ -63,6 +64,7 @@ def test_later_of_two_acknowledged_writes_wins(wrong: tuple[list[Daemon], Clock]
     therefore written until at least one write has needed a new version.
     """
     nodes, clock = wrong
+    reversioned = 0
     for step in range(1, 50):
         restart_ahead(nodes, clock, STEP_S * step)
         series, second = SERIES[step % len(SERIES)], nodes[1 + step % 3 % 2]
@@ -72,7 +74,9 @@ def test_later_of_two_acknowledged_writes_wins(wrong: tuple[list[Daemon], Clock]
         for node in nodes:
             statement = f"SELECT v FROM m WHERE s = '{series}'"
             assert node.rows(statement, db="d", epoch="ns", consistency="quorum") == [[1, 2]]
-        if step >= 3 and second.log.count("write re-versioned") > before:
+        reversioned += second.log.count("write re-versioned") - before
+        # The first two steps use each of the other nodes as the second coordinator.
+        if step >= by_profile(quick=2, full=3) and reversioned:
             return
     pytest.fail("no write needed a new version")
 

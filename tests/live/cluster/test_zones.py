@@ -18,7 +18,7 @@ WEEK_NS = 7 * 86_400 * 10**9
 WAIT_S = 60.0
 
 
-def order(through: Daemon, op: str, node: str, **more: str) -> Any:
+def apply_operation(through: Daemon, op: str, node: str, **more: str) -> Any:
     body = json.dumps({"op": op, "node": int(node), **more}).encode()
     answer = request("POST", through.url("/cluster/apply"), body, timeout_s=60)
     assert answer.status == 200, answer.body
@@ -41,7 +41,7 @@ def test_replicas_span_zones_through_pause_and_zone_loss(cluster: Cluster) -> No
     def zones() -> dict[str, str]:
         return {str(row["data_id"]): row["zone"] for row in first.status()["nodes"]}
 
-    wait_until(lambda: sorted(zones().values()) == [*"abbcc"], "each node has told its zone")
+    wait_until(lambda: sorted(zones().values()) == [*"abbcc"], "each node has reported its zone")
     places = zones()
 
     def apart() -> bool:
@@ -54,24 +54,28 @@ def test_replicas_span_zones_through_pause_and_zone_loss(cluster: Cluster) -> No
     assert apart(), before
 
     # Each zone has a replica of every shard, so no query has to read from another zone.
-    def asked(node: Daemon) -> set[str]:
+    def queried_nodes(node: Daemon) -> set[str]:
         lines = node.rows("EXPLAIN ANALYZE SELECT count(v) FROM m", db="d")
-        told = [str(line[0]).split(":")[0].split() for line in lines if "select request" in str(line[0])]
-        return {words[1] for words in told}
+        requests = [str(line[0]).split(":")[0].split() for line in lines if "select request" in str(line[0])]
+        return {words[1] for words in requests}
 
     for node in nodes:
         zone = places[data_id(node)]
-        wait_until(lambda node=node, zone=zone: {places[one] for one in asked(node)} == {zone}, "reads stay in a zone")
+        wait_until(
+            lambda node=node, zone=zone: {places[one] for one in queried_nodes(node)} == {zone},
+            "reads stay in a zone",
+            pause_s=0.2,
+        )
 
     # A paused node keeps its replicas while it is down, and no problem is reported.
     paused = next(node for node in nodes[3:] if not node.is_leader())
     number = data_id(paused)
     held = {shard for shard, owners in before.items() if number in owners}
-    assert order(first, "pause", number, duration="1h")["done"] is True
-    wait_until(lambda: first.status()["status"] == "pass", "a whole cluster")
+    assert apply_operation(first, "pause", number, duration="1h")["done"] is True
+    wait_until(lambda: first.status()["status"] == "pass", "the cluster is healthy", pause_s=0.2)
     paused.kill()
-    wait_until(lambda: row_of(first, paused)["state"] == "down", "the node is away")
-    wait_until(lambda: (row_of(first, paused)["last_contact_s"] or 0) > 2, "longer than the grace")
+    wait_until(lambda: row_of(first, paused)["state"] == "down", "the node is down", pause_s=0.2)
+    wait_until(lambda: (row_of(first, paused)["last_contact_s"] or 0) > 2, "the grace period is over", pause_s=0.2)
     document = first.status()
     assert (document["status"], document["problems"]) == ("pass", [])
     assert any(f"{paused.address} is paused for another " in notice for notice in document["notices"])
@@ -79,10 +83,15 @@ def test_replicas_span_zones_through_pause_and_zone_loss(cluster: Cluster) -> No
     assert first.write(f"m,s=s0 v=2 {2 * WEEK_NS}", db="d").status == 204
     fresh = {shard: owners for shard, owners in owned(first, "d").items() if shard not in before}
     assert all(number not in owners for owners in fresh.values())
-    order(first, "resume", number)
-    wait_until(lambda: all(number not in owners for owners in owned(first, "d").values()), "others took them", WAIT_S)
+    apply_operation(first, "resume", number)
+    wait_until(
+        lambda: all(number not in owners for owners in owned(first, "d").values()),
+        "its replicas are moved",
+        WAIT_S,
+        pause_s=0.2,
+    )
     assert held
-    assert apart(), "they are in the same zone"
+    assert apart(), "the new owners are in the same zone"
     paused.start()
 
     # Kill all nodes of one zone.
