@@ -13,8 +13,10 @@ from typing import TYPE_CHECKING, Any, Self
 
 import pytest
 
+from tests.helpers.examples import by_profile
 from tests.live.coordinator.test_writes_during_failures import create, data_id, owned
 from tests.live.daemons import Cluster, Daemon, wait_until
+from tests.live.preloaded import run_cli
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -26,9 +28,7 @@ SETTLE_S = 60.0
 
 def node_command(through: Daemon, *words: str, timeout_s: float = 120.0) -> subprocess.CompletedProcess[str]:
     """Run ``dsdb node`` against one daemon."""
-    command = [sys.executable, "-m", "dsdb_cli.main", "node", *words, "-host", through.host]
-    command += ["-port", str(through.http_port)]
-    return subprocess.run(command, capture_output=True, text=True, timeout=timeout_s)
+    return run_cli("node", *words, "-host", through.host, "-port", through.http_port, timeout_s=timeout_s)
 
 
 def done(through: Daemon, *words: str) -> str:
@@ -49,10 +49,11 @@ def moves(through: Daemon) -> list[dict[str, Any]]:
 
 
 class Client:
-    """A context manager whose thread sends requests to the given nodes, one at a time."""
+    """A context manager whose thread sends requests to the given nodes, one at a time and ``pause_s`` apart."""
 
-    def __init__(self, nodes: Sequence[Daemon]) -> None:
+    def __init__(self, nodes: Sequence[Daemon], pause_s: float) -> None:
         self.failed: list[str] = []
+        self._pause_s = pause_s
         self._nodes = list(nodes)
         self._stop = threading.Event()
         self._thread = threading.Thread(target=self._run)
@@ -80,8 +81,10 @@ class Writer(Client):
     all retries failed.
     """
 
-    def __init__(self, nodes: Sequence[Daemon], *, weeks: int, consistency: str, retry_s: float = 20.0) -> None:
-        super().__init__(nodes)
+    def __init__(
+        self, nodes: Sequence[Daemon], *, weeks: int, consistency: str, pause_s: float, retry_s: float = 20.0
+    ) -> None:
+        super().__init__(nodes, pause_s)
         self.acknowledged: set[int] = set()
         self._weeks = weeks
         self._consistency = consistency
@@ -98,7 +101,7 @@ class Writer(Client):
             )
             if self._write(lines):
                 self.acknowledged.update(numbers)
-            time.sleep(0.01)
+            self._stop.wait(self._pause_s)
 
     def _write(self, lines: str) -> bool:
         deadline_s, turn, answer = time.monotonic() + self._retry_s, 0, ""
@@ -143,7 +146,7 @@ def values(node: Daemon) -> set[int]:
     return {row[1] for row in node.rows("SELECT value FROM cpu", db="d", epoch="ns")}
 
 
-def all_is_at_its_place(nodes: Sequence[Daemon]) -> bool:
+def is_settled(nodes: Sequence[Daemon]) -> bool:
     """Return True if no transfer is pending and no previous owner still holds data."""
     held = holdings(nodes[0]).values()
     return not moves(nodes[0]) and all(node["former"] == 0 for node in held if node["state"] != "down")
@@ -152,7 +155,7 @@ def all_is_at_its_place(nodes: Sequence[Daemon]) -> bool:
 def test_add_and_remove_nodes_during_writes(cluster: Cluster) -> None:
     nodes = cluster.grow(3)
     create(nodes, "d", "REPLICATION 2")
-    expected = fill(nodes[0], weeks=5, per_week=2_000)
+    expected = fill(nodes[0], weeks=5, per_week=400)
     fourth = cluster.add(join=[nodes[0].meta_address]).start()
     cluster.wait_servers(4)
     new = data_id(fourth)
@@ -164,7 +167,7 @@ def test_add_and_remove_nodes_during_writes(cluster: Cluster) -> None:
     assert plan["bytes"] == sum(move["bytes"] for move in plan["moves"]) > 0
     assert before == (nodes[1].query("SHOW SHARDS"), []), "a dry run changes nothing"
 
-    with Writer([*nodes, fourth], weeks=5, consistency="quorum") as writer:
+    with Writer([*nodes, fourth], weeks=5, consistency="quorum", pause_s=by_profile(quick=0.2, full=0.01)) as writer:
         wait_until(lambda: len(writer.acknowledged) > 100, "points are written", SETTLE_S)
         output = done(nodes[0], "add", new)
         assert f"node {new} has its share" in output
@@ -185,7 +188,7 @@ def test_add_and_remove_nodes_during_writes(cluster: Cluster) -> None:
         assert f"node {number} was removed" in done(staying[0], "remove", number)
         assert leaving.wait_exit(SETTLE_S) == 13
     assert writer.failed == []
-    wait_until(lambda: all_is_at_its_place(staying), "former owners have removed their files", SETTLE_S)
+    wait_until(lambda: is_settled(staying), "previous owners have removed their files", SETTLE_S)
     expected |= writer.acknowledged
     for node in staying:
         assert values(node) == expected
@@ -200,7 +203,7 @@ def test_add_and_remove_nodes_during_writes(cluster: Cluster) -> None:
 def test_cancelled_add_leaves_shards_in_place(cluster: Cluster) -> None:
     first = cluster.add().start()
     create([first], "d", "REPLICATION 1")
-    expected = fill(first, weeks=4, per_week=5_000)
+    expected = fill(first, weeks=4, per_week=1_000)
     slow = {"transfer": ['max-throughput = "20"', "max-shards = 1"]}
     second = cluster.add(join=[first.meta_address], settings=slow).start()
     cluster.wait_servers(2)
@@ -220,17 +223,19 @@ def test_cancelled_add_leaves_shards_in_place(cluster: Cluster) -> None:
             while " complete, " not in waiting.stdout.readline():
                 assert waiting.poll() is None
             waiting.send_signal(signal.SIGINT)
-            _, told = waiting.communicate(timeout=SETTLE_S)
+            _, errors = waiting.communicate(timeout=SETTLE_S)
         finally:
             waiting.kill()
-    assert (waiting.returncode, "the operation continues in the background" in told) == (130, True), told
+    assert (waiting.returncode, "the operation continues in the background" in errors) == (130, True), errors
     assert moves(first)
     assert f"node {new} keeps its current shards" in done(second, "cancel", new)
     assert moves(first) == []
     holding = holdings(first)[new]
     assert (holding["state"], holding["incoming"]) == ("up", 0)
     wait_until(
-        lambda: "cancelled" in {row[7] for row in first.rows("SHOW REPAIRS")}, "the receiver has ended it", SETTLE_S
+        lambda: "cancelled" in {row[7] for row in first.rows("SHOW REPAIRS")},
+        "the receiver has cancelled the transfer",
+        SETTLE_S,
     )
     assert values(second) == expected
 
@@ -243,7 +248,7 @@ def test_operations_that_would_lose_data_or_quorum_are_rejected(cluster: Cluster
     number = data_id(lost)
     shards = sorted(int(shard) for shard, owners in owned(asked, "d").items() if owners == {number})
     lost.kill()
-    wait_until(lambda: holdings(asked)[number]["state"] == "down", "the other nodes see it down", SETTLE_S)
+    wait_until(lambda: holdings(asked)[number]["state"] == "down", "the other nodes detect that it is down", SETTLE_S)
     before = asked.query("SHOW SHARDS")
     for words in (("drain", number), ("remove", number), ("replace", number, data_id(nodes[1]))):
         refused = node_command(asked, *words)

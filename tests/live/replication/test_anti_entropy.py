@@ -17,6 +17,7 @@ from dsdbd.model.columns import Batch, Column, Points
 from dsdbd.model.encoding.batch_codec import encode_batch
 from dsdbd.model.field_type import FieldType
 from dsdbd.storage.blocks.tombstone import Tombstone, encode_tombstones
+from tests.helpers.examples import by_profile
 from tests.live.daemons import Cluster, Daemon, wait_until
 from tests.live.digests import are_equal, shards, signed_request, summaries
 
@@ -55,7 +56,7 @@ def rows(node: Daemon, name: str) -> list[list[object]]:
 
 
 def wait_equal(nodes: list[Daemon], name: str) -> None:
-    wait_until(lambda: are_equal(nodes, name), f"all copies of {name} are equal", EQUAL_S, 0.1)
+    wait_until(lambda: are_equal(nodes, name), f"all replicas of {name} are equal", EQUAL_S, 0.1)
 
 
 def away_and_others(nodes: list[Daemon]) -> tuple[Daemon, Daemon, Daemon]:
@@ -79,16 +80,16 @@ def test_repair_delivers_missed_writes_and_deletes_without_hints(nodes: list[Dae
     away.start()
     wait_equal(nodes, "d")
     assert rows(away, "d") == expected
-    told = [row for row in first.rows("SHOW REPAIRS") if row[2] == "d"]
-    assert told
-    assert {row[4] for row in told} == {"repair"}
+    repairs = [row for row in first.rows("SHOW REPAIRS") if row[2] == "d"]
+    assert repairs
+    assert {row[4] for row in repairs} == {"repair"}
     stats = away.query("SHOW STATS FOR 'antiEntropy'")["results"][0]["series"][0]
     counters = dict(zip(stats["columns"], stats["values"][0], strict=True))
     assert counters["rows"] > 0
     assert counters["deletions"] > 0
     for node in (first, second):
         node.kill()
-    assert rows(away, "d") == expected, "from its own files, alone"
+    assert rows(away, "d") == expected, "the node reads its local replicas"
     for node in (first, second):
         node.start(wait=False)
     for node in (first, second):
@@ -101,10 +102,10 @@ def test_lost_or_corrupt_replica_is_repaired(nodes: list[Daemon]) -> None:
     expected = rows(nodes[0], "lost")
     victim, *others = away_and_others(nodes)
     assert victim.stop() == 0, "the rows in memory are written to files"
-    gone, damaged = shards(others[0], "lost")[:2]
+    gone, corrupt = shards(others[0], "lost")[:2]
     directory = victim.root / "data" / "lost" / "autogen"
     shutil.rmtree(directory / str(gone))
-    files = list((directory / str(damaged)).rglob("*.parquet"))
+    files = list((directory / str(corrupt)).rglob("*.parquet"))
     assert files
     for path in files:
         raw = bytearray(path.read_bytes())
@@ -126,7 +127,7 @@ def test_replicas_converge_under_writes_without_reverting_overwrites(nodes: list
     def write() -> None:
         """Overwrite the same points repeatedly, and record the last acknowledged values."""
         turn = 0
-        while not stop.is_set():
+        while not stop.wait(by_profile(quick=0.02, full=0.0)):
             turn += 1
             number = random.randrange(80)
             node = (first, second)[turn % 2]
@@ -145,16 +146,18 @@ def test_replicas_converge_under_writes_without_reverting_overwrites(nodes: list
     writer = threading.Thread(target=write)
     writer.start()
     try:
-        wait_until(lambda: failures or len(newest) > 30, "writes go on", EQUAL_S)
+        wait_until(lambda: failures or len(newest) > 30, "writes continue", EQUAL_S)
         away.kill()
-        wait_until(lambda: failures or len(newest) > 60, "writes go on", EQUAL_S)
+        wait_until(lambda: failures or len(newest) > 60, "writes continue", EQUAL_S)
         # The delete and the ongoing writes overlap with the data that the down owner will pull.
         assert first.get("/query", db="hot", q="DELETE FROM cpu WHERE host = 'h9'").status == 504
         away.start()
         wanted = shards(first, "hot")
         before = max(newest.values())
         wait_until(
-            lambda: failures or max(newest.values()) > before + 50, "writes go on while replicas are repaired", EQUAL_S
+            lambda: failures or max(newest.values()) > before + 50,
+            "writes continue while replicas are repaired",
+            EQUAL_S,
         )
     finally:
         stop.set()

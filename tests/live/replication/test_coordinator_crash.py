@@ -14,6 +14,7 @@ import pytest
 from dsdbd.model.columns import Batch, Column, Points
 from dsdbd.model.encoding.batch_codec import encode_batch
 from dsdbd.model.field_type import FieldType
+from tests.helpers.examples import by_profile
 from tests.live.daemons import Cluster, wait_until
 from tests.live.digests import are_equal, shards, signed_request
 
@@ -73,7 +74,7 @@ def test_reads_include_writes_acknowledged_by_crashed_coordinator(nodes: list[Da
     nodes[0].query("CREATE DATABASE d WITH REPLICATION 3")
     assert nodes[0].write("m v=0 0", db="d", consistency="all").status == 204
     wait_until(lambda: are_equal(nodes, "d"), "all have the point", DEADLINE_S, 0.1)
-    for turn in range(1, 4):
+    for turn in range(1, 1 + by_profile(quick=2, full=3)):
         write_as(gone_number, [gone, here], "d", turn, turn)
         write_as(gone_number, [gone, there], "d", -turn, -turn)
         gone.kill()

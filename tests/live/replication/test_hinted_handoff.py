@@ -33,7 +33,7 @@ def test_hints_are_delivered_after_owner_recovers(cluster: Cluster) -> None:
         assert health["status"] == "warn"
         told = f"hints are queued for data node {owner}"
         assert any(told in check["message"] for check in health["checks"])
-        wait_until(lambda node=node: stat(node, "oldestSeconds") > 0, "the hints grow older", 60)
+        wait_until(lambda node=node: stat(node, "oldestSeconds") > 0, "the hints grow older", 60, pause_s=0.2)
     # The queues are on disk, so they survive a kill of the node that holds them.
     others[0].kill()
     others[0].start(wait=False)
@@ -41,7 +41,7 @@ def test_hints_are_delivered_after_owner_recovers(cluster: Cluster) -> None:
     away.start(wait=False)
     away.wait_ready()
     for node in others:
-        wait_until(lambda node=node: stat(node, "bytes") == 0, "every hint is delivered")
+        wait_until(lambda node=node: stat(node, "bytes") == 0, "every hint is delivered", pause_s=0.2)
         assert stat(node, "oldestSeconds") == 0
     # Kill the peers so that the node must read its local replica.
     for node in others:
@@ -71,8 +71,8 @@ def test_consistency_any_needs_no_owner_and_hint_survives_crash(cluster: Cluster
     first.wait_ready()
     away.start(wait=False)
     away.wait_ready()
-    wait_until(lambda: stat(first, "bytes") == 0, "every hint is delivered")
-    assert values(first) == set(range(200, 230)), "what was refused at one was not stored"
+    wait_until(lambda: stat(first, "bytes") == 0, "every hint is delivered", pause_s=0.2)
+    assert values(first) == set(range(200, 230)), "writes that were rejected at consistency one were not stored"
 
 
 def test_lost_hints_are_repaired_and_warning_clears(cluster: Cluster) -> None:
@@ -85,10 +85,10 @@ def test_lost_hints_are_repaired_and_warning_clears(cluster: Cluster) -> None:
     away.kill()
     for number in range(1, 30):
         assert first.write(f"cpu value={number} {number}", db="d", consistency="quorum").status == 204
-    wait_until(lambda: stat(first, "lostShards") == 1, "the shard is noted")
+    wait_until(lambda: stat(first, "lostShards") == 1, "the shard is marked as incomplete")
     away.start()
-    wait_until(lambda: stat(first, "lostShards") == 0, "the shard is repaired", 60)
-    wait_until(lambda: stat(first, "bytes") == 0, "every hint is delivered", 60)
+    wait_until(lambda: stat(first, "lostShards") == 0, "the shard is repaired", 60, pause_s=0.2)
+    wait_until(lambda: stat(first, "bytes") == 0, "every hint is delivered", 60, pause_s=0.2)
     for node in nodes:
         if node is not away:
             node.kill()
@@ -109,7 +109,7 @@ def test_lost_hints_are_reported_until_their_owner_is_removed(cluster: Cluster) 
     away.kill()
     for number in range(1, 30):
         assert first.write(f"cpu value={number} {number}", db="d", consistency="quorum").status == 204
-    wait_until(lambda: stat(first, "lostShards") == 1, "the shard is noted")
+    wait_until(lambda: stat(first, "lostShards") == 1, "the shard is marked as incomplete")
     lacking = f"data node {owner} is missing writes for shards "
     assert any(check["message"].startswith(lacking) for check in first.get("/health").json["checks"])
     assert (first.root / "hh" / owner).is_dir()

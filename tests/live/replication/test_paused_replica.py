@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
+from tests.helpers.examples import by_profile
 from tests.live.daemons import Cluster, wait_until
 from tests.live.digests import are_equal
 
@@ -33,12 +34,12 @@ def test_no_read_from_a_paused_owner_misses_points(tmp_path: Path) -> None:
         others = [node for node in nodes if node is not victim]
         wait_until(lambda: are_equal(nodes, "d"), "all have the point", DEADLINE_S, 0.1)
         assert victim.process is not None
-        for turn in range(1, 4):
+        for turn in range(1, 1 + by_profile(quick=2, full=3)):
             os.kill(victim.process.pid, signal.SIGSTOP)
             try:
                 wait_until(
                     lambda: all(victim.address in str(node.get("/health").json) for node in others),
-                    "the others miss it",
+                    "the peers report the node as down",
                     DEADLINE_S,
                 )
                 assert others[0].write(f"m v={turn} {turn}", db="d", consistency="quorum").status == 204

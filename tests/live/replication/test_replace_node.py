@@ -10,9 +10,10 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from dsdbd.storage.segment.file_digest import FILE_CHUNK_BYTES
+from tests.helpers.examples import by_profile
 from tests.live.coordinator.test_writes_during_failures import create, data_id, owned
 from tests.live.daemons import Cluster, Daemon, wait_until
-from tests.live.replication.test_add_node import SETTLE_S, Writer, done, holdings, moves, write_everywhere
+from tests.live.replication.test_add_node import SETTLE_S, Writer, done, fill, holdings, moves, write_everywhere
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -78,11 +79,13 @@ def test_node_replacement_survives_crash_during_transfer(cluster: Cluster) -> No
     fresh.kill()
     (left,) = [path.stat().st_size for path in parts(fresh)]
     assert FILE_CHUNK_BYTES <= left < total_bytes
-    assert {move["state"] for move in moves(staying[0])} == {"waiting"}, "shown although the node is away"
+    assert {move["state"] for move in moves(staying[0])} == {"waiting"}, (
+        "moves are listed although the receiver is down"
+    )
     silent = {f"data node {new} is unreachable"}
-    wait_until(lambda: {move["error"] for move in moves(staying[0])} == silent, "it is said why", SETTLE_S)
+    wait_until(lambda: {move["error"] for move in moves(staying[0])} == silent, "the moves report the reason", SETTLE_S)
     fresh.settings = {"transfer": ['retry-interval = "100ms"']}
-    with Writer([*staying, fresh], weeks=3, consistency="one") as writer:
+    with Writer([*staying, fresh], weeks=3, consistency="one", pause_s=by_profile(quick=0.05, full=0.01)) as writer:
         fresh.start()
         wait_until(lambda: moves(staying[0]) == [], "everything is copied", SETTLE_S)
     # The receiver can learn of a completed move after the other nodes do.
@@ -107,7 +110,7 @@ def test_node_replacement_survives_crash_during_transfer(cluster: Cluster) -> No
 def test_wiped_node_rejoins_at_old_address_and_receives_replicas(cluster: Cluster) -> None:
     nodes = cluster.grow(3)
     create(nodes, "d", "REPLICATION 3")
-    total = fill_big(nodes[0])
+    total = len(fill(nodes[0], weeks=1, per_week=3_000))
     dead = next(node for node in nodes if not node.is_leader())
     staying = [node for node in nodes if node is not dead]
     old = data_id(dead)

@@ -7,9 +7,10 @@ from typing import TYPE_CHECKING
 
 import pytest
 
+from tests.helpers.examples import by_profile
 from tests.live.coordinator.test_writes_during_failures import create, data_id, owned
 from tests.live.daemons import Cluster, Daemon, wait_until
-from tests.live.replication.test_add_node import SETTLE_S, Client, Writer, all_is_at_its_place, done, fill, values
+from tests.live.replication.test_add_node import SETTLE_S, Client, Writer, done, fill, is_settled, values
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -25,8 +26,8 @@ class Reader(Client):
     earlier count.
     """
 
-    def __init__(self, nodes: Sequence[Daemon]) -> None:
-        super().__init__(nodes)
+    def __init__(self, nodes: Sequence[Daemon], pause_s: float) -> None:
+        super().__init__(nodes, pause_s)
         self.shrunk: list[tuple[int, int]] = []
         self.answers = 0
 
@@ -39,7 +40,7 @@ class Reader(Client):
                     self.shrunk.append((most, found))
                 most = max(most, found)
                 self.answers += 1
-            time.sleep(0.05)
+            self._stop.wait(self._pause_s)
 
     def _count(self) -> int | None:
         deadline_s, turn, answer = time.monotonic() + 20.0, 0, ""
@@ -63,8 +64,13 @@ def test_a_cluster_shrinks_from_five_nodes_to_three_under_load(cluster: Cluster)
     expected = fill(nodes[0], weeks=WEEKS, per_week=1_000)
     leaving = [node for node in nodes if not node.is_leader()][:2]
     staying = [node for node in nodes if node not in leaving]
-    with Writer(nodes, weeks=WEEKS, consistency="quorum") as writer, Reader(nodes) as reader:
-        wait_until(lambda: len(writer.acknowledged) > 100 and reader.answers > 2, "points flow", SETTLE_S)
+    with (
+        Writer(nodes, weeks=WEEKS, consistency="quorum", pause_s=by_profile(quick=0.2, full=0.01)) as writer,
+        Reader(nodes, pause_s=by_profile(quick=0.5, full=0.05)) as reader,
+    ):
+        wait_until(
+            lambda: len(writer.acknowledged) > 100 and reader.answers > 2, "writes and queries succeed", SETTLE_S
+        )
         for node in leaving:
             number = data_id(node)
             # Clients keep using the node while it drains, and switch to other nodes when it exits.
@@ -74,17 +80,17 @@ def test_a_cluster_shrinks_from_five_nodes_to_three_under_load(cluster: Cluster)
             writer.leave_out(node)
             reader.leave_out(node)
         so_far = len(writer.acknowledged)
-        wait_until(lambda: len(writer.acknowledged) > so_far + 200, "points flow on", SETTLE_S)
+        wait_until(lambda: len(writer.acknowledged) > so_far + 200, "writes continue", SETTLE_S)
     assert (writer.failed, reader.failed, reader.shrunk) == ([], [], [])
     cluster.wait_servers(3)
     numbers = {data_id(node) for node in staying}
     assert all(owners == numbers for owners in owned(staying[0], "d").values())
-    wait_until(lambda: all_is_at_its_place(staying), "former owners have removed their files", SETTLE_S)
+    wait_until(lambda: is_settled(staying), "previous owners have removed their files", SETTLE_S)
     expected |= writer.acknowledged
     # Each remaining node holds every point. Query each node, then query one node with its peers killed.
     for node in staying:
-        wait_until(lambda node=node: values(node) == expected, "every point, asked of each", SETTLE_S)
+        wait_until(lambda node=node: values(node) == expected, "each node returns every point", SETTLE_S)
     for node in staying[1:]:
         node.kill()
-    wait_until(lambda: values(staying[0]) == expected, "every point, held by one", SETTLE_S)
+    wait_until(lambda: values(staying[0]) == expected, "one node alone has every point", SETTLE_S)
     assert all("Traceback" not in node.log for node in cluster.daemons)

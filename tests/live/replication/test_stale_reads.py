@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import http.client
 import json
 import shutil
@@ -88,7 +89,7 @@ def test_stale_replica_is_repaired_first_or_reported(cluster: Cluster) -> None:
         return not warning
 
     for read in ((count_by_influxql, stale, "m39"), (count_by_sql, stale, "m38"), (count_by_influxql, current, "m37")):
-        wait_until(partial(is_complete, *read), "the replica is repaired", 60)
+        wait_until(partial(is_complete, *read), "the replica is repaired", 60, pause_s=0.2)
     wait_until(lambda: ["z"] in stale.rows("SHOW MEASUREMENTS", db="d"), "the new measurement is listed", 60)
 
 
@@ -153,41 +154,50 @@ def test_lost_disk_is_not_refilled_from_a_stale_replica_alone(cluster: Cluster) 
         node.kill()
         node.settings = {**SETTINGS, "anti-entropy": [], "transfer": ['retry-interval = "100ms"']}
         node.start()
-    wait_until(lambda: "compared with 1 of its 2 owners, but 2 are required" in lost.log, "the new replica waits", 60)
+    wait_until(
+        lambda: "compared with 1 of its 2 owners, but 2 are required" in lost.log,
+        "the new replica waits",
+        60,
+        pause_s=0.2,
+    )
     assert WARNING in count_by_influxql(lost, "m0")[1]
 
     current.start()
-    wait_until(lambda: "shard copy complete" in lost.log, "the new replica is an owner", 60)
+    wait_until(lambda: "shard copy complete" in lost.log, "the new replica is an owner", 60, pause_s=0.2)
     current.kill()
-    wait_until(lambda: count_by_influxql(lost, "m0") == (2, ""), "the other two owners have both points", 60)
+    wait_until(
+        lambda: count_by_influxql(lost, "m0") == (2, ""), "the other two owners have both points", 60, pause_s=0.2
+    )
 
 
-@pytest.mark.parametrize("route", ["/query", "/sql"])
-def test_stream_fails_if_the_majority_is_lost_after_it_has_started(cluster: Cluster, route: str) -> None:
+def test_stream_fails_if_the_majority_is_lost_after_it_has_started(cluster: Cluster) -> None:
     meta, stale, current, lost = start_nodes(cluster)
     # The response is larger than the socket buffers, so the last shards are read only when the client continues.
     weeks, rows = 8, 70_000
+    prefix = f'm v="{"x" * 100}" '
     for week in range(weeks):
-        lines = "\n".join(f'm v="{"x" * 100}" {week * WEEK_NS + number}' for number in range(rows))
+        lines = prefix + f"\n{prefix}".join(map(str, range(week * WEEK_NS, week * WEEK_NS + rows)))
         wait_until(lambda lines=lines: current.write(lines, db="d", consistency="all").status == 204, "the write")
     stale.kill()
     last = f'm v="last" {(weeks - 1) * WEEK_NS + rows}'
     wait_until(lambda: current.write(last, db="d", consistency="quorum").status == 204, "the last write")
 
-    url = meta.url(route, db="d", q="SELECT v FROM m", chunked="true")
-    with urllib.request.urlopen(url, timeout=60) as response:
-        first = response.read(1000).decode()
-        assert WARNING not in first + str(response.headers)
+    with contextlib.ExitStack() as stack:
+        responses = {}
+        for route in ("/query", "/sql"):
+            url = meta.url(route, db="d", q="SELECT v FROM m", chunked="true")
+            response = responses[route] = stack.enter_context(urllib.request.urlopen(url, timeout=60))
+            assert WARNING not in response.read(1000).decode() + str(response.headers), route
         stale.start()
         current.kill()
         lost.kill()
         wait_until(lambda: WARNING in json.dumps(meta.query("SELECT last(v) FROM m", db="d")), "a new query warns")
-        try:
-            rest = response.read()
-        except http.client.IncompleteRead as aborted:
-            rest = aborted.partial
-    end = rest[-1000:].decode()
-    assert "cannot be read" in end
+        for route, response in responses.items():
+            try:
+                rest = response.read()
+            except http.client.IncompleteRead as aborted:
+                rest = aborted.partial
+            assert "cannot be read" in rest[-1000:].decode(), route
 
 
 def test_continuous_query_logs_that_it_read_a_stale_replica(cluster: Cluster) -> None:

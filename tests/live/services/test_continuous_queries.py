@@ -69,7 +69,7 @@ def test_query_writes_target_and_statistics(daemon: Daemon) -> None:
     assert {row[0] for row in rows(daemon, "SELECT mean FROM a_1s")} <= {start_ns, start_ns + SECOND_NS}
     stats = wait_until(
         lambda: daemon.rows("SELECT pointsWrittenOK, endTime, startTime FROM monitor.cq_query", db="_internal"),
-        "figures",
+        "the query statistics",
     )
     assert all(end > start for _, _, end, start in stats)
     (result,) = daemon.query("SHOW STATS FOR 'cq'")["results"]
@@ -100,13 +100,17 @@ def test_restart_skips_no_interval(daemon: Daemon) -> None:
     create(daemon, "steady", "count(v)", "s_2s", "time(2s)", source="s")
     begin_ns = time.time_ns() // (2 * SECOND_NS) * 2 * SECOND_NS
     write(daemon, *(f"s v=1 {begin_ns + second * SECOND_NS}" for second in range(40)))
-    wait_until(lambda: rows(daemon, "SELECT count FROM s_2s"), "the first interval")
+    wait_until(lambda: rows(daemon, "SELECT count FROM s_2s"), "the first interval", pause_s=0.2)
     daemon.kill()
     wait_until(lambda: time.time_ns() > begin_ns + 9 * SECOND_NS, "some intervals pass")
     daemon.start()
-    found = wait_until(lambda: (got := rows(daemon, "SELECT count FROM s_2s")) and len(got) >= 6 and got, "the others")
+    found = wait_until(
+        lambda: (got := rows(daemon, "SELECT count FROM s_2s")) and len(got) >= 6 and got,
+        "the missed intervals",
+        pause_s=0.2,
+    )
     times = [row[0] for row in found]
-    assert times == list(range(times[0], times[-1] + 1, 2 * SECOND_NS)), "an interval was left out"
+    assert times == list(range(times[0], times[-1] + 1, 2 * SECOND_NS)), "an interval was skipped"
     assert {row[1] for row in found} == {2}
     daemon.query("DROP CONTINUOUS QUERY steady ON d")
 
@@ -120,7 +124,7 @@ def test_dropped_query_no_longer_runs(daemon: Daemon) -> None:
     before = len(runs([daemon], "gone"))
     write(daemon, f"g v=1 {time.time_ns()}")
     create(daemon, "after", "count(v)", "after_1s", "time(1s)", when="RESAMPLE FOR 1m", source="g")
-    wait_until(lambda: len(runs([daemon], "after")) >= 2, "later runs of another query")
+    wait_until(lambda: len(runs([daemon], "after")) >= 2, "later runs of another query", pause_s=0.2)
     assert len(runs([daemon], "gone")) == before
     assert rows(daemon, "SELECT count FROM g_1s") == []
 
@@ -132,7 +136,11 @@ def test_no_query_runs_when_service_is_disabled(tmp_path: Path) -> None:
         node.query("CREATE DATABASE d")
         write(node, f"m v=1 {time.time_ns()}")
         create(node, "never", "count(v)", "n", "time(1s)", when="RESAMPLE FOR 1m")
-        wait_until(lambda: node.rows("SHOW STATS FOR 'shardPrecreation'")[0][0] >= 3, "other jobs run for some seconds")
+        wait_until(
+            lambda: node.rows("SHOW STATS FOR 'shardPrecreation'")[0][0] >= 3,
+            "other jobs run for some seconds",
+            pause_s=0.2,
+        )
         assert rows(node, "SELECT * FROM n") == []
         assert node.query("SHOW STATS FOR 'cq'") == {"results": [{"statement_id": 0}]}
     finally:
@@ -156,16 +164,16 @@ def test_run_is_retried_until_shards_are_available(cluster: Cluster) -> None:
     wait_until(lambda: leader.write("\n".join(lines), db="e").status == 204, "the points are written")
     text = "CREATE CONTINUOUS QUERY single ON e BEGIN SELECT count(v) INTO n FROM m GROUP BY time(2s) END"
     assert leader.query(text) == {"results": [{"statement_id": 0}]}
-    wait_until(lambda: runs(cluster.daemons, "single"), "the first run")
+    wait_until(lambda: runs(cluster.daemons, "single"), "the first run", pause_s=0.2)
     away.kill()
-    wait_until(lambda: '"again": true' in leader.log, "a run fails because a shard is away")
+    wait_until(lambda: '"again": true' in leader.log, "a run fails because a shard is unavailable")
     away.start()
     count = len(runs(cluster.daemons, "single"))
-    wait_until(lambda: len(runs(cluster.daemons, "single")) >= count + 2, "it goes on", 60.0)
+    wait_until(lambda: len(runs(cluster.daemons, "single")) >= count + 2, "the runs resume", 60.0, pause_s=0.2)
     found = runs(cluster.daemons, "single")
     assert all(before[1] == after[0] for before, after in pairwise(found)), found
     times = [row[0] for row in leader.rows("SELECT count FROM n", db="e", epoch="ns")]
-    assert times == list(range(times[0], times[-1] + 1, 2 * SECOND_NS)), "an interval was left out"
+    assert times == list(range(times[0], times[-1] + 1, 2 * SECOND_NS)), "an interval was skipped"
     leader.query("DROP DATABASE e")
 
 
@@ -179,17 +187,17 @@ def test_subscriptions_and_queries_run_once_per_cluster_and_fail_over(cluster: C
         wait_until(lambda: all("subscription started" in node.log for node in nodes), "all nodes know it")
         write(nodes[0], *lines[:30])
         write(nodes[1], *lines[30:])
-        wait_until(lambda: len(sink.lines) == 60, "every point, from the node that took it")
-        assert sorted(sink.lines) == sorted(lines), "owners send no copies of their own"
+        wait_until(lambda: len(sink.lines) == 60, "every point, from the node that received it")
+        assert sorted(sink.lines) == sorted(lines), "replicas must not forward the points again"
         nodes[0].query("DROP SUBSCRIPTION s ON d.autogen")
     create(nodes[0], "q", "count(v)", "n", "time(2s)")
-    wait_until(lambda: len(runs(nodes, "q")) >= 2, "two runs")
+    wait_until(lambda: len(runs(nodes, "q")) >= 2, "two runs", pause_s=0.2)
     leader = cluster.leader()
     assert all(len(runs([node], "q")) == 0 for node in nodes if node is not leader), "only the leader runs it"
     leader.kill()
     others = cluster.running()
     count = len(runs(nodes, "q"))
-    wait_until(lambda: len(runs(nodes, "q")) >= count + 2, "the next leader goes on", 40.0)
+    wait_until(lambda: len(runs(nodes, "q")) >= count + 2, "the next leader continues", 40.0, pause_s=0.2)
     new_leader = cluster.leader()
     found = runs(nodes, "q")
     # Only the run that was interrupted by the leader's failure may have been started by both leaders.

@@ -27,14 +27,20 @@ def test_node_stores_statistics_without_counting_them_as_writes(cluster: Cluster
     node = cluster.add(monitored=True, settings=EVERY_SECOND).start()
     node.query("CREATE DATABASE d")
     assert node.write("m,a=b v=1\nm,a=c v=1", db="d").status == 204
-    wait_until(lambda: last(node, "numSeries", "database", "database").get(("d",)) == 2, "the series are counted")
-    wait_until(lambda: last(node, "pointReq", "write", "nodeID") == {(node.address,): 2}, "the points are counted")
+    wait_until(
+        lambda: last(node, "numSeries", "database", "database").get(("d",)) == 2, "the series are counted", pause_s=0.2
+    )
+    wait_until(
+        lambda: last(node, "pointReq", "write", "nodeID") == {(node.address,): 2}, "the points are counted", pause_s=0.2
+    )
     assert node.rows("SHOW RETENTION POLICIES ON _internal") == [["monitor", "168h0m0s", "24h0m0s", 1, True]]
     assert {name for (name,) in node.rows("SHOW MEASUREMENTS ON _internal")} >= AS_INFLUXDB
     times = [row[0] for row in node.rows("SELECT processorSeconds FROM process", db="_internal", epoch="ms")]
     assert [time_ms % 1000 for time_ms in times] == [0] * len(times)
     node.query("DROP DATABASE _internal")
-    wait_until(lambda: last(node, "pointReq", "write", "nodeID") == {(node.address,): 2}, "the database is back")
+    wait_until(
+        lambda: last(node, "pointReq", "write", "nodeID") == {(node.address,): 2}, "the database is back", pause_s=0.2
+    )
 
 
 def test_statistics_are_stored_while_one_node_is_down(cluster: Cluster) -> None:
@@ -42,29 +48,54 @@ def test_statistics_are_stored_while_one_node_is_down(cluster: Cluster) -> None:
     one, two, three = nodes
     addresses = {(node.address,) for node in nodes}
     for node in nodes:
-        wait_until(lambda: last(node, "metadataIndex", "cluster", "nodeID").keys() == addresses, "every node stores")  # noqa: B023
+        wait_until(
+            lambda node=node: last(node, "metadataIndex", "cluster", "nodeID").keys() == addresses,
+            "every node stores",
+            pause_s=0.2,
+        )
     # A node that became an owner only after its restart would have nothing to repair.
-    wait_until(lambda: len(one.rows("SHOW SHARDS")[0][-1].split(",")) == 3, "every node has a copy of the figures", 60)
+    wait_until(
+        lambda: len(one.rows("SHOW SHARDS")[0][-1].split(",")) == 3,
+        "every node has a replica of the statistics",
+        60,
+        pause_s=0.2,
+    )
     three.kill()
-    wait_until(lambda: last(one, "up", "peer", "nodeID", "peer")[one.address, three.address] == 0, "one sees it down")
-    wait_until(lambda: last(two, "up", "peer", "nodeID", "peer")[two.address, three.address] == 0, "two sees it down")
+    wait_until(
+        lambda: last(one, "up", "peer", "nodeID", "peer")[one.address, three.address] == 0,
+        "one sees it down",
+        pause_s=0.2,
+    )
+    wait_until(
+        lambda: last(two, "up", "peer", "nodeID", "peer")[two.address, three.address] == 0,
+        "two sees it down",
+        pause_s=0.2,
+    )
     three.start()
-    wait_until(lambda: last(three, "rows", "antiEntropy", "nodeID").get((three.address,)), "repair brought figures")
-    assert set(last(one, "kept", "handoff", "nodeID").values()) == {0}, "no hint takes the room of users' writes"
-    wait_until(lambda: last(three, "up", "peer", "nodeID", "peer")[one.address, three.address] == 1, "it is back")
-    wait_until(lambda: one.status()["status"] == "pass", "nothing is left to do")
+    wait_until(
+        lambda: last(three, "rows", "antiEntropy", "nodeID").get((three.address,)),
+        "repair has copied statistics",
+        pause_s=0.2,
+    )
+    assert set(last(one, "kept", "handoff", "nodeID").values()) == {0}, "statistics create no hints"
+    wait_until(
+        lambda: last(three, "up", "peer", "nodeID", "peer")[one.address, three.address] == 1, "it is back", pause_s=0.2
+    )
+    wait_until(lambda: one.status()["status"] == "pass", "the cluster is healthy", pause_s=0.2)
 
 
 def test_meta_only_node_stores_statistics_and_logs_outage_once(cluster: Cluster) -> None:
     first = cluster.add(monitored=True, settings=EVERY_SECOND).start()
     second = cluster.add(monitored=True, settings=EVERY_SECOND | META_ONLY, join=[first.meta_address]).start()
-    wait_until(lambda: (second.address,) in last(first, "isLeader", "cluster", "nodeID"), "both nodes store")
+    wait_until(
+        lambda: (second.address,) in last(first, "isLeader", "cluster", "nodeID"), "both nodes store", pause_s=0.2
+    )
     first.kill()
 
     def events() -> list[str]:
         return [line for line in second.log.splitlines() if '"logger": "monitor"' in line]
 
-    wait_until(events, "the node says that it cannot store")
+    wait_until(events, "the node logs that it cannot store statistics", pause_s=0.2)
     first.start()
-    wait_until(lambda: len(events()) > 1, "and that it can again")
+    wait_until(lambda: len(events()) > 1, "the node logs the recovery", pause_s=0.2)
     assert ["not stored" in line for line in events()] == [True, False]

@@ -48,7 +48,11 @@ def test_expired_groups_and_directories_are_deleted_on_every_owner(cluster: Clus
         assert len(node.rows("SELECT v FROM m", db="d")) == len(ages)
     nodes[2].query("ALTER RETENTION POLICY p ON d DURATION 1h SHARD DURATION 1h")
     for node in nodes:
-        wait_until(lambda node=node: [row[1] for row in node.rows("SELECT v FROM m", db="d")] == [0], "one point left")
+        wait_until(
+            lambda node=node: [row[1] for row in node.rows("SELECT v FROM m", db="d")] == [0],
+            "one point left",
+            pause_s=0.2,
+        )
         live = {row[0] for row in node.rows("SHOW SHARDS") if row[1] == "d"}
         wait_until(
             lambda node=node, live=live: shard_directories(node, "p") <= {str(shard) for shard in live},
@@ -75,8 +79,16 @@ def test_disabled_services_change_nothing(tmp_path: Path) -> None:
             assert daemon.write(f"m v=1 {old_ns}\nm v=2", db="d").status == 204
             daemon.query("ALTER RETENTION POLICY p ON d DURATION 1h SHARD DURATION 1h")
         # Wait until the daemon with enabled services, which uses the same intervals, has run both of them.
-        wait_until(lambda: len(on.rows("SELECT v FROM m", db="d")) == 1, "the old point goes where it is on")
-        wait_until(lambda: stats(on, "shardPrecreation")["groupsCreated"] >= 1, "a successor where it is on")
+        wait_until(
+            lambda: len(on.rows("SELECT v FROM m", db="d")) == 1,
+            "the enabled service deletes the old point",
+            pause_s=0.2,
+        )
+        wait_until(
+            lambda: stats(on, "shardPrecreation")["groupsCreated"] >= 1,
+            "the enabled service creates a group",
+            pause_s=0.2,
+        )
         assert len(still.rows("SELECT v FROM m", db="d")) == 2
         assert len(groups(still, "p")) == 2
         assert still.query("SHOW STATS FOR 'retention'") == {"results": [{"statement_id": 0}]}
@@ -91,10 +103,10 @@ def test_next_shard_group_is_created_before_its_first_point(cluster: Cluster) ->
     node.query("CREATE RETENTION POLICY loaded ON d DURATION INF REPLICATION 1 SHARD DURATION 1h")
     assert node.write("m v=1", db="d", rp="used").status == 204
     assert node.write(f"m v=1 {time.time_ns() - 20 * HOUR_NS}", db="d", rp="loaded").status == 204
-    used = wait_until(lambda: found if len(found := groups(node, "used")) >= 2 else None, "a successor")
-    assert used[0][4] == used[1][3], "it begins where the newest ends"
+    used = wait_until(lambda: found if len(found := groups(node, "used")) >= 2 else None, "a successor", pause_s=0.2)
+    assert used[0][4] == used[1][3], "the new group starts where the previous group ends"
     checks = stats(node, "shardPrecreation")["checks"]
-    wait_until(lambda: stats(node, "shardPrecreation")["checks"] >= checks + 2, "two more looks")
+    wait_until(lambda: stats(node, "shardPrecreation")["checks"] >= checks + 2, "two more checks", pause_s=0.2)
     # If the hour ends during the test, one more group is due.
     assert len(groups(node, "used")) <= 3
     assert len(groups(node, "loaded")) == 1

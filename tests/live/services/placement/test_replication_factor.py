@@ -39,9 +39,11 @@ def test_replication_factor_follows_cluster_and_lost_replicas_are_restored(clust
     for _ in range(2):
         cluster.add(join=[first.meta_address], settings=SETTINGS).start()
     cluster.wait_servers(3)
-    wait_until(lambda: copies(first, "d") == {"autogen": 3}, "three copies asked for", WAIT_S)
+    wait_until(lambda: copies(first, "d") == {"autogen": 3}, "the replication factor is 3", WAIT_S, pause_s=0.2)
     assert copies(first, "one") == {"autogen": 1}
-    wait_until(lambda: all(len(nodes) == 3 for nodes in owners(first)), "three copies there", WAIT_S)
+    wait_until(
+        lambda: all(len(nodes) == 3 for nodes in owners(first)), "each shard has three replicas", WAIT_S, pause_s=0.2
+    )
 
     # Create a database with two replicas on four nodes, then lose one node for longer than the grace period.
     cluster.add(join=[first.meta_address], settings=SETTINGS).start()
@@ -51,7 +53,9 @@ def test_replication_factor_follows_cluster_and_lost_replicas_are_restored(clust
     lost = next(node for node in cluster.running() if node is not cluster.leader() and node is not first)
     gone = data_id(lost)
     lost.kill()
-    wait_until(lambda: all(gone not in nodes for nodes in owners(first)), "no shard on the lost node", WAIT_S)
+    wait_until(
+        lambda: all(gone not in nodes for nodes in owners(first)), "no shard on the lost node", WAIT_S, pause_s=0.2
+    )
     alive = {str(row[0]) for row in first.servers()["data_nodes"]} - {gone}
     assert {len(nodes) for nodes in owners(first)} == {2, 3}
     assert all(nodes <= alive for nodes in owners(first))
@@ -69,7 +73,7 @@ def test_replication_factor_follows_cluster_and_lost_replicas_are_restored(clust
         found = [glob.glob("data/d/autogen/[0-9]*", root_dir=node.root) for node in cluster.running()]  # noqa: PTH207
         return sum(map(len, found))
 
-    wait_until(lambda: directories() == shards, "one copy of each shard is left on the disks", WAIT_S)
+    wait_until(lambda: directories() == shards, "one replica of each shard is left on the disks", WAIT_S)
     assert {len(nodes) for nodes in owners(first)} == {1, 2}
     for node in cluster.running():
         assert count(node, "d") == POINTS
