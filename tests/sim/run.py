@@ -21,6 +21,7 @@ def parse() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--seeds", type=int, default=100)
     parser.add_argument("--start", type=int, default=0)
+    parser.add_argument("--only", type=int, nargs="+", metavar="SEED", help="run these seeds instead of a range")
     parser.add_argument("--nodes", type=int, default=0, help="3 or 5; by default alternating")
     parser.add_argument("--seconds", type=float, default=30.0, help="virtual seconds per seed")
     parser.add_argument("--faults", default="", help="comma-separated; by default all of them")
@@ -42,9 +43,10 @@ def main() -> int:
     total: Counter[str] = Counter()
     exceptions: Counter[str] = Counter()
     bad: dict[int, list[str]] = {}
+    seeds = arguments.only or range(arguments.start, arguments.start + arguments.seeds)
     started_s = time.process_time()
     try:
-        for seed in range(arguments.start, arguments.start + arguments.seeds):
+        for seed in seeds:
             cluster = (MembershipCluster if arguments.membership else SimCluster)(
                 seed,
                 base / "cluster",
@@ -67,7 +69,7 @@ def main() -> int:
     finally:
         shutil.rmtree(base, ignore_errors=True)
     report = {
-        "seeds": arguments.seeds,
+        "seeds": len(seeds),
         **total,
         "bad": {str(seed): what for seed, what in bad.items()},
         "exceptions": dict(exceptions.most_common(5)),
