@@ -1,5 +1,7 @@
 """Build configuration for the compiled extensions. All other package metadata is in pyproject.toml."""
 
+import os
+
 from setuptools import Extension, setup
 
 HEADERS = {
@@ -18,6 +20,8 @@ HEADERS = {
     "dsdbd/query/output/compiled_rows": ["row_writer.hpp"],
     "dsdbd/storage/scan/compiled_scan": ["small_scan.hpp"],
 }
+# Debian's standard switch for a build without optimization. The packaging tests set it to compile faster.
+OPTIMIZATION = "-O0" if "noopt" in os.environ.get("DEB_BUILD_OPTIONS", "").split() else "-O3"
 
 setup(
     ext_modules=[
@@ -26,7 +30,7 @@ setup(
             [f"{module}.pyx"],
             depends=[f"{module.rpartition('/')[0]}/{header}" for header in headers],
             language="c++",
-            extra_compile_args=["-std=c++17", "-O3", "-g0", "-ffp-contract=off"],
+            extra_compile_args=["-std=c++17", OPTIMIZATION, "-g0", "-ffp-contract=off"],
             # Without a compiler or the Python headers, the daemon uses the pure Python fallbacks and reports this.
             optional=True,
         )

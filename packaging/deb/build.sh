@@ -5,6 +5,7 @@
 #
 #   PYTHON             interpreter to build for; the package will require the same minor version
 #   SOURCE_DATE_EPOCH  modification time for all files, in Unix seconds; defaults to the time of the last commit
+#   DEB_BUILD_OPTIONS  with `noopt`, the extensions compile faster and run slower; for tests only
 #
 # The build is reproducible: the same sources, libraries and SOURCE_DATE_EPOCH produce an identical package.
 # Needs dpkg-deb, and pip for PYTHON or in .venv; runs as any user.
@@ -74,8 +75,9 @@ copy_program() {
     mkdir "$source"
     tar --create --directory="$repository" --exclude=__pycache__ --exclude='*.so' --exclude='*.cpp' \
         README.md pyproject.toml setup.py dsdbd dsdb_cli dsdb_tools | tar --extract --directory="$source"
-    "${pip[@]}" --disable-pip-version-check install --quiet --no-compile --no-deps --no-warn-script-location \
-        --root-user-action=ignore --target "$built" "$source"
+    # Unlike --no-compile, the variable also applies to the build tools that pip installs.
+    PIP_COMPILE=false "${pip[@]}" --disable-pip-version-check install --quiet --no-compile --no-deps \
+        --no-warn-script-location --root-user-action=ignore --target "$built" "$source"
     compgen -G "$built/dsdbd/model/line_protocol/compiled.*.so" >/dev/null ||
         fail "the line protocol parser was not built; it needs a C++ compiler and the headers of $PYTHON (g++, python3-dev)"
     cp -R "$built/dsdbd" "$built/dsdb_cli" "$built/dsdb_tools" "$library"
@@ -89,15 +91,21 @@ check_bundle() {
     missing=$(find "$library" -name '*.so*' -type f -exec ldd {} + 2>&1 | grep 'not found' || true)
     [ -z "$missing" ] || fail "the bundle is missing shared libraries: $missing"
     "$PYTHON" -ISB - "$library" <<'PYTHON_END'
-import ast, importlib, pathlib, pkgutil, sys, zoneinfo
+import ast, gc, importlib, pathlib, pkgutil, sys, zoneinfo
+gc.disable()  # collections would take longer than the check itself
 sys.path.insert(0, sys.argv[1])
+def statements(parent):
+    for node in ast.iter_child_nodes(parent):
+        if not isinstance(node, ast.expr):
+            yield node
+            yield from statements(node)
 for root in ("dsdbd", "dsdb_cli", "dsdb_tools"):
     for module in pkgutil.walk_packages([f"{sys.argv[1]}/{root}"], root + "."):
         if not module.name.endswith("__main__"):
             importlib.import_module(module.name)
     # Functions import some libraries only when they are called.
     for path in pathlib.Path(sys.argv[1], root).rglob("*.py"):
-        for node in ast.walk(ast.parse(path.read_bytes())):
+        for node in statements(ast.parse(path.read_bytes())):
             if isinstance(node, ast.Import | ast.ImportFrom) and node.col_offset and " dsdb" not in ast.unparse(node):
                 exec(ast.unparse(node), {})
 # Libraries load these parts on first use.

@@ -14,6 +14,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.helpers.examples import by_profile
 from tests.packaging.hosts import Host, missing, network
 
 REPOSITORY = Path(__file__).resolve().parents[2]
@@ -32,7 +33,10 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 
 @pytest.fixture(scope="session")
 def built_deb(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """Build the package from the working tree, once for all workers of this run, unless TEST_DEB names a package."""
+    """Build the package from the working tree, once for all workers of this run, unless TEST_DEB names a package.
+
+    The quick profile compiles the extensions without optimization; the full profile builds exactly like a release.
+    """
     if given := os.environ.get("TEST_DEB"):
         return Path(given).resolve()
     if shutil.which("dpkg-deb") is None:
@@ -48,6 +52,7 @@ def built_deb(tmp_path_factory: pytest.TempPathFactory) -> Path:
             # pip may need environment variables to reach the package index.
             build = [REPOSITORY / "packaging" / "deb" / "build.sh", part]
             environ = {key: value for key, value in os.environ.items() if key not in ("PYTHON", "VIRTUAL_ENV")}
+            environ["DEB_BUILD_OPTIONS"] = by_profile(quick="noopt", full="")
             result = subprocess.run(
                 build, capture_output=True, text=True, stdin=subprocess.DEVNULL, env=environ, timeout=500
             )

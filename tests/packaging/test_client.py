@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import shutil
 import subprocess
 import sys
@@ -101,7 +102,9 @@ def test_client_installs_standalone(tmp_path: Path) -> None:
     installed, plain = tmp_path / "installed", tmp_path / "plain"
     pip = [Path(sys.base_prefix) / "bin" / "python3", "-m", "pip", "install", "--quiet", "--no-compile", "--no-deps"]
     packages = [tmp_path / "client", "pandas", "python-dateutil"]
-    subprocess.run([*pip, "--target", installed, *packages], check=True, capture_output=True, timeout=300)
+    # Unlike --no-compile, the variable also applies to the build tools that pip installs.
+    environ = os.environ | {"PIP_COMPILE": "false"}
+    subprocess.run([*pip, "--target", installed, *packages], env=environ, check=True, capture_output=True, timeout=300)
     metadata = tomllib.loads((tmp_path / "client" / "pyproject.toml").read_text())
     assert [name.partition(">")[0] for name in metadata["project"]["dependencies"]] == ["pyarrow"]
     assert (installed / "dsdb" / "py.typed").exists()
