@@ -16,6 +16,7 @@ ROOT = Path(__file__).resolve().parents[2]
 PAGE = ROOT / "docs" / "reference" / "log.md"
 COMMAND = "python -m tests.docs.log_page --write"
 TABLE_HEAD = "| Component | Event | Level | Action |\n| --- | --- | --- | --- |\n"
+LOGGER_FACTORIES = ("get_logger", "getLogger")
 LEVELS = {"warning": "warning", "error": "error", "exception": "error", "critical": "critical"}
 
 
@@ -34,7 +35,7 @@ def loggers(module: ast.Module, name: str) -> dict[str, str]:
         if not (isinstance(node, ast.Assign) and isinstance(node.value, ast.Call)):
             continue
         called, target = ast.unparse(node.value.func), node.targets[0]
-        if called.rpartition(".")[2] in ("get_logger", "getLogger") and isinstance(target, ast.Name):
+        if called.rpartition(".")[2] in LOGGER_FACTORIES and isinstance(target, ast.Name):
             (given,) = node.value.args
             found[target.id] = given.value if isinstance(given, ast.Constant) else name
     return found
@@ -56,7 +57,10 @@ def events(package: Path) -> list[Event]:
     """The events of a package from WARNING up, each once."""
     found = set()
     for path in package.rglob("*.py"):
-        module = ast.parse(path.read_text(encoding="utf-8"))
+        source = path.read_text(encoding="utf-8")
+        if not any(name in source for name in (*LOGGER_FACTORIES, "ConfigWarning")):
+            continue
+        module = ast.parse(source)
         known = loggers(module, ".".join(path.relative_to(package.parent).with_suffix("").parts))
         for node in ast.walk(module):
             match node:

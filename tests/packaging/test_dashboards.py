@@ -16,6 +16,7 @@ from tests.packaging import grafana
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
+    from pathlib import Path
 
     from tests.live.daemons import Daemon
 
@@ -90,7 +91,7 @@ def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Daemon]:
         body = "\n".join(lines(time_s, number) for number, time_s in enumerate(times))
         assert first.write(body, db=database, precision="s").status == 204
 
-    def has_figures() -> bool:
+    def has_statistics() -> bool:
         for daemon in (first, second):  # generate traffic for the counters
             daemon.write("m v=1", db="traffic")
             daemon.query("SELECT v FROM m", db="traffic")
@@ -105,10 +106,18 @@ def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Daemon]:
         busiest = first.rows('SELECT max(pointsPerSecond) FROM "_internal"..topWriters')
         return len(growth) == 6 and min(growth) > 0 and busiest
 
-    wait_until(lambda: ["_internal"] in first.rows("SHOW DATABASES"), "a node has stored its figures", 60, 0.3)
-    wait_until(has_figures, "the stored figures of both nodes show what they do", 60, 0.3)
+    wait_until(lambda: ["_internal"] in first.rows("SHOW DATABASES"), "a node has stored its statistics", 60, 0.3)
+    wait_until(has_statistics, "the stored statistics of both nodes show the traffic", 60, 0.3)
     yield first
     cluster.close()
+
+
+def load_recent(path: Path) -> dict[str, Any]:
+    """Load a dashboard. One that shows statistics gets a range of ten minutes, because the tests group by second."""
+    dashboard = grafana.load(path)
+    if path.stem not in DATABASES:
+        dashboard["time"]["from"] = "now-600s"
+    return dashboard
 
 
 def series_of(node: Daemon, query: str, database: str) -> list[dict[str, Any]]:
@@ -120,13 +129,14 @@ def series_of(node: Daemon, query: str, database: str) -> list[dict[str, Any]]:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("path", DASHBOARDS, ids=lambda path: path.stem)
-def test_every_query_returns_data(node: Daemon, path: Any) -> None:
-    dashboard = grafana.load(path)
+def test_every_query_returns_data(node: Daemon, path: Path) -> None:
+    dashboard = load_recent(path)
+    interval = "1m" if path.stem in DATABASES else "1s"
     database = DATABASES.get(path.stem, "")  # the data source's database; other databases are specified in the queries
     values = grafana.variables(dashboard, lambda query: series_of(node, query, database))
     assert all(values.values()), values
     empty = []
-    for title, query, alias in grafana.queries(dashboard, values, int(time.time() * 1000), "1s"):
+    for title, query, alias in grafana.queries(dashboard, values, int(time.time() * 1000), interval):
         found = series_of(node, query, database)
         shown = {value for series in found for row in series["values"] for value in row[1:]} - {None}
         name = title if not alias or "$" in alias else f"{title}: {alias}"
@@ -141,7 +151,7 @@ def test_every_query_returns_data(node: Daemon, path: Any) -> None:
 @pytest.mark.parametrize("name", ["cluster", "node"])
 def test_panels_show_no_value_for_period_without_metrics(node: Daemon, name: str) -> None:
     """A range that ends in the future looks like an outage that has lasted since the last stored metrics."""
-    dashboard = grafana.load(REPOSITORY / "packaging" / "grafana" / f"{name}.json")
+    dashboard = load_recent(REPOSITORY / "packaging" / "grafana" / f"{name}.json")
     values = grafana.variables(dashboard, lambda query: series_of(node, query, ""))
     for panel in dashboard["panels"]:
         end_ms = int(time.time() * 1000) + 60_000

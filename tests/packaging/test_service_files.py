@@ -104,7 +104,9 @@ def test_logrotate_accepts_its_file(tmp_path: Path) -> None:
     log = tmp_path / "dsdb.log"
     log.write_text("line\n")
     rules = tmp_path / "dsdb"
-    rules.write_text((PACKAGING / "logrotate" / "dsdb").read_text().replace("/var/log/dsdb/", f"{tmp_path}/"))
+    packaged = (PACKAGING / "logrotate" / "dsdb").read_text()
+    assert "maxsize 100M" in packaged
+    rules.write_text(packaged.replace("/var/log/dsdb/", f"{tmp_path}/").replace("maxsize 100M", "maxsize 100k"))
     rules.chmod(0o644)
     result = run("logrotate", "--debug", "--state", tmp_path / "state", rules)
     assert result.returncode == 0, result.stderr
@@ -112,7 +114,7 @@ def test_logrotate_accepts_its_file(tmp_path: Path) -> None:
     # Rotation must work more than once a day, because logrotate checks the size only when it runs.
     for number in (1, 2, 3):
         with log.open("r+b") as file:
-            file.truncate(101 << 20)
+            file.truncate(101 << 10)
         turned = run("logrotate", "--state", tmp_path / "state", rules)
         assert (turned.returncode, turned.stderr) == (0, "")
         assert log.read_text() == ""

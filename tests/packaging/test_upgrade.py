@@ -1,4 +1,8 @@
-"""Tests of installation, upgrade and removal of the Debian package on a machine with systemd."""
+"""Tests of installation, upgrade and removal of the Debian package on a machine with systemd.
+
+These tests are about the maintainer scripts, so they install a copy of the package in which /usr/lib/dsdb is a link to
+libraries that are unpacked only once. ``test_deb.py`` installs, upgrades and removes the unmodified package.
+"""
 
 from __future__ import annotations
 
@@ -8,7 +12,14 @@ import pytest
 
 from tests.packaging.hosts import Host
 
-INSTALL = "dpkg --force-depends --install dist/dsdb_*.deb"
+REPACK = """\
+dpkg-deb --raw-extract dist/dsdb_*.deb unpacked
+mv unpacked/usr/lib/dsdb /usr/lib/dsdb-unpacked
+ln -s dsdb-unpacked unpacked/usr/lib/dsdb
+sed -i '\\| usr/lib/dsdb/|d' unpacked/DEBIAN/md5sums
+dpkg-deb -Znone --build unpacked linked.deb
+"""
+INSTALL = "dpkg --force-depends --install linked.deb"
 RESTART = "try-restart dsdb.service"
 WITH_DAEMON = """\
 setpriv --reuid=dsdb --regid=dsdb --clear-groups dsdbd -config /etc/dsdb/dsdb.conf >/run/dsdbd.log 2>&1 &
@@ -37,6 +48,7 @@ def machine(host: Host) -> Host:
     """A host with a simulated systemd. The module's tests share it, and are largely independent of each other."""
     host.path("/usr/local/sbin/systemctl").write_text(SYSTEMCTL)
     host.run("chmod 755 /usr/local/sbin/systemctl; mkdir -p /run/systemd/system")
+    host.run(REPACK)
     return host
 
 
