@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import shutil
 import sys
+from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import pytest
@@ -19,9 +20,16 @@ pytestmark = [
     pytest.mark.slow,
     pytest.mark.skipif(shutil.which("java") is None, reason="java is not installed"),
 ]
+JAVA_OPTIONS = (
+    "-XX:TieredStopAtLevel=1 -XX:CompileThresholdScaling=5 -XX:+UnlockDiagnosticVMOptions "
+    "-XX:-BytecodeVerificationRemote -XX:+UseSerialGC -XX:MetaspaceSize=256m -Xmn256m"
+)
+"""Options for a short-lived JVM, which spends most of its time loading and compiling classes."""
 SETTINGS = {
-    # Use only the fast JIT compiler tier.
-    "spark.driver.extraJavaOptions": "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC",
+    "spark.driver.extraJavaOptions": JAVA_OPTIONS,
+    "spark.sql.adaptive.enabled": "false",
+    "spark.sql.artifact.isolation.enabled": "false",
+    "spark.sql.codegen.factoryMode": "NO_CODEGEN",
     "spark.sql.codegen.wholeStage": "false",
     "spark.sql.session.timeZone": "Asia/Tokyo",
     "spark.sql.shuffle.partitions": "1",
@@ -33,8 +41,14 @@ HOUR_S, HOURS = 3600, 24 * 14
 
 
 @pytest.fixture
-def spark(monkeypatch: pytest.MonkeyPatch) -> Iterator[Any]:
+def spark(monkeypatch: pytest.MonkeyPatch, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Any]:
     sql = pytest.importorskip("pyspark.sql", reason="pyspark is not installed; .ci/run shows how")
+    # Spark's six kinds of Python workers would each compile PySpark from the archive in SPARK_HOME/python. Without that
+    # directory, they import the installed package, which has bytecode.
+    home = tmp_path_factory.mktemp("spark")
+    for name in ("bin", "jars"):
+        (home / name).symlink_to(Path(sql.__file__).parents[1] / name)
+    monkeypatch.setenv("SPARK_HOME", str(home))
     monkeypatch.setenv("PYTHONPATH", str(REPOSITORY / "client"))
     monkeypatch.setenv("PYSPARK_PYTHON", sys.executable)
     monkeypatch.setenv("SPARK_LOCAL_IP", "127.0.0.1")
