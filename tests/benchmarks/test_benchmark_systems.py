@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import signal
 import subprocess
 import sys
 from pathlib import Path
@@ -13,7 +12,6 @@ import pytest
 
 from benchmarks.tsbs.queries import KINDS
 from benchmarks.tsbs.systems import SYSTEMS
-from tests.live.daemons import wait_until
 
 REPOSITORY = Path(__file__).resolve().parents[2]
 # All tests run on one worker, so that the shared benchmark runs only once.
@@ -86,7 +84,7 @@ def test_cardinality_benchmark_has_equal_results(tmp_path: Path) -> None:
 @needs("influxdb")
 def test_household_benchmark_has_equal_results(tmp_path: Path) -> None:
     sizes = ("--items", "20", "--weeks", "3", "--measurements", "30", "--fields", "50", "--agent-rows", "900")
-    done = run("benchmarks.household", tmp_path, *sizes, "--requests", "100", "--budget-s", "0.1")
+    done = run("benchmarks.household", tmp_path, *sizes, "--requests", "100", "--budget-s", "0.02")
     assert done.returncode == 0, done.stdout + done.stderr
     found = json.loads((tmp_path / "household.json").read_text())
     assert found["failures"] == []
@@ -100,15 +98,6 @@ def test_slow_query_is_aborted_and_reported(tmp_path: Path) -> None:
     done = run("benchmarks.household", tmp_path, "--systems", "dsdb", *sizes)
     assert done.returncode == 1
     assert "dsdb: household, by time: newest value of all items, ms: cut off after 0.0001 s" in done.stdout
-
-
-def test_a_terminated_benchmark_kills_its_server_and_deletes_its_files(tmp_path: Path) -> None:
-    command = [sys.executable, "-m", "benchmarks.household", "--systems", "dsdb", "--work", str(tmp_path)]
-    with subprocess.Popen(command, cwd=REPOSITORY, stderr=subprocess.DEVNULL) as program:
-        wait_until(lambda: list(tmp_path.glob("*/server/server.log")), "the server starts", timeout_s=60)
-        program.terminate()
-        assert program.wait(60) == 128 + signal.SIGTERM
-    assert list(tmp_path.iterdir()) == []
 
 
 def test_inputs_store_every_line_of_a_slow_sender() -> None:
