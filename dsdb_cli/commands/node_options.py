@@ -32,7 +32,7 @@ _ID_COUNTS = ("no node IDs", "one node ID", "two node IDs (old and new)")
 
 @dataclass(frozen=True, slots=True)
 class NodeOptions:
-    """The options of `dsdb node`. Node IDs that the command does not take are 0."""
+    """The options of `dsdb node`. A node ID is 0 if the subcommand does not use it."""
 
     server: ServerOptions
     command: str

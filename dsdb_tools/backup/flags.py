@@ -191,7 +191,7 @@ def parse_restore(args: Sequence[str], environ: Mapping[str, str]) -> RestoreOpt
         raise ShellError("-database is required to restore under a new name")
     number = parsed.text("number")
     if number and not (number.isascii() and number.isdecimal()):
-        raise UsageError(f'invalid value "{number}" for flag -number: expected the number NN of a manifest meta.NN')
+        raise UsageError(f'invalid value "{number}" for flag -number: expected a backup number (the NN in meta.NN)')
     at = parsed.text("at")
     if at and number:
         raise UsageError("-at and -number both select a backup: use only one of them")
@@ -253,7 +253,7 @@ def _keep(parsed: Parsed) -> int:
     keep = parsed.integer("keep")
     if keep < 0 or (keep == 0 and "keep" in parsed.values):
         raise UsageError(
-            f'invalid value "{keep}" for flag -keep: must be at least 1, because the new backup is counted'
+            f'invalid value "{keep}" for flag -keep: must be at least 1, because the count includes the new backup'
         )
     if keep and parsed.text("since"):
         raise UsageError(

@@ -40,7 +40,7 @@ def open_parquet(path: Path) -> ExportedFile:
         raise NotAsExported(f"it cannot be read: {error}") from error
     if any(_metadata(field).get("dsdb.role") == "version" for field in schema):
         raise SourceError(
-            f"{path} is a segment of a DSDB node and may contain deleted and overwritten values. Pass the node's "
+            f"{path} is a DSDB segment file and may contain deleted and overwritten values. Pass the node's "
             "data directory to dsdb import, or the directory of a backup to dsdb restore."
         )
     metadata = _metadata(schema)

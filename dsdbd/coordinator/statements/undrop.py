@@ -130,10 +130,11 @@ async def _register_fields(entry: DroppedObject, back: Undropped, context: State
 
 
 async def _copy_back(entry: DroppedObject, back: Undropped, context: StatementContext) -> str:
-    """Copy points from the recreated object into the restored object, then drop the recreated object.
+    """Finish an UNDROP of a database or retention policy whose name was reused after the DROP.
 
-    Returns a note for the client. The recreated object is retained if some points could not be copied. Once dropped, it
-    can itself be restored with UNDROP.
+    The points written under the reused name are copied into the restored data. The newer database or retention policy
+    is then dropped, unless some points could not be copied; it can itself be restored with UNDROP. Returns a message
+    that reports the outcome to the client.
     """
     node = context.node
     await propagate_metadata(node, context.services.detector)

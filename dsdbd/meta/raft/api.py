@@ -49,8 +49,8 @@ class RaftTimings(msgspec.Struct, frozen=True):
             raise ValueError(f"the append period must be positive, not {self.append_period_s} s")
         if not self.election_timeout_s > 3 * self.append_period_s:
             raise ValueError(
-                f"the election timeout ({self.election_timeout_s} s) must be more than three append periods "
-                f"({self.append_period_s} s), or one lost heartbeat would start an election"
+                f"the election timeout ({self.election_timeout_s} s) must be more than three heartbeat intervals "
+                f"({self.append_period_s} s); otherwise one lost heartbeat would start an election"
             )
         if not self.append_period_s < self.leader_lease_s < self.election_timeout_s:
             raise ValueError(

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 SECOND_US = 1_000_000
 _DAY_US = 86_400 * SECOND_US
 _FIRST_US, _LAST_US = -62_135_596_800 * SECOND_US, 253_402_300_800 * SECOND_US
-"""The time range of the years 1 to 9999, in which dates are formatted with a four-digit year."""
+"""The range of timestamps (years 1 to 9999) that are formatted with a four-digit year."""
 _ZONE_RANGE_US = 9 * 10**15
 """The limit of the timestamp range (the years 1684 to 2255) for which UTC offsets are looked up.
 

@@ -260,9 +260,9 @@ def _interpolate(
 ) -> Column:
     """Fill gaps in a numeric column by linear interpolation, without extrapolating.
 
-    Integer results are truncated, so the arithmetic must follow InfluxDB 1.x exactly. It starts from the previous row
-    in result order and numbers each step by dividing the timestamp by the interval, rounding toward zero. A step may
-    therefore be skipped before 1970.
+    Integer results are truncated, so the arithmetic must follow InfluxDB 1.x exactly. Like InfluxDB, this starts from
+    the previous row in result order, and uses timestamp / interval, rounded toward zero, as the x coordinate. For
+    timestamps before 1970, that rounding can make adjacent buckets unevenly spaced.
     """
     column = take_or_missing(value, source)
     gaps = np.flatnonzero((source < 0) & (before >= 0) & (after >= 0))

@@ -313,7 +313,7 @@ class ShardOperations:
         everyone: tuple[Node | Tombstone, ...] = (*state.nodes, *state.tombstones)
         uuid = next((one.uuid for one in everyone if one.id == number), None)
         if uuid is None:
-            raise NotFound(f"node {number} not found: SHOW SERVERS lists the node IDs")
+            raise NotFound(f"node {number} not found; run SHOW SERVERS to list the node IDs")
         return Registrations(
             uuid,
             next((one for one in state.meta_nodes if one.uuid == uuid), None),

@@ -96,7 +96,10 @@ def extracting_regex(pattern: str, flags: str) -> Pattern:
         raise unsupported(f"the regular expression flags '{flags}'")
     found = translate_regex(pattern, ignore_case="i" in flags)
     if not found.is_unambiguous:
-        raise unsupported("extracting or replacing with these alternatives, repeated groups or non-greedy quantifiers")
+        raise unsupported(
+            "extracting or replacing text with a regular expression whose alternatives, repeated groups "
+            "or non-greedy quantifiers could match differently than in PostgreSQL"
+        )
     if "g" in flags and found.may_be_empty:
         raise unsupported("repeated matching of a regular expression that matches the empty string")
     return found

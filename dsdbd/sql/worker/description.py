@@ -71,7 +71,7 @@ _DECLARED |= {f"_{postgresql}": f"{name}[]" for postgresql, name in _DECLARED.it
 
 
 def describe(bound: BoundStatement, instance: Instance, declared_types: Sequence[str]) -> Description:
-    """Return the parameter types and result columns of a statement. Raises DuckDB's errors.
+    """Return the parameter types and result columns of a statement. Raises duckdb.Error.
 
     ``declared_types`` has the PostgreSQL type that the client declared for each parameter, or an empty string.
     """

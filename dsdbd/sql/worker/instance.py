@@ -131,7 +131,7 @@ class Instance:
         self._connection.unregister(name)
 
     def run(self, text: str, parameters: Parameters, batch_rows: int) -> Any:
-        """Return an Arrow reader that computes a statement's rows lazily. Raises DuckDB's errors."""
+        """Return an Arrow reader that computes a statement's rows lazily. Raises duckdb.Error."""
         statement = self._read_only_statement(text)
         try:
             relation = self._connection.sql(statement, params=parameters or None)
@@ -146,12 +146,12 @@ class Instance:
         return self._connection.execute(self._read_only_statement(text), parameters or None).to_arrow_reader(batch_rows)
 
     def column_names(self, text: str, parameters: Parameters) -> list[str]:
-        """Return the names of a statement's columns. Raises DuckDB's errors."""
+        """Return the names of a statement's columns. Raises duckdb.Error."""
         names: list[str] = self._connection.sql(self._read_only_statement(text), params=parameters or None).columns
         return names
 
     def describe(self, text: str, samples: Mapping[str, object]) -> Any:
-        """Return the Arrow schema of a statement's rows, given a value for each parameter. Raises DuckDB's errors."""
+        """Return the Arrow schema of a statement's rows, given a value for each parameter. Raises duckdb.Error."""
         parameters: Any = list(samples.values()) if all(map(str.isdecimal, samples)) else dict(samples)
         return (
             self._connection.sql(self._read_only_statement(text), params=parameters or None)
@@ -161,14 +161,14 @@ class Instance:
         )
 
     def parameter_types(self, text: str) -> dict[str, str]:
-        """Return the types of the parameters that the binder resolves. Raises DuckDB's errors."""
+        """Return the types of the parameters that the binder resolves. Raises duckdb.Error."""
         # The public API does not expose these types: duckdb_prepared_statements() reports UNKNOWN for every parameter,
         # and json_serialize_plan() rejects Arrow scans.
         parameters = self._connection._bind(self._read_only_statement(text))[2]
         return {name: str(kind) for name, kind in parameters if str(kind) not in ("UNKNOWN", "INVALID", '"NULL"')}
 
     def unparse(self, tree: object) -> str:
-        """Convert a syntax tree back to SQL text. Raises DuckDB's errors."""
+        """Convert a syntax tree back to SQL text. Raises duckdb.Error."""
         found = self._parser.execute("SELECT json_deserialize_sql(?)", [msgspec.json.encode(tree).decode()]).fetchall()
         return str(found[0][0])
 

@@ -120,7 +120,7 @@ class JoinedValues:
         return self._summaries[self._codes[measurement]]
 
     def series_numbers(self, measurement: str) -> Int64s:
-        """Return the ascending IDs of a measurement's series that have values."""
+        """Return the IDs of a measurement's series that have values, in ascending order."""
         parts = [
             self._series[slice(*self._field_runs[at : at + 2].tolist())] for at in self._field_indexes(measurement)
         ]

@@ -40,7 +40,7 @@ would be many times slower.
 _MIN_ROWS_FOR_WIDE_FILE = 32
 _LONG_STRING_BYTES = 256
 _MAX_LONG_STRINGS = 64
-"""The amount of string data, counted in long strings, above which a measurement may get its own segment file.
+"""The string data size, in units of ``_LONG_STRING_BYTES``, above which a measurement may get its own segment file.
 
 This applies only if its values average more than ``_LONG_STRING_BYTES``. Shared (multi-measurement) segments and their
 caches are sized by value count, which long strings would make inaccurate.
