@@ -64,6 +64,11 @@ def pytest_collection_finish() -> None:
     time.time, time.time_ns = _time, _time_ns
 
 
+def pytest_unconfigure() -> None:
+    """Let the interpreter free all objects at exit, so that DuckDB does not report them as leaked."""
+    gc.unfreeze()
+
+
 class _ByModule(LoadScopeScheduling):
     """Assigns whole modules to workers in alphabetical order, and each ``_TOGETHER`` directory to one worker."""
 

@@ -59,7 +59,7 @@ class Campaign:
         self.arguments = arguments
         self.work = Path(arguments.work)
         self._versions_ahead = False
-        environ = released_environ(self.work / "released") if arguments.scenario == "upgrade" else {}
+        environ = released_environ() if arguments.scenario == "upgrade" else {}
         self.cluster = FaultCluster(self.work, _DISK_BYTES, arguments.broken, environ)
         self.report: dict[str, Any] = {"seed": arguments.seed, "nodes": arguments.nodes, "rounds": []}
         self._most_resident_bytes = _MEMORY_BYTES

@@ -23,8 +23,23 @@ if TYPE_CHECKING:
 PROGRAM = shutil.which("chromium") or shutil.which("chromium-browser") or shutil.which("google-chrome")
 LOOPBACK_NAME = "dsdb.test"
 """A host name that the browser resolves to loopback but treats as remote: it sends no ``Sec-Fetch-*`` headers there."""
+_COSTLY_FEATURES = (
+    "BackForwardCache",
+    "InitialWebUI",
+    "PreloadTopChromeWebUI",
+    "ProactivelySwapBrowsingInstance",
+    "RenderDocument",
+    "SpareRendererForSitePerProcess",
+    "WebUIOmniboxAimPopup",
+    "WebUIOmniboxFullPopup",
+    "WebUIOmniboxPopup",
+    "WebUIReloadButton",
+)
+"""Features that start additional renderers for each window or navigation. Chromium ignores unknown names."""
 _FLAGS = (
     f"--host-resolver-rules=MAP {LOOPBACK_NAME} 127.0.0.1",
+    f"--disable-features={','.join(_COSTLY_FEATURES)}",
+    "--disable-site-isolation-trials",
     "--headless",
     "--disable-gpu",
     "--disable-quic",

@@ -70,15 +70,19 @@ def free_port(host: str = "127.0.0.1") -> int:
 
 
 def wait_until(condition: Callable[[], Any], what: str, timeout_s: float = 20.0, pause_s: float = 0.02) -> Any:
-    """Poll ``condition`` and return its first true value; fail with the message ``what`` after ``timeout_s``."""
-    deadline_s = time.monotonic() + timeout_s
+    """Poll ``condition`` and return its first true value; fail with the message ``what`` after ``timeout_s``.
+
+    The pause grows during a long wait, because polling takes CPU time from the daemons.
+    """
+    started_s = time.monotonic()
+    deadline_s = started_s + timeout_s
     while True:
         value = condition()
         if value:
             return value
         if time.monotonic() > deadline_s:
             raise AssertionError(f"not within {timeout_s:g}s: {what}")
-        time.sleep(pause_s)
+        time.sleep(max(pause_s, min(pause_s * 10, 0.2, (time.monotonic() - started_s) / 8)))
 
 
 def request(
@@ -195,7 +199,7 @@ class Daemon:
                 return False
 
         try:
-            wait_until(ready, f"{self.address} is ready", timeout_s)
+            wait_until(ready, f"{self.address} is ready", timeout_s, 0.04)
         except AssertionError as error:
             events = [line for line in self.log.splitlines() if "GET /ready" not in line]
             error.add_note("\n".join(["log:", *events[-20:]]))

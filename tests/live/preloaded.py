@@ -1,6 +1,6 @@
 """Starts test processes quickly by forking a preloaded process that has already imported all modules.
 
-Imports cost a daemon about a second of CPU time, the rest of its startup a hundredth of that, and the tests start
+Imports cost a daemon about a second of CPU time, the rest of its startup a quarter of that, and the tests start
 hundreds of daemons. A process that has only imported ``dsdbd.node`` therefore forks for each daemon. The child gets the
 requested command line, environment, directory, standard output and standard error, and continues like the installed
 executable. Test programs that are killed repeatedly are started in the same way.
@@ -304,6 +304,8 @@ def _preload(module: str) -> ModuleType:
     if module == "dsdbd.main" and hasattr(program, "quick_imports"):  # the first release imports nothing lazily
         with program.quick_imports():
             importlib.import_module("dsdbd.node")
+        for library in ("cryptography.x509", "encodings.idna", "prometheus_client"):
+            importlib.import_module(library)
     return program
 
 

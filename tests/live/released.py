@@ -22,7 +22,7 @@ FIRST_RELEASE = RELEASES["0.1.0"]
 _ROOT = Path(__file__).parents[2]
 
 
-def released_environ(directory: Path, version: str = "0.1.0") -> dict[str, str]:
+def released_environ(version: str = "0.1.0") -> dict[str, str]:
     """Return the environment variables that make a daemon or shell run a release.
 
     The optional compiled modules are not built, so the release runs their Python equivalents. If the commit is not

@@ -169,7 +169,7 @@ def policies(node: Daemon, database: str = "plant") -> list[list[Any]]:
 
 
 def test_parquet_export_of_the_previous_release(plant: Daemon, new: Daemon, tmp_path: Path, dsdb: Run) -> None:
-    environ = released_environ(tmp_path / "release", "0.2.0")
+    environ = released_environ("0.2.0")
     target = tmp_path / "out"
     assert dsdb("export", "-port", plant.http_port, "-format", "parquet", target, environ=environ).returncode == 0
     assert not list(target.rglob("*.json"))
@@ -259,7 +259,7 @@ def test_large_csv_file_with_line_ends_in_strings(old: Daemon, new: Daemon, tmp_
 
 @pytest.mark.parametrize("output_format", FORMATS)
 def test_names_that_line_protocol_cannot_express_are_reported(
-    plant: Daemon, new: Daemon, tmp_path: Path, dsdb: Run, output_format: str
+    plant: Daemon, new: Daemon, dsdb: Run, output_format: str
 ) -> None:
     execute(plant, 'SELECT flow INTO plant.raw."#pump" FROM plant.raw.pump')
     exported = dsdb("export", "-port", plant.http_port, "-format", output_format, "out")

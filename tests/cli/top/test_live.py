@@ -14,8 +14,6 @@ from tests.live.daemons import wait_until
 from tests.live.released import released_environ
 
 if TYPE_CHECKING:
-    from pathlib import Path
-
     from tests.cli.conftest import Run
     from tests.live.daemons import Cluster, Daemon
 
@@ -92,9 +90,8 @@ def test_batch_mode_prints_once_and_fails_if_node_is_down(
 def test_node_running_first_release_is_reported(
     cluster: Cluster,
     dsdb: Run,
-    tmp_path: Path,
 ) -> None:
-    old = cluster.add(environ=released_environ(tmp_path / "released")).start()
+    old = cluster.add(environ=released_environ()).start()
     printed = dsdb("top", "-port", old.http_port)
     assert "the connected node runs an older version" in printed.stdout, printed
     new = cluster.add(join=[old.meta_address]).start()

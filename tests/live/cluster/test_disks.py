@@ -15,8 +15,6 @@ from tests.live.daemons import wait_until
 from tests.live.released import released_environ
 
 if TYPE_CHECKING:
-    from pathlib import Path
-
     from tests.live.daemons import Cluster, Daemon
 
 pytestmark = pytest.mark.slow
@@ -268,8 +266,8 @@ def test_points_of_another_node_are_neither_adopted_nor_removed(cluster: Cluster
     assert len(first.servers()["data_nodes"]) == 1
 
 
-def test_first_release_directories_are_adopted_once(cluster: Cluster, tmp_path: Path) -> None:
-    environ = released_environ(tmp_path / "released")
+def test_first_release_directories_are_adopted_once(cluster: Cluster) -> None:
+    environ = released_environ()
     node = cluster.add(environ=environ).start()
     node.rows("CREATE DATABASE d")
     fill(node, 10)

@@ -156,8 +156,8 @@ def rows_or_none(daemon: Daemon, statement: str) -> list[list[Any]] | None:
 
 
 @pytest.mark.parametrize("version", RELEASES)
-def test_writes_and_deletes_continue_during_a_rolling_upgrade(cluster: Cluster, tmp_path: Path, version: str) -> None:
-    cluster.grow(3, environ=released_environ(tmp_path / "released", version))
+def test_writes_and_deletes_continue_during_a_rolling_upgrade(cluster: Cluster, version: str) -> None:
+    cluster.grow(3, environ=released_environ(version))
     # Version 0.1.0 cannot delete by value.
     conditions = BY_TIME_AND_TAG if version == "0.1.0" else (*BY_TIME_AND_TAG, "v = {}")
     with Traffic(cluster, conditions) as traffic:
@@ -199,7 +199,7 @@ def test_writes_and_deletes_continue_during_a_rolling_upgrade(cluster: Cluster, 
 
 
 def test_rolling_upgrade_keeps_all_points_and_raises_feature_level(cluster: Cluster, tmp_path: Path) -> None:
-    environ = released_environ(tmp_path / "released")
+    environ = released_environ()
     secret = tmp_path / "secret"
     secret.write_text("the secret of all nodes")
     secret.chmod(0o600)
@@ -269,8 +269,8 @@ def test_rolling_upgrade_keeps_all_points_and_raises_feature_level(cluster: Clus
     assert names == {"d", "live", "after_0", "after_1", "after_2"}
 
 
-def test_time_conditions_work_in_mixed_version_cluster(cluster: Cluster, tmp_path: Path) -> None:
-    cluster.grow(2, environ=released_environ(tmp_path / "released"))
+def test_time_conditions_work_in_mixed_version_cluster(cluster: Cluster) -> None:
+    cluster.grow(2, environ=released_environ())
     upgraded, other = cluster.daemons
     other.query("CREATE DATABASE d WITH REPLICATION 1 SHARD DURATION 1h; CREATE DATABASE copied WITH REPLICATION 2")
     lines = "\n".join(f"m,host=h{minute % 5} v={minute} {minute * 60 * 10**9}" for minute in range(600))

@@ -22,8 +22,6 @@ from tests.live.daemons import request, wait_until
 from tests.live.released import released_environ
 
 if TYPE_CHECKING:
-    from pathlib import Path
-
     from tests.live.daemons import Answer, Cluster, Daemon
 
 pytestmark = pytest.mark.slow
@@ -272,9 +270,9 @@ def test_node_joining_during_renewal_receives_new_secret(cluster: Cluster) -> No
     assert len(set().union(*map(accepted_by, cluster.daemons))) == 1
 
 
-def test_renewal_waits_for_the_end_of_a_rolling_upgrade(cluster: Cluster, tmp_path: Path) -> None:
+def test_renewal_waits_for_the_end_of_a_rolling_upgrade(cluster: Cluster) -> None:
     (new,) = form(cluster, 1)
-    old = add_with_secret(cluster, **released_environ(tmp_path / "released", "0.2.0")).start()
+    old = add_with_secret(cluster, **released_environ("0.2.0")).start()
     cluster.wait_servers(2)
     assert "runs an earlier version" in renew(new).json["error"]
     assert "only after all nodes are upgraded" in renew(old).json["error"]
@@ -359,8 +357,8 @@ def test_renewal_reports_stale_cluster_file(cluster: Cluster, capsys: pytest.Cap
     assert b"the file is stale" not in first.get("/health").body
 
 
-def test_non_voter_is_invited_back_by_older_version(cluster: Cluster, tmp_path: Path) -> None:
-    voter = add_with_secret(cluster, **released_environ(tmp_path / "released", "0.2.0")).start()
+def test_non_voter_is_invited_back_by_older_version(cluster: Cluster) -> None:
+    voter = add_with_secret(cluster, **released_environ("0.2.0")).start()
     node = add_with_secret(cluster)
     node.settings = {**node.settings, "meta": ["enabled = false"]}
     node.environ = {"DSDB_CLUSTER_ENCRYPTION": "always"}

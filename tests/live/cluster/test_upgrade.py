@@ -71,8 +71,8 @@ def check(node: Daemon, points: Points) -> None:
 
 
 @pytest.mark.parametrize("version", RELEASES)
-def test_released_data_opens_after_crash_and_remains_writable(cluster: Cluster, tmp_path: Path, version: str) -> None:
-    node = cluster.add(environ=released_environ(tmp_path / "released", version), settings=FLUSH_SOON).start()
+def test_released_data_opens_after_crash_and_remains_writable(cluster: Cluster, version: str) -> None:
+    node = cluster.add(environ=released_environ(version), settings=FLUSH_SOON).start()
     assert node.status()["version"] != VERSION
     points = fill(node, version)
     node.stop()
@@ -94,7 +94,7 @@ def test_released_data_opens_after_crash_and_remains_writable(cluster: Cluster, 
 
 @pytest.mark.parametrize("version", RELEASES)
 def test_full_and_incremental_backups_of_release_are_restored(cluster: Cluster, tmp_path: Path, version: str) -> None:
-    environ = released_environ(tmp_path / "released", version)
+    environ = released_environ(version)
     old = cluster.add(environ=environ, settings=FLUSH_SOON).start()
 
     def back_up_with_the_release() -> None:
@@ -122,5 +122,5 @@ def test_missing_release_fails_in_ci(
     monkeypatch.setenv("CI", ci)
     monkeypatch.setenv("GIT_DIR", str(tmp_path / "no history"))
     with pytest.raises((pytest.fail.Exception, pytest.skip.Exception), match="cannot extract version") as raised:
-        released_environ(tmp_path)
+        released_environ()
     assert raised.type is outcome

@@ -9,8 +9,6 @@ import pytest
 from tests.live.released import RELEASES, released_environ
 
 if TYPE_CHECKING:
-    from pathlib import Path
-
     from tests.live.daemons import Cluster
 
 pytestmark = pytest.mark.slow
@@ -19,8 +17,8 @@ WEEK_NS = 7 * 24 * 3600 * 10**9
 
 
 @pytest.mark.parametrize("version", RELEASES)
-def test_every_node_lists_the_series_of_all_nodes(cluster: Cluster, tmp_path: Path, version: str) -> None:
-    (old,) = cluster.grow(1, environ=released_environ(tmp_path / "released", version))
+def test_every_node_lists_the_series_of_all_nodes(cluster: Cluster, version: str) -> None:
+    (old,) = cluster.grow(1, environ=released_environ(version))
     new = cluster.add(join=[old.meta_address]).start()
     cluster.wait_servers(2)
     old.rows("CREATE DATABASE d WITH REPLICATION 1")

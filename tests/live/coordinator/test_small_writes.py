@@ -16,8 +16,6 @@ from tests.live.daemons import wait_until
 from tests.live.released import released_environ
 
 if TYPE_CHECKING:
-    from pathlib import Path
-
     from tests.live.daemons import Cluster, Daemon
 
 pytestmark = [pytest.mark.slow]
@@ -70,8 +68,8 @@ def test_owners_get_small_writes_in_batches(cluster: Cluster) -> None:
     )
 
 
-def test_concurrent_agents_in_a_cluster_with_the_previous_release(cluster: Cluster, tmp_path: Path) -> None:
-    old = cluster.add(environ=released_environ(tmp_path / "old", "0.2.0")).start()
+def test_concurrent_agents_in_a_cluster_with_the_previous_release(cluster: Cluster) -> None:
+    old = cluster.add(environ=released_environ("0.2.0")).start()
     new, other = (cluster.add(join=[old.meta_address]).start() for _ in range(2))
     cluster.wait_servers(3)
     new.query("CREATE DATABASE d WITH REPLICATION 2")

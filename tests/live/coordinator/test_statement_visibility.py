@@ -12,8 +12,6 @@ from tests.live.coordinator.test_running_queries import Stalled
 from tests.live.released import released_environ
 
 if TYPE_CHECKING:
-    from pathlib import Path
-
     from tests.live.daemons import Cluster, Daemon
 
 pytestmark = pytest.mark.slow
@@ -35,8 +33,8 @@ def markers(node: Daemon, user: str, path: str = "/query") -> set[str]:
     return set(re.findall(r"marker-([\w-]+)", node.get(path, q=text, db="shop", **login(user)).body.decode()))
 
 
-def test_statements_are_hidden_from_other_users(cluster: Cluster, tmp_path: Path) -> None:
-    old = cluster.add(settings=SETTINGS, environ=released_environ(tmp_path / "old", "0.2.0")).start()
+def test_statements_are_hidden_from_other_users(cluster: Cluster) -> None:
+    old = cluster.add(settings=SETTINGS, environ=released_environ("0.2.0")).start()
     new, other = (cluster.add(settings=SETTINGS, join=[old.meta_address]).start() for _ in range(2))
     new.query("CREATE USER root WITH PASSWORD 'Sesame' WITH ALL PRIVILEGES")
     new.rows(

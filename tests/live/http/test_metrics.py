@@ -178,7 +178,7 @@ def test_database_names_are_visible_only_to_administrators(cluster: Cluster) -> 
 
 
 def test_released_metric_names_are_still_exported(cluster: Cluster, page: str) -> None:
-    released = cluster.add(environ=released_environ(cluster.root / "released")).start()
+    released = cluster.add(environ=released_environ()).start()
     joined = cluster.add(environ=released.environ, join=[released.meta_address]).start()
     wait_until(lambda: b"dsdb_peer{" in released.get("/metrics").body, "the other node is known")
 

@@ -75,8 +75,8 @@ def has_samples_in_wal(node: Daemon) -> bool:
     return any(b"\x93\x06\xcf" in path.read_bytes() for path in (node.root / "wal").rglob("*") if path.is_file())
 
 
-def test_samples_during_and_after_an_upgrade(cluster: Cluster, tmp_path: Path) -> None:
-    environ = released_environ(tmp_path / "released")
+def test_samples_during_and_after_an_upgrade(cluster: Cluster) -> None:
+    environ = released_environ()
     nodes = cluster.grow(3, environ=environ, settings=QUICK)
     nodes[0].query("CREATE DATABASE d WITH REPLICATION 2 SHARD DURATION 1h")
     port = free_port()

@@ -71,7 +71,7 @@ def _change_randomly(node: Daemon, rng: random.Random, steps: int) -> None:
 @pytest.mark.parametrize(("seed", "release"), [(1, ""), *enumerate(RELEASES, 2)])
 def test_import_matches_data_of_killed_node(cluster: Cluster, target: Daemon, seed: int, release: str) -> None:
     rng = random.Random(seed)
-    environ = released_environ(cluster.root / "release", release) if release else {}
+    environ = released_environ(release) if release else {}
     node = cluster.add(environ=environ).start()
     node.rows("CREATE DATABASE d")
     write(node, "\n".join(f"large,h=h{row % 7} v={row} {row}" for row in range(20_000)))

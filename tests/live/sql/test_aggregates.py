@@ -6,7 +6,6 @@ import math
 import random
 from collections.abc import Iterator
 from itertools import product
-from pathlib import Path
 from typing import Any
 
 import pyarrow as pa
@@ -119,8 +118,8 @@ def test_inequality_joins_avoid_nested_loops(nodes: tuple[Daemon, Daemon]) -> No
         assert "Join" in row["explain_value"] and "Nested" not in row["explain_value"]
 
 
-def test_pushdown_falls_back_to_scan_for_owner_on_previous_release(cluster: Cluster, tmp_path: Path) -> None:
-    old = cluster.add(environ=released_environ(tmp_path / "old", "0.2.0")).start()
+def test_pushdown_falls_back_to_scan_for_owner_on_previous_release(cluster: Cluster) -> None:
+    old = cluster.add(environ=released_environ("0.2.0")).start()
     new = cluster.add(join=[old.meta_address]).start()
     cluster.wait_servers(2)
     new.query("CREATE DATABASE db WITH REPLICATION 1")
