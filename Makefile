@@ -62,7 +62,7 @@ check: lint types layers  ## run the static checks, and the fast tests of the pa
 # Many tests wait for daemons, so there are more workers than cores, and mypy runs at the same time.
 test: lint layers $(if $(PACKAGE),,docs)  ## run everything that CI runs; for one package: make test PACKAGE=storage/index
 	$(BIN)/mypy & types=$$!; \
-	$(BIN)/pytest -n 3 --hypothesis-profile=quick --durations=30 $(TESTS); tests=$$?; \
+	$(BIN)/pytest -n 4 --hypothesis-profile=quick --durations=30 $(TESTS); tests=$$?; \
 	wait $$types && exit $$tests
 
 # SEED and N select the random statements.

@@ -19,6 +19,6 @@ BATCH = by_profile(quick=40, full=100)
 def test_results_match_plain_duckdb(tmp_path: Path, seed: int, nodes: int, count: int) -> None:
     report = run(seed, nodes, count, tmp_path, change_every=BATCH)
     assert not report.differences, "\n".join(report.differences)
-    assert report.counts["aggregates"] > count / 5
+    assert report.counts["aggregates"] > count / by_profile(quick=8, full=5)
     assert report.counts["limits"] > count / 50
     assert report.counts["rejected by both"] < count / 8

@@ -62,7 +62,7 @@ def test_simple8b_word_holds_240_ones() -> None:
 
 def test_run_length_above_block_limit_is_rejected() -> None:
     block = bytes([REPEATED << 4]) + bytes(8) + varint(1) + varint(MAX_BLOCK_POINTS + 1)
-    with pytest.raises(CorruptBlock, match="100001 values"):
+    with pytest.raises(CorruptBlock, match=r"value count \(100001\)"):
         count_numbers(block, times=True)
 
 
