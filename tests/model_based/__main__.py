@@ -20,14 +20,13 @@ def main() -> int:
     parser.add_argument("--nodes", type=int, choices=(1, 3), default=1, help="three nodes use two replicas")
     parser.add_argument("--thresholds", choices=MODES, default="mixed", help="the size thresholds of the storage")
     parser.add_argument("--steps", type=int, default=100)
-    parser.add_argument("--percent", type=int, default=100, help="share of the queries after each step but the last")
     parser.add_argument("--seconds", type=float, default=math.inf, help="start no step after this time")
     parser.add_argument("--keep", type=Path, metavar="DIR", help="keep the data and logs in this new directory")
     options = parser.parse_args()
     if options.keep and options.keep.exists():
         parser.error(f"{options.keep} already exists")
     signal.signal(signal.SIGTERM, signal.default_int_handler)  # so that the daemons are stopped
-    scenario = Scenario(options.seed, options.nodes, options.thresholds, options.steps, options.percent)
+    scenario = Scenario(options.seed, options.nodes, options.thresholds, options.steps)
     with tempfile.TemporaryDirectory(prefix="dsdb-model-") as temporary:
         try:
             done = run(scenario, Path(options.keep or temporary).absolute(), time.monotonic() + options.seconds)

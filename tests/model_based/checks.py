@@ -29,13 +29,8 @@ REPEATS = 3
 _SHOWN_ROWS = 8
 
 
-def check(
-    source: random.Random, reference: Reference, system: System, changed: str, *, everything: bool, percent: int
-) -> None:
-    """Compare all points and the schema, and run a sample of the other queries, or all of them if ``everything``.
-
-    Only ``percent`` of these queries run, but the points of the changed measurement are always compared.
-    """
+def check(source: random.Random, reference: Reference, system: System, changed: str, *, everything: bool) -> None:
+    """Compare all points and the schema, and run a sample of the other queries, or all of them if ``everything``."""
     if not reference.policies:
         _run(source.choice(system.nodes), queries.Query("show", "SHOW DATABASES", dict))
         return
@@ -47,33 +42,25 @@ def check(
     snapshot = queries.Snapshot(reference.points)
     chosen = queries.show_queries(snapshot, sorted(reference.policies))
     focus = changed or source.choice(sorted({name for name, _ in snapshot.series} & {*MEASUREMENTS}) or MEASUREMENTS)
-    required = set()
     for policy in sorted(reference.policies):
         for name in dict.fromkeys((focus, *MEASUREMENTS)):
             table = snapshot.table(policy, name)
             if name != focus and not table.points:
                 continue
             is_focus = name == focus and bool(table.points)
-            selects = sample(queries.influxql_queries(table), 1, 4 * is_focus)
-            if name == focus:
-                required.add(selects[0].text)
-            chosen += selects
+            chosen += sample(queries.influxql_queries(table), 1, 4 * is_focus)
             chosen += sample(queries.sql_queries(table), int(is_focus), int(is_focus))
         chosen += sample(queries.regex_queries(snapshot, policy), 1, 1)
         chosen += sample(queries.remote_read_queries(snapshot, policy), 0, 1)
     # A query may sort or cache rows, which changes the path that the next query takes.
     source.shuffle(chosen)
-    for query, node in [(query, source.choice(system.nodes)) for query in chosen]:
-        if source.randrange(100) < percent:
-            _run(node, query)
-        elif query.text in required:
-            _run(node, query, once=True)
+    for query in chosen:
+        _run(source.choice(system.nodes), query)
 
 
-def _run(node: Node, query: Query, *, once: bool = False) -> None:
+def _run(node: Node, query: Query) -> None:
     verified = None
-    is_planned = query.text.startswith("SELECT") and query.protocol != "sql"
-    repeats = 1 if once else REPEATS if is_planned else 2
+    repeats = REPEATS if query.text.startswith("SELECT") and query.protocol != "sql" else 2
     for attempt in range(1, repeats + 1):
         before_ns = time.time_ns()
         status, body = _send(node, query)

@@ -28,8 +28,6 @@ class Scenario(NamedTuple):
     nodes: int
     thresholds: str
     steps: int
-    percent: int = 100
-    """The share of the queries that run after each step except the last."""
 
     def arguments(self) -> list[str]:
         return [word for name, value in self._asdict().items() for word in (f"--{name}", str(value))]
@@ -53,8 +51,7 @@ def run(scenario: Scenario, root: Path, deadline_s: float = math.inf) -> Counter
                     node.disconnect()  # before the daemon closes an idle connection
                 name, changed = operations.step()
                 source = random.Random(f"{scenario.seed} {step}")
-                percent = 100 if step == scenario.steps else scenario.percent
-                check(source, reference, system, changed, everything=step % 50 == 0, percent=percent)
+                check(source, reference, system, changed, everything=step % 50 == 0)
                 done[name] += 1
     except Exception as error:
         problem = str(error) if isinstance(error, Difference) else traceback.format_exc()

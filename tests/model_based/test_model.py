@@ -6,7 +6,6 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from tests.helpers.examples import by_profile
 from tests.model_based.run import Scenario, run
 
 if TYPE_CHECKING:
@@ -25,6 +24,6 @@ SCENARIOS = (
 )
 
 
-@pytest.mark.parametrize("scenario", SCENARIOS, ids=lambda scenario: "-".join(map(str, scenario[:4])))
+@pytest.mark.parametrize("scenario", SCENARIOS, ids=lambda scenario: "-".join(map(str, scenario)))
 def test_query_results_match_the_model(scenario: Scenario, tmp_path: Path) -> None:
-    assert run(scenario._replace(percent=by_profile(quick=12, full=100)), tmp_path).total() == scenario.steps
+    assert run(scenario, tmp_path).total() == scenario.steps
