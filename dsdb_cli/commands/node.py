@@ -59,12 +59,12 @@ _LIST_HEADER = ("DATA", "META", "TCP", "STATE", "SHARDS", "INCOMING", "LEAVING",
 _DONE = {
     "add": "node {node} has its share of the shards",
     "drain": "node {node} no longer owns any shards",
-    "cancel": "node {node} keeps its current shards; its pending shard transfers were cancelled",
+    "cancel": "node {node} keeps its current shards; any pending transfers were cancelled",
     "remove": "node {node} was removed",
     "replace": "node {node} was replaced by node {to} and removed",
     "rebalance": "the shards are balanced",
     "pause": "node {node} is paused and can be stopped now; dsdb node resume {node} ends the pause",
-    "resume": "node {node} is no longer paused",
+    "resume": "node {node} is not paused",
 }
 
 
@@ -322,7 +322,7 @@ def _leaving_lines(plan: Mapping[str, Any]) -> list[str]:
     if not leaving:
         return []
     names = " and ".join(f"{node['role']} node {node['id']}" for node in leaving)
-    lines = [f"then {names} {'leaves' if len(leaving) == 1 else 'leave'} the cluster"]
+    lines = [f"{names} will leave the cluster"]
     votes = plan.get("votes_left")
     if votes is not None and any(node["role"] == "meta" for node in leaving):
         # At most five meta nodes are voters.

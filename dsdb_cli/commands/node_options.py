@@ -67,7 +67,9 @@ def parse_node(args: Sequence[str], environ: Mapping[str, str]) -> NodeOptions:
         raise UsageError(f"{wrong}: expected one of {', '.join(NODE_COMMANDS)}")
     numbers = [] if show_help else [_node_id(text) for text in texts]
     if not show_help and len(numbers) != NODE_COMMANDS[command]:
-        raise UsageError(f"dsdb node {command} takes {_ID_COUNTS[NODE_COMMANDS[command]]}, not {len(numbers)}")
+        raise UsageError(
+            f"dsdb node {command} takes {_ID_COUNTS[NODE_COMMANDS[command]]}, but got {len(numbers) or 'none'}"
+        )
     if "for" in values and command != "pause":
         raise UsageError(f"-for applies only to dsdb node pause, not to {command}")
     if "dry-run" in values and command in LOSS_COMMANDS:

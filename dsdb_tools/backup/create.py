@@ -155,7 +155,7 @@ class Backup:
 
     def _report_removal(self, removal: Removal) -> None:
         if removal.removed:
-            self._report(f"removed older backups, keeping the newest {self._options.keep}: {_names(removal.removed)}")
+            self._report(f"older backups removed by -keep {self._options.keep}: {_names(removal.removed)}")
         if removal.in_use:
             self._report(
                 f"older backups that a restore is reading are kept until the next backup: {_names(removal.in_use)}"

@@ -18,7 +18,7 @@ WORDING = {
     "the policy that this name stands for is called": "this name is an alias for the retention policy",
     "to drop it with all its points, name it so": "to drop that retention policy and all its points, use its real name",
     "exists: bring back what was dropped under another name, with AS": (
-        "already exists: use UNDROP with AS to restore the dropped data under another name"
+        "already exists: specify an unused name with AS to restore the dropped data"
     ),
     "nothing that was dropped has the id": "no dropped object has the ID",
     "bring it back first, or give these points a new one by AS": (

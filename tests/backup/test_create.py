@@ -105,7 +105,7 @@ def test_older_backups_are_removed_when_the_new_one_is_complete(address: str, no
         back_up(address, kept)
         node.modified_ns += 1
     said = back_up(address, "-keep", "2", kept)
-    assert "removed older backups, keeping the newest 2: meta.00" in said
+    assert "older backups removed by -keep 2: meta.00" in said
     assert sorted(path.name for path in kept.iterdir()) == [
         "db.autogen.00001.01",
         "db.autogen.00001.02",
@@ -114,7 +114,7 @@ def test_older_backups_are_removed_when_the_new_one_is_complete(address: str, no
     ]
     # Files of an older backup are kept if the new backup references them.
     said = back_up(address, "-keep", "1", kept)
-    assert "removed older backups, keeping the newest 1: meta.01, meta.02" in said
+    assert "older backups removed by -keep 1: meta.01, meta.02" in said
     assert sorted(path.name for path in kept.iterdir()) == ["db.autogen.00001.02", "meta.03"]
 
 

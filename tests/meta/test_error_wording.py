@@ -16,6 +16,6 @@ def test_reworded_phrase_occurs_in_a_stored_error(phrase):
 
 def test_names_and_influxdb_errors_are_unchanged():
     assert for_display(refusals.name_taken("database", "d").message) == (
-        "database d already exists: use UNDROP with AS to restore the dropped data under another name"
+        "database d already exists: specify an unused name with AS to restore the dropped data"
     )
     assert for_display(refusals.database_not_found("d").message) == "database not found: d"

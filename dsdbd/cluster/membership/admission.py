@@ -90,7 +90,8 @@ def refusal(state: MetaState, request: JoinRequest) -> DSDBError | None:
         if tombstone.uuid == request.uuid and not gave_up and not _registered(state, request.uuid):
             return NodeRemoved(
                 f"this node was removed from the cluster as {tombstone.role.value} node {tombstone.id}. To add "
-                f"the host again as a new node, stop the daemon, {MOVE_ASIDE}, and start it with -join."
+                f"the host again as a new node, make sure that the daemon is stopped, {MOVE_ASIDE}, and start the "
+                "daemon with its cluster file or with -join."
             )
     wanted: list[tuple[Role, str]] = []
     if request.meta_http_addr:

@@ -11,6 +11,7 @@ from dsdbd.coordinator.statements import continuous_queries, undrop, users
 from dsdbd.errors import NotFound, RequestError
 from dsdbd.influxql import ast
 from dsdbd.meta import commands
+from dsdbd.meta.error_wording import for_display
 from dsdbd.meta.refusals import policy_named_by_alias
 from dsdbd.meta.state import lookups
 from dsdbd.meta.state.lookups import resolve_policy
@@ -103,7 +104,7 @@ def _drop(statement: ast.Statement, node: LocalNode) -> commands.Command | None:
             owner = state.databases.get(database)
             policy = None if owner is None else resolve_policy(owner, name)
             if policy is not None and policy.name != name:
-                raise NotFound(policy_named_by_alias(name, policy.name).message)
+                raise NotFound(for_display(policy_named_by_alias(name, policy.name).message))
             if policy is not None or not now:
                 return commands.DropRetentionPolicy(database, name, undrop.undrop_period_ns(node, now=now))
         case ast.DropShard(shard_id, now):

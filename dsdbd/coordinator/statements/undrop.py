@@ -12,7 +12,7 @@ from dsdbd.coordinator.reads.read_options import ReadOptions
 from dsdbd.coordinator.statements.context import rows_of, table_rows
 from dsdbd.coordinator.statements.select_into import SelectInto
 from dsdbd.coordinator.writes.field_types import split_fields
-from dsdbd.errors import DSDBError, NotFound, RequestError
+from dsdbd.errors import DSDBError, MetaRejected, NotFound, RequestError
 from dsdbd.influxql import ast
 from dsdbd.influxql.format.expressions import to_text
 from dsdbd.meta import commands, show_tables
@@ -82,7 +82,12 @@ async def undrop(statement: ast.Statement, context: StatementContext) -> list[Se
     node = context.node
     entry = _chosen(statement, node.metadata.state)
     beside = "" if statement.target else f"{_restored_name(entry)}_since_{entry.id}"
-    result = await node.metadata.propose(commands.Undrop(entry.id, statement.target or "", beside))
+    try:
+        result = await node.metadata.propose(commands.Undrop(entry.id, statement.target or "", beside))
+    except MetaRejected as error:
+        if error.message.startswith("database not found"):
+            raise MetaRejected(f"{error.message}; restore or create a database with that name first") from error
+        raise
     back = result.value
     assert isinstance(back, Undropped)
     log.info("dropped object restored", kind=entry.kind.value, name=lookups.dropped_name(entry), database=back.database)
@@ -164,10 +169,12 @@ async def _copy_back(entry: DroppedObject, back: Undropped, context: StatementCo
     refused = sum(points.count for points in refused_points)
     note = (
         f"{quantity(written - refused, 'point')} written since the drop "
-        f"{'was' if written - refused == 1 else 'were'} copied into the restored object"
+        f"{'was' if written - refused == 1 else 'were'} copied into the restored "
+        f"{'database' if entry.kind is DroppedKind.DATABASE else 'retention policy'}"
     )
     if refused:
-        return f"{note}; {refused} could not be copied and remain in {back.beside}: {refused_points[0].reason}"
+        verb = "remains" if refused == 1 else "remain"
+        return f"{note}; {refused} could not be copied and {verb} in {back.beside}: {refused_points[0].reason}"
     await node.metadata.propose(drop)
     return note
 

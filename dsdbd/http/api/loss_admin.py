@@ -56,7 +56,7 @@ class LossAdmin:
         uuids = {one.uuid for one in state.nodes if one.id == node_id}
         peer = next((one for one in state.data_nodes if one.uuid in uuids), None)
         if peer is None:
-            raise NotFound(f'data node {node_id} not found; run "dsdb node list" to see the node IDs')
+            raise NotFound(f'data node {node_id} not found; run "dsdb node list" to see the IDs of the data nodes')
         try:
             body = await self._node.peers.call(peer.tcp_addr, "POST", f"/internal/{command}", b"", timeout_s=_TIMEOUT_S)
         except UnknownRoute as error:

@@ -121,7 +121,7 @@ def test_bucket_backups_are_created_listed_verified_and_removed(
     assert "backing up metastore to s3://backups/all/meta.00" in back_up(address, place)
     again = back_up(address, "-keep", "1", place)
     assert any("newly copied: 0 files" in line for line in again)
-    assert "removed older backups, keeping the newest 1: meta.00" in again
+    assert "older backups removed by -keep 1: meta.00" in again
     assert program.run(["restore", "-list", place], {}) == program.run(["restore", "-verify", place], {}) == 0
     shown = capsys.readouterr()
     assert shown.out.startswith("meta.01 ") and "1 file, 2 rows, all intact" in shown.err

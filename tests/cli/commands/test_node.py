@@ -25,9 +25,9 @@ def test_flags_may_precede_or_follow_node_ids() -> None:
     [
         ("", "dsdb node needs a command: expected one of list, add"),
         ("ad 4", 'unknown command "ad"'),
-        ("add", "takes one node ID, not 0"),
-        ("replace 4", r"takes two node IDs \(old and new\), not 1"),
-        ("list 4", "takes no node IDs, not 1"),
+        ("add", "takes one node ID, but got none"),
+        ("replace 4", r"takes two node IDs \(old and new\), but got 1"),
+        ("list 4", "takes no node IDs, but got 1"),
         ("add four", '"four" is not a valid node ID'),
         ("add 0", '"0" is not a valid node ID'),
         ("drain 4 -for 4h", "-for applies only to dsdb node pause, not to drain"),
@@ -90,13 +90,13 @@ def test_plan_lists_leaving_nodes_and_remaining_meta_nodes() -> None:
     assert plan_lines({**plan, "notes": ["shards 1 cannot be read"]}) == ["shards 1 cannot be read"]
     assert plan_lines({**plan, "leaves": leaves, "votes_left": 2}) == [
         "no shards need to move",
-        "then data node 4 and meta node 3 leave the cluster",
+        "data node 4 and meta node 3 will leave the cluster",
         "remaining meta nodes: 2; metadata changes are impossible while any of them is down",
     ]
     assert plan_lines({**plan, "leaves": leaves, "votes_left": 4})[-1].endswith("with up to 1 of them down")
     assert plan_lines({**plan, "leaves": leaves[:1], "votes_left": 3}) == [
         "no shards need to move",
-        "then data node 4 leaves the cluster",
+        "data node 4 will leave the cluster",
     ]
 
 

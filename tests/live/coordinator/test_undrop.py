@@ -189,3 +189,20 @@ def test_oldest_dropped_data_is_deleted_first_on_low_disk_space(cluster: Cluster
     must(node, "UNDROP DATABASE newer")
     assert must(node, "SELECT count(v) FROM newer..m") == [[0, 20_000]]
     assert [row[2] for row in must(node, "SHOW DROPPED")] == ["newest"], "no more than was needed"
+
+
+def test_rejected_drop_and_undrop_explain_what_to_do(cluster: Cluster) -> None:
+    node = cluster.add().start()
+
+    def error(statement: str) -> str:
+        return node.query(statement)["results"][0]["error"]
+
+    node.rows("CREATE DATABASE d; CREATE DATABASE taken")
+    assert node.write("m v=1 1", db="d").status == 204
+    assert 'is an alias for the retention policy "autogen"' in error('DROP RETENTION POLICY "default" ON d')
+    node.rows("DROP RETENTION POLICY autogen ON d; DROP DATABASE d")
+    assert "specify an unused name with AS" in error("UNDROP DATABASE d AS taken")
+    node.rows("UNDROP DATABASE d AS other")
+    assert "restore or create a database with that name first" in error("UNDROP RETENTION POLICY autogen ON d")
+    node.rows("CREATE DATABASE d; UNDROP RETENTION POLICY autogen ON d")
+    assert must(node, "SELECT v FROM m") == [[1, 1]]
