@@ -46,10 +46,10 @@ def installed_systems(names: str) -> tuple[str, ...]:
     """
     chosen = names.split(",")
     if strange := set(chosen) - set(SYSTEMS):
-        sys.exit(f"no system is called {min(strange)}; there are {', '.join(SYSTEMS)}")
+        sys.exit(f"unknown system {min(strange)}; choose from {', '.join(SYSTEMS)}")
     missing = {name: reason for name in chosen if (reason := SYSTEMS[name].missing())}
     for reason in missing.values():
-        print_progress(f"LEFT OUT: {reason}")
+        print_progress(f"SKIPPED: {reason}")
     found = tuple(name for name in chosen if name not in missing)
     return found or sys.exit("none of the systems is installed")
 
@@ -63,7 +63,7 @@ def machine() -> dict[str, Any]:
         "load_average": os.getloadavg()[0],
         "date": time.strftime("%Y-%m-%d %H:%M:%S"),
     }
-    print_progress(f"load average before: {found['load_average']:.1f} on {found['processors']} processors")
+    print_progress(f"initial load average: {found['load_average']:.1f} on {found['processors']} cores")
     return found
 
 

@@ -63,15 +63,15 @@ def cardinality_queries(series: int, points: int) -> list[CardinalityQuery]:
     one = f"s{series // 2}"
     return [
         CardinalityQuery(
-            "tag values, 1,000 of them", 'SHOW TAG VALUES FROM sensor WITH KEY = "kind"', label("kind", "sensor_value")
+            "tag values, 1,000 distinct", 'SHOW TAG VALUES FROM sensor WITH KEY = "kind"', label("kind", "sensor_value")
         ),
         CardinalityQuery(
-            "tag values of a thousandth of the series",
+            "tag values for 0.1% of the series",
             "SHOW TAG VALUES FROM sensor WITH KEY = id WHERE \"kind\" = 'k7'",
             label("id", 'sensor_value{kind="k7"}'),
         ),
         CardinalityQuery(
-            "tag values, one of each series", "SHOW TAG VALUES FROM sensor WITH KEY = id", label("id", "sensor_value")
+            "tag values, unique per series", "SHOW TAG VALUES FROM sensor WITH KEY = id", label("id", "sensor_value")
         ),
         CardinalityQuery(
             "one series",
@@ -79,7 +79,7 @@ def cardinality_queries(series: int, points: int) -> list[CardinalityQuery]:
             instant(f'max(max_over_time(sensor_value{{id="{one}"}}[{span_s}s])) by (kind)'),
         ),
         CardinalityQuery(
-            "series of one of 1,000 values",
+            "series with one of 1,000 tag values",
             'SELECT max(value) FROM sensor WHERE "kind" = \'k7\' GROUP BY "kind"',
             instant(f'max(max_over_time(sensor_value{{kind="k7"}}[{span_s}s])) by (kind)'),
         ),
@@ -89,12 +89,14 @@ def cardinality_queries(series: int, points: int) -> list[CardinalityQuery]:
             instant(f'max(max_over_time(sensor_value{{id=~"s[0-9]*77"}}[{span_s}s])) by (kind)'),
         ),
         CardinalityQuery(
-            "all series by a tag of 1,000 values",
+            "all series grouped by a tag with 1,000 values",
             'SELECT mean(value) FROM sensor GROUP BY "kind"',
             instant(f"avg(avg_over_time(sensor_value[{span_s}s])) by (kind)"),
         ),
         CardinalityQuery(
-            "count of all", "SELECT count(value) FROM sensor", instant(f"sum(count_over_time(sensor_value[{span_s}s]))")
+            "count of all points",
+            "SELECT count(value) FROM sensor",
+            instant(f"sum(count_over_time(sensor_value[{span_s}s]))"),
         ),
     ]
 
@@ -134,24 +136,25 @@ def measure(
         print_progress(f"{system.name}: {name}: {value:,.4g}")
 
     empty_bytes = system.usage().rss_bytes
-    for name in ("new", "known"):
+    for name in ("new", "existing"):
         before_s = system.usage().cpu_s
         loaded = worker.load(name, system.write_target(), _CONNECTIONS)
         record(f"write, {name} series, rows/s", loaded["rows"] / loaded["elapsed_s"])
-        record(f"write, {name} series, server CPU, µs a row", (system.usage().cpu_s - before_s) * 1e6 / loaded["rows"])
+        cpu_us = (system.usage().cpu_s - before_s) * 1e6 / loaded["rows"]
+        record(f"write, {name} series, server CPU, µs per row", cpu_us)
     used = system.usage()
     record("memory after writing, bytes", used.rss_bytes)
-    record("memory after writing, bytes a series", (used.rss_bytes - empty_bytes) / series)
-    record("memory while writing, highest, bytes", used.peak_rss_bytes)
+    record("memory after writing, bytes per series", (used.rss_bytes - empty_bytes) / series)
+    record("peak memory while writing, bytes", used.peak_rss_bytes)
     if not system.durable:
         system.settle()  # otherwise it would lose rows, and the queries would read less data
     system.kill()
-    record("start after kill -9, s", system.start())
-    record("written out and merged after, s", system.settle())
-    record("disk, bytes a series", system.data_bytes() / series)
-    record("stop, s", system.stop())
-    record("start after a stop, s", system.start())
-    record("memory after the start, bytes", system.usage().rss_bytes)
+    record("startup after kill -9, s", system.start())
+    record("flush and compaction, s", system.settle())
+    record("disk, bytes per series", system.data_bytes() / series)
+    record("shutdown, s", system.stop())
+    record("startup after a clean shutdown, s", system.start())
+    record("memory after startup, bytes", system.usage().rss_bytes)
     with system.connect() as connection:
         for query in cardinality_queries(series, points):
             taken_ms = []
@@ -162,11 +165,11 @@ def measure(
             if response is not None:
                 responses[system.name, query.name] = response
                 record(f"{query.name}: first, ms", taken_ms[0])
-                record(f"{query.name}: again, ms", sorted(taken_ms[1:])[_HOT_RUNS // 2])
+                record(f"{query.name}: repeated, ms", sorted(taken_ms[1:])[_HOT_RUNS // 2])
     used = system.usage()
-    record("memory after the questions, bytes", used.rss_bytes)
-    record("memory after the questions, bytes a series", (used.rss_bytes - empty_bytes) / series)
-    record("memory with the questions, highest, bytes", used.peak_rss_bytes)
+    record("memory after the queries, bytes", used.rss_bytes)
+    record("memory after the queries, bytes per series", (used.rss_bytes - empty_bytes) / series)
+    record("peak memory during the queries, bytes", used.peak_rss_bytes)
     return found
 
 
@@ -210,7 +213,7 @@ def main() -> None:
         first = Workload(options.series, 1, _INTERVAL_S)
         worker.make("new", "series", first, _BATCH_ROWS)
         rest = Workload(options.series, max(1, options.points - 1), _INTERVAL_S, start_ns=first.end_ns)
-        worker.make("known", "series", rest, _BATCH_ROWS)
+        worker.make("existing", "series", rest, _BATCH_ROWS)
         for name in systems:
             with fresh_server(name, Path(directory) / name, options.quiet_s, failures) as system:
                 figures[name] = measure(system, worker, options.series, rest.ticks + 1, responses)

@@ -92,7 +92,7 @@ def main() -> None:
     options = parser.parse_args()
     stop_servers_on_signal()
     compile_modules()
-    print_line(f"load average before: {os.getloadavg()[0]:.1f} on {os.cpu_count()} processors")
+    print_line(f"initial load average: {os.getloadavg()[0]:.1f} on {os.cpu_count()} cores")
     with tempfile.TemporaryDirectory() as name:
         root = Path(name)
         print_line("single node, process start to ready:", median_max(start_times(root, options.rounds)))
@@ -103,9 +103,9 @@ def main() -> None:
             cluster.wait_servers(3)
             print_line("join, process start to ready:", median_max(whole_s))
             print_line("join, listening to ready:", median_max(own_s))
-            print_line("kill -9 of the leader to a new one:", median_max(failover_times(cluster, options.rounds)))
+            print_line("leader election after kill -9:", median_max(failover_times(cluster, options.rounds)))
             shares = idle_shares(cluster, options.idle_s)
-            print_line("idle processor use of each node:", ", ".join(f"{share:.1f} %" for share in shares))
+            print_line("idle CPU usage per node:", ", ".join(f"{share:.1f} %" for share in shares))
         finally:
             cluster.close()
 

@@ -160,13 +160,13 @@ def measure(system: _Listening, load: str, names: int, rate: int, seconds: float
     counters = system.counters("udp" if load == "udp" else "graphite")
     told = {name: counters[name] for name in ("packetsLost", "pointsDropped", "pointsParseFail") if counters.get(name)}
     return [
-        f"{load}, {f'{rate:,} lines/s' if rate else 'as fast as it goes'}",
+        f"{load}, {f'{rate:,} lines/s' if rate else 'maximum rate'}",
         system.name,
         number(lines / sent_s),
         number(stored / (changed_s - began_s)),
         number(changed_s - began_s - sent_s),
         f"{lines - stored:,} of {lines:,}",
-        ", ".join(f"{name} {count:,}" for name, count in told.items()) or "nothing",
+        ", ".join(f"{name} {count:,}" for name, count in told.items()) or "none",
         number(cpu_us),
     ]
 
@@ -190,10 +190,10 @@ def main() -> None:
             "system",
             "sent/s",
             "stored/s",
-            "stored after, s",
-            "not stored",
-            "the server says",
-            "its CPU, µs a line",
+            "storage lag, s",
+            "lines lost",
+            "server error counters",
+            "server CPU, µs per line",
         ]
     ]
     for load in arguments.only.split(","):

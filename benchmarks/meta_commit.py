@@ -34,9 +34,9 @@ async def measure(directory: Path, size: int, count: int) -> list[str]:
         await leader.ask("bench", 60, arguments={"count": 200, "clients": 8, "size": size})
         lines = [f"{f'commands of {size} bytes':<34}{'per second':>12}{'p50 ms':>9}{'p99 ms':>9}{'CPU ms':>9}"]
         for name, process, clients, number in (
-            ("1 client at the leader", leader, 1, count // 4),
+            ("1 client on the leader", leader, 1, count // 4),
             ("1 client via a follower", follower, 1, count // 4),
-            ("64 clients at the leader", leader, 64, count * 2),
+            ("64 clients on the leader", leader, 64, count * 2),
             ("64 clients via a follower", follower, 64, count * 2),
         ):
             before_s = await cpu_s(processes)

@@ -69,7 +69,7 @@ def run(*words: str | Path) -> None:
     """Run a command to completion. Raise ServerFailed with its output if it fails."""
     done = subprocess.run(list(map(str, words)), capture_output=True, text=True, errors="replace")
     if done.returncode:
-        raise ServerFailed(f"{words[0]} ended with {done.returncode}: {done.stdout[-500:]}{done.stderr[-500:]}")
+        raise ServerFailed(f"{words[0]} exited with status {done.returncode}: {done.stdout[-500:]}{done.stderr[-500:]}")
 
 
 def moves(source: Influxdb, exported: Path) -> dict[str, tuple[type[InfluxApi], Callable[[int], None]]]:
@@ -113,7 +113,7 @@ def measure(workload: Workload, work: Path) -> dict[str, float]:
 def report(seconds: dict[str, float]) -> Sequence[str]:
     """Return the results as the lines of a Markdown table."""
     rows = [f"| {name} | {found:.1f} | {found / seconds['influxdb']:.2f} |" for name, found in seconds.items()]
-    return ["| way | seconds | ratio |", "| --- | --- | --- |", *rows]
+    return ["| method | seconds | ratio |", "| --- | --- | --- |", *rows]
 
 
 def main() -> None:

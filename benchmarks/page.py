@@ -96,26 +96,26 @@ def main() -> None:
     parser.add_argument("--idle-s", type=float, default=60.0)
     options = parser.parse_args()
     stop_servers_on_signal()
-    print_line(f"load average before: {os.getloadavg()[0]:.1f} on {os.cpu_count()} processors")
+    print_line(f"initial load average: {os.getloadavg()[0]:.1f} on {os.cpu_count()} cores")
     browser = Browser()
     with tempfile.TemporaryDirectory() as name:
         daemon = Daemon(Path(name) / "node").start()
         try:
             fill(daemon)
             views = [first_view_ms(browser, daemon) for _ in range(options.rounds)]
-            print_line(f"first view: median {statistics.median(views):.0f} ms, slowest {max(views):.0f} ms")
+            print_line(f"page load: median {statistics.median(views):.0f} ms, max {max(views):.0f} ms")
             page = browser.new_page()
             page.open(daemon.url("/"))
             curves = [curve_ms(page, number) for number in range(options.rounds)]
             print_line(
-                f"a curve of {_POINTS:,} points: first {curves[0]:.0f} ms, median {statistics.median(curves):.0f} ms"
+                f"chart of {_POINTS:,} points: first {curves[0]:.0f} ms, median {statistics.median(curves):.0f} ms"
             )
             page.open("about:blank")
             alone = share_percent(daemon, options.idle_s)
             for view in _VIEWS:
                 page.open(daemon.url(f"/?{view}#{view}"))
                 share = share_percent(daemon, options.idle_s)
-                print_line(f"{view or 'start'} open: {share:.2f} % of a processor, {alone:.2f} % without the page")
+                print_line(f"{view or 'start'} open: {share:.2f} % CPU, {alone:.2f} % without the web UI")
         finally:
             daemon.kill()
             browser.close()

@@ -83,7 +83,7 @@ def measure(system: System, series: Sequence[bytes], scrapes: int, samples: int,
     path = "/api/v1/write" if isinstance(system, VictoriaMetrics) else f"/api/v1/prom/write?db={system.database}"
     values = [0.0 if place % 10 == 1 else float(place) for place in range(len(series))]
     system.create_database()
-    for name, part in (("first scrape", range(1)), ("others", range(1, scrapes))):
+    for name, part in (("first scrape", range(1)), ("later scrapes", range(1, scrapes))):
         requests = [
             f"POST {path} HTTP/1.1\r\nHost: {HOST}\r\n{_HEADERS}\r\nContent-Length: {len(body)}\r\n\r\n".encode() + body
             for scrape in part

@@ -94,8 +94,8 @@ def measure_cpu(root: Path, options: argparse.Namespace) -> None:
         finally:
             cluster.close()
         found.append(cost_us)
-        print_line(f"cpu: {count} node(s), {count} copies: {cost_us:.2f} us a row, {rate:,.0f} rows/s acknowledged")
-    print_line(f"cpu: three copies at quorum take {found[1] / found[0]:.2f} times the processor time of one node")
+        print_line(f"cpu: {count} node(s), {count} replica(s): {cost_us:.2f} µs/row, {rate:,.0f} rows/s acknowledged")
+    print_line(f"cpu: three replicas at quorum use {found[1] / found[0]:.2f} times the CPU time of one node")
 
 
 def measure_encryption(root: Path, options: argparse.Namespace) -> None:
@@ -118,10 +118,10 @@ def measure_encryption(root: Path, options: argparse.Namespace) -> None:
     cost_us = {mode: statistics.median(cost for cost, _ in pairs) for mode, pairs in found.items()}
     rate = {mode: statistics.median(rows for _, rows in pairs) for mode, pairs in found.items()}
     for mode in clusters:
-        print_line(f"secrecy: encryption {mode}: {cost_us[mode]:.2f} us a row, {rate[mode]:,.0f} rows/s acknowledged")
+        print_line(f"secrecy: encryption {mode}: {cost_us[mode]:.2f} µs/row, {rate[mode]:,.0f} rows/s acknowledged")
     print_line(
-        f"secrecy: encrypted writes take {cost_us['always'] / cost_us['never']:.2f} times the processor time and reach "
-        f"{rate['always'] / rate['never']:.2f} times the rate"
+        f"secrecy: encrypted writes use {cost_us['always'] / cost_us['never']:.2f} times the CPU time and reach "
+        f"{rate['always'] / rate['never']:.2f} times the throughput"
     )
 
 
@@ -199,12 +199,12 @@ def report_switch(what: str, fault_s: float, end_s: float, writes: list[Sample],
     failed_writes, failed_reads = (sum(not one.good for one in some) for some in (during, asked))
     normal_ms = ms(before, 99)
     print_line(
-        f"switch: a node is {what}: writes at quorum p99 {ms([one.took_s for one in during], 99):.0f} ms, "
-        f"longest {ms([one.took_s for one in during], 100):.0f} ms ({normal_ms:.0f} ms before), "
-        f"{failed_writes} of {len(during)} failed, normal after {back_to_normal_s(during, fault_s, normal_ms):.1f} s"
+        f"switch: node {what}: writes at quorum p99 {ms([one.took_s for one in during], 99):.0f} ms, "
+        f"max {ms([one.took_s for one in during], 100):.0f} ms (p99 before: {normal_ms:.0f} ms), "
+        f"{failed_writes} of {len(during)} failed, recovered in {back_to_normal_s(during, fault_s, normal_ms):.1f} s"
     )
     print_line(
-        f"switch: a node is {what}: reads p99 {ms([one.took_s for one in asked], 99):.0f} ms "
+        f"switch: node {what}: reads p99 {ms([one.took_s for one in asked], 99):.0f} ms "
         f"({ms([one.took_s for one in reads if one.began_s < fault_s], 99):.0f} ms before), "
         f"{failed_reads} of {len(asked)} failed"
     )
@@ -272,7 +272,9 @@ def measure_owner(root: Path, options: argparse.Namespace) -> None:
                         taken[name].append(time.perf_counter() - began_s)
                     assert response.status == 200 and b'"error"' not in response.body[-500:], response.body[:200]
             here, there = (statistics.median(taken[name]) * 1e3 for name in ("owner", "other"))
-            print_line(f"owner: {kind}: {here:.1f} ms at the owner, {there:.1f} ms elsewhere, {there / here:.2f} times")
+            print_line(
+                f"owner: {kind}: {here:.1f} ms on an owner, {there:.1f} ms on a non-owner, ratio {there / here:.2f}"
+            )
     finally:
         cluster.close()
 
@@ -336,7 +338,7 @@ def wait_for_copies(node: Daemon, began_s: float) -> CopyTimes:
         if not moves:
             return CopyTimes(sum(sizes.values()), files_s, time.monotonic() - began_s)
         time.sleep(0.2)
-    raise AssertionError("the copy does not come to its end")
+    raise AssertionError("the shard transfer did not finish")
 
 
 def report_copy(times: CopyTimes, used_s: Iterable[float], directories: list[Path]) -> None:
@@ -347,13 +349,13 @@ def report_copy(times: CopyTimes, used_s: Iterable[float], directories: list[Pat
     size_mb = times.file_bytes / 1e6
     on_disk = [sum(one.stat().st_size for one in there.rglob("*.parquet")) / 1e6 for there in directories]
     print_line(
-        f"copy: {size_mb:.0f} MB of files were there after {times.files_s:.1f} s, {size_mb / times.files_s:.0f} MB/s, "
-        f"and counted after {times.owners_s:.1f} s, {size_mb / times.owners_s:.0f} MB/s, beside live writes"
+        f"copy: {size_mb:.0f} MB of files copied in {times.files_s:.1f} s, {size_mb / times.files_s:.0f} MB/s, "
+        f"ownership after {times.owners_s:.1f} s, {size_mb / times.owners_s:.0f} MB/s, with concurrent writes"
     )
     print_line(
-        f"copy: processor time of the two owners and of the new node meanwhile: "
-        f"{', '.join(f'{used:.1f}' for used in used_s)} s; files of the lost node {on_disk[0]:.0f} MB, "
-        f"of the new one {on_disk[1]:.0f} MB"
+        f"copy: CPU time of the two owners and the new node: "
+        f"{', '.join(f'{used:.1f}' for used in used_s)} s; disk usage: lost node {on_disk[0]:.0f} MB, "
+        f"new node {on_disk[1]:.0f} MB"
     )
 
 
@@ -362,9 +364,9 @@ def report_write_latency(samples: list[Sample], began_s: float, times: CopyTimes
     before = [one.took_s for one in samples if one.began_s < began_s]
     during = [one.took_s for one in samples if began_s <= one.began_s < began_s + times.owners_s]
     print_line(
-        f"copy: live writes at quorum: median {ms(before, 50):.1f} ms before, {ms(during, 50):.1f} ms meanwhile, "
+        f"copy: live writes at quorum: median {ms(before, 50):.1f} ms before, {ms(during, 50):.1f} ms during, "
         f"{ms(during, 50) / ms(before, 50):.2f} times; p99 {ms(before, 99):.0f} and {ms(during, 99):.0f} ms; "
-        f"{stats['rows'] / stats['elapsed_s']:,.0f} rows/s beside, "
+        f"{stats['rows'] / stats['elapsed_s']:,.0f} rows/s, "
         f"{sum(not one.good for one in samples)} of {len(samples)} failed"
     )
 
@@ -413,7 +415,7 @@ def apply_change(node: Daemon, change: dict[str, Any]) -> None:
 def main() -> None:
     """Run the selected parts and print the results."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--only", default=",".join(_PARTS), help="of " + ", ".join(_PARTS))
+    parser.add_argument("--only", default=",".join(_PARTS), help="comma-separated parts to run: " + ", ".join(_PARTS))
     parser.add_argument("--seconds", type=float, default=10.0)
     parser.add_argument("--hosts", type=int, default=100)
     parser.add_argument("--copy-rows", type=int, default=5_000_000, help="rows to store before the node is replaced")
@@ -424,7 +426,7 @@ def main() -> None:
     parser.add_argument("--unlimited", action="store_true", help="do not throttle shard transfers")
     options = parser.parse_args()
     stop_servers_on_signal()
-    print_line(f"load average before: {os.getloadavg()[0]:.1f} on {os.cpu_count()} processors")
+    print_line(f"initial load average: {os.getloadavg()[0]:.1f} on {os.cpu_count()} cores")
     measures = {
         "cpu": measure_cpu,
         "switch": measure_switch,

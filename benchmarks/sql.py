@@ -88,7 +88,7 @@ def run_query(daemon: Daemon, path: str, text: str, **parameters: str) -> None:
 
 def compare_queries(daemon: Daemon, files: duckdb.DuckDBPyConnection, workload: Workload, runs: int) -> None:
     """Print the median latency of each query type in InfluxQL, in SQL and in DuckDB."""
-    print_line(f"{'question':24}{'InfluxQL':>10}{'SQL':>10}{'files':>10}   SQL / InfluxQL, SQL / files")
+    print_line(f"{'query':24}{'InfluxQL':>10}{'SQL':>10}{'files':>10}   SQL / InfluxQL, SQL / files")
     for kind in KINDS:
         selected = queries(kind, workload, runs + 2)
         influxql = median_ms(lambda query: run_query(daemon, "/query", query.influxql, epoch="ns"), selected)
@@ -122,7 +122,7 @@ def measure_connections(port: int, runs: int) -> None:
         start_s = time.perf_counter()
         psycopg.connect(f"host=127.0.0.1 port={port} dbname=telegraf user=anna").close()
         times.append((time.perf_counter() - start_s) * 1e3)
-    print_line(f"connecting with psycopg: {statistics.median(times):.1f} ms, the first time {times[0]:.1f} ms")
+    print_line(f"connecting with psycopg: {statistics.median(times):.1f} ms, first connection {times[0]:.1f} ms")
 
 
 def main() -> None:

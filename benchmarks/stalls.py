@@ -115,12 +115,12 @@ def measure(cluster: Cluster, options: argparse.Namespace) -> None:
     print_line(
         f"written at quorum: {rows / elapsed_s:,.0f} rows/s, p99 {loaded['p99_ms']:.0f} ms, {loaded['retries']} retries"
     )
-    print_line(f"questions: {asked['asked']}, failed {asked['failed']}, median {asked['median_s'] * 1e3:.0f} ms")
-    print_line(f"processor time of the three nodes: {sum(used_s) / rows * 1e6:.1f} us a row, questions included")
+    print_line(f"queries: {asked['asked']}, failed {asked['failed']}, median {asked['median_s'] * 1e3:.0f} ms")
+    print_line(f"CPU time of the three nodes: {sum(used_s) / rows * 1e6:.1f} µs per row, including queries")
     for number, seen in enumerate(maxima, 1):
         lags = ", ".join(f"{name} {value * 1e3:.0f} ms" for name, value in seen.worst_s.items())
-        print_line(f"node {number}: worst {lags}")
-    print_line(f"a process that only waits woke up {late_s * 1e3:.0f} ms late at worst")
+        print_line(f"node {number}: maximum delays: {lags}")
+    print_line(f"maximum wake-up delay of an idle process: {late_s * 1e3:.0f} ms")
     print_line(f"elections: {len(set().union(*(seen.terms for seen in maxima))) - 1}")
 
 
@@ -132,7 +132,7 @@ def main() -> None:
     parser.add_argument("--connections", type=int, default=2)
     options = parser.parse_args()
     stop_servers_on_signal()
-    print_line(f"load average before: {os.getloadavg()[0]:.1f} on {os.cpu_count()} processors")
+    print_line(f"initial load average: {os.getloadavg()[0]:.1f} on {os.cpu_count()} cores")
     with tempfile.TemporaryDirectory() as name:
         cluster = Cluster(Path(name))
         try:

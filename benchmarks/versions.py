@@ -80,7 +80,7 @@ def install(commit: str, directory: Path) -> dict[str, str]:
 def expect_status(status: int, wanted: int) -> None:
     """Raise RuntimeError for an unexpected HTTP status, because timing a failed request is meaningless."""
     if status != wanted:
-        raise RuntimeError(f"a daemon answered {status}")
+        raise RuntimeError(f"a daemon returned status {status}")
 
 
 def ingest(connection: Connection, turn: int) -> int:
@@ -112,8 +112,8 @@ def small_queries(connection: Connection, turn: int) -> int:
 
 
 PARTS: dict[str, Callable[[Connection, int], int]] = {
-    "a row of many": ingest,
-    "a write of one point": small_writes,
+    "a row in a large batch": ingest,
+    "a single-point write": small_writes,
     "a small query": small_queries,
 }
 

@@ -63,7 +63,7 @@ def plan(arguments: argparse.Namespace) -> Plan:
     """Build the benchmark plan from the command-line options. Exit if a part or system is unknown."""
     parts = tuple(arguments.only.split(","))
     if strange := set(parts) - set(PARTS):
-        sys.exit(f"no part is called {min(strange)}; there are {', '.join(PARTS)}")
+        sys.exit(f"unknown part {min(strange)}; choose from {', '.join(PARTS)}")
 
     def items(number: int, weeks: int, points: int) -> Workload:
         return Workload(number, weeks * points, WEEK_S // points, start_ns=MONDAY_NS, seed=arguments.seed)
@@ -94,14 +94,14 @@ def main() -> None:
         run.measure()
     failures = run.failures + run.differences()
     title = (
-        f"{arguments.items:,} items, {arguments.weeks} weeks, {arguments.points_a_week} points a week; "
-        f"{where['processors']} processors, load average {where['load_average']:.1f} before, {where['date']}"
+        f"{arguments.items:,} items, {arguments.weeks} weeks, {arguments.points_a_week} points per week; "
+        f"{where['processors']} cores, initial load average {where['load_average']:.1f}, {where['date']}"
     )
     walls, cpus = (
         markdown(table(planned.systems, [Line(*named) for named in figures.items()]))
         for figures in (run.figures, run.cpu_figures)
     )
-    text = f"{title}\n\n{walls}\nProcessor time of the servers:\n\n{cpus}"
+    text = f"{title}\n\n{walls}\nServer CPU time:\n\n{cpus}"
     text += "".join(f"\n- FAILED {failure}" for failure in failures) + ("\n" if failures else "")
     document = {"machine": where, "title": title, "figures": run.figures, "cpu": run.cpu_figures, "failures": failures}
     write_results(arguments.out, "household", document, text)

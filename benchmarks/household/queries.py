@@ -43,25 +43,25 @@ def household_queries(workload: Workload) -> list[QueryTemplate]:
         return f"time >= {workload.end_ns - span_s * 10**9} AND time < {workload.end_ns}"
 
     return [
-        QueryTemplate("newest value of one item", 'SELECT last(value) FROM "{item}"'),
-        QueryTemplate("newest value of all items", "SELECT last(value) FROM /.*/"),
-        QueryTemplate("newest point of one item, ORDER BY", 'SELECT * FROM "{item}" ORDER BY time DESC LIMIT 1'),
+        QueryTemplate("latest value of one item", 'SELECT last(value) FROM "{item}"'),
+        QueryTemplate("latest value of all items", "SELECT last(value) FROM /.*/"),
+        QueryTemplate("latest point of one item, ORDER BY", 'SELECT * FROM "{item}" ORDER BY time DESC LIMIT 1'),
         QueryTemplate("SHOW TAG VALUES", "SHOW TAG VALUES WITH KEY = item"),
         QueryTemplate("SHOW SERIES", "SHOW SERIES"),
         QueryTemplate("SHOW MEASUREMENTS", "SHOW MEASUREMENTS"),
         QueryTemplate("SHOW FIELD KEYS", "SHOW FIELD KEYS"),
         QueryTemplate("count of all items", "SELECT count(value) FROM /.*/"),
         QueryTemplate(
-            "one item by day over a year",
+            "daily means of one item over a year",
             f'SELECT mean(value) FROM "{{item}}" WHERE {since(_YEAR_S)} GROUP BY time(1d)',
         ),
-        QueryTemplate("one item, points of a week", f'SELECT value FROM "{{item}}" WHERE {since(WEEK_S)}'),
+        QueryTemplate("raw points of one item over a week", f'SELECT value FROM "{{item}}" WHERE {since(WEEK_S)}'),
     ]
 
 
 def measurements_queries() -> list[QueryTemplate]:
     """Return the queries for the data set that has many measurements with few points."""
     return [
-        QueryTemplate("newest value of all measurements", "SELECT last(value) FROM /.*/"),
-        QueryTemplate("count of a tenth of the measurements", "SELECT count(value) FROM /^item_.*7$/"),
+        QueryTemplate("latest value of all measurements", "SELECT last(value) FROM /.*/"),
+        QueryTemplate("count of 10% of the measurements", "SELECT count(value) FROM /^item_.*7$/"),
     ]

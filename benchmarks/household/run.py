@@ -88,12 +88,12 @@ class Run:
             )
         if "sparse" in plan.parts:
             fields = replace(plan.household, hosts=plan.sparse_fields, ticks=1)
-            self._each("a field a line", "sparse", fields, self._import, rows=plan.sparse_fields)
+            self._each("one field per line", "sparse", fields, self._import, rows=plan.sparse_fields)
         if "agents" in plan.parts:
             for rows in (1_000, 100):
-                self._each(f"agents, {rows:,} lines a body", "devops", plan.agents, self._import, rows=rows)
+                self._each(f"agents, {rows:,} lines per request", "devops", plan.agents, self._import, rows=rows)
         if "one-point" in plan.parts:
-            self._each("one point a request", "household-by-time", plan.household, self._one_by_one)
+            self._each("one point per request", "household-by-time", plan.household, self._one_by_one)
 
     def _each(
         self, what: str, data: str, workload: Workload, phase: Any, *arguments: Any, rows: int = _BATCH_ROWS
@@ -127,38 +127,38 @@ class Run:
         limit_s = self.plan.import_limit_s
         loaded = self.worker.load(what, system.write_target(), self.plan.connections, limit_s)
         if loaded["rows"] < rows:
-            raise ServerFailed(f"{what}: import cut off after {limit_s:g} s: {loaded['rows']:,} of {rows:,} lines")
+            raise ServerFailed(f"{what}: import timed out after {limit_s:g} s: {loaded['rows']:,} of {rows:,} lines")
         more_bytes = system.usage().peak_rss_bytes - before.rss_bytes
-        self._record_cpu(system, f"{what}: import, µs a line", before.cpu_s, 1e6 / rows)
+        self._record_cpu(system, f"{what}: import, µs per line", before.cpu_s, 1e6 / rows)
         self._record(system, f"{what}: import, s", loaded["elapsed_s"])
         self._record(system, f"{what}: import, lines/s", rows / loaded["elapsed_s"])
-        self._record(system, f"{what}: import, more memory, MB", more_bytes / _MB)
+        self._record(system, f"{what}: import, memory increase, MB", more_bytes / _MB)
 
     def _import_and_stop(self, system: System, what: str, rows: int) -> None:
         """Import the data, then restart the server before it has flushed everything."""
         self._import(system, what, rows)
-        self._record(system, f"{what}: stop right after, s", system.stop(self.plan.limit_s))
-        self._record(system, f"{what}: start after that, s", system.start())
+        self._record(system, f"{what}: shutdown after the import, s", system.stop(self.plan.limit_s))
+        self._record(system, f"{what}: startup after the import, s", system.start())
 
     def _import_and_query(self, system: System, what: str, rows: int, questions: Sequence[QueryTemplate]) -> None:
         """Import the data, wait for the flush, run the queries, and repeat the first query after a restart."""
         self._import(system, what, rows)
         before_s = system.usage().cpu_s
-        written = f"{what}: written out and merged after, s"
+        written = f"{what}: flush and compaction, s"
         try:
             self._record(system, written, system.settle(self.plan.import_limit_s))
         except ServerFailed as error:
-            self._record_failure(system, written, f"{error}; asked nevertheless")
-        self._record_cpu(system, f"{what}: writing out and merging, s", before_s)
+            self._record_failure(system, written, f"{error}; running the queries anyway")
+        self._record_cpu(system, f"{what}: flush and compaction, s", before_s)
         self._record(system, f"{what}: disk, MB", system.data_bytes() / _MB)
         if not isinstance(system, InfluxApi):
             return
         for question in questions:
             self._repeat(system, what, question)
-        self._record(system, f"{what}: memory after the questions, MB", system.usage().rss_bytes / _MB)
-        self._record(system, f"{what}: stop, s", system.stop(self.plan.limit_s))
-        self._record(system, f"{what}: start, s", system.start())
-        self._repeat(system, f"{what}: first after a start", questions[0], runs=1)
+        self._record(system, f"{what}: memory after the queries, MB", system.usage().rss_bytes / _MB)
+        self._record(system, f"{what}: shutdown, s", system.stop(self.plan.limit_s))
+        self._record(system, f"{what}: startup, s", system.start())
+        self._repeat(system, f"{what}: first query after a restart", questions[0], runs=1)
 
     def _repeat(self, system: InfluxApi, what: str, question: QueryTemplate, runs: int | None = None) -> None:
         """Repeat a query until ``budget_s`` is used up. A timeout or an error is recorded as a failure."""
@@ -176,7 +176,7 @@ class Run:
                     if time.perf_counter() - began_s > self.plan.budget_s:
                         break
         except TimeoutError:
-            self._record_failure(system, name, f"cut off after {self.plan.limit_s:g} s")
+            self._record_failure(system, name, f"timed out after {self.plan.limit_s:g} s")
             return
         except FAILURES as error:
             self._record_failure(system, name, str(error))
@@ -189,7 +189,7 @@ class Run:
         before_s = system.usage().cpu_s
         count = min(rows, plan.one_point_requests)
         loaded = self.worker.one_by_one(what, system.write_target(), plan.one_point_connections, count)
-        self._record_cpu(system, f"{what}: µs a request", before_s, 1e6 / count)
+        self._record_cpu(system, f"{what}: µs per request", before_s, 1e6 / count)
         self._record(system, f"{what}: requests/s", count / loaded["elapsed_s"])
 
     def differences(self) -> list[str]:

@@ -17,8 +17,8 @@ _TABLES = {
     "dashboards and agents": {
         "live_panels_per_s": "panels/s",
         "live_panel_cpu_ms": "CPU per panel, ms",
-        "live_cores": "cores used",
-        "live_client_cores": "cores of the clients",
+        "live_cores": "server cores",
+        "live_client_cores": "client cores",
         **{f"live_{key}": title for key, title in _LATENCIES.items()},
     },
     "with a long report": {

@@ -65,9 +65,9 @@ def main() -> None:
         run.measure()
         compared = run.compared()
     title = (
-        f"{arguments.scale} hosts, {arguments.hours:g} h, a row each {arguments.interval_s} s, "
+        f"{arguments.scale} hosts, {arguments.hours:g} h, one row every {arguments.interval_s} s, "
         f"{arguments.values} values; "
-        f"{where['processors']} processors, load average {where['load_average']:.1f} before, {where['date']}"
+        f"{where['processors']} cores, initial load average {where['load_average']:.1f}, {where['date']}"
     )
     text = f"{title}\n\n{markdown(table(plan.systems, lines(run.figures)))}\n{comparison(compared, run.failures)}"
     document = {"machine": where, "title": title, "figures": run.figures, "answers": compared, "failures": run.failures}

@@ -79,7 +79,7 @@ class Connection:
     def _more(self) -> None:
         chunk = self._socket.recv(_RECEIVE_BYTES)
         if not chunk:
-            raise BadAnswer("the server closed the connection in the middle of an answer")
+            raise BadAnswer("the server closed the connection in the middle of a response")
         self._buffer += chunk
 
     def _take(self, size: int) -> bytes:
@@ -99,14 +99,14 @@ class Connection:
             self._more()
         head = self._take(end + 4)[:-2]
         if not head.startswith(b"HTTP/1.1 "):
-            raise BadAnswer(f"not an HTTP answer: {head[:80]!r}")
+            raise BadAnswer(f"not an HTTP response: {head[:80]!r}")
         status = int(head[9:12])
         if status == 204:
             return HttpResponse(status, head, b"")
         if (length := header(head, "Content-Length")) is not None:
             return HttpResponse(status, head, self._take(int(length)))
         if header(head, "Transfer-Encoding") != "chunked":
-            raise BadAnswer(f"an answer of unknown length: {head!r}")
+            raise BadAnswer(f"a response of unknown length: {head!r}")
         chunks = []
         while size := int(self._take_line().partition(b";")[0], 16):
             chunks.append(self._take(size))

@@ -145,7 +145,7 @@ class Load:
                 self.loaded.retries += 1
                 if self.loaded.retries > _MAX_RETRIES:
                     raise WriteRejected(
-                        f"{self._target.host}:{self._target.port} still answers 503 to {self._target.path}"
+                        f"{self._target.host}:{self._target.port} still returns 503 for {self._target.path}"
                     )
             time.sleep(retry_pause_s(answer.head))
         if answer.status != 204:
@@ -176,7 +176,7 @@ class _OnePoint:
         piece = self.socket.recv(65_536)
         self.answer += piece
         if not piece or not (self.answer.startswith(_ACCEPTED) or _ACCEPTED.startswith(self.answer)):
-            raise WriteRejected(f"a request of one line: {self.answer[:500].decode(errors='replace') or 'closed'}")
+            raise WriteRejected(f"single-line request: {self.answer[:500].decode(errors='replace') or 'closed'}")
         return self.answer.endswith(b"\r\n\r\n")
 
 

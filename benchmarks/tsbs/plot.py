@@ -25,7 +25,7 @@ _DISK = ("float", "decimal", "int")
 def plot(figures: dict[str, dict[str, Any]], title: str, path: Path) -> str | None:
     """Write the charts to a PNG file. Return None on success, or the reason why they cannot be drawn."""
     if importlib.util.find_spec("matplotlib") is None:
-        return "no picture: matplotlib is not installed"
+        return "no chart: matplotlib is not installed"
     import matplotlib
 
     matplotlib.use("agg")
@@ -35,7 +35,7 @@ def plot(figures: dict[str, dict[str, Any]], title: str, path: Path) -> str | No
     figure, axes = pyplot.subplots(3, 1, figsize=(12, 13), height_ratios=(2, 3, 1.4), layout="constrained")
     rates = [[figures[name].get(key, {}).get("rows_per_s", np.nan) for _, key in _RATES] for name in systems]
     _bars(axes[0], systems, [label for label, _ in _RATES], rates)
-    axes[0].set_title("writing, more is better")
+    axes[0].set_title("ingestion, higher is better")
     latencies = [
         [figures[name].get("queries", {}).get(kind, {}).get("hot", {}).get("p50_ms", np.nan) for kind in KINDS]
         for name in systems
@@ -46,10 +46,10 @@ def plot(figures: dict[str, dict[str, Any]], title: str, path: Path) -> str | No
         axes[1].set_yscale("log")
     axes[1].set_ylabel("ms")
     pyplot.setp(axes[1].get_xticklabels(), rotation=25, ha="right", rotation_mode="anchor")
-    axes[1].set_title("queries, median, less is better")
+    axes[1].set_title("median query latency, lower is better")
     sizes = [[figures[name].get("disk", {}).get(kind, np.nan) for kind in _DISK] for name in systems]
     _bars(axes[2], systems, _DISK, sizes)
-    axes[2].set_title("bytes per value on disk, less is better")
+    axes[2].set_title("bytes per value on disk, lower is better")
     figure.suptitle(title)
     figure.savefig(path, dpi=110)
     pyplot.close(figure)

@@ -14,14 +14,14 @@ _OURS = "dsdb"
 _INGEST = (
     ("rows/s", "rows_per_s"),
     ("values/s", "values_per_s"),
-    ("server CPU, µs a row", "server_cpu_us_per_row"),
-    ("server CPU until settled, µs a row", "settled_cpu_us_per_row"),
-    ("client CPU, µs a row", "client_cpu_us_per_row"),
+    ("server CPU, µs per row", "server_cpu_us_per_row"),
+    ("server CPU including compaction, µs per row", "settled_cpu_us_per_row"),
+    ("client CPU, µs per row", "client_cpu_us_per_row"),
 )
 _REQUESTS = (
     ("rows/s", "rows_per_s"),
-    ("server CPU, µs a row", "server_cpu_us_per_row"),
-    ("client CPU, µs a row", "client_cpu_us_per_row"),
+    ("server CPU, µs per row", "server_cpu_us_per_row"),
+    ("client CPU, µs per row", "client_cpu_us_per_row"),
     ("p50 ms", "p50_ms"),
     ("p95 ms", "p95_ms"),
 )
@@ -69,10 +69,10 @@ def lines(figures: dict[str, dict[str, Any]]) -> list[Line]:
     paths += [(f"bytes per value, {values}", ("disk", values)) for values in ("float", "decimal", "int")]
     paths += [
         ("bytes per value, mixed", ("mixed", "bytes_per_value")),
-        ("rows/s of the load under which was asked", ("under-load", "rows_per_s")),
-        ("restart to serving, s", ("restart", "start_s")),
+        ("concurrent writes during the queries, rows/s", ("under-load", "rows_per_s")),
+        ("startup time, s", ("restart", "start_s")),
         ("resident memory after the queries, bytes", ("memory", "rss_bytes")),
-        ("resident memory at its highest, bytes", ("memory", "peak_rss_bytes")),
+        ("peak resident memory, bytes", ("memory", "peak_rss_bytes")),
     ]
     found = []
     for what, path in paths:
@@ -94,7 +94,7 @@ def number(value: float | None) -> str:
 def table(systems: Sequence[str], found: Sequence[Line]) -> list[list[str]]:
     """Return the cells of the result table, including a header row and the ratios of DSDB to each other system."""
     others = [name for name in systems if name != _OURS] if _OURS in systems else []
-    rows = [["figure", *systems, *(f"{_OURS} / {name}" for name in others)]]
+    rows = [["metric", *systems, *(f"{_OURS} / {name}" for name in others)]]
     for line in found:
         values = [number(line.values.get(name)) for name in systems]
         ratios = [number(line.ratio(name)) for name in others]
@@ -120,7 +120,7 @@ def comparison(compared: dict[str, dict[str, str]], failures: Sequence[str]) -> 
     text = ""
     notes = [f"FAILED {failure}" for failure in failures]
     if pairs:
-        rows = [["answers", *pairs]]
+        rows = [["results", *pairs]]
         for kind, verdicts in compared.items():
             rows.append([kind, *("equal" if verdicts[pair] == "equal" else "DIFFER" for pair in pairs)])
             notes += [f"{kind}: {pair}: {verdict}" for pair, verdict in verdicts.items() if verdict != "equal"]

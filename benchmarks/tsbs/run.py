@@ -65,7 +65,7 @@ class Run:
     def measure(self) -> None:
         """Measure every system."""
         plan = self.plan
-        print_progress("making the data")
+        print_progress("generating the data")
         made = self.worker.make("cpu", "cpu", plan.workload, plan.batch_rows)
         print_progress(f"{made['rows']} rows, {made['size_bytes'] / 1e6:.0f} MB of line protocol")
         for name in plan.systems:
@@ -120,8 +120,8 @@ class Run:
         figures["bytes_per_value"] = system.data_bytes() / loaded["values"]
         print_progress(
             f"{system.name}: {name}: {figures['rows_per_s']:,.0f} rows/s, "
-            f"{figures['server_cpu_us_per_row']:.1f} µs a row, settled after {figures['settle_s']:.0f} s, "
-            f"{figures['bytes_per_value']:.2f} bytes a value"
+            f"{figures['server_cpu_us_per_row']:.1f} µs per row, compacted after {figures['settle_s']:.0f} s, "
+            f"{figures['bytes_per_value']:.2f} bytes per value"
         )
         return figures
 
@@ -175,7 +175,7 @@ class Run:
             loaded = self.worker.stop_load()
         figures["under-load"] = {"wanted_rows_per_s": rate, **_rates(loaded, 0.0)}
         print_progress(
-            f"{system.name}: under load: {loaded['rows'] / loaded['elapsed_s']:,.0f} rows/s of {rate:,.0f} wanted"
+            f"{system.name}: under load: {loaded['rows'] / loaded['elapsed_s']:,.0f} rows/s, target {rate:,.0f}"
         )
 
     def _small_writes(self, system: System, figures: dict[str, Any]) -> None:
@@ -205,7 +205,7 @@ class Run:
             for other in others:
                 left, right = self.answers.get((base, kind)), self.answers.get((other, kind))
                 if left is None or right is None:
-                    verdict = "no answer"
+                    verdict = "no result"
                 elif other == "victoria-metrics":
                     verdict = difference_of_points(query, left, right) or "equal"
                 else:
@@ -227,7 +227,7 @@ def fresh_server(name: str, directory: Path, quiet_s: float | None, failures: li
             system.create_database()
             yield system
     except FAILURES as error:
-        text = f"{name}: {type(error).__name__}: {error}; the end of its log: {system.log_end()}"
+        text = f"{name}: {type(error).__name__}: {error}; end of the server log: {system.log_end()}"
         note_failure(failures, text)
     shutil.rmtree(directory)
 

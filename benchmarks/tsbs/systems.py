@@ -108,14 +108,14 @@ class System(ABC):
         began_s = self._launched_s
         while True:
             if self.process.poll() is not None:
-                raise ServerFailed(f"{self.name} ended with {self.process.returncode}: {self.log_path}")
+                raise ServerFailed(f"{self.name} exited with status {self.process.returncode}: {self.log_path}")
             try:
                 if self._ready():
                     return time.monotonic() - began_s
             except OSError:
                 pass
             if time.monotonic() - began_s > _START_TIMEOUT_S:
-                raise ServerFailed(f"{self.name} does not serve after {_START_TIMEOUT_S:g} s: {self.log_path}")
+                raise ServerFailed(f"{self.name} is not ready after {_START_TIMEOUT_S:g} s: {self.log_path}")
             time.sleep(0.01)
 
     def stop(self, limit_s: float = _STOP_TIMEOUT_S) -> float:
@@ -130,7 +130,7 @@ class System(ABC):
             self.process.wait(limit_s)
         except subprocess.TimeoutExpired:
             self.kill()
-            raise ServerFailed(f"{self.name} still runs {limit_s:g} s after it was told to stop") from None
+            raise ServerFailed(f"{self.name} did not shut down within {limit_s:g} s") from None
         self.process = None
         return time.monotonic() - began_s
 
@@ -218,7 +218,7 @@ class System(ABC):
             if now_s - quiet_since_s > self.quiet_s:
                 return quiet_since_s - began_s
             if now_s - began_s > limit_s:
-                raise ServerFailed(f"{self.name} still changes its files after {limit_s:g} s")
+                raise ServerFailed(f"{self.name} is still modifying its files after {limit_s:g} s")
             time.sleep(0.2)
 
     def data_bytes(self) -> int:
@@ -300,7 +300,7 @@ class Dsdb(InfluxApi):
             if series["name"] == "storage":
                 figures = dict(zip(series["columns"], series["values"][0], strict=True))
                 return bool(figures["head_bytes"] or figures["queue_bytes"])
-        raise ServerFailed("dsdb: SHOW STATS says nothing of the storage")
+        raise ServerFailed("dsdb: SHOW STATS returned no storage statistics")
 
 
 class Influxdb(InfluxApi):

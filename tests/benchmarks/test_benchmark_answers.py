@@ -138,7 +138,7 @@ FIGURES = {
 def test_ratios_are_relative_to_dsdb() -> None:
     rows = table(["dsdb", "influxdb"], lines(FIGURES))
     assert rows == [
-        ["figure", "dsdb", "influxdb", "dsdb / influxdb"],
+        ["metric", "dsdb", "influxdb", "dsdb / influxdb"],
         ["ingest: rows/s", "500,000", "100,000", "5"],
         ["lastpoint: p50 ms", "2", "8", "0.25"],
         ["bytes per value, int", "1", "", ""],
@@ -158,7 +158,7 @@ def test_ratios_are_relative_to_dsdb() -> None:
 
 
 def test_a_table_without_dsdb_has_no_ratios() -> None:
-    assert table(["influxdb"], [Line("x", {"influxdb": 1.0})]) == [["figure", "influxdb"], ["x", "1"]]
+    assert table(["influxdb"], [Line("x", {"influxdb": 1.0})]) == [["metric", "influxdb"], ["x", "1"]]
 
 
 def test_the_report_lists_differences_and_failures() -> None:

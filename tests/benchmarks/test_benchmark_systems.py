@@ -97,7 +97,7 @@ def test_slow_query_is_aborted_and_reported(tmp_path: Path) -> None:
     sizes = ("--items", "20", "--weeks", "1", "--limit-s", "0.0001", "--only", "questions")
     done = run("benchmarks.household", tmp_path, "--systems", "dsdb", *sizes)
     assert done.returncode == 1
-    assert "dsdb: household, by time: newest value of all items, ms: cut off after 0.0001 s" in done.stdout
+    assert "dsdb: household, by time: latest value of all items, ms: timed out after 0.0001 s" in done.stdout
 
 
 def test_inputs_store_every_line_of_a_slow_sender() -> None:
@@ -110,4 +110,4 @@ def test_inputs_store_every_line_of_a_slow_sender() -> None:
 def test_unknown_system_is_rejected(tmp_path: Path) -> None:
     done = run("benchmarks.tsbs", tmp_path, "--systems", "dsdb,cassandra")
     assert done.returncode == 1
-    assert "no system is called cassandra; there are dsdb, influxdb, victoria-metrics" in done.stderr
+    assert "unknown system cassandra; choose from dsdb, influxdb, victoria-metrics" in done.stderr
