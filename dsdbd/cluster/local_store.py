@@ -7,10 +7,9 @@ from typing import TYPE_CHECKING
 from dsdbd.cluster.disks.losses import Losses
 from dsdbd.cluster.health import FAIL, NOTICE, WARN, Check
 from dsdbd.errors import Unavailable
-from dsdbd.meta.refusals import shard_list
+from dsdbd.meta.refusals import named_shards
 from dsdbd.meta.state import lookups
 from dsdbd.storage.problems import Quarantined
-from dsdbd.text.counts import plural
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -85,8 +84,8 @@ class LocalStore:
         live = lookups.all_shards(self._node.metadata.state) if losses.incomplete else ()
         if shards := sorted(place.shard.id for place in live if place.shard.id in losses.incomplete):
             yield (
-                f"points are lost: this node had the only replica of {plural(len(shards), 'shard')} "
-                f"{shard_list(shards)}. Restore a backup if you have one, then {clear}"
+                f"points are lost: this node had the only replica of {named_shards(shards)}. "
+                f"Restore a backup if you have one, then {clear}"
             )
         for directory in losses.set_aside:
             yield (

@@ -65,6 +65,11 @@ def shard_list(shard_ids: Sequence[int]) -> str:
     return listed + more
 
 
+def named_shards(shard_ids: Sequence[int]) -> str:
+    """Format shard IDs with their noun, such as ``shard 3`` or ``shards 3, 4``."""
+    return f"{'shard' if len(shard_ids) == 1 else 'shards'} {shard_list(shard_ids)}"
+
+
 def database_not_found(name: str) -> Refusal:
     """Return the error for a database that does not exist."""
     return Refusal("database_not_found", f"database not found: {name}")

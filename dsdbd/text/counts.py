@@ -3,11 +3,6 @@
 from __future__ import annotations
 
 
-def plural(number: int, noun: str) -> str:
-    """Return the singular ``noun`` if ``number`` is 1, and otherwise its plural."""
-    return noun if number == 1 else f"{noun}s"
-
-
 def quantity(number: int, noun: str) -> str:
     """Return a count with its noun, such as ``1 row`` or ``1200 rows``, without thousands separators."""
-    return f"{number} {plural(number, noun)}"
+    return f"{number} {noun}{'' if number == 1 else 's'}"

@@ -18,9 +18,9 @@ from typing import TYPE_CHECKING, NamedTuple
 from dsdbd.limits import MAX_MOVES_PER_COMMAND
 from dsdbd.meta.commands import BeginMoves, ShardMove
 from dsdbd.meta.placement.cluster_load import BYTES, MEASURES, ClusterLoad, largest_first
-from dsdbd.meta.refusals import shard_list
+from dsdbd.meta.refusals import named_shards
 from dsdbd.meta.state import lookups
-from dsdbd.text.counts import plural, quantity
+from dsdbd.text.counts import quantity
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
@@ -253,7 +253,7 @@ def _move_all_copies(cluster: ClusterLoad, node_id: int, preferred: Collection[i
 
 def _no_receiver(cluster: ClusterLoad, policy: str, shard_ids: list[int], receivers: list[int], donor: int) -> str:
     """Return a message that explains why no node can receive some of the source node's shards, and what to do."""
-    listed = f"{plural(len(shard_ids), 'shard')} {shard_list(sorted(shard_ids))}"
+    listed = named_shards(sorted(shard_ids))
     copies = max(cluster.shards[shard_id].copies for shard_id in shard_ids)
     if len(receivers) >= copies:
         return (
@@ -373,6 +373,6 @@ def _unknown(node_id: int) -> str:
 
 def _all_owners_down(shard_ids: list[int]) -> str:
     return (
-        f"every owner of {plural(len(shard_ids), 'shard')} {shard_list(shard_ids)} is down, so the data cannot be "
+        f"every owner of {named_shards(shard_ids)} is down, so the data cannot be "
         "copied and its last replica would be lost: start an owner first"
     )

@@ -21,12 +21,11 @@ from dsdbd.cluster.load.batched import in_groups
 from dsdbd.cluster.rpc.client import UnknownRoute
 from dsdbd.errors import DSDBError
 from dsdbd.limits import LATE_BATCH_NS
-from dsdbd.meta.refusals import shard_list
+from dsdbd.meta.refusals import named_shards
 from dsdbd.meta.state import lookups
 from dsdbd.replication.repair.tombstone_grace import hint_lifetime_s
 from dsdbd.replication.transfer.final_sync import ABSORB_OLDER_PATH, request_final_sync
 from dsdbd.system.clock import until_next_period_s
-from dsdbd.text.counts import plural
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -157,10 +156,7 @@ class OlderCopies:
             if (place := self._node.shards.get(shard_id)) is not None:
                 by_owners.setdefault(tuple(sorted(place.shard.owners)), []).append(shard_id)
         for owners, shards in by_owners.items():
-            message = (
-                f"an older copy of {plural(len(shards), 'shard')} {shard_list(shards)} is kept until an owner has "
-                "pulled its points"
-            )
+            message = f"an older copy of {named_shards(shards)} is kept until an owner has pulled its points"
             if owners and all(map(self._detector.is_down, owners)):
                 drops = "; ".join(f"DROP DATA SERVER {owner} FORCE" for owner in owners)
                 message += (

@@ -12,9 +12,8 @@ from typing import TYPE_CHECKING
 from dsdbd.config.values import format_duration, parse_duration
 from dsdbd.errors import RequestError
 from dsdbd.limits import MAX_PAUSE_S
-from dsdbd.meta.refusals import shard_list
+from dsdbd.meta.refusals import named_shards
 from dsdbd.meta.state import lookups
-from dsdbd.text.counts import plural
 
 if TYPE_CHECKING:
     from collections.abc import Collection
@@ -53,7 +52,4 @@ def unreadable_shards_warning(state: MetaState, data_id: int, down: Collection[i
     ]
     if not found:
         return ""
-    return (
-        f"while data node {data_id} is down, {plural(len(found), 'shard')} {shard_list(found)} cannot be read: no "
-        "other owner is reachable"
-    )
+    return f"while data node {data_id} is down, {named_shards(found)} cannot be read: no other owner is reachable"
