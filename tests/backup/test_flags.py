@@ -111,7 +111,7 @@ def test_invalid_backup_arguments_are_rejected(line: str, message: str) -> None:
         ("-newdb other /a", "-database is required to restore under a new name"),
         ("-metadir /var/lib/dsdb/meta /a", "into a running cluster"),
         ("-datadir /var/lib/dsdb/data -database db /a", "into a running cluster"),
-        ("-number last /a", "expected a backup number"),
+        ("-number last /a", r"expected a backup number \(the NN in meta\.NN\)"),
         ("-consistency most /a", "any, one, quorum, all"),
         ("/a /b", "only one backup path allowed"),
     ],

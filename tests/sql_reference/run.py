@@ -23,6 +23,7 @@ if TYPE_CHECKING:
 
     from tests.model_based.system import Node, System
 
+_STATEMENTS_PER_CHANGE = 100
 _SHOWN_ROWS = 4
 _HIDDEN = ("time_ns", "s::integer")
 """Columns with these name prefixes exist only in statements that reference them."""
@@ -42,8 +43,8 @@ class Report:
     differences: list[str] = field(default_factory=list)
 
 
-def run(seed: int, nodes: int, count: int, root: Path, *, change_every: int = 100) -> Report:
-    """Compare ``count`` statements, and change the data after every ``change_every`` of them."""
+def run(seed: int, nodes: int, count: int, root: Path) -> Report:
+    """Compare ``count`` statements. The data changes after every hundred."""
     chance, tables, report = random.Random(seed), new_tables(), Report()
     # With the real thresholds, scans of tables this small ignore a pushed-down limit and always read a cached copy.
     thresholds = choose_thresholds("real", seed) | {"scan.scan": {"_MAX_ROWS_FOR_FULL_EDGE_READ": 0}}
@@ -58,7 +59,7 @@ def run(seed: int, nodes: int, count: int, root: Path, *, change_every: int = 10
         )
         _change(chance, system, tables, points=400, flush=True)
         for number in range(count):
-            if number % change_every == 0:
+            if number % _STATEMENTS_PER_CHANGE == 0:
                 _change(chance, system, tables, points=150, flush=number > 0 and chance.random() < 0.4)
                 _load(reference, tables)
             statement = random_statement(chance, tables)
