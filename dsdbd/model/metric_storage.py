@@ -1,0 +1,81 @@
+"""How Prometheus and OpenTelemetry data is stored if it does not fit into ordinary fields and tags.
+
+Ordinary float fields hold only finite numbers, and every tag can be written as line protocol. Everything else is stored
+in marker fields, which are float fields with reserved names, and in escaped tag values. The names and codes in this
+module are part of the stored data and must never change.
+"""
+
+from __future__ import annotations
+
+import math
+import re
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    import numpy as np
+    import numpy.typing as npt
+
+NAME_LABEL = "__name__"
+VALUE = "value"
+"""The field that holds the samples of a Prometheus metric."""
+STALE = "__stale__"
+"""The marker field whose value 1 ends every metric of a series. An ordinary value with equal timestamp overrides it."""
+STALE_NAN_BITS = 0x7FF0000000000002
+"""The bits of the NaN that Prometheus uses as a stale marker."""
+HISTOGRAM = "__histogram__"
+"""The marker field of histograms. Its value is ``FIXED_BOUNDS`` or ``SPARSE_BOUNDS``.
+
+An OpenTelemetry histogram has it in every point. A native histogram has it in every point of ``NAME_bucket{le="+Inf"}``
+unless its bounds are fixed.
+"""
+FIXED_BOUNDS, SPARSE_BOUNDS = 0.0, 1.0
+"""With sparse bounds, a point has both bounds of each bucket that holds values, but may omit all other bounds."""
+_NONFINITE = "__nonfinite__"
+
+ESCAPE = "\ufdd0"
+"""The escape character in stored labels. Unicode reserves this noncharacter for internal use."""
+_CODES = {"\n": "n", "\r": "r", ESCAPE: "u"}
+_UNSAFE = re.compile(f"[\n\r{ESCAPE}]")
+_ESCAPED = re.compile(f"{ESCAPE}([nru]|\\Z)")
+_CHARACTERS = {"": "", **{code: character for character, code in _CODES.items()}}
+
+
+def nonfinite_field(field: str) -> str:
+    """Return the marker field that holds the NaN and infinite values of a field (see ``nonfinite_code``)."""
+    return _NONFINITE + field
+
+
+def field_of_nonfinite(marker: str) -> str | None:
+    """Return the field whose NaN and infinite values a marker field holds, or None for any other field."""
+    return marker.removeprefix(_NONFINITE) if marker.startswith(_NONFINITE) else None
+
+
+def is_marker(field: str) -> bool:
+    """Return True for a marker field. Marker fields are returned only to queries that name them."""
+    return field in (STALE, HISTOGRAM) or field.startswith(_NONFINITE)
+
+
+def nonfinite_code(value: float) -> float:
+    """Return the value of the marker field for a NaN (0), positive infinity (1) or negative infinity (-1)."""
+    return 0.0 if math.isnan(value) else math.copysign(1.0, value)
+
+
+def nonfinite_values(codes: npt.NDArray[np.float64]) -> npt.NDArray[np.float64]:
+    """Convert the values of a marker field back to NaN and infinities."""
+    values = codes.copy()
+    values[codes > 0], values[codes < 0], values[codes == 0] = math.inf, -math.inf, math.nan
+    return values
+
+
+def stored_label(text: str) -> str:
+    """Escape a metric name, label name or label value, so that line protocol can express it.
+
+    Line breaks are replaced. A trailing backslash would escape the next separator, so ``ESCAPE`` is appended to it.
+    """
+    text = _UNSAFE.sub(lambda found: ESCAPE + _CODES[found[0]], text)
+    return text + ESCAPE if text.endswith("\\") else text
+
+
+def original_label(stored: str) -> str:
+    """Return the string that ``stored_label`` has escaped."""
+    return _ESCAPED.sub(lambda found: _CHARACTERS[found[1]], stored) if ESCAPE in stored else stored
