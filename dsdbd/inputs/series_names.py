@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 
 from dsdbd.limits import MAX_KEY_BYTES
 from dsdbd.model.line_protocol.parsed import reserved_name
+from dsdbd.model.metric_storage import stored_label, stored_name
 from dsdbd.model.series import Series
 
 if TYPE_CHECKING:
@@ -21,6 +22,15 @@ def series_of(measurement: str, tags: Mapping[str, str]) -> Series:
     pairs = {_expressible(name): _expressible(value) for name, value in tags.items()}
     kept = sorted((name, value) for name, value in pairs.items() if name and value)
     return Series(_expressible(measurement), tuple(kept))
+
+
+def series_of_labels(metric: str, labels: Mapping[str, str]) -> Series:
+    """Return the series of a Prometheus or OpenTelemetry metric, with names and values that are escaped reversibly.
+
+    Labels with an empty name or value are omitted.
+    """
+    tags = [(stored_name(name), stored_label(value)) for name, value in labels.items() if name and value]
+    return Series(stored_name(metric), tuple(sorted(tags)))
 
 
 def _expressible(text: str) -> str:

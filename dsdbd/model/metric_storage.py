@@ -25,8 +25,8 @@ STALE_NAN_BITS = 0x7FF0000000000002
 HISTOGRAM = "__histogram__"
 """The marker field of histograms. Its value is ``FIXED_BOUNDS`` or ``SPARSE_BOUNDS``.
 
-An OpenTelemetry histogram has it in every point. A native histogram has it in every point of ``NAME_bucket{le="+Inf"}``
-unless its bounds are fixed.
+An OpenTelemetry histogram has it in every point, and a native histogram in every point of ``NAME_bucket{le="+Inf"}``,
+except in stale markers. A stale native histogram has no bounds, so all of its buckets end when that series ends.
 """
 FIXED_BOUNDS, SPARSE_BOUNDS = 0.0, 1.0
 """With sparse bounds, a point has both bounds of each bucket that holds values, but may omit all other bounds."""
@@ -36,7 +36,10 @@ ESCAPE = "\ufdd0"
 """The escape character in stored labels. Unicode reserves this noncharacter for internal use."""
 _CODES = {"\n": "n", "\r": "r", ESCAPE: "u"}
 _UNSAFE = re.compile(f"[\n\r{ESCAPE}]")
-_ESCAPED = re.compile(f"{ESCAPE}([nru]|\\Z)")
+_UNSAFE_START = r"[#{\x00-\x1f\ufeff]"
+"""A line that starts like this is read as a comment or as JSON, or loses its first character."""
+_NAME_GUARD = re.compile(rf"\A(?={_UNSAFE_START})|(?<=\\)(?= )")
+_ESCAPED = re.compile(rf"{ESCAPE}([nru]|(?=[ =]|{_UNSAFE_START}|\Z))")
 _CHARACTERS = {"": "", **{code: character for character, code in _CODES.items()}}
 
 
@@ -68,14 +71,24 @@ def nonfinite_values(codes: npt.NDArray[np.float64]) -> npt.NDArray[np.float64]:
 
 
 def stored_label(text: str) -> str:
-    """Escape a metric name, label name or label value, so that line protocol can express it.
+    """Escape a label value, so that line protocol can express it.
 
-    Line breaks are replaced. A trailing backslash would escape the next separator, so ``ESCAPE`` is appended to it.
+    Line breaks are replaced. ``ESCAPE`` is appended to a trailing backslash, which would escape the next separator, and
+    to a backslash before an equals sign, which could make a later quote look like the start of a string field.
     """
     text = _UNSAFE.sub(lambda found: ESCAPE + _CODES[found[0]], text)
-    return text + ESCAPE if text.endswith("\\") else text
+    return text if "\\" not in text else text.replace("\\=", f"\\{ESCAPE}=") + ESCAPE * text.endswith("\\")
+
+
+def stored_name(text: str) -> str:
+    """Escape a metric name or label name, so that line protocol can express it.
+
+    In addition to the rules of ``stored_label``, ``ESCAPE`` is inserted before a character that cannot start a line,
+    and between a backslash and a space. Label values are exempt, because values such as ``#general`` are common.
+    """
+    return _NAME_GUARD.sub(ESCAPE, stored_label(text))
 
 
 def original_label(stored: str) -> str:
-    """Return the string that ``stored_label`` has escaped."""
+    """Return the string that ``stored_label`` or ``stored_name`` has escaped."""
     return _ESCAPED.sub(lambda found: _CHARACTERS[found[1]], stored) if ESCAPE in stored else stored

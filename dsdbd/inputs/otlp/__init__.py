@@ -16,7 +16,9 @@ The reasons for this schema, and its differences from Telegraf's, are:
   requests is ``non_negative_difference(last("0.5")) / non_negative_difference(last("count"))`` with ``GROUP BY time``.
   A field named after a bound counts all values up to that bound.
 - The bucket bounds of exponential histograms change with the data, and would create new fields indefinitely. These
-  buckets are merged up to the next power of two, which drops no values and creates at most a few dozen fields.
+  buckets are merged up to the next power of two, which drops no values and creates at most a few dozen fields. A
+  row has both bounds of each bucket, so that queries can add up series with different bounds (``sparse_buckets``).
+  ``count`` serves as the bucket without an upper bound.
 - All fields are floats. An SDK may send 1 and 1.5 for the same metric as different types, but a field has only one
   type.
 - Delta metrics have the tag ``temporality=delta``, because queries must sum them instead of taking differences.
@@ -24,4 +26,9 @@ The reasons for this schema, and its differences from Telegraf's, are:
   differ only in such an attribute would overwrite each other.
 - Start times are omitted, because ``non_negative_difference`` detects counter resets. Exemplars (references to traces),
   descriptions and units are also omitted.
+
+The marker fields of ``model.metric_storage`` hold what PromQL needs in addition: ``__histogram__`` distinguishes
+histograms from summaries, ``__stale__`` is the only field of a data point with the flag ``NoRecordedValue``, and
+``__nonfinite__FIELD`` replaces a field whose value is NaN or infinite. Metric names and attributes that line protocol
+cannot express are escaped reversibly.
 """

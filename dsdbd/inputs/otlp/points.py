@@ -13,8 +13,10 @@ import numpy as np
 
 from dsdbd.errors import BodyTooLarge
 from dsdbd.inputs.rows import RowCollector
-from dsdbd.inputs.series_names import series_of
+from dsdbd.inputs.series_names import series_of_labels
+from dsdbd.inputs.sparse_buckets import Bucket, cumulative_counts
 from dsdbd.limits import MAX_NEW_KEY_BYTES
+from dsdbd.model.metric_storage import FIXED_BOUNDS, HISTOGRAM, SPARSE_BOUNDS, STALE, nonfinite_code, nonfinite_field
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator
@@ -82,14 +84,12 @@ def _size_bytes(tags: dict[str, str]) -> int:
 
 def _add_points(rows: RowCollector, name: str, tags: dict[str, str], data: Any, fields_of: _FieldsOf) -> None:
     for point in data.data_points:
-        if point.flags & _NO_RECORDED_VALUE:
-            continue
         if not point.time_unix_nano:
             rows.refused.add(1, name.encode(), "a data point has no timestamp")
             continue
-        series = series_of(name, {**tags, **_texts(point.attributes)})
+        series = series_of_labels(name, {**tags, **_texts(point.attributes)})
         try:
-            fields = [(field, value) for field, value in fields_of(data, point) if math.isfinite(value)]
+            fields = [(STALE, 1.0)] if point.flags & _NO_RECORDED_VALUE else _stored(fields_of(data, point))
         except ValueError as problem:
             rows.refused.add(1, series.key(), str(problem))
             continue
@@ -97,26 +97,32 @@ def _add_points(rows: RowCollector, name: str, tags: dict[str, str], data: Any, 
             rows.add(series, point.time_unix_nano, fields)
 
 
+def _stored(fields: Iterable[tuple[str, float]]) -> list[tuple[str, float]]:
+    """Return the fields of a data point, with marker fields in place of NaN and infinite values."""
+    return [
+        (field, value) if math.isfinite(value) else (nonfinite_field(field), nonfinite_code(value))
+        for field, value in fields
+    ]
+
+
 def _of_gauge(_: Any, point: Any) -> Iterator[tuple[str, float]]:
-    yield "gauge", _number(point)
+    return _number("gauge", point)
 
 
 def _of_sum(data: Any, point: Any) -> Iterator[tuple[str, float]]:
-    yield "counter" if data.is_monotonic else "gauge", _number(point)
+    return _number("counter" if data.is_monotonic else "gauge", point)
 
 
-def _number(point: Any) -> float:
-    """Return the value of a data point, or NaN if it has none. Raises ValueError if the value is infinite."""
+def _number(field: str, point: Any) -> Iterator[tuple[str, float]]:
+    """Yield the value of a data point as ``field``, if it has a value."""
     for name in ("as_double", "as_int"):
         if point.HasField(name):
-            value = float(getattr(point, name))
-            if math.isinf(value):
-                raise ValueError("the value is infinite and cannot be stored")
-            return value
-    return math.nan
+            yield field, float(getattr(point, name))
+            return
 
 
 def _of_histogram(_: Any, point: Any) -> Iterator[tuple[str, float]]:
+    yield HISTOGRAM, FIXED_BOUNDS
     yield from _totals(point)
     bounds, counts = point.explicit_bounds, point.bucket_counts
     if counts and not 0 <= len(counts) - len(bounds) <= 1:
@@ -126,32 +132,37 @@ def _of_histogram(_: Any, point: Any) -> Iterator[tuple[str, float]]:
 
 
 def _of_exponential_histogram(_: Any, point: Any) -> Iterator[tuple[str, float]]:
+    yield HISTOGRAM, SPARSE_BOUNDS
     yield from _totals(point)
-    below = 0.0
-    for exponent, count in reversed(_by_power(point.negative, point.scale)):
-        below += count
-        yield _number_text(-math.ldexp(1.0, exponent - 1)), below
-    below += point.zero_count
-    if point.zero_count:
-        yield _number_text(point.zero_threshold), below
-    for exponent, count in _by_power(point.positive, point.scale):
-        below += count
-        if exponent <= _LARGEST_EXPONENT:  # larger buckets are still included in ``count``
-            yield _number_text(math.ldexp(1.0, exponent)), below
+    negative, positive = _by_power(point.negative, point.scale), _by_power(point.positive, point.scale)
+    for bound, count in cumulative_counts(negative, positive, point.zero_threshold, float(point.zero_count)):
+        yield _number_text(bound), count
 
 
-def _by_power(buckets: Any, scale: int) -> list[tuple[int, float]]:
-    """Merge exponential buckets up to the next power of two, and return ascending (exponent, count) pairs.
+def _by_power(buckets: Any, scale: int) -> list[Bucket]:
+    """Merge exponential buckets so that all bounds are powers of two.
 
-    The bucket with index i counts values up to 2 ** ((i + 1) / 2 ** scale). Empty buckets between non-empty ones are
-    kept, so that every bound within the range of the values becomes a field.
+    The bucket with index i counts values from 2 ** (i / 2 ** scale) to 2 ** ((i + 1) / 2 ** scale). Empty buckets
+    between non-empty ones are kept, so that every bound within the range of the values becomes a field.
     """
     counts = np.array(buckets.bucket_counts, np.float64)
+    if not len(counts):
+        return []
     index = np.arange(len(counts)) + buckets.offset
-    powers = (index >> min(scale, 62)) + 1 if scale >= 0 else (index + 1) << min(-scale, 11)
-    powers = np.clip(powers, _SMALLEST_EXPONENT, _LARGEST_EXPONENT + 1)
-    found, place = np.unique(powers, return_inverse=True)
-    return list(zip(found.tolist(), np.bincount(place, counts).tolist(), strict=True))
+    width = 1 << min(max(-scale, 0), 11)
+    starts = (index >> min(max(scale, 0), 62)) * width
+    ends = np.clip(starts + width, _SMALLEST_EXPONENT, _LARGEST_EXPONENT + 1)
+    ends, first, place = np.unique(ends, return_index=True, return_inverse=True)
+    return [
+        Bucket(_power(min(start, _LARGEST_EXPONENT)), _power(end), count)
+        for start, end, count in zip(
+            starts[first].tolist(), ends.tolist(), np.bincount(place, counts).tolist(), strict=True
+        )
+    ]
+
+
+def _power(exponent: int) -> float:
+    return math.ldexp(1.0, exponent) if exponent <= _LARGEST_EXPONENT else math.inf
 
 
 def _of_summary(_: Any, point: Any) -> Iterator[tuple[str, float]]:

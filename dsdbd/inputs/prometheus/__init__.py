@@ -1,8 +1,11 @@
 """Prometheus remote write (1.0 and 2.0) and remote read. Performs no I/O; the routes are in ``http/api``.
 
 As in InfluxDB 1.x, a metric becomes a measurement, its labels (including ``__name__``) become tags, and its samples are
-stored in the field ``value``. ``messages`` declares the wire format, and ``write_request`` parses it into ``samples``.
-If the ``compiled`` extension (``request_reader.hpp``) is built, it parses the plain series of version 1.0 in C++. Both
-parsers cache the series of recently seen label sets, because the same series are sent repeatedly. ``native_histogram``
-converts a native histogram to classic histogram series.
+stored in the field ``value``. Stale markers, NaN, infinite values and labels that line protocol cannot express are
+stored as ``model.metric_storage`` specifies.
+
+``messages`` declares the wire format, and ``write_request`` parses it into ``samples``. If the ``compiled`` extension
+(``request_reader.hpp``) is built, it parses the plain series of version 1.0 in C++. Both parsers cache the series of
+recently seen label sets, because the same series are sent repeatedly. ``native_histogram`` converts a native histogram
+to classic histogram series.
 """

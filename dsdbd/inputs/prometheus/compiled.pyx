@@ -2,7 +2,7 @@
 """The compiled remote write parser: ``request_reader.hpp`` parses the bytes, and this module builds the arrays."""
 
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes_GET_SIZE
-from libc.math cimport isfinite, isinf
+from libc.math cimport isfinite
 from libc.stdint cimport int32_t, int64_t, uint64_t
 from libcpp cimport bool as cbool
 from libcpp.string cimport string
@@ -12,7 +12,7 @@ import numpy as np
 
 from dsdbd.inputs.prometheus import messages
 from dsdbd.inputs.prometheus.known_series import ENTRY_BYTES, BadSeries, target_of, too_many_labels
-from dsdbd.inputs.prometheus.samples import PlainSamples
+from dsdbd.inputs.prometheus.samples import PlainSamples, marker_of
 from dsdbd.limits import MAX_KEY_BYTES, MAX_NEW_KEY_BYTES
 from dsdbd.model.samples import SampledField
 from dsdbd.model.timestamps import MAX_TIME_NS
@@ -103,11 +103,11 @@ cdef class RequestReader:
         cdef Series* series
         cdef Sample* sample
         cdef size_t number, at = 0, end = 0
-        cdef int64_t new_bytes = 0, infinite = 0, ended = 0
+        cdef int64_t new_bytes = 0
         cdef int32_t known, stored = 0, before, place = 0
         cdef list keys = [], fields = [], others = []
         cdef dict places = {}
-        cdef object last = None, field
+        cdef object last = None, field, marker
         count = request.samples.size()
         key_of, field_of, number_of = [np.empty(count, np.int32) for _ in range(3)]
         time_ns, values = np.empty(count, np.int64), np.empty(count, np.float64)
@@ -135,13 +135,15 @@ cdef class RequestReader:
                         place = places.setdefault((<tuple>field)[0], len(fields))
                         if place == <int32_t>len(fields):
                             fields.append(field)
-                    keys_at[stored], fields_at[stored], numbers_at[stored] = len(keys), place, number
-                    times_at[stored], values_at[stored] = sample.time_ms * _NS, sample.value
-                    stored += 1
-                elif isinf(sample.value):
-                    infinite += 1
+                    fields_at[stored], values_at[stored] = place, sample.value
                 else:
-                    ended += 1
+                    marker, values_at[stored] = marker_of(sample.value)
+                    marker = (<tuple>field)[0], marker
+                    fields_at[stored] = places.setdefault(marker, len(fields))
+                    if fields_at[stored] == <int32_t>len(fields):
+                        fields.append(SampledField(*marker))
+                keys_at[stored], numbers_at[stored], times_at[stored] = len(keys), number, sample.time_ms * _NS
+                stored += 1
             if stored > before:
                 keys.append(key)
             if number % _SERIES_AT_ONCE == _SERIES_AT_ONCE - 1:
@@ -149,7 +151,7 @@ cdef class RequestReader:
                     pass
         return PlainSamples(
             keys, fields, key_of[:stored], field_of[:stored], number_of[:stored], time_ns[:stored], values[:stored],
-            infinite, ended, others,
+            others,
         )
 
     cdef int32_t _find(self, Series* series) except -2:

@@ -6,7 +6,7 @@ import re
 from typing import TYPE_CHECKING
 
 from dsdbd.errors import BodyTooLarge
-from dsdbd.inputs.series_names import rejection_reason, series_of
+from dsdbd.inputs.series_names import rejection_reason, series_of_labels
 from dsdbd.limits import MAX_KEY_BYTES, MAX_KNOWN_LABELS_BYTES, MAX_NEW_KEY_BYTES
 from dsdbd.model.samples import Target
 
@@ -17,6 +17,7 @@ ENTRY_BYTES = 300
 """The Python object overhead of a cache entry, in addition to its labels and series key."""
 _NAME, _NAME_BYTES = "__name__", b"__name__"
 _SPECIAL = re.compile(rb"[\\,= \n\r]")
+_SPECIAL_IN_NAMES = re.compile(rb"[#{\x00-\x1f]")
 _UNNAMED = "prom_metric_not_specified"
 """The measurement for a series that has no metric name, as in InfluxDB 1.x."""
 
@@ -84,6 +85,8 @@ def _plain_target(labels: list[tuple[bytes, bytes]]) -> Target | None:
     if _NAME_BYTES not in names or len(text) > MAX_KEY_BYTES // 2 or names != sorted(set(names)):
         return None
     measurement = values[names.index(_NAME_BYTES)]
+    if _SPECIAL_IN_NAMES.search(b"".join([measurement, *names])):
+        return None
     return Target(measurement.decode(), b",".join([measurement, *[b"=".join(label) for label in labels]]))
 
 
@@ -104,7 +107,7 @@ def target_of(labels: Iterable[tuple[bytes, bytes]], suffix: str = "", bound: st
         tags[_NAME] = tags.get(_NAME, "") + suffix
     if bound:
         tags["le"] = bound
-    series = series_of(tags.get(_NAME) or _UNNAMED, tags)
+    series = series_of_labels(tags.get(_NAME) or _UNNAMED, tags)
     key = series.key()
     reason = rejection_reason(series, key)
     if reason is not None:

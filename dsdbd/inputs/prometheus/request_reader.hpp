@@ -195,6 +195,9 @@ private:
     }
 };
 
+// Returns true if a metric name or label name, which must not be empty, has to be escaped for its first character.
+inline bool has_unsafe_start(string_view name) { return name[0] == '#' || name[0] == '{' || name[0] < ' '; }
+
 // Builds the series key for a label set and extracts its metric name. Returns false if that requires more than escaping
 // spaces, commas and equals signs; known_series.py handles such labels.
 inline bool make_key(string_view labels, size_t most_bytes, string_view& metric, std::string& key) {
@@ -213,10 +216,10 @@ inline bool make_key(string_view labels, size_t most_bytes, string_view& metric,
             if (part.kind != BYTES) return false;
             (part.number == 1 ? name : value) = part.bytes;
         }
-        if (label.is_broken() || value.empty() || name <= last || name == "time") return false;
+        if (label.is_broken() || value.empty() || name <= last || name == "time" || has_unsafe_start(name)) return false;
         last = name;
         if (name == "__name__") {
-            if (value.find_first_of(escaped) != value.npos) return false;
+            if (value.find_first_of(escaped) != value.npos || has_unsafe_start(value)) return false;
             metric = value;
         }
         tags.push_back(',');

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 from dsdbd.errors import RequestError
 from dsdbd.inputs.prometheus import messages
 from dsdbd.inputs.prometheus.known_series import BadSeries, KnownSeries, target_of, too_many_labels
-from dsdbd.inputs.prometheus.native_histogram import BadHistogram, classic_samples
+from dsdbd.inputs.prometheus.native_histogram import BadHistogram, bounds_marker, classic_samples
 from dsdbd.inputs.prometheus.samples import RemoteSamples
 from dsdbd.limits import MAX_KNOWN_LABELS_BYTES, MAX_NEW_KEY_BYTES
 
@@ -116,10 +116,8 @@ class _SeriesReader:
             self.samples.refused.add(number + 1, b"", f"a histogram cannot be stored: {error}")
 
     def _add_histogram(self, number: int, labels: Labels, histogram: Any) -> None:
-        made = classic_samples(histogram)
-        for suffix, bound, value in made:
-            self.samples.add(number, self._target(labels, suffix, bound), histogram.timestamp, value)
-        self.samples.note_histogram(len(made))
+        samples = [(self._target(labels, suffix, bound), value) for suffix, bound, value in classic_samples(histogram)]
+        self.samples.add_histogram(number, histogram.timestamp, samples, bounds_marker(histogram))
 
     def _target(self, labels: Labels, suffix: str = "", bound: str = "") -> Target:
         key = (labels, suffix, bound) if suffix else labels

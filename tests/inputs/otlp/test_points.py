@@ -71,22 +71,28 @@ def total(temporality: int, *, monotonic: bool) -> dict[str, Any]:
         (total(2, monotonic=True), "m counter=7 5"),
         (total(2, monotonic=False), "m gauge=7 5"),
         (total(1, monotonic=True), "m,temporality=delta counter=7 5"),
-        (histogram(count="6", sum=9.5), "m count=6,sum=9.5 5"),
+        (histogram(count="6", sum=9.5), "m __histogram__=0,count=6,sum=9.5 5"),
         (
             histogram(count="6", sum=9.5, min=0.1, max=4, bucketCounts=["1", "2", "3"], explicitBounds=[0.005, 10]),
-            "m 0.005=1,10=3,count=6,max=4,min=0.1,sum=9.5 5",
+            "m 0.005=1,10=3,__histogram__=0,count=6,max=4,min=0.1,sum=9.5 5",
         ),
         (
             histogram(1, count="3", bucketCounts=["1", "2"], explicitBounds=[100000]),
-            "m,temporality=delta 100000=1,count=3 5",
+            "m,temporality=delta 100000=1,__histogram__=0,count=3 5",
         ),
         # Indexes 0 to 3 of scale 1 end at 2**0.5, 2, 2**1.5 and 4.
-        (exponential(count="10", scale=1, positive={"bucketCounts": ["1", "2", "3", "4"]}), "m 2=3,4=10,count=10 5"),
-        (exponential(count="3", positive={"bucketCounts": ["1", "0", "2"]}), "m 2=1,4=1,8=3,count=3 5"),
+        (
+            exponential(count="10", scale=1, positive={"bucketCounts": ["1", "2", "3", "4"]}),
+            "m 1=0,2=3,4=10,__histogram__=1,count=10 5",
+        ),
+        (
+            exponential(count="3", positive={"bucketCounts": ["1", "0", "2"]}),
+            "m 1=0,2=1,4=1,8=3,__histogram__=1,count=3 5",
+        ),
         # Indexes -1 and 0 of scale -1 end at 1 and 4.
         (
             exponential(count="3", scale=-1, positive={"offset": -1, "bucketCounts": ["1", "2"]}),
-            "m 1=1,4=3,count=3 5",
+            "m 0.25=0,1=1,4=3,__histogram__=1,count=3 5",
         ),
         (
             exponential(
@@ -95,9 +101,18 @@ def total(temporality: int, *, monotonic: bool) -> dict[str, Any]:
                 positive={"offset": -3, "bucketCounts": ["2"]},
                 negative={"offset": 1, "bucketCounts": ["3", "1"]},
             ),
-            "m -2=4,-4=1,0=5,0.25=7,count=7 5",
+            "m -2=4,-4=1,-5e-324=4,-8=0,0=5,0.125=5,0.25=7,__histogram__=1,count=7 5",
         ),
-        (exponential(count="1", positive={"offset": 1023, "bucketCounts": ["1"]}), "m count=1 5"),
+        (
+            exponential(count="1", positive={"offset": 1023, "bucketCounts": ["1"]}),
+            "m 8.98846567431158e+307=0,__histogram__=1,count=1 5",
+        ),
+        (exponential(count="1", scale=-1, negative={"bucketCounts": ["1"]}), "m -1=1,-4=0,__histogram__=1,count=1 5"),
+        (
+            histogram(count="1", sum="NaN", max="Infinity"),
+            "m __histogram__=0,__nonfinite__max=1,__nonfinite__sum=0,count=1 5",
+        ),
+        (histogram(flags=1), "m __stale__=1 5"),
         (
             {
                 "name": "m",
@@ -112,10 +127,13 @@ def total(temporality: int, *, monotonic: bool) -> dict[str, Any]:
                     ]
                 },
             },
-            "m 0.5=2,count=4,sum=8 5",
+            "m 0.5=2,__nonfinite__0.99=0,count=4,sum=8 5",
         ),
-        (gauge(asDouble="NaN"), ""),
-        (gauge(flags=1), ""),
+        (gauge(asDouble="NaN"), "m __nonfinite__gauge=0 5"),
+        (gauge(asDouble="Infinity"), "m __nonfinite__gauge=1 5"),
+        (gauge(asDouble="-Infinity"), "m __nonfinite__gauge=-1 5"),
+        (gauge(flags=1, asInt="0"), "m __stale__=1 5"),
+        (gauge(asInt="1", attributes=attributes(a="C:\\", b="x\ny")), "m,a=C:\\\ufdd0,b=x\ufdd0ny gauge=1 5"),
         (gauge(), ""),
         ({"name": "m"}, ""),
         (
@@ -134,7 +152,7 @@ def test_metric_types(metric: dict[str, Any], expected: str) -> None:
     ("metric", "reason"),
     [
         (gauge(asInt="1", timeUnixNano="0"), "a data point has no time"),
-        (gauge(asDouble="Infinity"), "the value is infinite and cannot be stored"),
+        (exponential(zeroThreshold=-1), "the zero threshold is -1"),
         (histogram(count="1", bucketCounts=["1"], explicitBounds=[1, 2]), "the histogram has 1 counts for 2 bounds"),
         ({**gauge(asInt="1"), "name": ""}, "missing measurement"),
         (gauge(asInt="1", timeUnixNano=str(2**64 - 1)), "time outside range"),

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import struct
 from collections.abc import Mapping, Sequence
 from operator import itemgetter
 from pathlib import Path
@@ -16,6 +17,7 @@ from tests.helpers.captures import read_capture
 
 DATA = Path(__file__).parent / "data"
 TIME_MS = 1_797_636_127_058
+STALE_NAN: float = struct.unpack(">d", bytes.fromhex("7ff0000000000002"))[0]
 Labels = Mapping[str, str]
 
 
@@ -54,13 +56,17 @@ def read(version: int, *all_series: bytes, reader: RemoteWriteReader | None = No
 
 
 def rows(parsed: RemoteWrite) -> list[tuple[str, int, float]]:
-    """Return each point's series, millisecond timestamp and value, stably sorted by series and timestamp."""
+    """Return each value's series, millisecond timestamp and value, stably sorted by series and timestamp.
+
+    For a marker field, the series is followed by a space and the field name.
+    """
     found = []
     for points in parsed.points:
-        assert list(points.fields) == ["value"]
-        for place, time, value in zip(
-            points.series_index.tolist(), points.time_ns.tolist(), points.fields["value"].values.tolist(), strict=True
-        ):
-            assert parse_key(points.series[place]).measurement == points.measurement
-            found.append((points.series[place].decode(), time // 1_000_000, value))
+        for field, column in points.fields.items():
+            values = column.to_arrow().to_pylist()
+            for place, time, value in zip(points.series_index.tolist(), points.time_ns.tolist(), values, strict=True):
+                assert parse_key(points.series[place]).measurement == points.measurement
+                if value is not None:
+                    name = points.series[place].decode() + ("" if field == "value" else f" {field}")
+                    found.append((name, time // 1_000_000, value))
     return sorted(found, key=itemgetter(0, 1))

@@ -6,16 +6,16 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from dsdbd.inputs.prometheus.known_series import BadSeries, target_of
-from dsdbd.inputs.series_names import rejection_reason, series_of
+from dsdbd.inputs.series_names import rejection_reason, series_of_labels
 
-texts = st.sampled_from(["a", "b", "time", "web1:9100", "", "x y", "a,b", "c=d", "e\\", "ü", "f\ng"])
+texts = st.sampled_from(["a", "b", "time", "web1:9100", "", "x y", "a,b", "c=d", "e\\", "ü", "f\ng", "#h", "\ti"])
 labels = st.dictionaries(st.sampled_from(["__name__", "job", "mode"]) | texts, texts, max_size=4)
 
 
 @given(labels, st.booleans())
 def test_labels_map_to_equivalent_series(tags: dict[str, str], in_order: bool) -> None:
     sent = [(name.encode(), value.encode()) for name, value in (sorted(tags.items()) if in_order else tags.items())]
-    series = series_of(tags.get("__name__") or "prom_metric_not_specified", tags)
+    series = series_of_labels(tags.get("__name__") or "prom_metric_not_specified", tags)
     reason = rejection_reason(series, series.key())
     try:
         assert target_of(sent) == (series.measurement, series.key(), "value")

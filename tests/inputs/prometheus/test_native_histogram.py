@@ -1,12 +1,15 @@
 from __future__ import annotations
 
 import math
+import sys
 
 import pytest
 
 from dsdbd.inputs.prometheus.messages import TimeSeries
 from dsdbd.inputs.prometheus.native_histogram import BadHistogram, bound_text, classic_samples
-from tests.inputs.prometheus.requests import TIME_MS, read, rows, series
+from tests.inputs.prometheus.requests import STALE_NAN, TIME_MS, read, rows, series
+
+MAX = bound_text(sys.float_info.max)
 
 
 def buckets(**histogram: object) -> dict[str, float]:
@@ -46,7 +49,7 @@ def span(offset: int, length: int) -> dict[str, int]:
                 "positive_spans": [span(0, 1)],
                 "positive_deltas": [2],
             },
-            {"-2": 0, "-1": 2, "-0.5": 3, "0.25": 4, "0.5": 4, "1": 6},
+            {"-2": 0, "-1": 2, "-0.5": 3, "-0.25": 3, "0.25": 4, "0.5": 4, "1": 6},
         ),
         (
             {
@@ -57,6 +60,39 @@ def span(offset: int, length: int) -> dict[str, int]:
                 "positive_deltas": [1, 0, 1],
             },
             {"5": 1, "10": 2},
+        ),
+        # Custom bounds are stored even if their buckets are empty.
+        (
+            {
+                "schema": -53,
+                "count_int": 2,
+                "custom_values": [1, 5, 10],
+                "positive_spans": [span(1, 1)],
+                "positive_deltas": [2],
+            },
+            {"1": 0, "5": 2, "10": 2},
+        ),
+        # The zero bucket overlaps (0.5, 1], which therefore starts at the threshold.
+        (
+            {"count_int": 1, "zero_threshold": 0.75, "positive_spans": [span(0, 1)], "positive_deltas": [1]},
+            {"0.75": 0, "1": 1},
+        ),
+        ({"count_int": 2, "zero_count_int": 2}, {"-5e-324": 0, "0": 2}),
+        # The last finite bucket, and the bucket for infinite observations.
+        (
+            {"count_int": 3, "positive_spans": [span(1024, 2)], "positive_deltas": [1, 1]},
+            {"8.98846567431158e+307": 0, MAX: 1},
+        ),
+        ({"count_int": 1, "negative_spans": [span(1025, 1)], "negative_deltas": [1]}, {f"-{MAX}": 1}),
+        # One observation is NaN, and no finite observation is above 1.
+        (
+            {"count_int": 2, "sum": math.nan, "positive_spans": [span(0, 1)], "positive_deltas": [1]},
+            {"0.5": 0, "1": 1, MAX: 1},
+        ),
+        # 0.1 + 0.2 is not exactly 0.3, but no observation is above 2.
+        (
+            {"count_float": 0.3, "positive_spans": [span(0, 2)], "positive_counts": [0.1, 0.2]},
+            {"0.5": 0, "1": 0.1, "2": 0.3},
         ),
         ({"count_int": 0}, {}),
     ],
@@ -70,6 +106,9 @@ def test_buckets_are_cumulative(histogram: dict, wanted: dict[str, float]) -> No
     ("histogram", "reason"),
     [
         ({"schema": 9}, "its schema is 9"),
+        ({"zero_threshold": math.nan}, "zero threshold is nan"),
+        ({"schema": -53, "custom_values": [2, 1]}, "not in ascending order"),
+        ({"schema": -53, "custom_values": range(2_000)}, "2000 custom bounds"),
         ({"positive_spans": [span(0, 2**32 - 1)], "positive_deltas": [1]}, "spans do not match"),
         ({"positive_spans": [span(0, 2_000)], "positive_deltas": [0] * 2_000}, "2000 buckets"),
     ],
@@ -101,13 +140,45 @@ def test_native_histogram_is_stored_as_classic_series(version: int) -> None:
     parsed = read(version, sent)
     assert rows(parsed) == [
         ("rpc_bucket,__name__=rpc_bucket,job=a,le=+Inf", TIME_MS, 1.0),
+        ("rpc_bucket,__name__=rpc_bucket,job=a,le=+Inf __histogram__", TIME_MS, 1.0),
         ("rpc_bucket,__name__=rpc_bucket,job=a,le=0.5", TIME_MS, 0.0),
         ("rpc_bucket,__name__=rpc_bucket,job=a,le=1", TIME_MS, 1.0),
         ("rpc_count,__name__=rpc_count,job=a", TIME_MS, 1.0),
         ("rpc_sum,__name__=rpc_sum,job=a", TIME_MS, 0.75),
     ]
+    assert (parsed.samples, parsed.histograms, parsed.rows) == (0, 1, 5)
+
+
+@pytest.mark.parametrize("version", [1, 2])
+@pytest.mark.parametrize(
+    ("histogram", "wanted"),
+    [
+        ({"sum": STALE_NAN}, {"bucket,le=+Inf __stale__": 1, "count __stale__": 1, "sum __stale__": 1}),
+        (
+            {"sum": math.nan},
+            {"bucket,le=+Inf": 0, "bucket,le=+Inf __histogram__": 1, "count": 0, "sum __nonfinite__value": 0},
+        ),
+        (
+            {"schema": -53, "custom_values": [5], "count_int": 1, "sum": math.inf},
+            {
+                "bucket,le=5": 0,
+                "bucket,le=+Inf": 1,
+                "bucket,le=+Inf __histogram__": 0,
+                "count": 1,
+                "sum __nonfinite__value": 1,
+            },
+        ),
+    ],
+)
+def test_marker_fields(version: int, histogram: dict, wanted: dict[str, float]) -> None:
+    parsed = read(version, series({"__name__": "rpc"}, histograms=[histogram]))
+    assert {name.partition("__name__=rpc_")[2]: value for name, _, value in rows(parsed)} == wanted
     assert (parsed.samples, parsed.histograms) == (0, 1)
 
 
-def test_stale_histogram_marker_is_skipped() -> None:
-    assert buckets(sum=math.nan) == {}
+def test_bounds_have_the_same_label_under_every_schema() -> None:
+    for schema in range(-4, 8):
+        coarse = buckets(schema=schema, positive_spans=[span(-20, 40)], positive_deltas=[0] * 40)
+        fine = buckets(schema=schema + 1, positive_spans=[span(-41, 80)], positive_deltas=[0] * 80)
+        assert len(coarse) == 42
+        assert coarse.keys() < fine.keys()

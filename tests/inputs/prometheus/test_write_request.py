@@ -2,6 +2,7 @@ from __future__ import annotations
 
 import math
 import random
+import struct
 from collections.abc import Callable
 
 import pytest
@@ -14,10 +15,13 @@ from dsdbd.inputs.prometheus.messages import Request2
 from dsdbd.inputs.prometheus.samples import RemoteWrite
 from dsdbd.inputs.prometheus.write_request import RemoteWriteReader
 from dsdbd.model.samples import Samples, Target
-from tests.inputs.prometheus.requests import TIME_MS, captured, read, request_1, request_2, rows, series
+from tests.inputs.prometheus.requests import STALE_NAN, TIME_MS, captured, read, request_1, request_2, rows, series
 
 UP = {"__name__": "up", "job": "node"}
 KEY = "up,__name__=up,job=node"
+NONFINITE = f"{KEY} __nonfinite__value"
+QUIET_STALE_NAN = struct.unpack(">d", bytes.fromhex("7ff8000000000002"))[0]
+"""An ordinary NaN that differs from a stale marker in one bit."""
 
 
 def test_captured_request_yields_one_measurement_per_metric() -> None:
@@ -31,8 +35,9 @@ def test_captured_request_yields_one_measurement_per_metric() -> None:
         (f"up,__name__=up,{common}", TIME_MS, 1.0),
     ]
     ended = RemoteWriteReader().read(captured("prometheus-ended.b64"))
-    assert [row[2] for row in rows(ended) if not row[0].startswith("scrape_")] == [0.0]
-    assert ended.samples > ended.rows and ended.error_count == 0
+    found = [(name.partition(" ")[2], value) for name, _, value in rows(ended) if not name.startswith("scrape_")]
+    assert found == [("__stale__", 1.0)] * 3 + [("", 0.0)]
+    assert (ended.samples, ended.error_count) == (ended.rows, 0)
 
 
 @pytest.mark.parametrize("version", [1, 2])
@@ -43,14 +48,23 @@ def test_captured_request_yields_one_measurement_per_metric() -> None:
         (UP, [(TIME_MS, 0.0)], [(KEY, TIME_MS, 0.0)]),
         (UP, [(TIME_MS, -0.0), (TIME_MS + 1, 0.0)], [(KEY, TIME_MS, 0.0), (KEY, TIME_MS + 1, 0.0)]),
         (UP, [(0, 1.0), (-5, 2.0)], [(KEY, -5, 2.0), (KEY, 0, 1.0)]),
-        (UP, [(TIME_MS, math.nan), (TIME_MS, math.inf), (TIME_MS + 1, 3.0)], [(KEY, TIME_MS + 1, 3.0)]),
+        (
+            UP,
+            [(1, math.nan), (2, math.inf), (3, 3.0), (4, -math.inf), (5, STALE_NAN), (6, QUIET_STALE_NAN)],
+            [
+                (KEY, 3, 3.0),
+                *[(NONFINITE, time, code) for time, code in [(1, 0), (2, 1), (4, -1), (6, 0)]],
+                (f"{KEY} __stale__", 5, 1.0),
+            ],
+        ),
+        (UP, [(1, STALE_NAN)], [(f"{KEY} __stale__", 1, 1.0)]),
         (UP, [], []),
         ({"a": "b"}, [(TIME_MS, 0.0)], [("prom_metric_not_specified,a=b", TIME_MS, 0.0)]),
         ({"job": "node"}, [(TIME_MS, 1.0)], [("prom_metric_not_specified,job=node", TIME_MS, 1.0)]),
         (
             {"__name__": "a:b", "path": "C:\\", "text": "x, y=z\n", "empty": ""},
             [(TIME_MS, 1.0)],
-            [(r"a:b,__name__=a:b,path=C:,text=x\,\ y\=z\ ", TIME_MS, 1.0)],
+            [("a:b,__name__=a:b,path=C:\\\ufdd0,text=x\\,\\ y\\=z\ufdd0n", TIME_MS, 1.0)],
         ),
     ],
 )
@@ -59,7 +73,8 @@ def test_samples(version: int, labels: dict, samples: list, stored: list) -> Non
     for _ in range(2):  # on the second pass, the series is cached
         parsed = read(version, series(labels, *samples), reader=reader)
         assert rows(parsed) == stored
-        assert (parsed.rows, parsed.error_count) == (len(stored), 0)
+        assert (parsed.rows, parsed.samples) == (len(stored), len(stored))
+        assert (parsed.error_count, parsed.conflict_count) == (0, 0)
 
 
 @pytest.mark.parametrize("version", [1, 2])
@@ -69,6 +84,7 @@ def test_samples(version: int, labels: dict, samples: list, stored: list) -> Non
         (series({**UP, "time": "x"}, (TIME_MS, 1.0)), 'input tag "time" on measurement "up" is invalid'),
         (series({**UP, "a": "x" * 70_000}, (TIME_MS, 1.0)), "65535 bytes"),
         (series(UP, (2**62, 1.0)), "time outside range"),
+        (series(UP, histograms=[{"timestamp": 2**62}]), "time outside range"),
         (series(UP, histograms=[{"schema": 99, "count_int": 1}]), "its schema is 99"),
     ],
 )
@@ -76,7 +92,7 @@ def test_one_bad_series_does_not_lose_the_others(version: int, bad: bytes, reaso
     good = series({"__name__": "b"}, (TIME_MS, 2.0))
     parsed = read(version, good, bad, series({"__name__": "c"}, (TIME_MS, 3.0)))
     assert [value for _, _, value in rows(parsed)] == [2.0, 3.0]
-    assert parsed.error_count == 1
+    assert (parsed.error_count, parsed.samples, parsed.histograms) == (1, 2, 0)
     assert reason in parsed.errors[0].reason
 
 
@@ -130,6 +146,25 @@ def test_cached_series_and_both_versions_yield_same_points(first: list, second: 
         for reader, version in zip(readers, (1, 2, 1), strict=True):
             assert answer(read(version, *encoded, reader=reader)) == answer(wanted)
         assert wanted.rows == len(rows(wanted)) <= sum(len(samples) for _, samples in request)
+
+
+@pytest.mark.parametrize("seed", range(4))
+def test_compiled_parser_matches_python_parser_for_markers(seed: int) -> None:
+    choose = random.Random(seed)
+    numbers = [0.0, 1.5, math.nan, -math.nan, math.inf, -math.inf, STALE_NAN, QUIET_STALE_NAN]
+    histograms = [{"count_int": 1, "zero_count_int": 1}, {"sum": STALE_NAN}, {"schema": -53, "custom_values": [1]}]
+    compiled, reference = RemoteWriteReader(), RemoteWriteReader(is_compiled=False)
+    for _ in range(40):
+        sent = [
+            series(
+                {"__name__": choose.choice(["a", "b", "#c"]), "job": choose.choice(["x", "y\\"])},
+                *[(choose.randrange(3), choose.choice(numbers)) for _ in range(choose.randrange(4))],
+                histograms=choose.sample(histograms, choose.random() < 0.1),
+            )
+            for _ in range(choose.randrange(8))
+        ]
+        wanted = answer(read(1, *sent, reader=reference))
+        assert answer(read(1, *sent, reader=compiled)) == answer(read(2, *sent)) == wanted
 
 
 @given(st.integers(0, 2**32), st.integers(1, 8))

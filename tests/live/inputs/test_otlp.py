@@ -74,7 +74,8 @@ def test_the_sdk_writes_every_kind_of_metric(daemon: Daemon) -> None:
     assert values(daemon, f"SELECT gauge FROM temperature {where}") == [21.5]
     fields = 'count, sum, min, max, "5", "75", "10000"'
     assert values(daemon, f"SELECT {fields} FROM latency {where}") == [3, 8073, 3, 8000, 1, 2, 3]
-    assert values(daemon, f'SELECT count, "4", "64", "8192" FROM size {where}') == [3, 1, 1, 3]
+    assert values(daemon, f'SELECT count, "2", "4", "64", "8192" FROM size {where}') == [3, 0, 1, 1, 3]
+    assert [values(daemon, f"SELECT __histogram__ FROM {name}") for name in ("latency", "size")] == [[0], [1]]
 
 
 def test_delta_metrics_are_tagged_and_path_selects_database(daemon: Daemon) -> None:

@@ -14,8 +14,10 @@ from typing import TYPE_CHECKING, Any
 import pyarrow as pa
 import pytest
 
+from dsdbd.model.metric_storage import original_label
 from tests.helpers.captures import read_capture
-from tests.inputs.prometheus.requests import DATA, TIME_MS, request_1, request_2, series
+from tests.inputs.labels import label_sets
+from tests.inputs.prometheus.requests import DATA, STALE_NAN, TIME_MS, request_1, request_2, series
 from tests.live.daemons import free_port, request, wait_until
 
 if TYPE_CHECKING:
@@ -74,6 +76,42 @@ def test_remote_write_status_codes_and_headers(cluster: Cluster) -> None:
         post(node, "write", packed(body), FIRST, db="missing").status,
     ]
     assert statuses == [204, 415, 400, 400, 413, 415, 415, 404]
+
+
+def test_markers_and_labels_survive_flush_and_restart(cluster: Cluster) -> None:
+    (node,) = cluster.grow(1)
+    node.query("CREATE DATABASE prometheus")
+    all_labels = label_sets(seed=1, count=300, metrics=20)
+    sent = [series(labels, (TIME_MS, number)) for number, labels in enumerate(all_labels)]
+    assert post(node, "write", packed(request_1(*sent)), FIRST).status == 204
+    node.query("CREATE DATABASE markers")
+    samples = series({"__name__": "up"}, (1, 2.0), (2, -math.inf), (3, math.nan), (4, STALE_NAN))
+    histograms = [{"timestamp": 1, "count_int": 2, "zero_count_int": 2}, {"timestamp": 2, "sum": STALE_NAN}]
+    body = packed(request_1(samples, series({"__name__": "rpc"}, histograms=histograms)))
+    written = post(node, "write", body, FIRST, db="markers")
+    counts = [written.headers[f"X-Prometheus-Remote-Write-{name}-Written"] for name in ("Samples", "Histograms")]
+    assert (written.status, counts) == (204, ["4", "2"])
+
+    def check() -> None:
+        found = {}
+        for one in node.query("SELECT value FROM /(?s).*/ GROUP BY *", db="prometheus")["results"][0]["series"]:
+            labels = {original_label(name): original_label(value) for name, value in one["tags"].items() if value}
+            assert original_label(one["name"]) == labels["__name__"]
+            found[one["values"][0][1]] = labels
+        assert found == dict(enumerate(all_labels))
+        up = node.rows("SELECT value, __nonfinite__value, __stale__ FROM up", db="markers", epoch="ms")
+        assert up == [[1, 2, None, None], [2, None, -1, None], [3, None, 0, None], [4, None, None, 1]]
+        assert node.rows("SELECT value FROM up", db="markers", epoch="ms") == [[1, 2]]
+        select = "SELECT value, __histogram__, __stale__ FROM rpc_bucket WHERE le = '+Inf'"
+        assert node.rows(select, db="markers", epoch="ms") == [[1, 2, 1, None], [2, None, None, 1]]
+
+    check()
+    node.kill()  # The next startup replays the WAL.
+    node.start()
+    check()
+    node.stop()  # A shutdown flushes all rows to segments.
+    node.start()
+    check()
 
 
 def test_keep_alive_connection_gets_same_responses(cluster: Cluster) -> None:

@@ -8,10 +8,8 @@ from __future__ import annotations
 from email.message import Message
 from typing import TYPE_CHECKING
 
-from msgspec.structs import replace
-
 from dsdbd.errors import DSDBError, UnsupportedFormat
-from dsdbd.http.api.writes.formats import BodyFormat, Target, raise_if_rejected, target_of
+from dsdbd.http.api.writes.formats import BodyFormat, Target, target_of
 from dsdbd.http.server.request_body import decompress_snappy
 from dsdbd.http.server.responses import error_response, no_content
 from dsdbd.inputs.intake import INLINE_BYTES
@@ -112,7 +110,3 @@ class _RemoteWriteFormat(BodyFormat):
         written = {"Samples": max(0, parsed.samples - lost), "Histograms": parsed.histograms, "Exemplars": 0}
         response.headers.update({_WRITTEN.format(name): str(count) for name, count in written.items()})
         return response
-
-    def check(self, parsed: Parsed, dropped: list[DroppedPoints]) -> None:
-        """Raise an error for rejected points, but ignore infinite values, which senders cannot avoid sending."""
-        raise_if_rejected(replace(parsed, conflict_count=0) if parsed.conflict_count else parsed, dropped)
