@@ -76,8 +76,10 @@ def stored_label(text: str) -> str:
     Line breaks are replaced. ``ESCAPE`` is appended to a trailing backslash, which would escape the next separator, and
     to a backslash before an equals sign, which could make a later quote look like the start of a string field.
     """
+    if "\\" not in text and text.isprintable():  # much faster than a regular expression
+        return text
     text = _UNSAFE.sub(lambda found: ESCAPE + _CODES[found[0]], text)
-    return text if "\\" not in text else text.replace("\\=", f"\\{ESCAPE}=") + ESCAPE * text.endswith("\\")
+    return text.replace("\\=", f"\\{ESCAPE}=") + ESCAPE * text.endswith("\\")
 
 
 def stored_name(text: str) -> str:
@@ -86,6 +88,8 @@ def stored_name(text: str) -> str:
     In addition to the rules of ``stored_label``, ``ESCAPE`` is inserted before a character that cannot start a line,
     and between a backslash and a space. Label values are exempt, because values such as ``#general`` are common.
     """
+    if text[:1].isalpha() and "\\" not in text and text.isprintable():
+        return text
     return _NAME_GUARD.sub(ESCAPE, stored_label(text))
 
 
