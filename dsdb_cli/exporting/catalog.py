@@ -175,8 +175,11 @@ def _rows(client: Client, statement: str) -> Iterator[list[str]]:
 
 
 def _query(client: Client, statement: str) -> Response:
-    """Run a statement and return the response. Raise ShellError with the server's message if it fails."""
-    response = retry(lambda: client.query(statement))
+    """Run a statement and return the response. Raise ShellError with the server's message if it fails.
+
+    An export contains every stored point, so the field listings include marker fields.
+    """
+    response = retry(lambda: client.query(statement, markers=True))
     error = response.first_error()
     if error is not None:
         raise ShellError(f"{statement}: {error}" + (f"\n{response.hint}" if response.hint else ""))

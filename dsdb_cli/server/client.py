@@ -96,12 +96,19 @@ class Client:
         chunked: bool = False,
         chunk_size: int = 0,
         timeout_s: float | None = None,
+        markers: bool = False,
     ) -> Response:
         """Run InfluxQL statements and return the response, which includes any server errors.
 
-        If ``epoch`` is None, timestamps are returned in RFC 3339 format.
+        If ``epoch`` is None, timestamps are returned in RFC 3339 format. If ``markers`` is set, SHOW FIELD KEYS also
+        lists marker fields.
         """
-        parameters = {"db": database, "rp": retention_policy, "epoch": epoch or ""}
+        parameters = {
+            "db": database,
+            "rp": retention_policy,
+            "epoch": epoch or "",
+            "markers": "true" if markers else "",
+        }
         if chunked:
             parameters["chunked"] = "true"
             parameters["chunk_size"] = str(chunk_size) if chunk_size > 0 else ""

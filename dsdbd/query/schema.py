@@ -15,6 +15,7 @@ import re2
 from dsdbd.decoding import decode_msgpack
 from dsdbd.errors import CorruptData
 from dsdbd.model.field_type import FieldType, wider_type
+from dsdbd.model.metric_storage import is_marker
 from dsdbd.model.scan import Extent, MeasurementSummary
 from dsdbd.query.shard_reader import MultiMeasurementReader, ShardReader
 
@@ -68,6 +69,15 @@ def mixed_fields_of(summary: MeasurementSummary) -> Mapping[str, frozenset[Field
         return _NOT_MIXED
     types = {name: frozenset(by_key.values()) for name, by_key in summary.changed.items()}
     return {name: kinds for name, kinds in types.items() if len(kinds) > 1 and kinds != _NUMBERS}
+
+
+def without_markers(schema: MeasurementSchema) -> MeasurementSchema:
+    """Return a schema without its marker fields. A subquery keeps its columns, because the query has named them."""
+    if schema.subquery is not None or not any(map(is_marker, schema.fields)):
+        return schema
+    fields = {name: kind for name, kind in schema.fields.items() if not is_marker(name)}
+    mixed = {name: kinds for name, kinds in schema.mixed_fields.items() if name in fields}
+    return MeasurementSchema(fields, schema.tags, schema.extents, None, mixed or _NOT_MIXED)
 
 
 def merge_schema(first: MeasurementSchema, second: MeasurementSchema) -> MeasurementSchema:

@@ -101,6 +101,7 @@ class Server:
 
     def _results(self, text: str, database: str, policy: str) -> Iterator[Any]:
         parameters = {"db": database, "rp": policy, "epoch": "ns", "chunked": "true", "chunk_size": _ROWS_PER_CHUNK}
+        parameters["markers"] = "true"  # DSDB then lists marker fields in SHOW FIELD KEYS; InfluxDB always lists them
         target = "/query?" + urlencode({name: value for name, value in parameters.items() if value})
         body = urlencode({"q": text}, errors="surrogateescape").encode()
         headers = {

@@ -14,6 +14,7 @@ from dsdb_cli.importing.running_server.plan import STATEMENTS_PER_REQUEST, Measu
 from dsdb_cli.importing.running_server.selects import Chunk, Select, is_quotable, run_selects
 from dsdb_cli.shell.command_parser import quote_identifier
 from dsdbd.model.field_type import FieldType
+from dsdbd.model.metric_storage import is_marker
 
 MAX_MEASUREMENTS_PER_STATEMENT = 50
 """The maximum number of measurements that one statement counts.
@@ -109,12 +110,13 @@ def _groups(wanted: Sequence[tuple[Measurement, Sequence[Span]]]) -> Iterator[di
 def _casts(measurement: Measurement) -> list[tuple[str, FieldType]]:
     """Return the fields that must be counted separately for each type.
 
-    InfluxDB's ``count(*)`` counts only one type per field. A cast to float also includes integer values.
+    InfluxDB's ``count(*)`` counts only one type per field. A cast to float also includes integer values. DSDB's
+    ``count(*)`` excludes marker fields.
     """
     return [
         (name, kind)
         for name, types in sorted(measurement.types.items())
-        if is_quotable(name) and (len(types) > 1 or not is_quotable(measurement.name))
+        if is_quotable(name) and (len(types) > 1 or is_marker(name) or not is_quotable(measurement.name))
         for kind in (FieldType.FLOAT, FieldType.STRING, FieldType.BOOLEAN)
     ]
 

@@ -10,10 +10,11 @@ from dsdb_cli.importing.running_server.connection import Server
 from dsdb_cli.importing.running_server.overlaps import Casts, Overlaps
 from dsdb_cli.importing.running_server.plan import Measurement, Read
 from dsdb_cli.importing.running_server.rows import Fields, Rows
-from dsdb_cli.importing.running_server.selects import Failure, Select, run_selects
+from dsdb_cli.importing.running_server.selects import Failure, Select, is_quotable, run_selects
 from dsdb_cli.importing.schema import Policy
 from dsdb_cli.importing.source import InputProblem
 from dsdb_cli.shell.command_parser import quote_identifier
+from dsdbd.model.metric_storage import is_marker
 
 ROWS_PER_BATCH = 20_000
 
@@ -62,7 +63,14 @@ class PolicyReader:
         """
         casts = [self._overlaps.casts(read.measurement, read.span) for read in reads]
         selects = [
-            Select(number, *self._target, (read.measurement.name,), _columns(casts[number]), read.span, by_series=True)
+            Select(
+                number,
+                *self._target,
+                (read.measurement.name,),
+                _columns(read.measurement, casts[number]),
+                read.span,
+                by_series=True,
+            )
             for number, read in enumerate(reads)
         ]
         received: Counter[Select] = Counter()
@@ -90,8 +98,11 @@ class PolicyReader:
         return ".".join((*self._target, measurement))
 
 
-def _columns(casts: Casts | None) -> str:
+def _columns(measurement: Measurement, casts: Casts | None) -> str:
     if casts is None:
+        # DSDB's wildcard excludes marker fields but InfluxDB's does not, so only a list of names suits both servers.
+        if any(map(is_marker, measurement.types)) and all(map(is_quotable, measurement.types)):
+            return ", ".join(f"{quote_identifier(name)}::field" for name in sorted(measurement.types))
         return "*::field"
     return ", ".join(f"{quote_identifier(name)}::{kind.value} AS c{n}" for n, (name, kind) in enumerate(casts))
 

@@ -70,6 +70,8 @@ class ReadOptions(msgspec.Struct):
 
     If so, the caller must pass the warning from ``message`` on to the client, or accept stale data.
     """
+    lists_markers: bool = False
+    """Whether SHOW FIELD KEYS includes marker fields, so that a client can copy them."""
     missing: dict[int, str] = msgspec.field(default_factory=dict)
     """Maps the ID of each omitted shard to the reason why it was omitted."""
     answer_begun: bool = False

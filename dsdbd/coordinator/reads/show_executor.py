@@ -67,7 +67,7 @@ def _rows(
     statement: ast_show.SchemaStatement, parts: Sequence[Listing | bytes], cancelled: Cancellation
 ) -> list[SeriesRows | SeriesBlock]:
     rows = []
-    for one in query.show_finish(statement, parts):
+    for one in query.show_finish(statement, parts, with_markers=cancelled.options.lists_markers):
         cancelled.check()
         rows.append(one)
     return rows

@@ -12,6 +12,7 @@ from dsdbd.influxql import ast
 from dsdbd.influxql.where import split_condition
 from dsdbd.meta.state import lookups
 from dsdbd.model.field_type import field_of
+from dsdbd.model.metric_storage import is_marker
 from dsdbd.query.logical_plan import MeasurementPlan, Ref, SelectPlan, SourcePlan, predicate_to_wire
 from dsdbd.query.plan.conditions import RowCondition
 
@@ -130,9 +131,9 @@ class DeleteTargets(NamedTuple):
     ) -> None:
         """Pass the timestamps and tags of the matching points to ``consume``, in a query thread."""
         rows = wanted.condition
-        measurement = MeasurementPlan(
-            wanted.measurement, predicate_to_wire(rows.predicate), rows.filter, list(rows.fields)
-        )
+        # A point that has only markers can match the tags in a condition, but is read only if its markers are named.
+        fields = sorted({*rows.fields, *filter(is_marker, schema.fields)})
+        measurement = MeasurementPlan(wanted.measurement, predicate_to_wire(rows.predicate), rows.filter, fields)
         plan = SelectPlan(
             min_ns=wanted.min_ns,
             max_ns=wanted.max_ns,

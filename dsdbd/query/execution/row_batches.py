@@ -37,7 +37,7 @@ def scan_every_row(
 ) -> Iterator[ScannedRows]:
     """Yield every row of a plan's measurements in these shards, including rows without a value in its columns.
 
-    Raises QueryCancelled.
+    A row that has only marker fields is omitted unless the plan names one of them. Raises QueryCancelled.
     """
     for measurement in [one for of in plan.sources if (of.database, of.policy) == source for one in of.measurements]:
         for reader in readers:

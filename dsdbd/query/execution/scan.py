@@ -12,6 +12,7 @@ import pyarrow as pa
 
 from dsdbd.model.columns import Bools, Column, Int32s, Int64s
 from dsdbd.model.field_type import FieldType
+from dsdbd.model.metric_storage import is_marker
 from dsdbd.model.scan import Edge, MultiScanRequest, ScanChunk, ScanRequest, SeriesSet, runs_of
 from dsdbd.query.functions.expressions import evaluate, to_mask
 from dsdbd.query.logical_plan import FieldLeaf, MeasurementPlan, Ref, SelectPlan, Slot, TagLeaf, predicate_from_wire
@@ -56,12 +57,18 @@ class ScannedRows(msgspec.Struct, frozen=True):
     ) -> Iterator[ScannedRows]:
         """Scan an inclusive time range and yield chunks of the rows that pass the filter.
 
-        If ``every_row`` is set, rows without a value in any of the plan's columns are included.
+        If ``every_row`` is set, rows without a value in any of the plan's columns are included, unless they have only
+        marker fields that the plan does not name.
         """
         refs = [*plan.refs, *(call.ref for call in plan.calls)]
         derived = measurement.derived
         field_names = {ref.name for ref in refs if ref.type != "unknown" and (derived or ref.type != "tag")}
         field_names |= set(measurement.filter_fields)
+        if every_row and (visible := _visible_fields(reader, measurement.name, field_names)) is not None:
+            if not visible:
+                return
+            # The scan omits the rows that have none of these fields, and does so before it applies a row limit.
+            field_names, every_row = visible, False
         request = ScanRequest(
             measurement=measurement.name,
             predicate=predicate_from_wire(measurement.predicate),
@@ -144,6 +151,13 @@ class ScannedRows(msgspec.Struct, frozen=True):
             return Column.missing(ref.field_type, len(self))
         column = column if self.row_numbers is None else column.take(self.row_numbers)
         return cast_column(column, ref.field_type) if cast else column
+
+
+def _visible_fields(reader: ShardReader, measurement: str, named: set[str]) -> set[str] | None:
+    """Return the ordinary fields of a measurement and the ``named`` fields, or None if that excludes no marker."""
+    stored = reader.summary(measurement).fields
+    hidden = set(filter(is_marker, stored)) - named
+    return (stored.keys() - hidden) | named if hidden else None
 
 
 def _row_limit(

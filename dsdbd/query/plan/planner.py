@@ -43,7 +43,14 @@ from dsdbd.query.plan.conditions import check_condition, constant, split_row_con
 from dsdbd.query.plan.select_list import column_names, expand_dimensions, expand_fields, is_time_column, simplify_select
 from dsdbd.query.plan.subquery_scope import OuterScope, condition_schema, subquery_source
 from dsdbd.query.plan.validation import check_select, group_by_time
-from dsdbd.query.schema import MeasurementSchema, Schemas, SubqueryColumns, matching_names, merge_schema
+from dsdbd.query.schema import (
+    MeasurementSchema,
+    Schemas,
+    SubqueryColumns,
+    matching_names,
+    merge_schema,
+    without_markers,
+)
 
 OWN_TYPE = "own"
 """An internal cast that makes the planner read a field with the type that it has in specific measurements.
@@ -123,6 +130,17 @@ def _select_list_key(select: ast.Select, schema: MeasurementSchema) -> Hashable 
     limits = select.limit, select.offset, select.slimit, select.soffset
     columns = tuple(schema.fields), tuple(map(id, schema.fields.values())), schema.tags
     return id(select.fields), id(select.dimensions), clauses, limits, columns
+
+
+def _copies_points(select: ast.Select, fields: Sequence[ast.Field]) -> bool:
+    """Return True for a ``SELECT * INTO`` that copies whole points. Its wildcard includes the marker fields.
+
+    The statement must also group by every tag, because a marker describes one series. LIMIT and OFFSET count only
+    ordinary points, so they exclude markers.
+    """
+    if select.target is None or select.limit or select.offset:
+        return False
+    return all(type(field.expr) is ast.Wildcard for field in fields)
 
 
 class _TypeMismatch(RequestError):
@@ -213,9 +231,10 @@ class Planner:
         # As in InfluxDB 1.x, ``*`` expands to no tags at all if GROUP BY contains a regex.
         patterns = any(isinstance(expr, ast.RegexLiteral) for expr in select.dimensions)
         grouped = self.source_schema.tags if patterns else frozenset(self.dimensions)
-        self.fields = expand_fields(
-            (field for field in select.fields if not is_time_column(field.expr)), self.source_schema, grouped
-        )
+        listed = [field for field in select.fields if not is_time_column(field.expr)]
+        is_copy = _copies_points(select, listed) and self.source_schema.tags.issubset(self.dimensions)
+        visible = self.source_schema if is_copy else without_markers(self.source_schema)
+        self.fields = expand_fields(listed, visible, grouped)
         self._listed_fields = self.fields
         if select.target is None:
             self.fields = add_top_bottom_columns(self.fields)

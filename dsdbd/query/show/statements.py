@@ -21,6 +21,7 @@ from dsdbd.influxql import ast_show as show
 from dsdbd.influxql.where import ALL_TIMES, TimeRange, split_condition
 from dsdbd.model.columns import Column
 from dsdbd.model.field_type import FieldType
+from dsdbd.model.metric_storage import is_marker
 from dsdbd.model.scan import MeasurementSummary, SeriesSet
 from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
 from dsdbd.query.cancel import QueryCancelled
@@ -117,15 +118,39 @@ def are_small_listings(statement: show.SchemaStatement, parts: Sequence[Listing 
 
 
 def show_finish(
-    statement: show.SchemaStatement, parts: Sequence[Listing | bytes]
+    statement: show.SchemaStatement, parts: Sequence[Listing | bytes], *, with_markers: bool = False
 ) -> Iterator[SeriesRows | SeriesBlock]:
-    """Merge the partial SHOW results from all nodes. Raises CorruptData if one does not match the statement."""
+    """Merge the partial SHOW results from all nodes. Raises CorruptData if one does not match the statement.
+
+    Marker fields are listed only if ``with_markers`` is set.
+    """
+    listing: Any
     if len(parts) == 1 and not isinstance(parts[0], bytes):
-        return _rows(statement, parts[0])
-    listing: Any = _new_listing(statement)
-    for part in parts:
-        listing.merge(part)
+        listing = parts[0]
+    else:
+        listing = _new_listing(statement)
+        for part in parts:
+            listing.merge(part)
+    if isinstance(statement, _FIELD_KEYS) and isinstance(listing, NameListing) and not with_markers:
+        listing = _without_markers(listing)
     return _rows(statement, listing)
+
+
+def _without_markers(listing: NameListing) -> NameListing:
+    """Return a listing of field keys without the marker fields, and without measurements that have no other fields."""
+    found = listing.measurements()
+    markers = set(filter(is_marker, set(chain.from_iterable(found.values()))))
+    if not markers:
+        return listing
+    ordinary = NameListing()
+    ordinary.add_all(
+        {
+            name: {key: types for key, types in fields.items() if key not in markers}
+            for name, fields in found.items()
+            if not markers.issuperset(fields)
+        }
+    )
+    return ordinary
 
 
 def _rows(statement: show.SchemaStatement, listing: Listing) -> Iterator[SeriesRows | SeriesBlock]:

@@ -11,6 +11,7 @@ from dsdbd.coordinator.reads.cancellation import Cancellation
 from dsdbd.coordinator.reads.read_options import ReadOptions
 from dsdbd.errors import Forbidden
 from dsdbd.query import QueryCancelled
+from dsdbd.query.schema import without_markers
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Collection, Coroutine, Generator, Iterator, Sequence
@@ -71,12 +72,12 @@ class Reads:
     ) -> dict[str, MeasurementSchema]:
         """Return the fields and tags of the measurements that match the given names or RE2 patterns.
 
-        Raises NotFound or ShardUnavailable.
+        Marker fields, and measurements that have no other fields, are omitted. Raises NotFound or ShardUnavailable.
         """
         found = self._rows.schemas_locally(database, policy, names, patterns)
         if found is None:
             found = self.wait(self._rows.schemas(database, policy, names, patterns, self._cancellation()))
-        return found
+        return {name: visible for name, schema in found.items() if (visible := without_markers(schema)).fields}
 
     def allow(self, database: str, policy: str, name: str, extents: Sequence[Extent]) -> None:
         """Allow scans of a measurement for which the user's privileges have been checked."""

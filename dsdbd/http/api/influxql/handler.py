@@ -145,7 +145,14 @@ class QueryHandler:
             form.get("db", ""),
             form.get("rp", ""),
             self._node.clock.now_ns(),
-            Cancellation(ReadOptions(level, allows_partial=form.get("partial") == "true", accepts_stale=True)),
+            Cancellation(
+                ReadOptions(
+                    level,
+                    allows_partial=form.get("partial") == "true",
+                    accepts_stale=True,
+                    lists_markers=form.get("markers") == "true",
+                )
+            ),
             query.user,
         )
 
