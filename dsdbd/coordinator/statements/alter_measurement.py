@@ -9,6 +9,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 import structlog
+from msgspec.structs import replace
 
 from dsdbd.coordinator.reads.read_options import ReadLevel, ReadOptions
 from dsdbd.coordinator.statements.select_into import SelectInto
@@ -19,6 +20,7 @@ from dsdbd.influxql import ast
 from dsdbd.meta.commands import CreateFields, DropMeasurementSchema
 from dsdbd.meta.state import lookups
 from dsdbd.model.field_type import FieldType, field_of
+from dsdbd.model.metric_storage import is_marker
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -31,6 +33,8 @@ log = structlog.get_logger("query")
 
 async def alter_measurement(statement: ast.AlterMeasurement, context: StatementContext) -> None:
     """Rename a measurement in every retention policy of the database.
+
+    A Prometheus metric also stores its name in the tag ``__name__``, which is renamed together with the measurement.
 
     Raises NotFound, RequestError, or any error of a SELECT, a write or a DELETE. If copying fails, all points remain
     intact under the old name.
@@ -75,10 +79,16 @@ async def _register_unused_fields(
 
 
 async def _has_points(name: str, policies: list[RetentionPolicy], context: StatementContext) -> bool:
+    """Return True if a measurement has any point in these retention policies, even one that has only markers."""
+    reader = context.services.reader
     for policy in policies:
         source = ast.Measurement(name, database=context.database_or(None), retention_policy=policy.name)
         first = ast.Select((ast.Field(ast.Wildcard()),), (source,), limit=1)
-        parts = await context.services.reader.select(first, context.now_ns, context.cancelled)
+        schemas = await reader.schemas(first, context.now_ns, context.cancelled)
+        fields = [key for by_name in schemas.values() for schema in by_name.values() for key in schema.fields]
+        markers = [ast.Field(ast.VarRef(key, "field")) for key in fields if is_marker(key)]
+        first = replace(first, fields=(*first.fields, *markers))
+        parts = await reader.select(first, context.now_ns, context.cancelled)
         if any([len(part) async for part in parts]):
             return True
     return False
@@ -104,7 +114,9 @@ async def _copy(
 ) -> None:
     """Copy a renamed measurement's points to the new name in each retention policy. On failure, delete the copies."""
     database = context.database_or(None)
-    copier = SelectInto(context.node, context.services.reader, context.services.writer, as_of=version)
+    copier = SelectInto(
+        context.node, context.services.reader, context.services.writer, as_of=version, renames_metric=True
+    )
     try:
         for policy in policies:
             for column in _columns(policy.schema.get(statement.name) or {}):
