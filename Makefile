@@ -91,6 +91,7 @@ bench: setup     ## run the benchmarks against InfluxDB and VictoriaMetrics; nee
 	$(BIN)/python -m benchmarks.moving
 	$(BIN)/python -m benchmarks.inputs
 	$(BIN)/python -m benchmarks.prometheus
+	$(BIN)/python -m benchmarks.promql
 	$(BIN)/python -m benchmarks.cardinality
 	$(BIN)/python -m benchmarks.page
 	$(BIN)/python -m benchmarks.sql
