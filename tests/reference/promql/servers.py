@@ -8,7 +8,7 @@ import subprocess
 import tempfile
 import urllib.parse
 import uuid
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 
 import pytest
@@ -27,10 +27,10 @@ def database_api(url: str, database: str) -> Api:
 
 
 @contextlib.contextmanager
-def running_node(host: str = "127.0.0.1") -> Iterator[str]:
+def running_node(host: str = "127.0.0.1", settings: Mapping[str, Sequence[str]] | None = None) -> Iterator[str]:
     """Start a DSDB node and yield its URL."""
     with tempfile.TemporaryDirectory() as root:
-        node = Daemon(Path(root), host, monitored=False)
+        node = Daemon(Path(root), host, settings=settings or {}, monitored=False)
         try:
             yield node.start().url("")
         finally:
@@ -54,9 +54,9 @@ def new_database(url: str) -> Iterator[Api]:
 
 
 @contextlib.contextmanager
-def running_prometheus(host: str = "127.0.0.1", config: str = "") -> Iterator[Api]:
+def running_prometheus(host: str = "127.0.0.1", config: str = "", port: int = 0) -> Iterator[Api]:
     """Start an empty Prometheus that accepts remote write. ``config`` is the content of its configuration file."""
-    address = f"{host}:{free_port(host)}"
+    address = f"{host}:{port or free_port(host)}"
     with tempfile.TemporaryDirectory() as root:
         Path(root, "prometheus.yml").write_text(config)
         command = [
