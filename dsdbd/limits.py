@@ -336,6 +336,23 @@ MAX_REMOTE_READ_BYTES = 64 << 20
 """Maximum size of a Prometheus remote read response, about three million samples. It is built in memory."""
 MAX_REMOTE_READ_BYTES_HELD = 256 << 20
 """Total size of the remote read responses that one node holds in memory. Additional requests are rejected with 503."""
+MAX_PROMQL_CHARS = 256_000
+"""Maximum length of a PromQL query. Dashboard variables can expand to long regular expressions."""
+MAX_PROMQL_DEPTH = 200
+"""Maximum number of nested or chained operations in a PromQL query. The parser's stack is limited."""
+MAX_PROMQL_ELEMENTS = 2_000
+"""Maximum number of operands, matchers and grouping labels in a PromQL query, which bounds the time to parse it."""
+MAX_PROMQL_STEPS = 11_000
+"""Maximum number of steps in a PromQL range query, as in Prometheus."""
+MAX_PROMQL_SAMPLES = 50_000_000
+"""Maximum number of samples that a PromQL query holds at once, as in Prometheus. Each series counts as 32 samples.
+
+A range query can read more samples in total, because it is evaluated in slices of steps.
+"""
+MAX_PROMQL_CELLS = 20_000_000
+"""Maximum number of series × steps in the result or the intermediate results of a PromQL query."""
+MAX_PROMQL_LISTED = 1_000_000
+"""Maximum number of series, label names or label values in a response of the Prometheus query API."""
 MAX_RUNNING_QUERIES = 1_000
 """Maximum running or queued queries on one node, so that a flood of queries cannot exhaust its memory.
 

@@ -15,6 +15,7 @@ from dsdbd.http.api.debug import DebugPages
 from dsdbd.http.api.health_pages import HealthPages
 from dsdbd.http.api.influxql.handler import QueryHandler
 from dsdbd.http.api.loss_admin import LossAdmin
+from dsdbd.http.api.prometheus.query_api import QueryApi
 from dsdbd.http.api.prometheus.remote_read import RemoteReadHandler
 from dsdbd.http.api.prometheus.remote_write import RemoteWriteHandler
 from dsdbd.http.api.sql.handler import SqlHandler
@@ -69,6 +70,7 @@ class Applications:
         self._sql = SqlHandler(services, sql, self.auth, catch_up)
         self._remote_write = RemoteWriteHandler(self._write, self._write.max_body_bytes, node.memory)
         self._remote_read = RemoteReadHandler(services, self.auth, catch_up)
+        self._promql = QueryApi(services, self.auth, catch_up)
         self._v2 = V2Routes(services, self.auth, catch_up)
         self._page = PageFiles()
         self._health = HealthPages(services, self.auth)
@@ -174,6 +176,7 @@ class Applications:
             web.post("/otlp/{bucket:.+}/v1/{unknown:traces|logs}", otlp),
             web.post("/api/v1/prom/write", self._remote_write),
             web.post("/api/v1/prom/read", self._remote_read),
+            *self._promql.routes(),
             *self._v2.routes(),
             *self._debug.routes(),
             web.get("/query", self._query, allow_head=False),

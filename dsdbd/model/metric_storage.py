@@ -23,13 +23,17 @@ STALE = "__stale__"
 STALE_NAN_BITS = 0x7FF0000000000002
 """The bits of the NaN that Prometheus uses as a stale marker."""
 HISTOGRAM = "__histogram__"
-"""The marker field of histograms. Its value is ``FIXED_BOUNDS`` or ``SPARSE_BOUNDS``.
+"""The marker field of histograms. Its value is ``FIXED_BOUNDS``, or a positive number for sparse bounds.
 
 An OpenTelemetry histogram has it in every point, and a native histogram in every point of ``NAME_bucket{le="+Inf"}``,
 except in stale markers. A stale native histogram has no bounds, so all of its buckets end when that series ends.
 """
 FIXED_BOUNDS, SPARSE_BOUNDS = 0.0, 1.0
-"""With sparse bounds, a point has both bounds of each bucket that holds values, but may omit all other bounds."""
+"""With sparse bounds, a point has both bounds of each bucket that holds values, but may omit all other bounds.
+
+The marker is the number of series that hold the buckets of the point, so that a reader can tell whether it has all of
+them. ``SPARSE_BOUNDS`` is the marker of a point whose buckets are the fields of a single series.
+"""
 _NONFINITE = "__nonfinite__"
 
 ESCAPE = "\ufdd0"

@@ -20,8 +20,6 @@ these functions. Messages, JSON and status codes match InfluxDB 1.6.7. Intention
 
 from __future__ import annotations
 
-from typing import TypeAlias
-
 from dsdbd.query.cancel import QueryCancelled
 from dsdbd.query.execution.finish import finish
 from dsdbd.query.execution.partial_result import (
@@ -61,9 +59,6 @@ from dsdbd.query.show.statements import Listing, are_small_listings, show_finish
 from dsdbd.query.tables.long_strings import within_text_limit
 from dsdbd.query.tables.series_rows import SeriesBlock, SeriesRows, in_any_order
 
-OwnerResponse: TypeAlias = bytes | PartialResult | RowBatches | SchemaAndPartial | Listing
-"""A shard owner's response to a query: an in-memory result if it is local, or encoded bytes if it is remote."""
-
 __all__ = [
     "MAX_NS",
     "MIN_NS",
@@ -80,7 +75,6 @@ __all__ = [
     "MeasurementSchema",
     "MsgpackDocument",
     "NestedPlan",
-    "OwnerResponse",
     "PartialCollector",
     "PartialResult",
     "QueryCancelled",

@@ -17,8 +17,8 @@ from dsdbd.query.select_limits import PointBudget
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterator, Sequence
 
+    from dsdbd.coordinator.reads.owner_response import OwnerResponse
     from dsdbd.meta.state.lookups import ShardPlace
-    from dsdbd.query import OwnerResponse
 
     Observer = Callable[[int, str, Sequence[ShardPlace], Awaitable[OwnerResponse]], Awaitable[OwnerResponse]]
 

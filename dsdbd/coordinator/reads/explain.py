@@ -11,12 +11,13 @@ import pyarrow as pa
 
 from dsdbd import query
 from dsdbd.coordinator.reads import subqueries as nested_reads
+from dsdbd.coordinator.reads.owner_response import OwnerResponse
 from dsdbd.influxql.format.expressions import to_text
 from dsdbd.limits import MAX_EXPLAINED_SHARDS
 from dsdbd.model.columns import Column
 from dsdbd.model.field_type import FieldType
 from dsdbd.model.timestamps import format_rfc3339nano
-from dsdbd.query import NestedPlan, OwnerResponse, PartialResult, SeriesBlock, SeriesRows
+from dsdbd.query import NestedPlan, PartialResult, SeriesBlock, SeriesRows
 from dsdbd.query.plan.subquery_scope import is_subquery
 from dsdbd.text.counts import quantity
 

@@ -20,8 +20,9 @@ from dsdbd.model.memo import BoundedCache
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
+    from dsdbd.coordinator.reads.owner_response import OwnerResponse
     from dsdbd.coordinator.reads.scatter_gather import ReadRequest
-    from dsdbd.query import MeasurementSchema, OwnerResponse, SelectPlan
+    from dsdbd.query import MeasurementSchema, SelectPlan
     from dsdbd.query.schema import Schemas
 
 _ENTRY_BYTES, _NAME_BYTES, _EXTENT_BYTES = 1_000, 150, 150

@@ -37,6 +37,7 @@ class QueryThreads:
     def __init__(self, budget: MemoryBudget) -> None:
         self._threads = ThreadPoolExecutor(min(_THREADS_PER_CPU * cpu_count(), _MAX_THREADS), "query")
         self._memory = QueryMemory(budget)
+        self.slice_bytes = self._memory.slice_bytes
         self._started = 0
         self._waiting: deque[Future[None]] = deque()
 

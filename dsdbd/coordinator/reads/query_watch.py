@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Self
 
 import structlog
 
@@ -29,12 +29,17 @@ class QueryWatch:
         self._running = running
         self._cancelled = cancelled
 
-    def __enter__(self) -> None:
+    def __enter__(self) -> Self:
         settings = self._node.config.cluster
         if timeout_s := settings.query_timeout_s:
-            self.timers.append(asyncio.get_running_loop().call_later(timeout_s, self._queries.time_out, self._running))
+            self.time_out_after(timeout_s)
         if slow_s := settings.log_queries_after_s:
             self.timers.append(asyncio.get_running_loop().call_later(slow_s, self._log_slow, slow_s))
+        return self
+
+    def time_out_after(self, timeout_s: float) -> None:
+        """Cancel the query if it is still running after this time."""
+        self.timers.append(asyncio.get_running_loop().call_later(timeout_s, self._queries.time_out, self._running))
 
     def __exit__(self, *_: object) -> None:
         for timer in self.timers:

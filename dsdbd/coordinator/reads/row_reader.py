@@ -23,6 +23,7 @@ if TYPE_CHECKING:
     from dsdbd.cluster.local_node import LocalNode
     from dsdbd.coordinator.reads.cancellation import Cancellation
     from dsdbd.coordinator.reads.local.executor import LocalExecutor
+    from dsdbd.coordinator.reads.owner_response import OwnerResponse
     from dsdbd.coordinator.reads.replica_health import ReplicaHealth
     from dsdbd.coordinator.reads.scatter_gather import ScatterGather
     from dsdbd.meta.state.lookups import ShardPlace
@@ -188,12 +189,12 @@ def _aggregates_request(plan: SelectPlan) -> ReadRequest:
     return ReadRequest("aggregates", source.database, source.policy, [], most_rows=MAX_SQL_PUSHDOWN_GROUPS)
 
 
-def _batches(responses: Sequence[query.OwnerResponse]) -> list[Any]:
+def _batches(responses: Sequence[OwnerResponse]) -> list[Any]:
     parts = [query.decode_batches(response) if isinstance(response, bytes) else response for response in responses]
     return [batch for part in parts if isinstance(part, query.RowBatches) for batch in part.batches]
 
 
-def merged(plan: SelectPlan, responses: Sequence[query.OwnerResponse]) -> PartialResult:
+def merged(plan: SelectPlan, responses: Sequence[OwnerResponse]) -> PartialResult:
     """Decode and merge the partial results from all owners."""
     parts = [
         query.decode_partial(plan, response) if isinstance(response, bytes) else response for response in responses

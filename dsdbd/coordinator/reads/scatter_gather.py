@@ -41,10 +41,11 @@ if TYPE_CHECKING:
 
     from dsdbd.cluster.local_node import LocalNode
     from dsdbd.coordinator.reads.cancellation import Cancellation
+    from dsdbd.coordinator.reads.owner_response import OwnerResponse
     from dsdbd.coordinator.reads.read_options import ReadOptions
     from dsdbd.coordinator.reads.replica_health import ReplicaHealth
     from dsdbd.meta.state.lookups import ShardPlace
-    from dsdbd.query import OwnerResponse, SelectPlan
+    from dsdbd.query import SelectPlan
     from dsdbd.replication.repair.read_repair import ReadRepair
 
 
@@ -52,9 +53,10 @@ class ReadRequest(msgspec.Struct, array_like=True, forbid_unknown_fields=True):
     """A read of shards, sent to an owner.
 
     ``kind`` determines ``argument``: the encoded plan for ``select``, ``groups``, ``rows`` and ``aggregates``, the
-    statement for ``show``, and a ``SchemaAndSelect`` for ``query``, which combines ``schema`` and ``select``. A result
-    with more than ``most_rows`` rows is replaced by an empty response; 0 allows any number. ``names`` and ``patterns``
-    limit a schema to some measurements. ``metadata_index`` is the version of the coordinator's metadata.
+    statement for ``show``, a ``SchemaAndSelect`` for ``query``, which combines ``schema`` and ``select``, and PromQL's
+    ``Selection`` and ``ListRequest`` for ``samples`` and ``labels``. A result with more than ``most_rows`` rows is
+    replaced by an empty response; 0 allows any number. ``names`` and ``patterns`` limit a schema or a read repair to
+    some measurements. ``metadata_index`` is the version of the coordinator's metadata.
     """
 
     kind: str
@@ -82,7 +84,8 @@ class WhenBehind(enum.StrEnum):
 _UNKNOWN_KIND = "unknown kind of read request"
 """The error that older nodes return for an unsupported kind of read request.
 
-Version 0.1.0 does not support ``rows``, and neither 0.1.0 nor 0.2.0 supports ``aggregates`` or ``query``.
+Version 0.1.0 does not support ``rows``, and neither 0.1.0 nor 0.2.0 supports ``aggregates``, ``query``, ``samples`` or
+``labels``.
 """
 _REFRESH_TIMEOUT_S = 2.0
 """How long to wait for newer metadata after a node responds that it no longer owns a shard."""
@@ -352,6 +355,10 @@ class ScatterGather:
                 raise
             if request.kind in ("aggregates", "query"):
                 return b""  # The coordinator falls back to requests that every version supports.
+            if request.kind in ("samples", "labels"):
+                raise ShardUnavailable(
+                    f"{peer.tcp_addr} runs a release before DSDB 0.3.0, which cannot serve PromQL; upgrade it first"
+                ) from error
             raise ShardUnavailable(
                 f"{peer.tcp_addr} runs DSDB 0.1.0, which cannot serve SQL or deletes by value; upgrade it first"
             ) from error

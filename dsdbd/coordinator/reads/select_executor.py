@@ -20,6 +20,7 @@ from dsdbd.coordinator.reads import prefetch, subqueries
 from dsdbd.coordinator.reads.interleaving import interleave
 from dsdbd.coordinator.reads.local.executor import LocalExecutor, encode_response, requested_plan
 from dsdbd.coordinator.reads.local.shards import LocalShards
+from dsdbd.coordinator.reads.promql_executor import PromqlExecutor
 from dsdbd.coordinator.reads.queried_shards import requested_shards, schema_requests, shards_between, time_range
 from dsdbd.coordinator.reads.query_threads import QueryThreads
 from dsdbd.coordinator.reads.read_options import ReadLevel
@@ -39,12 +40,13 @@ if TYPE_CHECKING:
     from dsdbd.cluster.local_store import LocalStore
     from dsdbd.coordinator.reads.cancellation import Cancellation
     from dsdbd.coordinator.reads.local.shards import FoundShards
+    from dsdbd.coordinator.reads.owner_response import OwnerResponse
     from dsdbd.coordinator.reads.queried_shards import Source
     from dsdbd.coordinator.reads.replica_health import ReplicaHealth
     from dsdbd.influxql import ast
     from dsdbd.influxql.where import TimePart
     from dsdbd.meta.state.lookups import ShardPlace
-    from dsdbd.query import MeasurementSchema, OwnerResponse, PartialResult, SelectPlan, Steps
+    from dsdbd.query import MeasurementSchema, PartialResult, SelectPlan, Steps
     from dsdbd.query.schema import Schemas
     from dsdbd.replication.repair.service import AntiEntropy
 
@@ -79,6 +81,7 @@ class SelectExecutor:
         self._scatter = ScatterGather(node, health, repair.read_repair, self._read_locally)
         self._recent_schemas = prefetch.RecentSchemas()
         self.show = ShowExecutor(node, self._gather, threads)
+        self.promql = PromqlExecutor(self._gather, threads)
         self.rows = RowReader(node, health, self._executor, self._scatter, self.work)
 
     async def select(
@@ -239,7 +242,7 @@ class SelectExecutor:
     async def _run(
         self, request: ReadRequest, shards: FoundShards, plan: SelectPlan | None, cancelled: Cancellation
     ) -> OwnerResponse:
-        if request.kind == "show":
+        if request.kind in ("show", "samples"):
             is_small = len(request.argument) <= MAX_CACHED_STATEMENT_CHARS
         elif plan is None:
             is_small = request.kind == "schema" and _has_few_measurements(request)

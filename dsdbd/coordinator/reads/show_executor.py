@@ -17,9 +17,10 @@ if TYPE_CHECKING:
 
     from dsdbd.cluster.local_node import LocalNode
     from dsdbd.coordinator.reads.cancellation import Cancellation
+    from dsdbd.coordinator.reads.owner_response import OwnerResponse
     from dsdbd.coordinator.reads.query_threads import QueryThreads
     from dsdbd.influxql import ast_show
-    from dsdbd.query import Listing, OwnerResponse, SeriesBlock, SeriesRows
+    from dsdbd.query import Listing, SeriesBlock, SeriesRows
 
     Gather = Callable[[ReadRequest, None, tuple[int, int], Cancellation], Awaitable[list[OwnerResponse]]]
 

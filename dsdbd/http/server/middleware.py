@@ -11,7 +11,7 @@ from aiohttp import web
 
 from dsdbd.errors import TOO_LARGE, BodyTooLarge, DSDBError, RequestError
 from dsdbd.http.server.request_metrics import REQUESTS
-from dsdbd.http.server.request_stats import QUERY_PATHS, WRITE_PATHS
+from dsdbd.http.server.request_stats import PROMQL_PREFIX, QUERY_PATHS, WRITE_PATHS
 from dsdbd.http.server.responses import FROM_NODE, USER_NAME, error_response, request_id
 from dsdbd.http.server.streaming import STREAMING
 from dsdbd.limits import MAX_LOGGED_HEADER_CHARS, MAX_LOGGED_PATH_CHARS
@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 log = structlog.get_logger("http")
 CLIENT_GONE = 499
 INTERNAL_ERROR = "internal error; see the daemon log for details"
-_LONG_PATHS = tuple(f"{path}?" for path in (*QUERY_PATHS, *WRITE_PATHS))
+_LONG_PATHS = (*(f"{path}?" for path in (*QUERY_PATHS, *WRITE_PATHS)), PROMQL_PREFIX)
 """The paths whose URLs are truncated at a greater length in the access log.
 
 Operators search these URLs for statements and database names.

@@ -17,12 +17,14 @@ if TYPE_CHECKING:
 
 WRITE_PATHS = ("/write", "/api/put", "/api/v1/prom/write", "/api/v2/write", "/api/v3/write_lp", "/v1/metrics")
 QUERY_PATHS = ("/query", "/sql")
+PROMQL_PREFIX = "/prometheus/"
 _KINDS = {
     "/ping": "ping",
     "/status": "status",
     **dict.fromkeys(QUERY_PATHS, "query"),
     **dict.fromkeys(WRITE_PATHS, "write"),
 }
+_KINDS_BY_PREFIX = {"/otlp/": "write", PROMQL_PREFIX: "query"}
 _NAMES = (
     "authFail",
     "clientError",
@@ -49,7 +51,7 @@ Profile = dict[str, dict[str, int]]
 
 def kind_of(path: str) -> str | None:
     """Classify a path as ``write``, ``query``, ``ping`` or ``status``, or return None for any other path."""
-    return _KINDS.get(path) or ("write" if path.startswith("/otlp/") else None)
+    return _KINDS.get(path) or _KINDS_BY_PREFIX.get(path[: path.find("/", 1) + 1])
 
 
 class RequestStats:

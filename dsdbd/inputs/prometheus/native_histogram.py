@@ -12,7 +12,7 @@ import numpy as np
 from dsdbd.inputs.prometheus.samples import is_stale
 from dsdbd.inputs.sparse_buckets import Bucket, cumulative_counts
 from dsdbd.limits import MAX_HISTOGRAM_BUCKETS
-from dsdbd.model.metric_storage import FIXED_BOUNDS, SPARSE_BOUNDS
+from dsdbd.model.metric_storage import FIXED_BOUNDS
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -56,11 +56,14 @@ def classic_samples(histogram: Any) -> list[HistogramSample]:
     ]
 
 
-def bounds_marker(histogram: Any) -> float | None:
-    """Return the value of the ``HISTOGRAM`` marker field for a native histogram, or None if the histogram is stale."""
+def bounds_marker(histogram: Any, samples: int) -> float | None:
+    """Return the value of the ``HISTOGRAM`` marker field for a histogram with this many classic samples.
+
+    Returns None if the histogram is stale.
+    """
     if is_stale(histogram.sum):
         return None
-    return FIXED_BOUNDS if histogram.schema == _CUSTOM_BOUNDS else SPARSE_BOUNDS
+    return FIXED_BOUNDS if histogram.schema == _CUSTOM_BOUNDS else samples - 2.0  # all but the count and the sum
 
 
 def _custom_buckets(histogram: Any) -> list[tuple[float, float]]:

@@ -1,77 +1,30 @@
-"""Parses Prometheus remote read requests, and translates each query into a SELECT of the field ``value``."""
+"""Parses Prometheus remote read requests, and translates each query into a SELECT of the field ``value``.
+
+Unlike the PromQL scan, a SELECT can also be served by shard owners that run an earlier release.
+"""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, NamedTuple
-
-import re2
+from typing import TYPE_CHECKING
 
 from dsdbd.errors import RequestError
 from dsdbd.influxql import ast
-from dsdbd.influxql.parser.regexes import check_regex
 from dsdbd.inputs.prometheus import messages
-from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
+from dsdbd.model.metric_storage import HISTOGRAM, NAME_LABEL, STALE, VALUE, nonfinite_field, original_label, stored_name
+from dsdbd.model.predicate import AllOf, TagEquals, TagMatches
+from dsdbd.promql.labels import OPERATORS, Matcher, check_pattern
+from dsdbd.promql.reading.selection import Selection, tag_predicate
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Iterable, Sequence
 
-_NAME = "__name__"
-_OPERATORS = ("=", "!=", "=~", "!~")
-"""The matcher operators, indexed by their protobuf enum value."""
-_MS = 1_000_000
+    from dsdbd.model.predicate import TagPredicate
 
-
-class Matcher(NamedTuple):
-    """A condition on a label. ``operator`` is =, !=, =~ or !~, and a regular expression must match the whole value."""
-
-    name: str
-    operator: str
-    value: str
-
-    def fits(self, text: str) -> bool:
-        """Return True if a label value satisfies the condition."""
-        if self.operator in ("=", "!="):
-            return (text == self.value) == (self.operator == "=")
-        return (re2.search(self.value, text) is not None) == (self.operator == "=~")
+FIELDS = (VALUE, nonfinite_field(VALUE), STALE, HISTOGRAM)
+"""The fields that ``select_statement`` reads, in order."""
 
 
-class Query(NamedTuple):
-    """A Prometheus remote read query. Both ends of the time range are inclusive."""
-
-    min_ns: int
-    max_ns: int
-    matchers: tuple[Matcher, ...]
-
-    def measurements(self, known: Iterable[str]) -> list[str]:
-        """Return the measurements that match the query. ``known`` lists the measurements known to this node."""
-        conditions = [one for one in self.matchers if one.name == _NAME]
-        # An exact name is queried even if it is unknown here, because another node may just have created it.
-        named = [one.value for one in conditions if one.operator == "=" and one.value]
-        return [name for name in named[:1] or sorted(known) if all(one.fits(name) for one in conditions)]
-
-    def statement(self, database: str, policy: str, measurements: Iterable[str]) -> ast.Select:
-        """Return the query as a ``SELECT value::float FROM … WHERE … GROUP BY *`` statement."""
-        time = ast.VarRef("time")
-        condition: ast.Expr = ast.BinaryExpr(
-            "AND",
-            ast.BinaryExpr(">=", time, ast.TimeLiteral(self.min_ns)),
-            ast.BinaryExpr("<=", time, ast.TimeLiteral(self.max_ns)),
-        )
-        for one in self.matchers:
-            if one.name != _NAME:
-                is_pattern = one.operator.endswith("~")
-                value = ast.RegexLiteral(one.value) if is_pattern else ast.StringLiteral(one.value)
-                tag = ast.VarRef(one.name, "tag")
-                condition = ast.BinaryExpr("AND", condition, ast.BinaryExpr(one.operator, tag, value))
-        return ast.Select(
-            (ast.Field(ast.VarRef("value", "float")),),
-            tuple(ast.Measurement(name, None, database, policy) for name in measurements),
-            condition=condition,
-            dimensions=(ast.Wildcard(),),
-        )
-
-
-def read_queries(body: bytes) -> list[Query]:
+def read_queries(body: bytes) -> list[Selection]:
     """Parse the queries in a ``ReadRequest``. Raises RequestError, with InfluxDB 1.x's message if there is one."""
     try:
         request = messages.ReadRequest.FromString(body)
@@ -82,20 +35,62 @@ def read_queries(body: bytes) -> list[Query]:
         if not query.matchers:
             raise RequestError("expected matcher")
         matchers = tuple(_matcher(one.type, one.name, one.value) for one in query.matchers)
-        # Timestamps are truncated to milliseconds in the response, so include all of the last millisecond.
-        first_ns, last_ns = query.start_timestamp_ms * _MS, (query.end_timestamp_ms + 1) * _MS - 1
-        queries.append(Query(max(first_ns, MIN_TIME_NS), min(last_ns, MAX_TIME_NS), matchers))
+        queries.append(Selection(matchers, query.start_timestamp_ms, query.end_timestamp_ms))
     return queries
 
 
 def _matcher(kind: int, name: bytes, value: bytes) -> Matcher:
-    if not 0 <= kind < len(_OPERATORS):
+    if not 0 <= kind < len(OPERATORS):
         raise RequestError(f"unknown match type {kind}")
-    text = value.decode(errors="replace")
-    if kind >= _OPERATORS.index("=~"):
+    matcher = Matcher(name.decode(errors="replace"), OPERATORS[kind], value.decode(errors="replace"))
+    if "~" in matcher.operator:
         try:
-            check_regex(text)
+            check_pattern(matcher.value)
         except ValueError as error:
             raise RequestError(str(error)) from error
-        text = f"^(?:{text})$"
-    return Matcher(name.decode(errors="replace"), _OPERATORS[kind], text)
+    return matcher
+
+
+def measurements(query: Selection, known: Iterable[str]) -> list[str]:
+    """Return the measurements that match a query. ``known`` lists the measurements known to this node."""
+    conditions = query.on(NAME_LABEL)
+    # An exact name is queried even if it is unknown here, because another node may just have created it.
+    named = [stored_name(one.value) for one in conditions if one.operator == "=" and one.value]
+    return [name for name in named[:1] or sorted(known) if all(one.matches(original_label(name)) for one in conditions)]
+
+
+def select_statement(query: Selection, database: str, policy: str, names: Iterable[str]) -> ast.Select:
+    """Return a statement that selects the ``FIELDS`` of at least the series of a query, grouped by all tags."""
+    time, (min_ns, max_ns) = ast.VarRef("time"), query.times_ns()
+    conditions: list[ast.Expr] = [
+        ast.BinaryExpr(">=", time, ast.TimeLiteral(min_ns)),
+        ast.BinaryExpr("<=", time, ast.TimeLiteral(max_ns)),
+    ]
+    predicate = tag_predicate(query.matchers, with_infinite_bound=True)
+    conditions += map(_condition, predicate.parts if isinstance(predicate, AllOf) else [predicate])
+    return ast.Select(
+        tuple(ast.Field(ast.VarRef(field, "float")) for field in FIELDS),
+        tuple(ast.Measurement(name, None, database, policy) for name in names),
+        condition=_combined("AND", conditions),
+        dimensions=(ast.Wildcard(),),
+    )
+
+
+def _condition(predicate: TagPredicate) -> ast.Expr:
+    if isinstance(predicate, TagEquals):
+        tag = ast.VarRef(predicate.key, "tag")
+        return ast.BinaryExpr("!=" if predicate.negated else "=", tag, ast.StringLiteral(predicate.value))
+    if isinstance(predicate, TagMatches):
+        tag = ast.VarRef(predicate.key, "tag")
+        return ast.BinaryExpr("!~" if predicate.negated else "=~", tag, ast.RegexLiteral(predicate.pattern))
+    return ast.ParenExpr(
+        _combined("AND" if isinstance(predicate, AllOf) else "OR", list(map(_condition, predicate.parts)))
+    )
+
+
+def _combined(operator: str, conditions: Sequence[ast.Expr]) -> ast.Expr:
+    """Combine conditions in a balanced tree, because a pattern can list thousands of values."""
+    if len(conditions) == 1:
+        return conditions[0]
+    half = len(conditions) // 2
+    return ast.BinaryExpr(operator, _combined(operator, conditions[:half]), _combined(operator, conditions[half:]))

@@ -1,4 +1,4 @@
-"""Encodes remote read responses, which contain the series and samples for each query."""
+"""Converts the rows that a remote read has selected to samples, and encodes the response."""
 
 from __future__ import annotations
 
@@ -7,15 +7,24 @@ from typing import TYPE_CHECKING
 import numpy as np
 
 from dsdbd.inputs.prometheus import messages
+from dsdbd.inputs.prometheus.read_request import FIELDS
+from dsdbd.model.metric_storage import HISTOGRAM, VALUE, original_label
+from dsdbd.promql.labels import label_value
+from dsdbd.promql.reading.runs import Runs, labels_of, sample_values
+from dsdbd.promql.reading.selection import inexact
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping
+    from collections.abc import Iterable
 
     import numpy.typing as npt
 
-_NAME = "__name__"
-_MS = 1_000_000
-_SAMPLE_BYTES = 18
+    from dsdbd.promql.labels import Labels
+    from dsdbd.promql.reading.runs import FoundSamples
+    from dsdbd.promql.reading.samples import Samples
+    from dsdbd.promql.reading.selection import Selection
+    from dsdbd.query import SeriesRows
+
+SAMPLE_BYTES = 18
 """The encoded size of a sample: header (2 bytes), value tag (1), value (8), timestamp tag (1), timestamp (6).
 
 Timestamps before 1971 or after 2109 have a different size.
@@ -24,30 +33,21 @@ _HEADS, _HEAD_BYTES = [0, 1, 2, 11], np.array([0x12, 0x10, 0x09, 0x10], np.uint8
 _TIME = slice(12, 18)
 _SHIFTS = np.arange(6, dtype=np.int64) * 7
 _MIN_PLAIN_MS, _END_PLAIN_MS = 1 << 35, 1 << 42
-Labels = tuple[tuple[str, str], ...]
 
 
-class QueryResult:
-    """Collects the series that one Prometheus remote read query returns."""
-
-    def __init__(self) -> None:
-        self._series: dict[Labels, list[bytes]] = {}
-
-    def add(
-        self, measurement: str, tags: Mapping[str, str], time_ns: npt.NDArray[np.int64], values: npt.NDArray[np.float64]
-    ) -> int:
-        """Append samples, which must be in ascending time order across calls, and return their encoded size."""
-        labels = {_NAME: measurement, **{name: value for name, value in tags.items() if value}}
-        time_ms = time_ns // _MS
-        # Prometheus allows only one sample per millisecond, so keep the last one.
-        last = np.append(time_ms[1:] != time_ms[:-1], True)
-        encoded = _encode_samples(time_ms[last], values[last])
-        self._series.setdefault(tuple(sorted(labels.items())), []).append(encoded)
-        return len(encoded)
-
-    def series(self) -> list[bytes]:
-        """Return all encoded series, sorted by their labels."""
-        return [_labels(labels) + b"".join(self._series[labels]) for labels in sorted(self._series)]
+def add_rows(found: FoundSamples, query: Selection, rows: SeriesRows) -> int:
+    """Add rows that ``select_statement`` has returned for one series, and return their size in a response."""
+    tags = tuple(sorted(pair for pair in (rows.tags or {}).items() if pair[1]))
+    labels = labels_of(tags, original_label(rows.name))
+    if not all(one.matches(label_value(labels, one.name)) for one in inexact(query.matchers)):
+        return 0
+    time_ns, columns = rows.data[0].values, dict(zip(FIELDS, rows.data[1:], strict=True))
+    samples, marker = sample_values(columns, VALUE, len(time_ns)), columns[HISTOGRAM]
+    for runs, (values, valid) in ((found.runs, samples), (found.histograms, (marker.values, marker.valid))):
+        kept = slice(None) if valid is None else valid
+        if count := len(values[kept]):
+            runs.append(Runs([labels], np.array([0]), np.array([count]), time_ns[kept], values[kept]))
+    return len(time_ns) * SAMPLE_BYTES
 
 
 def _labels(labels: Labels) -> bytes:
@@ -56,11 +56,14 @@ def _labels(labels: Labels) -> bytes:
     return encoded
 
 
-def encode_response(results: Iterable[QueryResult]) -> bytes:
-    """Encode the results as an uncompressed ``ReadResponse``."""
-    encoded: bytes = messages.ReadResponse(
-        results=[{"timeseries": one.series()} for one in results]
-    ).SerializeToString()
+def encode_result(samples: Samples) -> list[bytes]:
+    """Encode the series that one query returns."""
+    return [_labels(labels) + _encode_samples(*samples.series(index)) for index, labels in enumerate(samples.labels)]
+
+
+def encode_response(results: Iterable[list[bytes]]) -> bytes:
+    """Encode the results of ``encode_result`` as an uncompressed ``ReadResponse``."""
+    encoded: bytes = messages.ReadResponse(results=[{"timeseries": one} for one in results]).SerializeToString()
     return encoded
 
 
@@ -70,7 +73,7 @@ def _encode_samples(time_ms: npt.NDArray[np.int64], values: npt.NDArray[np.float
         samples = [{"timestamp": time, "value": value} for time, value in zip(time_ms.tolist(), values, strict=True)]
         others: bytes = messages.TimeSeries(samples=samples).SerializeToString()
         return others
-    encoded = np.empty((len(time_ms), _SAMPLE_BYTES), np.uint8)
+    encoded = np.empty((len(time_ms), SAMPLE_BYTES), np.uint8)
     encoded[:, _HEADS] = _HEAD_BYTES
     encoded[:, 3:11] = np.ascontiguousarray(values, "<f8").view(np.uint8).reshape(-1, 8)
     encoded[:, _TIME] = (time_ms[:, None] >> _SHIFTS & 0x7F) | 0x80

@@ -117,7 +117,7 @@ class _SeriesReader:
 
     def _add_histogram(self, number: int, labels: Labels, histogram: Any) -> None:
         samples = [(self._target(labels, suffix, bound), value) for suffix, bound, value in classic_samples(histogram)]
-        self.samples.add_histogram(number, histogram.timestamp, samples, bounds_marker(histogram))
+        self.samples.add_histogram(number, histogram.timestamp, samples, bounds_marker(histogram, len(samples)))
 
     def _target(self, labels: Labels, suffix: str = "", bound: str = "") -> Target:
         key = (labels, suffix, bound) if suffix else labels

@@ -17,6 +17,10 @@ from dsdbd.coordinator.reads.queried_shards import WITH_MIXED_FIELDS, SchemaAndR
 from dsdbd.errors import RequestError, ShardUnavailable
 from dsdbd.influxql import parse
 from dsdbd.meta.state import lookups
+from dsdbd.promql.reading.listing import ListRequest, list_labels
+from dsdbd.promql.reading.runs import FoundSamples
+from dsdbd.promql.reading.scan import SampleScan, TooManySamples
+from dsdbd.promql.reading.selection import Selection
 from dsdbd.query.logical_plan import predicate_from_wire
 from dsdbd.query.select_limits import CountingReader, check_series
 from dsdbd.storage import CatalogReader, ShardSet
@@ -27,10 +31,11 @@ if TYPE_CHECKING:
     from dsdbd.cluster.local_node import LocalNode
     from dsdbd.cluster.local_store import LocalStore
     from dsdbd.coordinator.reads.cancellation import Cancellation
+    from dsdbd.coordinator.reads.owner_response import OwnerResponse
     from dsdbd.coordinator.reads.scatter_gather import ReadRequest
     from dsdbd.influxql import ast_show
     from dsdbd.meta.state.lookups import ShardPlace
-    from dsdbd.query import MeasurementSchema, OwnerResponse, SelectPlan
+    from dsdbd.query import MeasurementSchema, SelectPlan
     from dsdbd.storage import Store
 
 log = structlog.get_logger("query")
@@ -92,7 +97,25 @@ class LocalExecutor:
             with catalogs.in_use():
                 listed = [CatalogReader(reader, catalogs) for reader in readers]
                 return query.show_partial(statement, listed, request.now_ns, cancelled)
+        if request.kind == "samples":
+            return self._samples(request, readers, cancelled)
+        if request.kind == "labels":
+            catalogs = self._storage.require().live_catalogs
+            with catalogs.in_use():
+                listed = [CatalogReader(reader, catalogs) for reader in readers]
+                return list_labels(listed, decode_request(request.argument, ListRequest), cancelled)
         raise RequestError(f"unknown kind of read request {request.kind!r}; run the same version on all nodes")
+
+    def _samples(self, request: ReadRequest, readers: Sequence[ShardSet], cancelled: Cancellation) -> OwnerResponse:
+        settings, selection = self._node.config.cluster, decode_request(request.argument, Selection)
+        scan = SampleScan(selection, request.most_rows, settings.max_select_series, cancelled)
+        try:
+            for reader in readers:
+                most = settings.max_select_point
+                scan.read(CountingReader(reader, cancelled.points, most) if most else reader)
+        except TooManySamples:
+            return b""
+        return scan.found
 
     def _run_plan(
         self, request: ReadRequest, plan: SelectPlan, readers: Sequence[ShardSet], cancelled: Cancellation
@@ -189,9 +212,11 @@ def requested_plan(request: ReadRequest) -> SelectPlan:
     )
 
 
-def encode_response(answer: query.PartialResult | query.RowBatches | query.SchemaAndPartial | query.Listing) -> bytes:
+def encode_response(
+    answer: query.PartialResult | query.RowBatches | query.SchemaAndPartial | query.Listing | FoundSamples,
+) -> bytes:
     """Encode the result of reading local shards (``LocalExecutor.run``) for the coordinator that requested it."""
-    if isinstance(answer, query.Listing):
+    if isinstance(answer, query.Listing | FoundSamples):
         return answer.encode()
     if isinstance(answer, query.RowBatches):
         return query.encode_batches(answer)

@@ -18,6 +18,8 @@ from dsdbd.limits import MAX_LOGGED_HEADER_CHARS, MAX_SHOWN_QUERY_CHARS
 from dsdbd.text.redaction import redact
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from aiohttp import web
 
     from dsdbd.cluster.local_node import LocalNode
@@ -72,7 +74,39 @@ def track(
     for statement in statements:
         is_limited = is_limited or not isinstance(statement, _UNLIMITED)
         reads_points = reads_points or isinstance(statement, _READS)
+    return _register(
+        node,
+        queries,
+        client,
+        database,
+        cancelled,
+        text=lambda: _text_of(statements, text),
+        databases=lambda: referenced_databases(statements, database),
+        is_limited=is_limited,
+        reads_points=reads_points,
+    )
 
+
+def track_text(
+    node: LocalNode, queries: RunningQueries, client: Client[object], text: str, database: str, cancelled: Cancellation
+) -> QueryWatch:
+    """Register a request that reads one database in a language other than InfluxQL, like ``track``."""
+    shown = text if len(text) <= MAX_SHOWN_QUERY_CHARS else text[:MAX_SHOWN_QUERY_CHARS] + "…"
+    return _register(node, queries, client, database, cancelled, text=lambda: shown, databases=lambda: (database,))
+
+
+def _register(
+    node: LocalNode,
+    queries: RunningQueries,
+    client: Client[object],
+    database: str,
+    cancelled: Cancellation,
+    *,
+    text: Callable[[], str],
+    databases: Callable[[], tuple[str, ...] | None],
+    is_limited: bool = True,
+    reads_points: bool = True,
+) -> QueryWatch:
     def break_off() -> None:
         if client.is_streaming:
             client.abort()
@@ -82,7 +116,7 @@ def track(
         timers.append(asyncio.get_running_loop().call_later(_GRACE_S, break_off))
 
     running = queries.begin(
-        lambda: _text_of(statements, text),
+        text,
         database,
         node.clock.monotonic_s(),
         stop,
@@ -90,7 +124,7 @@ def track(
         reads_points=reads_points,
         user=client.user,
         address=client.address,
-        databases=lambda: referenced_databases(statements, database),
+        databases=databases,
     )
     watch = QueryWatch(node, queries, running, cancelled)
     timers = watch.timers  # If ``stop`` referred to ``watch``, each query would leave a reference cycle.

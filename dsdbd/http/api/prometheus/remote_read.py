@@ -11,16 +11,19 @@ from aiohttp import web
 
 from dsdbd.cluster.load.byte_budget import ByteBudget
 from dsdbd.coordinator.reads.cancellation import Cancellation
-from dsdbd.errors import Forbidden, NotFound, RequestError
+from dsdbd.errors import RequestError
 from dsdbd.http.api.influxql.query_tracking import track
+from dsdbd.http.api.prometheus.read_access import readable_policy
 from dsdbd.http.server.client import AiohttpClient
 from dsdbd.http.server.request_body import read_body
 from dsdbd.http.server.request_params import normalize_params
 from dsdbd.influxql.format.expressions import to_text
-from dsdbd.inputs.prometheus.read_request import read_queries
-from dsdbd.inputs.prometheus.read_response import QueryResult, encode_response
+from dsdbd.inputs.prometheus.read_request import FIELDS, measurements, read_queries, select_statement
+from dsdbd.inputs.prometheus.read_response import SAMPLE_BYTES, add_rows, encode_response, encode_result
 from dsdbd.limits import MAX_REMOTE_READ_BYTES, MAX_REMOTE_READ_BYTES_HELD
-from dsdbd.meta.state import lookups
+from dsdbd.promql.labels import BOUND_LABEL
+from dsdbd.promql.reading.runs import FoundSamples
+from dsdbd.promql.reading.sparse_buckets import needs_all_bounds, selected_samples
 from dsdbd.query.tables.series_rows import iterate_series
 from dsdbd.system.memory_budget import Share
 
@@ -29,8 +32,8 @@ if TYPE_CHECKING:
     from dsdbd.cluster.metadata_catch_up import MetadataCatchUp
     from dsdbd.coordinator.services import Services
     from dsdbd.http.auth.authorizer import Authorizer
-    from dsdbd.inputs.prometheus.read_request import Query
     from dsdbd.meta.state import RetentionPolicy
+    from dsdbd.promql.reading.selection import Selection
     from dsdbd.query import ResultPart
 
 
@@ -53,38 +56,31 @@ class RemoteReadHandler:
         database = params.get("db", "")
         if not database:
             raise RequestError("database is required")
-        if self._auth.enabled and not self._auth.may_read(user, database):
-            raise Forbidden(
-                f'permission denied for database "{database}": {user or "an anonymous user"} does not have the '
-                "READ privilege"
-            )
+        policy = await readable_policy(self._node, self._auth, self._catch_up, user, database, params.get("rp", ""))
         body = await read_body(request, self._node.config.http.max_body_size_bytes, packed="snappy")
-        place = await self._policy(database, params.get("rp", ""))
         with self._response_budget.held() as hold:
-            results = [await self._run_query(request, query, database, place, hold) for query in read_queries(body)]
+            results = []
+            for query in read_queries(body):
+                found = await self._select(request, query, database, policy, hold)
+                if needs_all_bounds(found, query):
+                    found = await self._select(request, query.without(BOUND_LABEL), database, policy, hold)
+                results.append(await self._services.reader.work(_encode, found, query))
             packed = await asyncio.to_thread(_encode_and_compress, results)
             return web.Response(
                 body=packed, content_type="application/x-protobuf", headers={"Content-Encoding": "snappy"}
             )
 
-    async def _policy(self, database: str, name: str) -> RetentionPolicy:
-        """Return the retention policy, refreshing the metadata if it is not known locally. Raises NotFound."""
-        try:
-            return lookups.policy(self._node.metadata.state, database, name)
-        except NotFound:
-            if not await self._catch_up.newer():
-                raise
-            return lookups.policy(self._node.metadata.state, database, name)
-
-    async def _run_query(
-        self, request: web.Request, query: Query, database: str, policy: RetentionPolicy, hold: Hold
-    ) -> QueryResult:
-        """Return the series that match a query. Raises RequestError if the result is too large."""
-        result, cancelled = QueryResult(), Cancellation()
-        measurements = query.measurements(name for name, fields in policy.schema.items() if "value" in fields)
-        if not measurements:
-            return result
-        statement = query.statement(database, policy.name, measurements)
+    async def _select(
+        self, request: web.Request, query: Selection, database: str, policy: RetentionPolicy, hold: Hold
+    ) -> FoundSamples:
+        """Read the samples of a query. Raises RequestError if the result is too large."""
+        found, cancelled = FoundSamples(), Cancellation()
+        names = measurements(
+            query, (name for name, fields in policy.schema.items() if any(map(fields.get, FIELDS[:2])))
+        )
+        if not names:
+            return found
+        statement = select_statement(query, database, policy.name, names)
         reader, queries, client = self._services.reader, self._services.queries, AiohttpClient(request)
         with (
             track(self._node, queries, client, (statement,), to_text(statement), database, cancelled),
@@ -93,25 +89,28 @@ class RemoteReadHandler:
             answer = await reader.select(statement, self._node.clock.now_ns(), cancelled)
             async with contextlib.aclosing(answer) as parts:
                 async for part in parts:
-                    hold.grow(await reader.work(_add, result, part))
-                    if hold.size_bytes > MAX_REMOTE_READ_BYTES:
-                        raise RequestError(
-                            f"the result exceeds {MAX_REMOTE_READ_BYTES >> 20} MB; query fewer series or a "
-                            "shorter time range"
-                        )
-        return result
+                    hold.grow(await reader.work(_add, found, query, part))
+                    _check_size(hold.size_bytes)
+        return found
 
 
-def _add(result: QueryResult, part: ResultPart) -> int:
-    """Add a batch of SELECT result rows to the remote read ``result``, and return their size in bytes."""
-    size_bytes = 0
-    for rows in iterate_series(part.series):
-        times, values = rows.data
-        valid = slice(None) if values.valid is None else values.valid
-        size_bytes += result.add(rows.name, rows.tags or {}, times.values[valid], values.values[valid])
-    return size_bytes
+def _add(found: FoundSamples, query: Selection, part: ResultPart) -> int:
+    """Add a batch of SELECT result rows to ``found``, and return their size in a response."""
+    return sum(add_rows(found, query, rows) for rows in iterate_series(part.series))
 
 
-def _encode_and_compress(results: list[QueryResult]) -> bytes:
+def _check_size(size_bytes: int) -> None:
+    if size_bytes > MAX_REMOTE_READ_BYTES:
+        raise RequestError(
+            f"the result exceeds {MAX_REMOTE_READ_BYTES >> 20} MB; query fewer series or a shorter time range"
+        )
+
+
+def _encode(found: FoundSamples, query: Selection) -> list[bytes]:
+    samples = selected_samples(found, query, lambda count: _check_size(count * SAMPLE_BYTES), allows_conflicts=True)
+    return encode_result(samples)
+
+
+def _encode_and_compress(results: list[list[bytes]]) -> bytes:
     packed: bytes = pa.compress(encode_response(results), codec="snappy", asbytes=True)
     return packed

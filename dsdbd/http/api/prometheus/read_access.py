@@ -1,0 +1,31 @@
+"""Checks that a user may read the database of a Prometheus query or remote read."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from dsdbd.errors import Forbidden, NotFound
+from dsdbd.meta.state import lookups
+
+if TYPE_CHECKING:
+    from dsdbd.cluster.local_node import LocalNode
+    from dsdbd.cluster.metadata_catch_up import MetadataCatchUp
+    from dsdbd.http.auth.authorizer import Authorizer
+    from dsdbd.meta.state import RetentionPolicy
+
+
+async def readable_policy(
+    node: LocalNode, auth: Authorizer, catch_up: MetadataCatchUp, user: str | None, database: str, name: str
+) -> RetentionPolicy:
+    """Return a retention policy, refreshing the metadata if it is not known locally. Raises Forbidden and NotFound."""
+    if auth.enabled and not auth.may_read(user, database):
+        raise Forbidden(
+            f'permission denied for database "{database}": {user or "an anonymous user"} does not have the READ '
+            "privilege"
+        )
+    try:
+        return lookups.policy(node.metadata.state, database, name)
+    except NotFound:
+        if not await catch_up.newer():
+            raise
+        return lookups.policy(node.metadata.state, database, name)

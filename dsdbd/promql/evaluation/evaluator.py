@@ -1,0 +1,199 @@
+"""Evaluates the nodes of a syntax tree."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any
+
+import numpy as np
+
+from dsdbd.promql.evaluation import aggregations, histograms, label_functions, operators, range_functions
+from dsdbd.promql.evaluation.budget import Budget
+from dsdbd.promql.evaluation.range_functions import KEEP_NAME, LAST, LAST_TIMESTAMP, RANGE_FUNCTIONS
+from dsdbd.promql.evaluation.steps import Query, Steps
+from dsdbd.promql.evaluation.value_functions import VALUE_FUNCTIONS
+from dsdbd.promql.evaluation.vector import Vector
+from dsdbd.promql.evaluation.windows import WindowFunction, over_windows
+from dsdbd.promql.reading.runs import Floats
+from dsdbd.promql.reading.samples import Samples, is_stale, join_runs
+from dsdbd.promql.reading.selection import Selection
+from dsdbd.promql.syntax import tree
+
+Value = Vector | Floats | Samples | str
+"""An instant vector, a scalar with one value per step, a range vector at a single step, or a string."""
+_OTHER_RANGE_FUNCTIONS = frozenset(("absent_over_time", "predict_linear", "quantile_over_time"))
+_INEFFECTIVE_SORT = "PromQL warning: sort is ineffective for range queries since results are always ordered by labels"
+FUNCTIONS = frozenset(
+    (
+        *(*RANGE_FUNCTIONS, *_OTHER_RANGE_FUNCTIONS, *VALUE_FUNCTIONS),
+        *("absent", "histogram_fraction", "histogram_quantile", "label_join", "label_replace", "pi", "scalar"),
+        *("sort", "sort_desc", "time", "timestamp", "vector"),
+    )
+)
+
+
+class Evaluator:
+    """Evaluates a query, given the samples of its ``Query.selections``. ``notes`` collects warnings.
+
+    The parser has checked the types of all operands and arguments.
+    """
+
+    def __init__(self, query: Query, samples: Mapping[Selection, Samples], budget: Budget) -> None:
+        self._query = query
+        self._samples = samples
+        self._budget = budget
+        self.notes: set[str] = set()
+
+    def run(self, steps: Steps) -> Value:
+        """Return the value of the query. Raises EvaluationError and the errors of ``Budget``."""
+        node = self._query.expression
+        with np.errstate(all="ignore"):
+            if isinstance(node, tree.RangeSelector | tree.Subquery):
+                return self._range(node, steps)
+            value: Value = self._value(node, steps)
+            return value
+
+    def _value(self, node: tree.Node, steps: Steps) -> Any:
+        if isinstance(node, str):
+            return node
+        self._budget.allocate(1, steps.size)
+        value: Vector | Floats
+        if isinstance(node, float):
+            value = np.full(steps.size, node)
+        elif isinstance(node, tree.Selector):
+            value = self._latest(node, steps)
+        elif isinstance(node, tree.Call):
+            value = self._call(node, steps)
+        elif isinstance(node, tree.Aggregation):
+            value = self._aggregate(node, steps)
+        elif isinstance(node, tree.Binary):
+            left, right = self._values((node.left, node.right), steps)
+            value = operators.apply(node, left, right, self._budget)
+        else:
+            assert isinstance(node, tree.Negation), "only functions accept range vectors"
+            value = self._value(node.operand, steps)
+            value = value._replace(values=-value.values).unnamed() if isinstance(value, Vector) else -value
+        return value.pruned() if isinstance(value, Vector) else value
+
+    def _values(self, nodes: tuple[tree.Node, ...], steps: Steps) -> list[Any]:
+        """Evaluate several operands, accounting for the earlier results while the later ones are computed."""
+        values, held = [], self._budget.held_cells
+        for node in nodes:
+            values.append(value := self._value(node, steps))
+            self._budget.held_cells += value.values.size if isinstance(value, Vector) else steps.size
+        self._budget.held_cells = held
+        for value in values:
+            if isinstance(value, Vector):
+                self._budget.allocate(*value.values.shape)
+        return values
+
+    # --- selectors and subqueries
+
+    def _latest(self, node: tree.Selector, steps: Steps, function: WindowFunction = LAST) -> Vector:
+        """Return a function of each series' latest sample within the lookback period, unless the series has ended."""
+        windows = self._samples[self._query.selection(node, steps)], self._query.window_ends(node.shift, steps)
+        latest = over_windows(*windows, self._query.lookback_ms, LAST, self._budget)
+        result = latest if function is LAST else over_windows(*windows, self._query.lookback_ms, function, self._budget)
+        return result._replace(present=latest.present & ~is_stale(latest.values))
+
+    def _range(self, node: tree.RangeSelector | tree.Subquery, steps: Steps) -> Samples:
+        """Return the samples in any window of a range selector or subquery."""
+        if isinstance(node, tree.RangeSelector):
+            return self._samples[self._query.selection(node, steps)].without_stale_markers()
+        inner = self._query.inner_steps(node, steps)
+        if not inner.size:
+            return join_runs([])
+        vector: Vector = self._value(node.inner, inner)
+        return vector.samples(inner.times_ms())
+
+    def _range_call(self, node: tree.Call, steps: Steps) -> Vector:
+        is_quantile = node.name == "quantile_over_time"
+        source = node.arguments[is_quantile]
+        assert isinstance(source, tree.RangeSelector | tree.Subquery)
+        is_constant = source.shift.at is not None
+        if is_quantile:
+            fractions = self._fractions(self._value(node.arguments[0], steps))
+            function = range_functions.quantile_over_time(fractions)
+            is_constant = is_constant and bool((fractions == fractions[0]).all())
+        elif node.name == "predict_linear":
+            seconds = self._value(node.arguments[1], steps)
+            function, is_constant = range_functions.predict_linear(steps.times_ms().astype(np.float64), seconds), False
+        else:
+            function = RANGE_FUNCTIONS.get(node.name, LAST)
+        ends = self._query.window_ends(source.shift, steps.part(0, 1) if is_constant else steps)
+        vector = over_windows(self._range(source, steps), ends, source.range_ms, function, self._budget).pruned()
+        if is_constant:
+            self._budget.allocate(len(vector.labels), steps.size)
+            vector = Vector(vector.labels, vector.values.repeat(steps.size, 1), vector.present.repeat(steps.size, 1))
+        if node.name == "absent_over_time":
+            return label_functions.absent(vector, source.matchers if isinstance(source, tree.RangeSelector) else ())
+        return vector if node.name in KEEP_NAME else vector.unnamed()
+
+    # --- functions and aggregations
+
+    def _call(self, node: tree.Call, steps: Steps) -> Vector | Floats:
+        name = node.name
+        if name in RANGE_FUNCTIONS or name in _OTHER_RANGE_FUNCTIONS:
+            return self._range_call(node, steps)
+        if name == "timestamp" and isinstance(node.arguments[0], tree.Selector):
+            return self._latest(node.arguments[0], steps, LAST_TIMESTAMP).unnamed()
+        if name in ("time", "pi"):
+            return steps.times_ms() / 1000 if name == "time" else np.full(steps.size, np.pi)
+        # The date functions default to the evaluation time.
+        arguments = self._values(node.arguments, steps) or [scalar_vector(steps.times_ms() / 1000)]
+        if name in VALUE_FUNCTIONS:
+            labels, values, present = arguments[0]
+            if name == "clamp":
+                present = present & ~(arguments[2] < arguments[1])
+            return Vector(labels, VALUE_FUNCTIONS[name](values, *arguments[1:]), present).unnamed()
+        return self._other_call(node, arguments, steps)
+
+    def _other_call(self, node: tree.Call, arguments: list[Any], steps: Steps) -> Vector | Floats:
+        first = arguments[0]
+        match node.name:
+            case "absent":
+                operand = node.arguments[0]
+                return label_functions.absent(first, operand.matchers if isinstance(operand, tree.Selector) else ())
+            case "histogram_fraction":
+                return histograms.histogram_fraction(arguments[2], first, arguments[1], self.notes)
+            case "histogram_quantile":
+                return histograms.histogram_quantile(arguments[1], self._fractions(first), self.notes)
+            case "label_join":
+                return label_functions.label_join(first, self._budget, *arguments[1:])
+            case "label_replace":
+                return label_functions.label_replace(first, self._budget, *arguments[1:])
+            case "scalar":
+                return np.where(first.present.sum(axis=0) == 1, first.values.sum(axis=0, where=first.present), np.nan)
+            case "sort" | "sort_desc":
+                if steps.size > 1:
+                    self.notes.add(_INEFFECTIVE_SORT)
+                keys = first.values[:, 0]
+                ordered: Vector = first.take(np.argsort(keys if node.name == "sort" else -keys, kind="stable"))
+                return ordered
+            case "timestamp":
+                seconds = np.tile(steps.times_ms() / 1000, (len(first.labels), 1))
+                return Vector(first.labels, seconds, first.present).unnamed()
+        assert node.name == "vector", "the parser accepts only the FUNCTIONS"
+        return scalar_vector(first)
+
+    def _aggregate(self, node: tree.Aggregation, steps: Steps) -> Vector:
+        *parameters, vector = self._values(tree.children(node), steps)
+        if node.name == "count_values":
+            return aggregations.count_values(vector, node.grouping, parameters[0], self._budget)
+        if node.name == "quantile":
+            return aggregations.quantile(vector, node.grouping, self._fractions(parameters[0]))
+        if parameters:
+            return aggregations.extremes(vector, node.grouping, parameters[0], largest=node.name == "topk")
+        return aggregations.reduce(node.name, vector, node.grouping)
+
+    def _fractions(self, fractions: Floats) -> Floats:
+        """Return the parameter of a quantile function, adding a warning if it is out of range."""
+        for value in fractions[~((fractions >= 0) & (fractions <= 1))][:1].tolist():
+            shown = "NaN" if np.isnan(value) else f"{value:g}"
+            self.notes.add(f"PromQL warning: quantile value should be between 0 and 1, got {shown}")
+        return fractions
+
+
+def scalar_vector(values: Floats) -> Vector:
+    """Convert a scalar to a vector that has one series without labels."""
+    return Vector([()], values[None], np.ones((1, len(values)), np.bool_))

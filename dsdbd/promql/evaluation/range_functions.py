@@ -1,0 +1,140 @@
+"""The functions of range vectors."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+
+import numpy as np
+
+from dsdbd.model.columns import Bools
+from dsdbd.promql.evaluation import reducers
+from dsdbd.promql.evaluation.reducers import Ranges
+from dsdbd.promql.evaluation.windows import WindowFunction, Windows
+from dsdbd.promql.reading.runs import Floats
+
+
+def _last(windows: Windows) -> Floats:
+    return windows.ranges.values[windows.ranges.end - 1]
+
+
+def _first(windows: Windows) -> Floats:
+    return windows.ranges.values[windows.ranges.first]
+
+
+def _last_timestamp(windows: Windows) -> Floats:
+    return windows.time_ms[windows.ranges.end - 1] / 1000
+
+
+def _extrapolated(windows: Windows, *, is_counter: bool, per_second: bool) -> Floats:
+    """Return the change between the first and the last sample, extrapolated towards the edges of the window."""
+    values, first, end = windows.ranges
+    start_value, first_ms, last_ms = values[first], windows.time_ms[first], windows.time_ms[end - 1]
+    change = values[end - 1] - start_value
+    if is_counter:
+        _add_resets(change, windows.ranges)
+    end_ms = windows.ends.first_ms + windows.step * windows.ends.step_ms
+    sampled_s = (last_ms - first_ms) / 1000
+    interval_s = sampled_s / (end - 1 - first)
+    # A series that stays 1.1 intervals away from an edge is assumed to start or end half an interval from its samples.
+    before_s, after_s = (
+        np.where(gap_s >= interval_s * 1.1, interval_s / 2, gap_s)
+        for gap_s in ((first_ms - end_ms + windows.range_ms) / 1000, (end_ms - last_ms) / 1000)
+    )
+    if is_counter:  # A counter is not extrapolated below zero.
+        until_zero_s = sampled_s * (start_value / change)
+        before_s = np.where((change > 0) & (start_value >= 0) & (until_zero_s < before_s), until_zero_s, before_s)
+    factor = (sampled_s + before_s + after_s) / sampled_s
+    return change * (factor / (windows.range_ms / 1000) if per_second else factor)
+
+
+def _add_resets(change: Floats, ranges: Ranges) -> None:
+    """Add the value before each counter reset to the change in every window that contains the reset."""
+    values, first, end = ranges
+    before = np.flatnonzero(values[1:] < values[:-1])
+    low, high = before.searchsorted(first), before.searchsorted(end - 1)
+    affected = np.flatnonzero(high > low)
+    if len(affected):
+        change[affected] += Ranges(values[before], low[affected], high[affected]).reduce(np.add)
+
+
+def _idelta(windows: Windows) -> Floats:
+    values, _, end = windows.ranges
+    return values[end - 1] - values[end - 2]
+
+
+def _irate(windows: Windows) -> Floats:
+    values, _, end = windows.ranges
+    last, previous = values[end - 1], values[end - 2]
+    interval_s = (windows.time_ms[end - 1] - windows.time_ms[end - 2]) / 1000
+    rates: Floats = np.where(last < previous, last, last - previous) / interval_s
+    return rates
+
+
+def _count_pairs(windows: Windows, holds: Callable[[Floats, Floats], Bools]) -> Floats:
+    """Count the pairs of consecutive values for which ``holds(previous, current)`` is true."""
+    values, first, end = windows.ranges
+    counts = np.append(0.0, np.cumsum(holds(values[:-1], values[1:])))
+    return counts[end - 1] - counts[first]
+
+
+def _differ(previous: Floats, current: Floats) -> Bools:
+    differ: Bools = (previous != current) & ~(np.isnan(previous) & np.isnan(current))
+    return differ
+
+
+def _regression(windows: Windows) -> tuple[Floats, Floats]:
+    """Return the slope per second of each window's least-squares line, and its value at the first sample's time."""
+    slopes, intercepts = np.empty((2, len(windows.step)))
+    for chosen, indices in windows.ranges.by_length():
+        time_ms = windows.time_ms[indices]
+        seconds, mean_s = reducers.centered((time_ms - time_ms[:, :1]) / 1000)
+        values, mean = reducers.centered(windows.ranges.values[indices])
+        slopes[chosen] = slope = (seconds * values).sum(axis=1) / np.square(seconds).sum(axis=1)
+        intercepts[chosen] = mean - slope * mean_s
+    return slopes, intercepts
+
+
+def predict_linear(steps_ms: Floats, seconds: Floats) -> WindowFunction:
+    """Return the function that predicts a value ``seconds`` after each step."""
+
+    def compute(windows: Windows) -> Floats:
+        slopes, intercepts = _regression(windows)
+        elapsed_s = (steps_ms[windows.step] - windows.time_ms[windows.ranges.first]) / 1000
+        return slopes * seconds[windows.step] + (intercepts + slopes * elapsed_s)
+
+    return WindowFunction(compute, min_samples=2, reads_all=True)
+
+
+def quantile_over_time(fractions: Floats) -> WindowFunction:
+    """Return the function that computes the quantile that ``fractions`` has for each step."""
+    return WindowFunction(lambda windows: reducers.quantile(windows.ranges, fractions[windows.step]), reads_all=True)
+
+
+def _reducing(reducer: Callable[[Ranges], Floats], *, reads_all: bool = True) -> WindowFunction:
+    return WindowFunction(lambda windows: reducer(windows.ranges), reads_all=reads_all)
+
+
+LAST, LAST_TIMESTAMP = WindowFunction(_last), WindowFunction(_last_timestamp)
+RANGE_FUNCTIONS = {
+    "avg_over_time": _reducing(reducers.mean),
+    "changes": WindowFunction(partial(_count_pairs, holds=_differ)),
+    "count_over_time": _reducing(reducers.count, reads_all=False),
+    "delta": WindowFunction(partial(_extrapolated, is_counter=False, per_second=False), min_samples=2),
+    "deriv": WindowFunction(lambda windows: _regression(windows)[0], min_samples=2, reads_all=True),
+    "first_over_time": WindowFunction(_first),
+    "idelta": WindowFunction(_idelta, min_samples=2),
+    "increase": WindowFunction(partial(_extrapolated, is_counter=True, per_second=False), min_samples=2),
+    "irate": WindowFunction(_irate, min_samples=2),
+    "last_over_time": LAST,
+    "max_over_time": _reducing(reducers.maximum),
+    "min_over_time": _reducing(reducers.minimum),
+    "present_over_time": _reducing(reducers.one, reads_all=False),
+    "rate": WindowFunction(partial(_extrapolated, is_counter=True, per_second=True), min_samples=2),
+    "resets": WindowFunction(partial(_count_pairs, holds=np.greater)),
+    "stddev_over_time": _reducing(reducers.deviation),
+    "stdvar_over_time": _reducing(reducers.variance),
+    "sum_over_time": _reducing(reducers.total),
+}
+"""The functions whose only argument is a range vector."""
+KEEP_NAME = frozenset(("first_over_time", "last_over_time"))

@@ -1,0 +1,99 @@
+"""Finds the samples in the window of each series and step, and applies a function to the windows in blocks."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from typing import NamedTuple
+
+import numpy as np
+
+from dsdbd.model.columns import Int64s
+from dsdbd.promql.evaluation.budget import Budget
+from dsdbd.promql.evaluation.reducers import Ranges
+from dsdbd.promql.evaluation.steps import Steps
+from dsdbd.promql.evaluation.vector import Vector
+from dsdbd.promql.reading.runs import Floats
+from dsdbd.promql.reading.samples import Samples
+
+_BLOCK_WINDOWS = 1 << 15
+"""The number of windows per block, chosen so that the temporary arrays fit in the CPU cache."""
+_BLOCK_SAMPLES = 1 << 20
+
+
+class Windows(NamedTuple):
+    """A block of non-empty windows, ordered by series and step.
+
+    Attributes:
+        time_ms: The timestamps of ``ranges.values``.
+        step: The index of each window's step.
+        ends: The end of the window at each step.
+    """
+
+    ranges: Ranges
+    time_ms: Int64s
+    step: Int64s
+    ends: Steps
+    range_ms: int
+
+    def part(self, start: int, stop: int) -> Windows:
+        """Return some consecutive windows, with only the samples that they span."""
+        values, first, end = self.ranges
+        low, high = first[start], end[stop - 1]
+        ranges = Ranges(values[low:high], first[start:stop] - low, end[start:stop] - low)
+        return Windows(ranges, self.time_ms[low:high], self.step[start:stop], self.ends, self.range_ms)
+
+
+class WindowFunction(NamedTuple):
+    """A function of the samples in a window. ``reads_all`` is true if its cost grows with the window's length."""
+
+    compute: Callable[[Windows], Floats]
+    min_samples: int = 1
+    reads_all: bool = False
+
+
+def over_windows(samples: Samples, ends: Steps, range_ms: int, function: WindowFunction, budget: Budget) -> Vector:
+    """Apply a function to each series and step whose window has enough samples."""
+    series, steps = len(samples.labels), ends.size
+    budget.allocate(series, steps)
+    budget.work(len(samples.values) // 4)
+    values, present = np.zeros((series, steps)), np.zeros((series, steps), np.bool_)
+    ends_ms, rows_at_once = ends.times_ms(), max(_BLOCK_WINDOWS // steps, 1)
+    for row in range(0, series, rows_at_once):
+        offsets = samples.offsets[row : row + rows_at_once + 1]
+        first, end = (samples_until(samples.time_ms, offsets, times) for times in (ends_ms - range_ms, ends_ms))
+        cells = np.flatnonzero(end - first >= function.min_samples)
+        windows = Windows(
+            Ranges(samples.values, first[cells], end[cells]), samples.time_ms, cells % steps, ends, range_ms
+        )
+        cells += row * steps
+        present.ravel()[cells] = True
+        for start, stop in _blocks(windows.ranges, function.reads_all, budget):
+            values.ravel()[cells[start:stop]] = function.compute(windows.part(start, stop))
+    return Vector(samples.labels, values, present)
+
+
+def _blocks(ranges: Ranges, reads_all: bool, budget: Budget) -> Iterator[tuple[int, int]]:
+    """Yield the bounds of blocks of windows that take a bounded amount of time and memory."""
+    count = len(ranges.first)
+    costs = np.cumsum(ranges.end - ranges.first) if reads_all else None
+    start = spent = 0
+    while start < count:
+        stop = count
+        if costs is not None:
+            stop = max(int(costs.searchsorted(spent + _BLOCK_SAMPLES)), start + 1)
+            budget.work(int(costs[stop - 1]) - spent)
+            spent = int(costs[stop - 1])
+        else:
+            budget.work(0)
+        yield start, stop
+        start = stop
+
+
+def samples_until(time_ms: Int64s, offsets: Int64s, times_ms: Int64s) -> Int64s:
+    """Return, by series and then by time, the index after the series' last sample that is not later than the time."""
+    found = np.empty((len(offsets) - 1, len(times_ms)), np.int64)
+    bounds = offsets.tolist()
+    for row in range(len(found)):
+        found[row] = time_ms[bounds[row] : bounds[row + 1]].searchsorted(times_ms, "right")
+    found += offsets[:-1, None]
+    return found.ravel()

@@ -1,0 +1,153 @@
+"""Lists the series, label names or label values in the shards of one node."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from typing import Literal, NamedTuple
+
+import msgspec
+import numpy as np
+
+from dsdbd.decoding import decode_msgpack
+from dsdbd.errors import CorruptData
+from dsdbd.limits import MAX_PROMQL_LISTED
+from dsdbd.model.columns import Int64s
+from dsdbd.model.metric_storage import ESCAPE, NAME_LABEL, original_label, stored_name
+from dsdbd.model.scan import Edge, ScanRequest, SeriesSet
+from dsdbd.promql.errors import TooLarge
+from dsdbd.promql.labels import Labels
+from dsdbd.promql.reading.metric_names import Metric, Source, numeric_fields, sources
+from dsdbd.promql.reading.runs import SAMPLE_BYTES, SERIES_COST
+from dsdbd.promql.reading.scan import SeriesLabels, source_predicate, stored_fields
+from dsdbd.promql.reading.selection import Selection, inexact
+from dsdbd.query.cancel import QueryCancelled
+from dsdbd.query.shard_reader import ShardReader
+from dsdbd.query.show.conditions import take_series
+from dsdbd.query.show.series_in_time import SeriesInTime
+from dsdbd.system import query_memory
+
+_SERIES_AT_ONCE = 10_000
+
+
+class ListRequest(NamedTuple):
+    """A request for the ``series``, the label ``names``, or the ``values`` of ``label``, in any of the selections.
+
+    If ``limit`` is not 0, an owner may omit entries once it has found more than ``limit``.
+    """
+
+    kind: Literal["series", "names", "values"]
+    selections: tuple[Selection, ...]
+    label: str = ""
+    limit: int = 0
+
+
+class Listed(NamedTuple):
+    """The result of a ``ListRequest``. One of the sets is empty."""
+
+    series: set[Labels]
+    texts: set[str]
+
+    def check_size(self) -> None:
+        """Raise TooLarge if the result has too many entries, and otherwise reserve memory for it."""
+        if len(self.series) + len(self.texts) > MAX_PROMQL_LISTED:
+            raise TooLarge(
+                f"the result has more than {MAX_PROMQL_LISTED} entries (MAX_PROMQL_LISTED); use a more selective "
+                "match[], a shorter time range or the limit parameter"
+            )
+        query_memory.reserve((len(self.series) * SERIES_COST + len(self.texts) * 4) * SAMPLE_BYTES)
+
+
+def merge_lists(responses: Sequence[bytes]) -> list[Labels] | list[str]:
+    """Return the sorted entries in the responses of all owners. Raises TooLarge and CorruptData."""
+    merged = Listed(set(), set())
+    for data in responses:
+        try:
+            series, texts = decode_msgpack(data, Listed)
+        except (msgspec.MsgspecError, UnicodeDecodeError) as error:
+            raise CorruptData(f"a list of labels of {len(data)} bytes cannot be decoded: {error}") from error
+        merged.series.update(series)
+        merged.texts.update(texts)
+        merged.check_size()
+    return sorted(merged.series) or sorted(merged.texts)
+
+
+def list_labels(readers: Sequence[ShardReader], request: ListRequest, cancelled: Callable[[], bool]) -> bytes:
+    """Return the encoded ``Listed`` of the given shards. Raises TooLarge and QueryCancelled."""
+    listed = Listed(set(), set())
+    for reader in readers:
+        for selection in request.selections:
+            for source in sources(reader, selection, with_infinite_bound=False):
+                for metric, series in _series_by_metric(reader, source, selection):
+                    if cancelled():
+                        raise QueryCancelled("query interrupted")
+                    if request.kind == "series":
+                        _add_series(listed, SeriesLabels(series, metric, ()), request.limit)
+                    else:
+                        listed.texts.update(_texts(request, metric, series))
+                        listed.check_size()
+    return msgspec.msgpack.encode(listed)
+
+
+def _add_series(listed: Listed, labels: SeriesLabels, limit: int) -> None:
+    count = len(labels.series)
+    for start in range(0, count, _SERIES_AT_ONCE):
+        if 0 < limit < len(listed.series):
+            return
+        listed.series.update(labels.of(np.arange(start, min(start + _SERIES_AT_ONCE, count))))
+        listed.check_size()
+
+
+def _texts(request: ListRequest, metric: Metric, series: SeriesSet) -> list[str]:
+    """Return the label names, or the values of the requested label, of the series of a metric."""
+    added = dict([(NAME_LABEL, metric.name), *([metric.label] if metric.label else [])])
+    if request.kind == "names":
+        return [*added, *(original_label(key) for key in series.tags if len(series.present(key).codes))]
+    if request.label in added:
+        return [added[request.label]]
+    key = stored_name(request.label)
+    if key not in series.tags:
+        return []
+    values = series.present(key).distinct()
+    return list(map(original_label, values if isinstance(values, list) else values.to_pylist()))
+
+
+def _series_by_metric(reader: ShardReader, source: Source, selection: Selection) -> Iterator[tuple[Metric, SeriesSet]]:
+    """Yield each metric with its selected series that have points in the time range, unless it has none.
+
+    Finding the series that have a value in a particular field takes a scan. A request without matchers avoids the scan,
+    and treats each series of a measurement as having all fields.
+    """
+    predicate, (min_ns, max_ns) = source_predicate(source, with_infinite_bound=False), selection.times_ns()
+    shared = None
+    if not selection.matchers or len(numeric_fields(source.summary)) <= 1:
+        shared = SeriesInTime(reader, min_ns, max_ns).series(source.measurement, predicate)
+    for metric in source.metrics:
+        if shared is not None:
+            found = [shared]
+        else:
+            request = ScanRequest(
+                measurement=source.measurement,
+                predicate=predicate,
+                min_ns=min_ns,
+                max_ns=max_ns,
+                fields=stored_fields(source, [metric]),
+                edge=Edge(1, newest=True),
+            )
+            found = [take_series(one.series, np.unique(one.run_series)) for one in reader.scan(request)]
+        for series in found:
+            rows = _selected_rows(series, metric, source)
+            if len(rows):
+                yield metric, series if len(rows) == len(series) else take_series(series, rows)
+
+
+def _selected_rows(series: SeriesSet, metric: Metric, source: Source) -> Int64s:
+    """Return the indices of the series that belong to the metric and satisfy the matchers exactly."""
+    selected = np.ones(len(series), np.bool_)
+    if metric.has_name_tag is not None:
+        column = series.tags.get(NAME_LABEL)
+        selected &= (False if column is None else column.codes >= 0) == metric.has_name_tag
+    for matcher in inexact(source.matchers):
+        for row, text in enumerate(series.texts(stored_name(matcher.name))):
+            if ESCAPE in text and not matcher.matches(original_label(text)):
+                selected[row] = False
+    return np.flatnonzero(selected)

@@ -1,0 +1,127 @@
+"""The rules by which measurements and fields appear as metrics. The manual describes them in guides/promql.md."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from typing import NamedTuple
+
+from dsdbd.model.field_type import FieldType
+from dsdbd.model.metric_storage import (
+    HISTOGRAM,
+    NAME_LABEL,
+    VALUE,
+    field_of_nonfinite,
+    is_marker,
+    original_label,
+    stored_name,
+)
+from dsdbd.model.scan import MeasurementSummary
+from dsdbd.promql.labels import BOUND_LABEL, Matcher
+from dsdbd.promql.reading.selection import INFINITE_BOUND, Selection
+from dsdbd.query.shard_reader import ShardReader
+
+_MAIN_FIELDS = (VALUE, "counter", "gauge")
+"""The fields that the plain name of their measurement selects."""
+_NUMBER = re.compile(r"-?[0-9]+(\.[0-9]+)?(e[+-]?[0-9]+)?|\+Inf")
+_HISTOGRAM_FIELDS = frozenset((HISTOGRAM, INFINITE_BOUND, "min", "max"))
+_MAX_CANDIDATES = 256
+
+
+class Metric(NamedTuple):
+    """A field of a measurement, seen as a metric.
+
+    Attributes:
+        label: The label that the field adds to its series, which is ``le`` or ``quantile`` with the field's name.
+        has_name_tag: If not None, the metric has only those series that have (or lack) the tag ``__name__``.
+    """
+
+    name: str
+    field: str
+    label: tuple[str, str] | None = None
+    has_name_tag: bool | None = None
+
+
+class Source(NamedTuple):
+    """The metrics of one measurement that a selection matches, with the matchers that remain for the tags."""
+
+    measurement: str
+    summary: MeasurementSummary
+    metrics: list[Metric]
+    matchers: Sequence[Matcher]
+
+
+def candidate_measurements(selection: Selection) -> list[str] | None:
+    """Return the measurements that can hold the selected metrics, or None if all measurements must be examined."""
+    names = selection.exact_names()
+    if names is None or sum(name.count("_") + 1 for name in names) > _MAX_CANDIDATES:
+        return None
+    found = [name[:at] for name in names for at in range(1, len(name) + 1) if name[at : at + 1] in ("_", "")]
+    return list(dict.fromkeys(map(stored_name, found)))
+
+
+def sources(reader: ShardReader, selection: Selection, *, with_infinite_bound: bool) -> Iterator[Source]:
+    """Yield the selected metrics by measurement. ``with_infinite_bound`` is as for ``tag_predicate``."""
+    candidates, on_name = candidate_measurements(selection), selection.on(NAME_LABEL)
+    exact = frozenset(selection.exact_names() or ())
+    for measurement in reader.measurements() if candidates is None else candidates:
+        summary = reader.summary(measurement)
+        if not summary.fields:
+            continue
+        by_label: dict[str, list[Metric]] = {}
+        for metric in _metrics(original_label(measurement), summary, exact):
+            if (exact and metric.name not in exact) or not all(one.matches(metric.name) for one in on_name):
+                continue
+            name, value = metric.label or ("", "")
+            if (with_infinite_bound and value == INFINITE_BOUND) or all(
+                one.matches(value) for one in (selection.on(name) if name else ())
+            ):
+                by_label.setdefault(name, []).append(metric)
+        for name, metrics in by_label.items():
+            yield Source(measurement, summary, metrics, (selection.without(name) if name else selection).matchers)
+
+
+def numeric_fields(summary: MeasurementSummary) -> list[str]:
+    """Return the fields of a measurement that have numeric or boolean values, finite or not."""
+    fields: dict[str, None] = {}
+    for key, kind in summary.fields.items():
+        field = field_of_nonfinite(key) if is_marker(key) else key
+        if field and (kind is not FieldType.STRING or len(set(summary.changed.get(key, {}).values())) > 1):
+            fields[field] = None
+    return list(fields)
+
+
+def _metrics(name: str, summary: MeasurementSummary, exact: frozenset[str]) -> Iterator[Metric]:
+    """Yield the metrics of a measurement. Alternative names are included only if they are in ``exact``."""
+    fields = numeric_fields(summary)
+    if NAME_LABEL in summary.tags and VALUE not in fields:
+        fields.append(VALUE)  # These shards may have only the stale markers of a series.
+    label = _field_label(summary.fields, fields)
+    for field in fields:
+        full_name = f"{name}_{field}"
+        if field == VALUE:
+            yield Metric(name, field, None, None if name in exact else True)
+            yield Metric(full_name, field, None, has_name_tag=False)
+        elif label and _NUMBER.fullmatch(field):
+            yield Metric(f"{name}_bucket" if label == BOUND_LABEL else name, field, (label, field))
+            if full_name in exact:
+                yield Metric(full_name, field)
+        else:
+            yield Metric(full_name, field)
+            if field in _MAIN_FIELDS and name in exact:
+                yield Metric(name, field)
+    if label == BOUND_LABEL and INFINITE_BOUND not in fields:
+        yield Metric(f"{name}_bucket", "count", (BOUND_LABEL, INFINITE_BOUND))
+
+
+def _field_label(stored: Mapping[str, FieldType], fields: Sequence[str]) -> str:
+    """Return ``le`` if the fields form a histogram, ``quantile`` if they form a summary, and otherwise ""."""
+    if HISTOGRAM in stored and "count" in stored:
+        return BOUND_LABEL
+    if "count" not in stored or "sum" not in stored:
+        return ""
+    numbers = [float(field) for field in fields if _NUMBER.fullmatch(field)]
+    if not numbers:
+        return ""
+    is_summary = _HISTOGRAM_FIELDS.isdisjoint(stored) and min(numbers) >= 0 and max(numbers) <= 1
+    return "quantile" if is_summary else BOUND_LABEL

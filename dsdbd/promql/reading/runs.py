@@ -1,0 +1,134 @@
+"""The unordered samples that a shard owner has read for a selection, and their encoding between nodes."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from typing import NamedTuple
+
+import msgspec
+import numpy as np
+import numpy.typing as npt
+
+from dsdbd.decoding import decode_msgpack
+from dsdbd.errors import CorruptData
+from dsdbd.model.columns import Bools, Column, Int64s
+from dsdbd.model.field_type import FieldType
+from dsdbd.model.metric_storage import (
+    ESCAPE,
+    NAME_LABEL,
+    STALE,
+    STALE_NAN_BITS,
+    nonfinite_field,
+    nonfinite_values,
+    original_label,
+)
+from dsdbd.promql.labels import Labels, with_labels
+
+Floats = npt.NDArray[np.float64]
+SAMPLE_BYTES = 16
+SERIES_COST = 32
+"""The number of samples that take as much memory and time as the labels of a series."""
+
+
+class Runs(NamedTuple):
+    """Samples in runs, each of which has one series and ascending timestamps.
+
+    Run i has the labels ``labels[i]`` and the samples from ``starts[i]`` up to ``ends[i]``, of which there is at least
+    one. A stale marker is the NaN with ``STALE_NAN_BITS``.
+    """
+
+    labels: list[Labels]
+    starts: Int64s
+    ends: Int64s
+    time_ns: Int64s
+    values: Floats
+
+
+class FoundSamples(msgspec.Struct):
+    """The response of a shard owner to a selection.
+
+    Attributes:
+        histograms: The values of the marker field ``HISTOGRAM``, with the labels of the bucket ``le="+Inf"``.
+        native_histograms: The selected names that have no samples because they are stored as classic histograms.
+    """
+
+    runs: list[Runs] = msgspec.field(default_factory=list)
+    histograms: list[Runs] = msgspec.field(default_factory=list)
+    native_histograms: list[str] = msgspec.field(default_factory=list)
+
+    def cost(self) -> int:
+        """Return the number of samples, plus an allowance for the labels."""
+        return sum(len(one.values) + SERIES_COST * len(one.labels) for one in (*self.runs, *self.histograms))
+
+    def size_bytes(self) -> int:
+        """Return the approximate size in memory."""
+        return self.cost() * SAMPLE_BYTES
+
+    @staticmethod
+    def joined(parts: Iterable[FoundSamples]) -> FoundSamples:
+        """Combine the responses of several owners."""
+        found = FoundSamples()
+        for part in parts:
+            found.runs += part.runs
+            found.histograms += part.histograms
+            found.native_histograms += part.native_histograms
+        return found
+
+    def encode(self) -> bytes:
+        """Encode the samples for the coordinator."""
+        runs, histograms = (
+            [(one.labels, *[np.ascontiguousarray(array).data for array in one[1:]]) for one in part]
+            for part in (self.runs, self.histograms)
+        )
+        return msgspec.msgpack.encode((runs, histograms, self.native_histograms))
+
+    @staticmethod
+    def decode(data: bytes) -> FoundSamples:
+        """Decode the response of an owner. Raises CorruptData."""
+        try:
+            runs, histograms, names = decode_msgpack(data, tuple[list[_EncodedRuns], list[_EncodedRuns], list[str]])
+            return FoundSamples(list(map(_decode_runs, runs)), list(map(_decode_runs, histograms)), names)
+        except (msgspec.MsgspecError, ValueError) as error:
+            raise CorruptData(f"samples of {len(data)} bytes cannot be decoded: {error}") from error
+
+
+_EncodedRuns = tuple[list[Labels], bytes, bytes, bytes, bytes]
+
+
+def _decode_runs(encoded: _EncodedRuns) -> Runs:
+    starts, ends, time_ns = (np.frombuffer(array, np.int64) for array in encoded[1:4])
+    runs = Runs(encoded[0], starts, ends, time_ns, np.frombuffer(encoded[4], np.float64))
+    if not len(runs.labels) == len(starts) == len(ends) or len(time_ns) != len(runs.values):
+        raise ValueError("the arrays have different lengths")
+    if ((starts < 0) | (ends <= starts) | (ends > len(time_ns))).any():
+        raise ValueError("a run is out of range")
+    return runs
+
+
+def labels_of(tags: Labels, name: str, extra: tuple[str, str] | None = None) -> Labels:
+    """Return the labels of a stored series as part of the metric ``name``, which replaces the tag ``__name__``."""
+    if any(ESCAPE in key or ESCAPE in value for key, value in tags):
+        tags = tuple([(original_label(key), original_label(value)) for key, value in tags])
+    return with_labels(tags, ((NAME_LABEL, name),) if extra is None else ((NAME_LABEL, name), extra))
+
+
+def sample_values(columns: Mapping[str, Column], field: str, rows: int) -> tuple[Floats, Bools | None]:
+    """Combine a field with its marker fields. Return a value for each row, and a mask unless all rows have one."""
+    main = columns.get(field)
+    if main is None or main.type is FieldType.STRING:
+        main = Column.missing(FieldType.FLOAT, rows)
+    values: Floats = main.values.astype(np.float64, copy=False)
+    valid = main.valid
+    for marker in (nonfinite_field(field), STALE):
+        column = columns.get(marker)
+        if valid is None or column is None or column.type is not FieldType.FLOAT:
+            continue
+        at = np.flatnonzero(~valid if column.valid is None else column.valid & ~valid)
+        if len(at):
+            values, valid = values.copy(), valid.copy()
+            valid[at] = True
+            if marker == STALE:
+                values.view(np.int64)[at] = STALE_NAN_BITS
+            else:
+                values[at] = nonfinite_values(column.values[at])
+    return values, None if valid is None or valid.all() else valid

@@ -1,0 +1,74 @@
+"""The series and time range that a selector reads, and the tag predicate that finds the series in an index."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import NamedTuple
+
+from dsdbd.model.metric_storage import ESCAPE, NAME_LABEL, stored_label, stored_name
+from dsdbd.model.predicate import AllOf, AnyOf, TagEquals, TagMatches, TagPredicate, flattened
+from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
+from dsdbd.promql.labels import BOUND_LABEL, Matcher, anchored
+
+NS_PER_MS = 1_000_000
+INFINITE_BOUND = "+Inf"
+
+
+class Selection(NamedTuple):
+    """The samples in an inclusive time range of the series that satisfy all matchers."""
+
+    matchers: tuple[Matcher, ...]
+    min_ms: int
+    max_ms: int
+
+    def times_ns(self) -> tuple[int, int]:
+        """Return the inclusive range of the stored timestamps, which are truncated to milliseconds when read."""
+        first_ns, last_ns = self.min_ms * NS_PER_MS, (self.max_ms + 1) * NS_PER_MS - 1
+        if first_ns > MAX_TIME_NS or last_ns < MIN_TIME_NS:
+            return MAX_TIME_NS, MIN_TIME_NS
+        return max(first_ns, MIN_TIME_NS), min(last_ns, MAX_TIME_NS)
+
+    def on(self, name: str) -> list[Matcher]:
+        """Return the matchers on one label."""
+        return [one for one in self.matchers if one.name == name]
+
+    def without(self, name: str) -> Selection:
+        """Return the selection without the matchers on one label."""
+        return self._replace(matchers=tuple([one for one in self.matchers if one.name != name]))
+
+    def exact_names(self) -> tuple[str, ...] | None:
+        """Return the metric names that the matchers list, or None if any name may match."""
+        for one in self.matchers:
+            if one.name == NAME_LABEL and not one.is_negated and (names := one.literals()) is not None:
+                return names
+        return None
+
+
+def tag_predicate(matchers: Iterable[Matcher], *, with_infinite_bound: bool) -> TagPredicate:
+    """Return a predicate on stored tags for all matchers except those on the metric name.
+
+    The predicate also accepts every escaped value of a label that ``inexact`` returns. With ``with_infinite_bound``, it
+    accepts the bucket ``le="+Inf"``, which tells whether a histogram has sparse buckets.
+    """
+    parts: list[TagPredicate] = []
+    for one in matchers:
+        if one.name != NAME_LABEL:
+            part = _predicate(one)
+            is_widened = with_infinite_bound and one.name == BOUND_LABEL
+            parts.append(AnyOf((part, TagEquals(BOUND_LABEL, INFINITE_BOUND))) if is_widened else part)
+    return flattened(AllOf(tuple(parts)))
+
+
+def inexact(matchers: Iterable[Matcher]) -> list[Matcher]:
+    """Return the matchers that the caller must apply to escaped tag values after using ``tag_predicate``."""
+    return [one for one in matchers if one.name != NAME_LABEL and one.literals() is None]
+
+
+def _predicate(matcher: Matcher) -> TagPredicate:
+    key, literals = stored_name(matcher.name), matcher.literals()
+    if literals is not None:
+        parts = tuple([TagEquals(key, stored_label(text), matcher.is_negated) for text in literals])
+        return AllOf(parts) if matcher.is_negated else AnyOf(parts)
+    if matcher.is_negated:
+        return AnyOf((TagMatches(key, anchored(matcher.value), negated=True), TagMatches(key, ESCAPE)))
+    return TagMatches(key, f"{anchored(matcher.value)}|{ESCAPE}")
