@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import gzip
 import hashlib
+import re
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -28,6 +29,7 @@ _HEADERS = {
     "Vary": "Accept-Encoding",
 }
 _TYPES = {".js": "text/javascript", ".css": "text/css", ".html": "text/html", ".svg": "image/svg+xml"}
+_DOC_COMMENT = re.compile(rb"^ */\*\*.*?\*/", re.MULTILINE | re.DOTALL)
 
 
 class Asset(msgspec.Struct, frozen=True):
@@ -46,6 +48,9 @@ def read_assets(folder: Path) -> dict[str, Asset]:
         if path.suffix not in _TYPES:
             continue
         content = path.read_bytes()
+        if path.suffix == ".js":
+            # Browsers do not need doc comments. The line breaks remain, so that stack traces match the source files.
+            content = _DOC_COMMENT.sub(lambda comment: b"\n" * comment[0].count(b"\n"), content)
         found[path.relative_to(folder).as_posix()] = Asset(
             content,
             gzip.compress(content, mtime=0),

@@ -21,6 +21,12 @@ def test_every_file_is_served() -> None:
         assert gzip.decompress(asset.packed) == asset.content
 
 
+def test_served_files_differ_from_their_source_only_in_comments() -> None:
+    for path, asset in ASSETS.items():
+        for served, source in zip(asset.content.splitlines(), (FILES / path).read_bytes().splitlines(), strict=True):
+            assert served == source or (not served and source.lstrip().startswith((b"/**", b"*"))), path
+
+
 def test_assets_reference_only_existing_files() -> None:
     index = ASSETS["index.html"].content.decode()
     named = re.findall(r'(?:href|src)="page/([^"]+)"', index)
