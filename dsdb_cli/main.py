@@ -104,15 +104,16 @@ def run_shell(options: ShellOptions) -> int:
         consistency=check_consistency(options.consistency),
         pretty=options.pretty,
     )
-    client, version = open_client(
-        options.server, hint=options.execute is None and options.sql is None and not options.import_file
-    )
+    has_statement = any(text is not None for text in (options.execute, options.sql, options.promql))
+    client, version = open_client(options.server, hint=not has_statement and not options.import_file)
     try:
         if options.import_file:
             return _import(client, options, settings)
         session = Session(client, settings, sys.stdout)
         if options.sql is not None:
             return _run_statements(session, [f"sql {options.sql}"])
+        if options.promql is not None:
+            return _run_statements(session, [f"promql {unix_lines(options.promql)}"])
         if options.execute is not None:
             return _run_statements(session, group_lines(unix_lines(options.execute).split("\n")))
         if not sys.stdin.isatty():

@@ -96,12 +96,15 @@ def _csv_field(field: str) -> str:
 
 def json_text(response: Response, *, pretty: bool) -> str:
     """Return the response as one JSON document without statement IDs, on one line or indented by four spaces."""
+    indent = "    " if pretty else None
+    if response.document is not None:
+        return exact_json.encode(response.document, indent)
     document: dict[str, Any] = {}
     if response.results:
         document["results"] = [_result_document(result) for result in response.results]
     if response.error is not None:
         document["error"] = response.error
-    return exact_json.encode(document, "    " if pretty else None)
+    return exact_json.encode(document, indent)
 
 
 def _result_document(result: Result) -> dict[str, Any]:

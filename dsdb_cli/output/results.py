@@ -35,11 +35,16 @@ class Result:
 
 @dataclass(slots=True)
 class Response:
-    """The response to one request. ``error`` is set if the whole request failed; ``hint`` is advice for the user."""
+    """The response to one request.
+
+    ``error`` is set if the whole request failed, and ``hint`` is advice for the user. If ``document`` is set, the json
+    format prints it instead of the results.
+    """
 
     results: list[Result] = field(default_factory=list)
     error: str | None = None
     hint: str | None = None
+    document: Mapping[str, Any] | None = None
 
     def first_column(self) -> list[str]:
         """Return the first value of every row, such as the names that a SHOW statement lists."""

@@ -12,10 +12,10 @@ import zlib
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any
-from urllib.parse import urlencode
+from urllib.parse import quote, urlencode
 
 from dsdb_cli.errors import BadResponse, ConnectionFailed, NeedsTls, RequestRejected
-from dsdb_cli.output import exact_json
+from dsdb_cli.output import exact_json, promql_results
 from dsdb_cli.output.results import Response, Result, Series, merge_documents
 from dsdb_cli.server.endpoint import Endpoint
 from dsdbd.version import VERSION
@@ -27,6 +27,11 @@ WRITE_TIMEOUT_S = 60.0
 
 _READ_BYTES = 1 << 16
 _SHOWN_CHARS = 200
+_FORM_HEADERS = {"Content-Type": "application/x-www-form-urlencoded"}
+_LOGIN_HINT = (
+    "Provide a user name and password with -username and -password, or in DSDB_USERNAME and "
+    'DSDB_PASSWORD. In the interactive shell, you can also use "auth".'
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -114,14 +119,10 @@ class Client:
             parameters["chunk_size"] = str(chunk_size) if chunk_size > 0 else ""
         target = "/query?" + _form(parameters)
         body = _form({"q": text}).encode()
-        headers = {"Content-Type": "application/x-www-form-urlencoded"}
-        http_response = self.open("POST", target.rstrip("?"), body, headers, timeout_s)
+        http_response = self.open("POST", target.rstrip("?"), body, _FORM_HEADERS, timeout_s)
         response = self._documents(http_response)
         if http_response.status == 401:
-            response.hint = (
-                "Provide a user name and password with -username and -password, or in DSDB_USERNAME and "
-                'DSDB_PASSWORD. In the interactive shell, you can also use "auth".'
-            )
+            response.hint = _LOGIN_HINT
         elif http_response.status == 503:
             wait_s = http_response.headers.get("Retry-After")
             response.hint = "Nothing was changed; try again" + (f" in {wait_s} s." if wait_s else " later.")
@@ -140,6 +141,34 @@ class Client:
         messages = [("warning", warning)] if (warning := http_response.headers.get("X-DSDB-Warning")) else []
         results = [Result([Series("", {}, columns, document["rows"])], messages)] if columns else []
         return Response(results, document.get("error"))
+
+    def promql(
+        self, route: str, parameters: Mapping[str, str], *, database: str, retention_policy: str, epoch: str | None
+    ) -> Response:
+        """Send a PromQL query to the route ``query`` or ``query_range``. The response includes any server error."""
+        target = _prometheus_path(database, retention_policy, route)
+        status, document = self._document(self.open("POST", target, _form(parameters).encode(), _FORM_HEADERS))
+        if status in (404, 405) and not (isinstance(document, Mapping) and "errorType" in document):
+            raise BadResponse(
+                f"{self.endpoint.url} does not support PromQL: it responded to {target} with status {status}. "
+                "Upgrade the server to a newer version of DSDB."
+            )
+        try:
+            response = promql_results.response_of(document, epoch)
+        except (ValueError, AttributeError, TypeError, LookupError, ArithmeticError) as error:
+            raise BadResponse(
+                f"{self.endpoint.url} responded to {target} with status {status} and a body that is not a query result."
+            ) from error
+        if status == 401:
+            response.hint = _LOGIN_HINT
+        return response
+
+    def metric_names(self, database: str, retention_policy: str, limit: int, timeout_s: float) -> list[str]:
+        """Return up to ``limit`` PromQL metric names, or an empty list if the server rejects the request."""
+        target = _prometheus_path(database, retention_policy, f"label/__name__/values?limit={limit}")
+        _, document = self.get_document(target, timeout_s)
+        names = document.get("data") if isinstance(document, Mapping) else None
+        return [str(name) for name in names[:limit]] if isinstance(names, list) else []
 
     def write(self, body: bytes, *, database: str, retention_policy: str, precision: str, consistency: str) -> None:
         """Write line protocol. Raises RequestRejected unless the server accepts all lines."""
@@ -294,6 +323,11 @@ class _SocketConnection(http.client.HTTPConnection):
 def _form(parameters: Mapping[str, str]) -> str:
     """URL-encode the non-empty parameters. Bytes that are not valid UTF-8 are preserved."""
     return urlencode({name: value for name, value in parameters.items() if value}, errors="surrogateescape")
+
+
+def _prometheus_path(database: str, retention_policy: str, route: str) -> str:
+    names = (quote(name, safe="", errors="surrogateescape") for name in (database, retention_policy) if name)
+    return f"/prometheus/{'/'.join(names)}/api/v1/{route}"
 
 
 def _decoded(http_response: http.client.HTTPResponse, size_bytes: int) -> Iterator[bytes]:

@@ -104,7 +104,14 @@ class Sql:
     text: str
 
 
-Command = PlainCommand | ValueCommand | Auth | Use | Insert | Query | Sql
+@dataclass(frozen=True, slots=True)
+class Promql:
+    """The ``promql`` command. ``argument`` is a PromQL expression, which may be preceded by options."""
+
+    argument: str
+
+
+Command = PlainCommand | ValueCommand | Auth | Use | Insert | Query | Sql | Promql
 
 _PLAIN_COMMANDS = {
     "exit": "exit",
@@ -131,6 +138,8 @@ def parse_command(line: str) -> Command:
     text = trimmed(line)
     word = first_word(text)
     argument = text[len(text.split(maxsplit=1)[0]) :].strip() if word else ""
+    if word == "promql":
+        return Promql(argument)
     argument = argument.rstrip("; \t") if word != "auth" else argument
     if word == "insert":
         return _parse_insert(argument)

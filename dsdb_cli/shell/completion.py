@@ -1,4 +1,4 @@
-"""Pure functions for tab completion of commands, keywords, databases and measurements."""
+"""Pure functions for tab completion of commands, keywords, databases, measurements and metrics."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ from dataclasses import dataclass
 
 from dsdb_cli.output.formats import FORMATS
 from dsdb_cli.shell.command_parser import COMMAND_WORDS, quote_identifier
+from dsdb_cli.shell.promql import OPTIONS
 from dsdb_cli.shell.session import CONSISTENCIES, PRECISIONS
 from dsdb_cli.shell.statements import STATEMENT_WORDS
 
@@ -20,11 +21,21 @@ _KEYWORD_TEXT = """
     USERS VALUES WHERE WITH WRITE
 """
 KEYWORDS = tuple(_KEYWORD_TEXT.split())
+_PROMQL_FUNCTION_TEXT = """
+    abs absent absent_over_time avg avg_over_time bottomk ceil changes clamp clamp_max clamp_min count count_over_time
+    count_values delta deriv floor histogram_fraction histogram_quantile idelta increase irate label_join label_replace
+    last_over_time max max_over_time min min_over_time predict_linear quantile quantile_over_time rate resets round
+    scalar sort sort_desc stddev sum sum_over_time time timestamp topk vector
+"""
+PROMQL_FUNCTIONS = tuple(_PROMQL_FUNCTION_TEXT.split())
+"""The commonly used PromQL functions and aggregations."""
 MAX_NAMES = 1000
 """The maximum number of database or measurement names to fetch and offer. More would not fit on the screen."""
 
 _LAST_WORD = re.compile(r'(?<!\\)"(?:\\.|[^"\\])*+$|(?<![^\s,()=;"])[^\s,()=;"]*+$')
 _BARE_NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_]*\Z")
+_PROMQL_WORD = re.compile(r"(?<![\w:])[\w:]*+\Z")
+_METRIC_NAME = re.compile(r"[A-Za-z_:][A-Za-z0-9_:]*")
 _AFTER = re.compile(r"\b(\w++)\s++\Z")
 
 
@@ -50,6 +61,19 @@ def complete(text: str, names: Names) -> Completions:
     word = match.group() if match else ""
     before = text[: len(text) - len(word)]
     return Completions(tuple(_candidates(before, word, names)), len(word))
+
+
+def complete_promql(text: str, metrics: Sequence[str]) -> Completions:
+    """Return the metrics, functions and options that complete the last word of a ``promql`` command."""
+    match = _PROMQL_WORD.search(text)
+    word = match.group() if match else ""
+    before = text[: len(text) - len(word)]
+    if before.count("{") > before.count("}"):
+        return Completions((), len(word))
+    choices = [*filter(_METRIC_NAME.fullmatch, metrics), *(f"{name}(" for name in PROMQL_FUNCTIONS)]
+    if before[-1:].isspace() and all(part.partition("=")[0] in OPTIONS for part in before.split()[1:]):
+        choices += [f"{name}=" for name in OPTIONS]
+    return Completions(tuple(choice for choice in choices if choice.startswith(word)), len(word))
 
 
 def _candidates(before: str, word: str, names: Names) -> list[str]:

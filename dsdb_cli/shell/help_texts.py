@@ -27,6 +27,7 @@ Shell flags (-flag value, -flag=value or --flag):
   -unsafeSsl                  do not verify the server's certificate; prefer SSL_CERT_FILE=ca.pem
   -execute 'statements'       run statements or commands, one per line, and exit; the exit status is 1 on error
   -sql 'statement'            run one SQL statement, which may span several lines, and exit
+  -promql 'expression'        run one PromQL query and exit; options such as start=-1h may precede the expression
   -format 'column|json|csv'   output format (default column)
   -precision 'rfc3339|h|m|s|ms|u|ns'
                               format of printed timestamps, and their unit in INSERT and -import (default ns)
@@ -43,6 +44,7 @@ Shell flags (-flag value, -flag=value or --flag):
 Examples:
     dsdb -database metrics -execute 'SELECT * FROM cpu LIMIT 5' -format csv
     dsdb -database metrics -sql 'SELECT host, max(usage_user) FROM cpu GROUP BY host'
+    dsdb -database metrics -promql 'start=-1h step=1m sum by (job) (rate(http_requests_total[5m]))'
     dsdb -import -path export.txt -precision s
 """
 
@@ -55,6 +57,10 @@ Shell commands:
   insert into [<db>.]<rp> <point>
                         write a point to the given retention policy, and make that retention policy current
   sql <statement>       run a SQL statement instead of InfluxQL
+  promql [time=<time>] <expression>
+                        run a PromQL instant query; a time is now, -1h, a date, RFC 3339 or Unix seconds
+  promql start=<time> [end=<time>] [step=<duration>] <expression>
+                        run a PromQL range query
   format <format>       print results as json, csv or column
   pretty                toggle indentation of JSON output
   precision <unit>      print and insert timestamps as h, m, s, ms, u or ns, or print them as rfc3339

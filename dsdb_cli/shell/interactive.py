@@ -10,7 +10,8 @@ from collections.abc import Callable, Iterable
 from dsdb_cli.errors import ShellError
 from dsdb_cli.server.client import Client, Credentials
 from dsdb_cli.server.connect import prompt_user
-from dsdb_cli.shell.completion import MAX_NAMES, Names, complete
+from dsdb_cli.shell.command_parser import first_word
+from dsdb_cli.shell.completion import MAX_NAMES, Names, complete, complete_promql
 from dsdb_cli.shell.history import HistoryFile, default_path
 from dsdb_cli.shell.session import Session, Settings
 from dsdb_cli.shell.statements import group_lines
@@ -21,6 +22,8 @@ NAMES_AGE_S = 10.0
 """The age after which the cached database and measurement names for tab completion are fetched again."""
 NAMES_TIMEOUT_S = 1.0
 """The timeout for fetching database and measurement names. If it expires, tab completion works without them."""
+MAX_METRICS = 20_000
+"""The maximum number of metric names to fetch for tab completion."""
 
 
 def run_interactive(client: Client, settings: Settings) -> int:
@@ -105,6 +108,20 @@ class NameCache:
         return self._names
 
 
+def _metric_names(session: Session) -> list[str]:
+    """Fetch the metric names for tab completion over a separate connection. Return no names if that fails."""
+    settings = session.settings
+    if not settings.database:
+        return []
+    client = Client(session.client.endpoint, session.client.credentials)
+    try:
+        return client.metric_names(settings.database, settings.retention_policy, MAX_METRICS, NAMES_TIMEOUT_S)
+    except ShellError:
+        return []
+    finally:
+        client.close()
+
+
 def _editing_reader(session: Session, history: HistoryFile) -> Callable[[], str]:
     # Imported here because the import takes longer than a whole `dsdb -execute`.
     from prompt_toolkit import PromptSession
@@ -130,7 +147,9 @@ def _editing_reader(session: Session, history: HistoryFile) -> Callable[[], str]
     class _Completer(Completer):
         def get_completions(self, document: Document, complete_event: CompleteEvent) -> Iterable[Completion]:
             del complete_event
-            found = complete(document.text_before_cursor, cache.names())
+            text = document.text_before_cursor
+            is_promql = first_word(text) == "promql" and not text.lower().endswith("promql")
+            found = complete_promql(text, _metric_names(session)) if is_promql else complete(text, cache.names())
             for candidate in found.candidates:
                 yield Completion(candidate, start_position=-found.replaces)
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
+from dsdb_cli.errors import UsageError
 from dsdb_cli.flags import Kind, parse_flags
 from dsdb_cli.server.options import SERVER_FLAGS, ServerOptions, reject_arguments, server_options
 
@@ -13,6 +14,7 @@ SHELL_FLAGS: Mapping[str, Kind] = {
     "database": Kind.TEXT,
     "execute": Kind.TEXT,
     "sql": Kind.TEXT,
+    "promql": Kind.TEXT,
     "precision": Kind.TEXT,
     "consistency": Kind.TEXT,
     "pretty": Kind.SWITCH,
@@ -26,12 +28,13 @@ SHELL_FLAGS: Mapping[str, Kind] = {
 
 @dataclass(frozen=True, slots=True)
 class ShellOptions:
-    """The shell's command-line options. ``execute`` and ``sql`` are None if the flag was not given."""
+    """The shell's command-line options. ``execute``, ``sql`` and ``promql`` are None if the flag was not given."""
 
     server: ServerOptions
     database: str
     execute: str | None
     sql: str | None
+    promql: str | None
     output_format: str
     precision: str
     consistency: str
@@ -48,11 +51,14 @@ def parse_shell(args: Sequence[str], environ: Mapping[str, str]) -> ShellOptions
     """Parse the shell's command line. Raises UsageError if it is invalid."""
     parsed = parse_flags(SHELL_FLAGS, args)
     reject_arguments(parsed)
+    if "promql" in parsed.values and (parsed.values.keys() & {"execute", "sql"} or parsed.switch("import")):
+        raise UsageError("-promql cannot be combined with -execute, -sql or -import")
     return ShellOptions(
         server=server_options(parsed, environ),
         database=parsed.text("database"),
         execute=parsed.text("execute") if "execute" in parsed.values else None,
         sql=parsed.text("sql") if "sql" in parsed.values else None,
+        promql=parsed.text("promql") if "promql" in parsed.values else None,
         output_format=parsed.text("format", "column"),
         precision=parsed.text("precision", "ns") or "ns",
         consistency=parsed.text("consistency", "any") or "any",

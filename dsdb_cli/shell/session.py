@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import sys
+import time
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import TextIO
@@ -14,11 +15,12 @@ from dsdb_cli.output.tabwriter import align
 from dsdb_cli.server.client import Client, Credentials
 from dsdb_cli.server.connect import connect
 from dsdb_cli.server.endpoint import split_address
-from dsdb_cli.shell import help_texts
+from dsdb_cli.shell import help_texts, promql
 from dsdb_cli.shell.command_parser import (
     Auth,
     Insert,
     PlainCommand,
+    Promql,
     Query,
     Sql,
     Use,
@@ -102,6 +104,8 @@ class Session:
                 self._query(command.text)
             elif isinstance(command, Sql):
                 self._show(self.client.sql(command.text, database=self.settings.database, epoch=self._epoch()))
+            elif isinstance(command, Promql):
+                self._promql(command.argument)
             elif isinstance(command, Insert):
                 self._insert(command)
             elif isinstance(command, Use):
@@ -136,6 +140,21 @@ class Session:
             chunked=settings.chunked,
             chunk_size=settings.chunk_size,
         )
+        self._show(response)
+
+    def _promql(self, argument: str) -> None:
+        settings = self.settings
+        request = promql.request_of(argument, time.time())
+        if not settings.database:
+            raise ShellError('PromQL requires a database. Set it with -database or the command "use <database>".')
+        response = self.client.promql(
+            request.route,
+            request.parameters,
+            database=settings.database,
+            retention_policy=settings.retention_policy,
+            epoch=self._epoch(),
+        )
+        response.hint = response.hint or promql.error_marker(request.parameters["query"], response.error or "")
         self._show(response)
 
     def _epoch(self) -> str | None:

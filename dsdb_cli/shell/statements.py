@@ -7,6 +7,7 @@ import re
 from collections.abc import Iterable, Iterator
 from typing import TextIO
 
+from dsdb_cli.shell import promql
 from dsdb_cli.shell.command_parser import COMMAND_WORDS, first_word
 from dsdbd.text.typed_text import encoding_of, trimmed
 
@@ -18,6 +19,7 @@ STATEMENT_WORDS = (
     "EXPLAIN",
     "GRANT",
     "KILL",
+    "PROMQL",
     "REVOKE",
     "SELECT",
     "SET",
@@ -42,6 +44,7 @@ _QUOTED = re.compile(
     re.DOTALL | re.IGNORECASE,
 )
 
+_FIRST_WORD_CHARS = 16
 MAX_STATEMENT_CHARS = 1 << 20
 """The length at which an incomplete statement is cut off and run, so that endless input cannot exhaust memory."""
 
@@ -62,20 +65,25 @@ def group_lines(lines: Iterable[str]) -> Iterator[str]:
     A line continues the previous statement if that statement is incomplete (an open parenthesis or quote, or BEGIN
     without END), or if the line does not start with a statement or command keyword. Shell commands and input that
     starts with an unknown word take one line each. A comment is attached to the preceding statement, or dropped if
-    there is none.
+    there is none. A ``promql`` command follows PromQL's rules for quotes, brackets and comments.
     """
     pending = ""
     for line in lines:
         text = trimmed(line)
+        has_room = 0 < len(pending) < MAX_STATEMENT_CHARS
+        is_promql = first_word(pending[:_FIRST_WORD_CHARS]) == "promql"
+        if has_room and is_promql and promql.is_in_raw_string(pending):
+            pending += "\n" + line.removesuffix("\n")
+            continue
         if not text:
             continue
-        if pending and len(pending) < MAX_STATEMENT_CHARS and _continues(pending, text):
+        if has_room and (_continues_promql if is_promql else _continues)(pending, text):
             pending += "\n" + text
             continue
         if pending:
             yield pending
         pending = ""
-        if text.startswith("--"):
+        if text.startswith(("--", "#")):
             continue
         pending = text
         if first_word(text) not in _STATEMENT_FIRST_WORDS:
@@ -96,6 +104,12 @@ def _continues(pending: str, line: str) -> bool:
     ):
         return True
     return not unquoted.endswith(";") and first_word(line) not in _FIRST_WORDS
+
+
+def _continues_promql(pending: str, line: str) -> bool:
+    if promql.is_incomplete("".join(pending.split(maxsplit=1)[1:])):
+        return True
+    return not (promql.is_terminated(pending) or line.startswith("--") or first_word(line) in _FIRST_WORDS)
 
 
 def _without_brackets(text: str) -> str:

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from dsdb_cli.shell.completion import MAX_NAMES, Names, complete
+from dsdb_cli.shell.completion import MAX_NAMES, Names, complete, complete_promql
 
 NAMES = Names(databases=["mydb", "my db", "select"], measurements=["cpu", "cpu load", "mem"])
 
@@ -49,6 +49,21 @@ def test_candidates_always_match_typed_prefix(text: str) -> None:
     typed = text[len(text) - found.replaces :].lower().removeprefix('"')
     for candidate in found.candidates:
         assert candidate.lower().removeprefix('"').startswith(typed)
+
+
+@pytest.mark.parametrize(
+    ("text", "candidates", "replaces"),
+    [
+        ("promql 1+ra", ("rack:up", "rate("), 2),
+        ("promql sum(rack:", ("rack:up",), 5),
+        ("promql start=-1h st", ("stddev(", "start=", "step="), 2),
+        ("promql up + st", ("stddev(",), 2),
+        ("promql up{ra", (), 2),
+    ],
+)
+def test_promql_candidates(text: str, candidates: tuple[str, ...], replaces: int) -> None:
+    found = complete_promql(text, ["rack:up", "rack load", "up"])
+    assert (found.candidates, found.replaces) == (candidates, replaces)
 
 
 def test_names_are_bounded() -> None:
