@@ -15,6 +15,13 @@ export function shellWord(text) {
   return /^[\w@%+=:,./-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`;
 }
 
+/** Returns the curl command that sends the non-empty `params` to a URL. */
+export function curlCommand(url, params, user) {
+  const data = Object.entries(params).filter(([, value]) => value !== "")
+    .map(([name, value]) => ` --data-urlencode ${shellWord(`${name}=${value}`)}`);
+  return `curl -G ${shellWord(url)}${data.join("")}${user && ` -u ${shellWord(user)}`}`;
+}
+
 function escaped(text) {
   return text.replaceAll("\\", "\\\\").replaceAll("\n", "\\n");
 }

@@ -3,14 +3,19 @@
 import {askLogin, authorization, userName} from "./login.js";
 import {identifier} from "./quoting.js";
 
+export const WARNING_HEADER = "X-DSDB-Warning";
 const MAY_READ = ["READ", "ALL PRIVILEGES"];
 
-/** A failed request. `status` is 0 if the node is unreachable, and `code` is DSDB's error code. */
+/**
+ * A failed request. `status` is 0 if the node is unreachable, and `code` is DSDB's error code. `position` is the 1-based
+ * position of the error in an SQL statement, or 0.
+ */
 export class ServerError extends Error {
-  constructor(status, message, code = "") {
+  constructor(status, message, code = "", position = 0) {
     super(message);
     this.status = status;
     this.code = code;
+    this.position = position;
   }
 }
 
@@ -43,19 +48,22 @@ export async function send(path, options = {}) {
     }
     if (response.status !== 401) {
       if (response.ok) return response;
-      throw new ServerError(response.status, await reason(response), response.headers.get("X-DSDB-Error-Code"));
+      throw await errorOf(response);
     }
-    await askLogin(login ? await reason(response) : "", options.signal);
+    await askLogin(login ? (await errorOf(response)).message : "", options.signal);
   }
 }
 
-async function reason(response) {
-  const text = await response.text();
+async function errorOf(response) {
+  const text = (await response.text()).trim();
+  let body = {};
   try {
-    return JSON.parse(text).error || text;
+    body = JSON.parse(text) ?? {};
   } catch {
-    return text.trim() || `the node responded with status ${response.status}`;
+    // Proxies send errors that are not JSON.
   }
+  const message = body.error || text || `the node responded with status ${response.status}`;
+  return new ServerError(response.status, message, response.headers.get("X-DSDB-Error-Code"), body.position);
 }
 
 export async function getJson(path, signal) {
@@ -73,6 +81,11 @@ export async function postJson(path, value, signal) {
 export function sendQuery(text, {signal, accept = "application/json", ...params} = {}) {
   const body = new URLSearchParams({q: text, ...params});
   return send("query", {method: "POST", body, headers: {Accept: accept}, signal});
+}
+
+/** Returns the path of a route of the Prometheus API. An empty `policy` means the default retention policy. */
+export function prometheusPath(database, policy, route) {
+  return `prometheus/${[database, policy].filter(Boolean).map(encodeURIComponent).join("/")}/api/v1/${route}`;
 }
 
 /** Returns one result per statement. The result of a failed statement has an `error` property. */

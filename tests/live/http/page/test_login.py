@@ -52,3 +52,12 @@ def test_user_sees_only_readable_databases(daemon: Daemon, page: Page) -> None:
     page.wait_text("not authorized")
     page.click_text("Log out")
     page.until("document.querySelector('dialog[open]')", "the login dialog is shown")
+
+
+@pytest.mark.parametrize("query", ["lang=promql&q=m_v", "lang=sql&q=SELECT+time,v+FROM+m"], ids=["promql", "sql"])
+def test_sql_and_promql_run_with_privileges_of_user(daemon: Daemon, page: Page, query: str) -> None:
+    page.open(daemon.url(f"/#explore?db=seen&{query}"))
+    log_in(page, *READER)
+    page.wait_text("1 series")
+    page.open(daemon.url(f"/?again#explore?db=hidden&{query}"))
+    page.until("document.querySelector('.answer .error').innerText.includes('hidden')", "access is denied")

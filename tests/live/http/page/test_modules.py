@@ -124,3 +124,56 @@ def test_completion_offers_only_existing_functions(modules: Page) -> None:
         if name != "holt_winters":
             parse(f"select {name}(v{', 2' if name in two else ''}) from m")
     assert len(functions) > 30
+
+
+def test_only_range_vectors_and_strings_need_an_instant_query(modules: Page) -> None:
+    instant = ["a[5m]", "(a[5m] offset 1h)", "rate(a[1m])[1h:] @ end()", "((a + b)[1h:1m])", "# c\n('a')", "`(`"]
+    ranged = ["1", 'a{b="[5m]"}', "a # [5m]", "(rate (a[5m]))", "sum by (a) (rate((b[5m])))", '{"a"}']
+    assert [text for text in instant + ranged if call(modules, "explore/promql", "needsInstant", text)] == instant
+
+
+def test_promql_steps_end_at_the_end_of_the_range_and_missing_steps_are_gaps(modules: Page) -> None:
+    query = "rate(a[$__rate_interval]) + delta(a[$interval])"
+    request = call(modules, "explore/promql", "requestOf", query, {"last": "6h"}, [100_500, 21_700_500])
+    assert request == {
+        "route": "query_range",
+        "params": {"query": "rate(a[135s]) + delta(a[2m])", "start": 101, "end": 21_701, "step": 120},
+    }
+    series = {"name": "a", "samples": [[20, "1.5"], [40, "2"]]}
+    curve = call(modules, "explore/promql", "curveOf", series, {"start": 10, "end": 50, "step": 10})
+    assert (curve["times"], curve["values"]) == ([10_000, 20_000, 30_000, 40_000, 50_000], [None, 1.5, None, 2, None])
+
+
+def test_non_finite_values_do_not_affect_the_value_axis(modules: Page) -> None:
+    curves = "[{times: [1, 2, 3, 4, 5], values: [NaN, Infinity, -Infinity, 0, 100]}]"
+    assert modules.js(f"import('./page/charts/curves.js').then((one) => one.valueExtent({curves}, [1, 5]))") == [0, 105]
+
+
+@pytest.mark.parametrize(
+    ("measurement", "field", "selector", "filtered"),
+    [
+        ("up", "value", "up", 'up{"a b"="\\"$&"}'),
+        ("cpu", "idle", "cpu_idle", 'cpu_idle{"a b"="\\"$&"}'),
+        ("latency", "0.5", "latency_bucket", 'latency_bucket{"a b"="\\"$&"}'),
+        ("disk.io}", "gauge", '{"disk.io}"}', '{"disk.io}", "a b"="\\"$&"}'),
+    ],
+)
+def test_promql_selector_for_a_field(modules: Page, measurement: str, field: str, selector: str, filtered: str) -> None:
+    assert call(modules, "explore/promql", "fieldQuery", "", measurement, {"fieldKey": field}) == selector
+    assert call(modules, "explore/promql", "withTag", selector, "a b", '"$&') == filtered
+    assert call(modules, "explore/promql", "withTag", filtered, "a b", '"$&') == selector
+
+
+def test_sql_rows_become_lines_in_time_order(modules: Page) -> None:
+    types = {"day": "date", "time": "timestamp without time zone", "host": "text", "n": "bigint", "list": "integer[]"}
+    rows = [
+        ["1970-01-01", "1970-01-01T00:00:02", "a", 2, []],
+        ["1970-01-01", "1970-01-01T00:00:01.5", "a", None, []],
+        ["1970-01-01", None, "a", 3, []],
+        ["1970-01-01", "1970-01-01T00:00:01", None, "9007199254740992", []],
+    ]
+    columns = [{"name": name, "type": kind} for name, kind in types.items()]
+    assert call(modules, "explore/sql", "curvesOfRows", {"columns": columns, "rows": rows}) == [
+        {"name": "n", "times": [1000], "values": [2**53]},
+        {"name": "host=a", "times": [1500, 2000], "values": [None, 2]},
+    ]

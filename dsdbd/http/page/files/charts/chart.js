@@ -9,6 +9,7 @@ import {axisFormat, colorOf, dot, drawAxes, drawCurve, makeScale} from "./painte
 
 const NEAR_PX = 25;
 const SPOKEN_CURVES = 10;
+const NON_FINITE = {NaN: "NaN", Infinity: "+Inf", "-Infinity": "-Inf"};
 
 /**
  * Creates a chart, and returns `{element, draw(curves, range)}`.
@@ -16,7 +17,7 @@ const SPOKEN_CURVES = 10;
  * called with times in milliseconds when the user selects a range.
  */
 export function makeChart(name, {height = 320, format, hasZero = false, onRange, signal} = {}) {
-  const tell = format ?? wholeNumber;
+  const tell = (value) => NON_FINITE[value] ?? (format ?? wholeNumber)(value);
   // The cursor is drawn on a separate layer, because redrawing many lines is too slow.
   const [picture, overlay] = [h("canvas", {}), h("canvas", {class: "overlay"})];
   const spoken = h("p", {class: "offscreen", "aria-live": "polite"});
@@ -71,7 +72,7 @@ export function makeChart(name, {height = 320, format, hasZero = false, onRange,
     }
     context.fillRect(x, scale.top, 1, scale.bottom - scale.top);
     points.forEach(({name: curve, time, value}, number) => {
-      if (hidden.has(curve) || value === null) return;
+      if (hidden.has(curve) || !Number.isFinite(value)) return;
       context.fillStyle = colorOf(number);
       dot(context, scale.x(time), scale.y(value), 3.5);
     });
@@ -87,7 +88,7 @@ export function makeChart(name, {height = 320, format, hasZero = false, onRange,
   function nearCurve(points) {
     if (cursor === null || cursorY === null) return "";
     const distances = points.map(({name: curve, value}) =>
-      (hidden.has(curve) || value === null ? Infinity : Math.abs(scale.y(value) - cursorY)));
+      (hidden.has(curve) || !Number.isFinite(value) ? Infinity : Math.abs(scale.y(value) - cursorY)));
     const least = Math.min(...distances);
     return least <= NEAR_PX ? points[distances.indexOf(least)].name : "";
   }

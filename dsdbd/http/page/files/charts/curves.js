@@ -1,6 +1,6 @@
 /**
  * Converts query results to chart lines ("curves") of the form `{name, times, values}`. Times are in ascending
- * milliseconds, and values are numbers or null. Has no side effects.
+ * milliseconds, and values are numbers or null. Null, NaN and infinities are not drawn. Has no side effects.
  */
 
 /** Returns a line for each numeric column of results that were requested with `epoch=ms`. */
@@ -64,7 +64,7 @@ export function valueExtent(curves, [from, to], hasZero = false) {
   for (const {times, values} of curves) {
     for (let at = 0; at < times.length; at += 1) {
       const value = values[at];
-      if (value === null || times[at] < from || times[at] > to) continue;
+      if (!Number.isFinite(value) || times[at] < from || times[at] > to) continue;
       if (value < least) least = value;
       if (value > most) most = value;
     }

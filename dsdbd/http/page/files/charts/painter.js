@@ -61,7 +61,7 @@ function stroke(context, x1, y1, x2, y2) {
   context.stroke();
 }
 
-/** Draws a line. A null value leaves a gap, and an isolated value is drawn as a dot. */
+/** Draws a line. A null or non-finite value leaves a gap, and an isolated value is drawn as a dot. */
 export function drawCurve(context, scale, {times, values}, color, isStrong) {
   context.save();
   context.beginPath();
@@ -75,7 +75,7 @@ export function drawCurve(context, scale, {times, values}, color, isStrong) {
   let length = 0;
   for (let at = 0; at <= times.length; at += 1) {
     const value = at < times.length ? values[at] : null;
-    if (value === null) {
+    if (!Number.isFinite(value)) {
       if (length === 1) dots.push(at - 1);
       length = 0;
       continue;

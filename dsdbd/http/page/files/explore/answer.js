@@ -3,20 +3,20 @@
 import {apiAddress} from "../address.js";
 import {copyButton, h, notice, put, snippet} from "../dom.js";
 import {makeChart} from "../charts/chart.js";
-import {curvesOf} from "../charts/curves.js";
 import {counted, duration, timeText, wholeNumber} from "../format.js";
 import {userName} from "../login.js";
+import {curlCommand} from "../quoting.js";
 import {renew} from "../renew.js";
 import {partOf} from "../repeat.js";
-import {query, rows, warningsOf} from "../server.js";
 import {csvView} from "./csv.js";
-import {changesNames, curlCommand, hasRange, inRange, isSelect, newestPoint} from "./influxql.js";
+import {LANGUAGES} from "./languages/languages.js";
 import {boundsOf} from "./range.js";
-import {firstRows, MOST_ROWS, tables} from "./table.js";
+import {MOST_ROWS, tables} from "./table.js";
 
 const VIEWS = [["curves", "Chart"], ["table", "Table"], ["csv", "CSV"]];
 const AROUND_MS = 3_600_000;
 const MOST_POINTS = 10_000;
+const MOST_CURVES = 1000;
 
 /**
  * Creates the result panel. `on.view(name)` is called when the user selects another format, `on.range(range)` when the
@@ -36,67 +36,72 @@ export function makeAnswer(on, leaving) {
   let detailed = "";
 
   /**
-   * Runs a query and shows the result. `state` has `q`, `db`, `as`, `range` and `zoom` (the visible time range).
-   * Statements that make changes run only if `mayChange` is true, which means that the user started them here. They
-   * never run because of a shared link or an automatic refresh.
+   * Runs a query and shows the result. `state` has `lang`, `q`, `db`, `rp`, `as`, `range` and `zoom` (the visible time
+   * range). Statements that make changes run only if `mayChange` is true, which means that the user started them here.
+   * They never run because of a shared link or an automatic refresh.
    */
   async function run(state, mayChange = false) {
     running.abort();
     running = partOf(leaving);
     const {signal} = running;
-    const text = inRange(state.q, state.range);
-    const as = state.as === "curves" && !isSelect(text) ? "table" : state.as;
+    const query = LANGUAGES[state.lang].prepare(state);
+    if (element.hidden) showView(state.as);
     element.hidden = false;
     element.setAttribute("aria-busy", "true");
-    for (const button of choice.children) button.setAttribute("aria-pressed", String(button.dataset.as === as));
-    const options = {db: state.db, read_only: String(!mayChange), signal};
+    const options = {read_only: String(!mayChange), signal};
     const begin = performance.now();
     try {
-      const told = await {curves: showCurves, table: showTable, csv: showCsv}[as](text, state, options);
-      facts.textContent = [duration((performance.now() - begin) / 1000), ...told].join(" · ");
+      const told = await (state.as === "csv" ? showCsv : showResult)(query, options, state);
+      facts.textContent = [duration((performance.now() - begin) / 1000), ...told].filter(Boolean).join(" · ");
     } catch (error) {
-      if (error.name === "AbortError") return;
+      if (signal.aborted) return;
+      showView(state.as);
       put(content, error.code === "read_only"
         ? notice("warning", "This query makes changes. Review it, then press Run to execute it.")
-        : notice("error", error.message));
+        : notice("error", error.message, marked(query.text, query.errorOffset?.(error) ?? -1)));
       facts.textContent = "";
       showWarnings([]);
     } finally {
       if (!signal.aborted) element.removeAttribute("aria-busy");
     }
-    if (mayChange && changesNames(text)) on.names();
-    showDetails(text, state);
+    if (mayChange && query.changesNames) on.names();
+    showDetails(query);
   }
 
-  async function showCurves(text, state, options) {
+  /** Cancels the running query and hides the panel. */
+  function hide() {
+    running.abort();
+    element.hidden = true;
+    for (const part of [content, facts, warnings]) put(part);
+  }
+
+  function showView(as) {
+    for (const button of choice.children) button.setAttribute("aria-pressed", String(button.dataset.as === as));
+  }
+
+  async function showResult(query, options, state) {
     // More than two points per pixel would not be visible.
     const points = Math.min(Math.max(Math.round((content.clientWidth || 1000) * 2), 200), MOST_POINTS);
-    const results = await query(text, {...options, epoch: "ms", max_points: points});
-    showWarnings(results.flatMap(warningsOf));
-    const curves = curvesOf(results);
-    const series = results.flatMap((result) => result.series ?? []);
-    if (!series.length) return showNothing(state, options.signal);
-    if (!curves.length) return showTable(text, state, options);
-    if (chart.element.parentNode !== content) put(content, chart.element);
-    chart.draw(curves, state.zoom ?? (hasRange(state.q) ? boundsOf(state.range) : null));
-    const count = series.reduce((sum, one) => sum + one.values.length, 0);
-    const isThinned = results.some((result) => result.messages?.some(({text: told}) => told.startsWith("thinned")));
-    const isCut = series.length === Number(/\bslimit\s+(\d+)/i.exec(text)?.[1]);
-    return [`${counted(count, "point")}${isThinned ? " (downsampled, all peaks kept)" : ""}`,
-      `${isCut ? "the first " : ""}${counted(series.length, "series", "series")}`];
-  }
-
-  async function showTable(text, state, options) {
-    const found = await firstRows(text, options);
-    showWarnings(found.warnings);
-    if (!found.series.length) return showNothing(state, options.signal);
+    const found = await query.read(options, state.as === "curves" ? points : 0);
+    const {curves, series} = found;
+    showWarnings([...found.warnings, curves?.length > MOST_CURVES &&
+      `The chart shows the first ${wholeNumber(MOST_CURVES)} lines. Filter or aggregate the series to see the rest.`]);
+    showView(series?.length ? "table" : state.as);
+    if (curves) {
+      if (chart.element.parentNode !== content) put(content, chart.element);
+      const bounds = LANGUAGES[state.lang].hasRange(state.q) ? boundsOf(state.range) : null;
+      chart.draw(curves.slice(0, MOST_CURVES), state.zoom ?? bounds);
+      return found.facts;
+    }
+    if (!series.length) return showNothing(query, options.signal);
     // Update in place, so that a refresh preserves the scroll position.
     renew(content, found.isCut && notice("info", `First ${wholeNumber(MOST_ROWS)} rows. Use CSV for all.`), tables(found));
-    return [counted(found.count, "row"), counted(found.series.length, "series", "series")];
+    return found.facts ?? [counted(found.count, "row"), counted(series.length, "series", "series")];
   }
 
-  async function showCsv(text, state, options) {
-    put(content, await csvView(text, options, showWarnings));
+  async function showCsv(query, options) {
+    showView("csv");
+    put(content, await csvView(query, options, showWarnings));
     return [];
   }
 
@@ -107,34 +112,40 @@ export function makeAnswer(on, leaving) {
   /**
    * Shows an empty result with the timestamp of the newest point, because imported data is often older than the range.
    */
-  async function showNothing(state, signal) {
-    const last = hasRange(state.q) && newestPoint(state.q);
-    const [newest] = last ? await rows(last, {db: state.db, epoch: "ms", signal}).catch(() => []) : [];
-    if (!newest) put(content, notice("info", isSelect(state.q) ? "No points." : "Done. The result has no rows."));
+  async function showNothing(query, signal) {
+    const newest = query.newest ? await query.newest(signal).catch(() => undefined) : undefined;
+    signal.throwIfAborted();
+    if (newest === undefined) put(content, notice("info", query.nothing));
     else {
-      const around = {from: newest.time - AROUND_MS, to: newest.time + AROUND_MS / 12};
-      put(content, notice("info", `No points in this time range. The newest point is at ${timeText(newest.time)}. `,
+      const around = {from: newest - AROUND_MS, to: newest + AROUND_MS / 12};
+      put(content, notice("info", `No points in this time range. The newest point is at ${timeText(newest)}. `,
         h("button", {type: "button", onclick: () => on.range(around)}, "Show it")));
     }
     return ["no rows"];
   }
 
-  function showDetails(text, state) {
-    const command = curlCommand(apiAddress(), state.db, text, userName());
-    // Keep expanded sections open across refreshes.
+  function showDetails(query) {
+    const command = curlCommand(`${apiAddress()}/${query.path}`, query.params, userName());
     if (command === detailed) return;
     detailed = command;
-    const read = isSelect(text) && h("details", {ontoggle: async (event) => {
+    const plan = query.plan && h("details", {ontoggle: async (event) => {
       const place = event.currentTarget;
       if (!place.open || place.children.length > 1) return;
-      const plan = await rows(`EXPLAIN ANALYZE ${text.replace(/;\s*$/, "")}`, {db: state.db, signal: leaving}).then(
-        (lines) => h("pre", {class: "scroll", tabindex: "0"}, lines.map((line) => line["EXPLAIN ANALYZE"]).join("\n")),
-        (error) => notice("error", error.message));
-      place.append(plan);
+      place.append(await query.plan(leaving).then(
+        (text) => h("pre", {class: "scroll", tabindex: "0"}, text), (error) => notice("error", error.message)));
     }}, h("summary", {}, "Query plan"));
-    put(details, h("details", {}, h("summary", {}, "Run with curl"), snippet(command, "curl command")), read,
+    // Keep the command expanded, because every refresh changes the timestamps of a PromQL query.
+    const open = details.firstChild?.open ?? false;
+    put(details, h("details", {open}, h("summary", {}, "Run with curl"), snippet(command, "curl command")), plan,
       copyButton(() => location.href, "Copy link to this result"));
   }
 
-  return {element, run};
+  return {element, run, hide};
+}
+
+/** Returns the line of `text` that contains `offset`, with the token at that offset highlighted. */
+function marked(text, offset) {
+  if (offset < 0) return null;
+  const [, token, rest] = /^(\w+|.?)(.*)/u.exec(text.slice(offset));
+  return h("pre", {}, text.slice(0, offset).split("\n").at(-1), h("mark", {}, token || " "), rest);
 }

@@ -20,7 +20,8 @@ export const KEYWORDS = new Set((
   "policy privileges queries query read replication resample retention revoke select series set shard shards show " +
   "slimit soffset stats subscription subscriptions tag to true user users values where with write"
 ).split(" "));
-const MOST = 12;
+export const MOST_OFFERED = 12;
+const INFLUXQL = {statements: STATEMENTS, clauses: CLAUSES, functions: FUNCTIONS, identifier, literal};
 
 const WORD = /(?:"(?:\\.|[^"\\])*|'(?:\\.|[^'\\])*|[^\s,()=<>!;"']*)$/;
 const SOURCE = /\bFROM\s+(?:(?:"(?:\\.|[^"\\])*"|\w+)?\.){0,2}(?:"((?:\\.|[^"\\])*)"|([^\s,;()".]+))/i;
@@ -47,18 +48,21 @@ function kindOf(left, word) {
   return {kind: /\bgroup\s+by\b[^;]*$/i.test(left) ? "tag" : "name"};
 }
 
-/** Returns the completions for a word, most useful first. `names` are the matching names from the schema. */
-export function candidates({word, kind}, names) {
+/**
+ * Returns the completions for a word, most useful first. `names` are the matching names from the schema, and `dialect`
+ * has the words and quoting functions of InfluxQL or SQL.
+ */
+export function candidates({word, kind}, names, dialect = INFLUXQL) {
   const typed = word.replace(/^["']/, "").toLowerCase();
   const like = (text) => text.toLowerCase().includes(typed) && text !== word;
   const isPlain = (name) => /^[A-Za-z_]\w*$/.test(name) && !word.startsWith('"') && !KEYWORDS.has(name.toLowerCase());
-  const written = (name) => (kind === "value" ? literal(name) : isPlain(name) ? name : identifier(name));
+  const written = (name) => (kind === "value" ? dialect.literal(name) : isPlain(name) ? name : dialect.identifier(name));
   const stored = names.filter(like).map((name) => ({text: written(name), label: name}));
-  if (kind === "statement") return begins(STATEMENTS, word).slice(0, MOST);
-  if (kind !== "name" && kind !== "tag") return stored.slice(0, MOST);
-  if (word.startsWith('"')) return stored.slice(0, MOST);
-  const functions = begins(FUNCTIONS.map((name) => `${name}(`), word);
-  return [...(word ? functions : []), ...stored, ...(word ? begins(CLAUSES, word) : [])].slice(0, MOST);
+  if (kind === "statement") return begins(dialect.statements, word).slice(0, MOST_OFFERED);
+  if (kind !== "name" && kind !== "tag") return stored.slice(0, MOST_OFFERED);
+  if (word.startsWith('"')) return stored.slice(0, MOST_OFFERED);
+  const functions = begins(dialect.functions.map((name) => `${name}(`), word);
+  return [...(word ? functions : []), ...stored, ...(word ? begins(dialect.clauses, word) : [])].slice(0, MOST_OFFERED);
 }
 
 function begins(texts, word) {

@@ -2,18 +2,14 @@
 
 import {copyButton, h, notice, put} from "../dom.js";
 import {partOf} from "../repeat.js";
-import {sendQuery} from "../server.js";
 
 const PREVIEW_CHARS = 20_000;
-// The server escapes strings that a spreadsheet would evaluate, in the copied text and in the saved file.
-const CSV = {accept: "text/csv", escape_formulas: "true"};
-const WARNING_HEADER = "X-DSDB-Warning";
 
 /** Returns the first lines, with buttons for the whole response. `showWarnings` gets the warnings of each response. */
-export async function csvView(text, {signal, ...params}, showWarnings) {
-  const reading = partOf(signal);
-  const response = await sendQuery(text, {...params, ...CSV, signal: reading.signal});
-  showWarnings([response.headers.get(WARNING_HEADER)]);
+export async function csvView(query, options, showWarnings) {
+  const reading = partOf(options.signal);
+  const {response, warnings} = await query.csv({...options, signal: reading.signal});
+  showWarnings(warnings);
   const reader = response.body.pipeThrough(new TextDecoderStream()).getReader();
   let shown = "";
   let isWhole = false;
@@ -29,9 +25,9 @@ export async function csvView(text, {signal, ...params}, showWarnings) {
   const save = h("button", {type: "button", class: "primary", onclick: async () => {
     save.disabled = true;
     try {
-      const whole = await sendQuery(text, {...params, read_only: "true", ...CSV, signal});
-      showWarnings([whole.headers.get(WARNING_HEADER)]);
-      const url = URL.createObjectURL(await whole.blob());
+      const whole = await query.csv({...options, read_only: "true"});
+      showWarnings(whole.warnings);
+      const url = URL.createObjectURL(await whole.response.blob());
       h("a", {href: url, download: "dsdb.csv"}).click();
       setTimeout(() => URL.revokeObjectURL(url), 60_000);
     } catch (error) {

@@ -2,21 +2,21 @@
 
 import {h, put} from "../dom.js";
 import {counted} from "../format.js";
-import {candidates, wordAt} from "./completion.js";
+import {LANGUAGES} from "./languages/languages.js";
 
-const HISTORY = "dsdb.queries";
 const MOST_KEPT = 50;
-const MOST_NAMES = 50;
 const MOST_LINES = 12;
 const LETTER_PX = 8.2;
 
-/** Creates the editor. `names` and `database()` supply schema names, and `onRun(text)` is called to run a query. */
-export function makeEditor(names, database, onRun) {
+/**
+ * Creates the editor. `names` supplies schema names, `state` has the current `lang`, `db` and `rp`, and `onRun(text)`
+ * is called to run a query.
+ */
+export function makeEditor(names, state, onRun) {
   const list = h("ul", {id: "completions", role: "listbox", "aria-label": "Completions", hidden: true});
   const box = h("textarea", {
     rows: "2", spellcheck: "false", autocapitalize: "off", autocomplete: "off", "aria-label": "Query",
     "aria-autocomplete": "list", "aria-controls": "completions",
-    placeholder: 'SELECT "field" FROM "measurement" WHERE $timeFilter',
   });
   const spoken = h("p", {class: "offscreen", role: "status"});
   const element = h("div", {class: "editor"}, box, list, spoken);
@@ -28,31 +28,11 @@ export function makeEditor(names, database, onRun) {
 
   async function offer() {
     const mine = ++asked;
-    const place = wordAt(box.value, box.selectionStart);
-    let stored = [];
-    try {
-      stored = await storedNames(place);
-    } catch {
-      // Completion is optional, and running the query will report any error.
-    }
+    const found = await LANGUAGES[state.lang].complete(box.value, box.selectionStart, names, state);
     if (mine !== asked || document.activeElement !== box) return;
-    offered = candidates(place, stored);
-    ({word} = place);
+    ({word, offered} = found);
     active = -1;
     fillList();
-  }
-
-  async function storedNames({kind, word: typed, measurement, tag}) {
-    const [chosen, text] = [database(), typed.replace(/^["']/, "")];
-    if (kind === "database") return names.databases();
-    if (!chosen) return [];
-    if (kind === "measurement") return names.measurements(chosen, text, MOST_NAMES);
-    if (!measurement) return [];
-    if (kind === "value") return names.values(chosen, measurement, tag, MOST_NAMES);
-    if (kind === "tag") return names.tags(chosen, measurement);
-    if (kind !== "name") return [];
-    const [fields, tags] = await Promise.all([names.fields(chosen, measurement), names.tags(chosen, measurement)]);
-    return [...fields.map((field) => field.fieldKey), ...tags];
   }
 
   function fillList() {
@@ -87,17 +67,17 @@ export function makeEditor(names, database, onRun) {
   function run() {
     close();
     past = -1;
-    remember(box.value.trim());
+    remember(state.lang, box.value.trim());
     onRun(box.value.trim());
   }
 
   function fit() {
-    const wrapped = Math.ceil((box.value.length * LETTER_PX) / (box.clientWidth || 800));
-    box.rows = Math.min(Math.max(box.value.split("\n").length, wrapped, 2), MOST_LINES);
+    const rowsOf = (line) => Math.ceil((line.length * LETTER_PX) / (box.clientWidth || 800)) || 1;
+    box.rows = Math.min(Math.max(box.value.split("\n").reduce((sum, line) => sum + rowsOf(line), 0), 2), MOST_LINES);
   }
 
   function goBack(step) {
-    const texts = readHistory();
+    const texts = readHistory(state.lang);
     past = Math.min(Math.max(past + step, 0), texts.length - 1);
     if (texts[past] !== undefined) box.value = texts[past];
     fit();
@@ -126,26 +106,35 @@ export function makeEditor(names, database, onRun) {
   return {
     element, run,
     text: () => box.value.trim(),
+    /** Adapts the editor to the current language. */
+    showLanguage() {
+      box.placeholder = LANGUAGES[state.lang].placeholder;
+      past = -1;
+    },
     /** Sets the editor's text and adds it to the history. */
     write(text) {
       box.value = text;
-      remember(text);
+      remember(state.lang, text);
       fit();
     },
   };
 }
 
-/** Returns the query history, newest first. */
-export function readHistory() {
+function historyKey(lang) {
+  return lang === "influxql" ? "dsdb.queries" : `dsdb.queries.${lang}`;
+}
+
+/** Returns the query history of a language, newest first. */
+export function readHistory(lang) {
   try {
-    return JSON.parse(localStorage.getItem(HISTORY)) ?? [];
+    return JSON.parse(localStorage.getItem(historyKey(lang))) ?? [];
   } catch {
     return [];
   }
 }
 
-function remember(text) {
+function remember(lang, text) {
   if (!text || /password/i.test(text)) return;
-  const texts = [text, ...readHistory().filter((one) => one !== text)];
-  localStorage.setItem(HISTORY, JSON.stringify(texts.slice(0, MOST_KEPT)));
+  const texts = [text, ...readHistory(lang).filter((one) => one !== text)];
+  localStorage.setItem(historyKey(lang), JSON.stringify(texts.slice(0, MOST_KEPT)));
 }

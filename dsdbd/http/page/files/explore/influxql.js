@@ -1,6 +1,6 @@
 /** Builds InfluxQL statements and substitutes the time range into them. Has no side effects. */
 
-import {identifier, literal, shellWord} from "../quoting.js";
+import {identifier, literal} from "../quoting.js";
 
 const UNITS_S = {s: 1, m: 60, h: 3600, d: 86_400, w: 604_800};
 const INTERVALS = ["1s", "2s", "5s", "10s", "15s", "30s", "1m", "2m", "5m", "10m", "15m", "30m", "1h", "2h", "3h", "6h",
@@ -19,17 +19,21 @@ export function seconds(text) {
   return found ? Number(found[1]) * UNITS_S[found[2]] : null;
 }
 
+/** Returns a round duration that divides a time range into at most 300 intervals. */
+export function intervalOf(range) {
+  const span = range.last ? seconds(range.last) : (range.to - range.from) / 1000;
+  return INTERVALS.find((one) => seconds(one) * BUCKETS >= span) ?? INTERVALS.at(-1);
+}
+
 /**
  * Replaces `$timeFilter` with the time range and `$interval` with a suitable bucket width, as Grafana does.
  * `range` is `{last: "1h"}`, or `{from, to}` in milliseconds.
  */
 export function inRange(text, range) {
-  const span = range.last ? seconds(range.last) : (range.to - range.from) / 1000;
   const filter = range.last
     ? `time > now() - ${range.last}`
     : `time >= ${Math.floor(range.from)}ms AND time <= ${Math.ceil(range.to)}ms`;
-  const interval = INTERVALS.find((one) => seconds(one) * BUCKETS >= span) ?? INTERVALS.at(-1);
-  return text.replace(/\$timeFilter\b/g, filter).replace(/\$(?:__)?interval\b/g, interval);
+  return text.replace(/\$timeFilter\b/g, filter).replace(/\$(?:__)?interval\b/g, intervalOf(range));
 }
 
 /** Returns whether a query uses `$timeFilter`. */
@@ -68,11 +72,4 @@ export function withTag(text, key, value) {
   const condition = ` AND ${identifier(key)} = ${literal(value)}`;
   if (text.includes(condition)) return text.replace(condition, "");
   return hasRange(text) ? text.replace("$timeFilter", () => `$timeFilter${condition}`) : null;
-}
-
-/** Returns the curl command that sends a query. */
-export function curlCommand(address, database, text, user) {
-  const parts = ["curl -G", shellWord(`${address}/query`), database && `--data-urlencode ${shellWord(`db=${database}`)}`,
-    `--data-urlencode ${shellWord(`q=${text}`)}`, user && `-u ${shellWord(user)}`];
-  return parts.filter(Boolean).join(" ");
 }

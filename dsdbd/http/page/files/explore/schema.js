@@ -7,20 +7,21 @@ const PAUSE_MS = 120;
 const NUMERIC = ["float", "integer", "unsigned", "boolean"];
 
 /**
- * Creates the tree. `on.database(name)`, `on.field(policy, measurement, field)` and `on.value(tag, value)` are called
- * when the user selects a database, a field or a tag value.
+ * Creates the tree, with the database `db` and the retention policy `rp` selected. `on.database(name)`,
+ * `on.policy(name)`, `on.field(policy, measurement, field, tags)` and `on.value(tag, value)` are called when the user
+ * makes a selection.
  */
-export function makeSchema(names, database, on) {
+export function makeSchema(names, {db, rp}, on) {
   const search = h("input", {
     type: "search", placeholder: "Find measurements", "aria-label": "Find measurements", "aria-keyshortcuts": "/",
   });
   const list = h("ul", {class: "tree"});
   const element = h("section", {class: "card schema", "aria-label": "Data"}, search, list);
-  let chosen = database;
+  let chosen = db;
   /**
    * `policy` is the selected retention policy (empty for the default); `shownPolicy` filters the list (empty for all).
    */
-  let policy = "";
+  let policy = rp;
   let shownPolicy = "";
   let timer = 0;
 
@@ -72,6 +73,7 @@ export function makeSchema(names, database, on) {
   function policyChoice(policies) {
     const change = (event) => {
       policy = event.target.value;
+      on.policy(policy);
       showContent();
     };
     return h("label", {class: "policy"}, "Retention policy ", h("select", {onchange: change},
@@ -106,14 +108,14 @@ export function makeSchema(names, database, on) {
     branch.after(h("ul", {},
       fields.map(({fieldKey, fieldType}) => h("li", {}, h("button", {
         type: "button", class: "leaf", title: `Show the field ${fieldKey}`,
-        onclick: () => on.field(policy, measurement, fieldKey),
+        onclick: () => on.field(policy, measurement, {fieldKey, fieldType}, tags),
       }, fieldKey, h("span", {class: "kind"}, fieldType)))),
       tags.map((tag) => h("li", {}, h("button", {
         type: "button", class: "branch tag", "aria-expanded": "false",
         onclick: (event) => openTag(event.currentTarget, measurement, tag),
       }, tag, h("span", {class: "kind"}, "tag"))))));
     const first = fields.find(({fieldType}) => NUMERIC.includes(fieldType)) ?? fields[0];
-    if (first) on.field(policy, measurement, first.fieldKey);
+    if (first) on.field(policy, measurement, first, tags);
   }
 
   async function openTag(branch, measurement, tag) {

@@ -44,7 +44,8 @@ function add(series, next) {
   else series.push(next);
 }
 
-async function* lines(response) {
+/** Yields the non-empty lines of a response as they arrive. */
+export async function* lines(response) {
   const reader = response.body.pipeThrough(new TextDecoderStream()).getReader();
   let rest = "";
   for (;;) {
@@ -63,19 +64,20 @@ export function tables({series}) {
   for (const one of series) {
     const tags = Object.keys(one.tags ?? {});
     const key = JSON.stringify([one.statement, one.name, tags, one.columns]);
-    const group = groups.get(key) ?? {name: one.name, columns: [...tags, ...one.columns], rows: []};
+    const group = groups.get(key) ?? {name: one.name, columns: [...tags, ...one.columns], rows: [], numeric: one.numeric};
     groups.set(key, group);
     group.rows.push(...one.values.map((values) => [...tags.map((tag) => one.tags[tag]), ...values]));
   }
   return [...groups.values()].map(tableElement);
 }
 
-function tableElement({name, columns, rows}) {
-  const numeric = columns.map((_, at) => rows.some((row) => typeof row[at] === "number" || /^-?\d{16,}$/.test(row[at])));
+function tableElement({name, columns, rows, numeric}) {
+  numeric ??= columns.map((_, at) => rows.some((row) => typeof row[at] === "number" || /^-?\d{16,}$/.test(row[at])));
   return h("section", {class: "scroll", tabindex: "0", role: "region", "aria-label": name || "rows"},
     h("table", {}, h("caption", {}, [name, counted(rows.length, "row")].filter(Boolean).join(" · ")),
       h("thead", {}, h("tr", {}, columns.map((column, at) =>
         h("th", {scope: "col", class: numeric[at] ? "number" : ""}, column)))),
       h("tbody", {}, rows.map((row) => h("tr", {}, row.map((value, at) => h("td",
-        {class: numeric[at] ? "number" : value === null ? "hint" : "text"}, value === null ? "null" : String(value))))))));
+        {class: numeric[at] ? "number" : value === null ? "hint" : columns[at] === "time" ? "time" : "text"},
+        typeof value === "object" ? JSON.stringify(value) : String(value))))))));
 }

@@ -1,0 +1,53 @@
+/** Runs InfluxQL for the Explore view. See languages.js for the interface. */
+
+import {curvesOf} from "../../charts/curves.js";
+import {counted} from "../../format.js";
+import {query, rows, sendQuery, WARNING_HEADER, warningsOf} from "../../server.js";
+import {candidates, wordAt} from "../completion.js";
+import {changesNames, fieldQuery, hasRange, inRange, isSelect, newestPoint, withTag} from "../influxql.js";
+import {firstRows} from "../table.js";
+
+export const influxql = {
+  label: "InfluxQL",
+  placeholder: 'SELECT "field" FROM "measurement" WHERE $timeFilter',
+  hint: "Use $timeFilter in the WHERE clause to apply the time range above.",
+  hasRange, withTag, prepare,
+  fieldQuery: (policy, measurement, {fieldKey}) => fieldQuery(policy, measurement, fieldKey),
+  async complete(text, cursor, names, {db}) {
+    const place = wordAt(text, cursor);
+    return {word: place.word, offered: candidates(place, await names.expected(db, place))};
+  },
+};
+
+function prepare({q, db, range}) {
+  const text = inRange(q, range);
+  const last = hasRange(q) && newestPoint(q);
+  return {
+    text, path: "query", params: {db, q: text}, changesNames: changesNames(text),
+    nothing: isSelect(text) ? "No points." : "Done. The result has no rows.",
+    read: async (options, points) =>
+      (points && isSelect(text) && await chart(text, {db, ...options}, points)) || firstRows(text, {db, ...options}),
+    async csv(options) {
+      const response = await sendQuery(text, {db, ...options, accept: "text/csv", escape_formulas: "true"});
+      return {response, warnings: [response.headers.get(WARNING_HEADER)]};
+    },
+    plan: isSelect(text) && (async (signal) => (await rows(`EXPLAIN ANALYZE ${text.replace(/;\s*$/, "")}`, {db, signal}))
+      .map((line) => line["EXPLAIN ANALYZE"]).join("\n")),
+    newest: last && (async (signal) => (await rows(last, {db, epoch: "ms", signal}))[0]?.time),
+  };
+}
+
+/** Returns the result for a chart, or null if it has rows but no numbers. */
+async function chart(text, options, points) {
+  const results = await query(text, {...options, epoch: "ms", max_points: points});
+  const warnings = results.flatMap(warningsOf);
+  const series = results.flatMap((result) => result.series ?? []);
+  if (!series.length) return {warnings, series};
+  const curves = curvesOf(results);
+  if (!curves.length) return null;
+  const count = series.reduce((sum, one) => sum + one.values.length, 0);
+  const isThinned = results.some((result) => result.messages?.some(({text: told}) => told.startsWith("thinned")));
+  const isCut = series.length === Number(/\bslimit\s+(\d+)/i.exec(text)?.[1]);
+  return {warnings, curves, facts: [`${counted(count, "point")}${isThinned ? " (downsampled, all peaks kept)" : ""}`,
+    `${isCut ? "the first " : ""}${counted(series.length, "series", "series")}`]};
+}

@@ -1,0 +1,67 @@
+/** Builds SQL statements, substitutes the time range into them, and converts rows to chart lines. Has no side effects. */
+
+import {hasRange, intervalOf, seconds} from "./influxql.js";
+
+const TIME_TYPE = /^(?:timestamp with(?:out)? time zone|date)$/;
+const NUMBER_TYPE = /^(?:double precision|real|numeric|bigint|integer|smallint|boolean)$/;
+
+export const identifier = (name) => `"${name.replaceAll('"', '""')}"`;
+export const literal = (text) => `'${text.replaceAll("'", "''")}'`;
+
+/** Replaces `$timeFilter` with a condition on `time`, and `$interval` with a suitable bucket width. */
+export function inRange(text, range) {
+  const interval = (span) => `INTERVAL '${seconds(span)} seconds'`;
+  const at = (ms) => literal(new Date(ms).toISOString());
+  const filter = () => (range.last
+    ? `time > now() - ${interval(range.last)}`
+    : `time BETWEEN ${at(Math.floor(range.from))} AND ${at(Math.ceil(range.to))}`);
+  return text.replace(/\$timeFilter\b/g, filter).replace(/\$(?:__)?interval\b/g, interval(intervalOf(range)));
+}
+
+/** Returns the statement that charts a field, with one series for each combination of the `tags`. */
+export function fieldQuery(policy, measurement, {fieldKey, fieldType}, tags) {
+  const table = [policy, measurement].filter(Boolean).map(identifier).join(".");
+  const field = identifier(fieldKey);
+  const keys = tags.filter((tag) => tag !== fieldKey && tag !== "__name__").map(identifier);
+  const isMean = !["string", "boolean"].includes(fieldType);
+  const columns = isMean
+    ? ["time_bucket($interval, time) AS time", ...keys, `avg(${field}) AS ${field}`]
+    : ["time", ...keys, field];
+  return `SELECT ${columns.join(", ")}\nFROM ${table} WHERE $timeFilter${isMean ? " GROUP BY ALL" : ""} ORDER BY 1`;
+}
+
+/** Toggles a tag condition in a query. Returns null if the query has no `$timeFilter` to attach it to. */
+export function withTag(text, key, value) {
+  const condition = ` AND ${identifier(key)} = ${literal(value)}`;
+  if (text.includes(condition)) return text.replace(condition, "");
+  return hasRange(text) ? text.replace("$timeFilter", () => `$timeFilter${condition}`) : null;
+}
+
+/**
+ * Returns the chart lines of a `/sql` result: one for each numeric column and each combination of the string columns.
+ * The time axis is the timestamp column named `time`, or otherwise the first timestamp or date column.
+ */
+export function curvesOfRows({columns, rows}) {
+  const ofType = (type) => columns.flatMap((column, at) => (type.test(column.type) ? [at] : []));
+  const [stamps, numbers, strings] = [TIME_TYPE, NUMBER_TYPE, /^(?:text|character varying)$/].map(ofType);
+  if (!stamps.length) return [];
+  const time = stamps.find((at) => columns[at].name === "time") ?? stamps[0];
+  const groups = new Map();
+  for (const row of rows) {
+    // JavaScript would read a timestamp without an offset as local time.
+    const ms = Date.parse(/T[\d:.]+$/.test(row[time]) ? `${row[time]}Z` : row[time]);
+    if (Number.isNaN(ms)) continue;
+    const name = strings.filter((at) => row[at] !== null).map((at) => `${columns[at].name}=${row[at]}`).join(" ");
+    if (!groups.has(name)) groups.set(name, []);
+    groups.get(name).push({ms, row});
+  }
+  return [...groups.keys()].sort().flatMap((name) => {
+    const points = groups.get(name).sort((one, other) => one.ms - other.ms);
+    const times = points.map(({ms}) => ms);
+    return numbers.map((at) => ({
+      name: [name, numbers.length > 1 || !name ? columns[at].name : ""].filter(Boolean).join(" · "),
+      times,
+      values: points.map(({row}) => (row[at] === null ? null : Number(row[at]))),
+    }));
+  }).filter(({values}) => values.some((value) => value !== null));
+}
