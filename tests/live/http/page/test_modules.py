@@ -154,8 +154,7 @@ def test_non_finite_values_do_not_affect_the_value_axis(modules: Page) -> None:
     [
         ("up", "value", "up", 'up{"a b"="\\"$&"}'),
         ("cpu", "idle", "cpu_idle", 'cpu_idle{"a b"="\\"$&"}'),
-        ("latency", "0.5", "latency_bucket", 'latency_bucket{"a b"="\\"$&"}'),
-        ("disk.io}", "gauge", '{"disk.io}"}', '{"disk.io}", "a b"="\\"$&"}'),
+        ("disk.io}", "value", '{"disk.io}"}', '{"disk.io}", "a b"="\\"$&"}'),
     ],
 )
 def test_promql_selector_for_a_field(modules: Page, measurement: str, field: str, selector: str, filtered: str) -> None:

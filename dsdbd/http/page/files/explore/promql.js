@@ -48,10 +48,9 @@ export function seriesName({__name__: name = "", ...labels}) {
   return `{${[...(name ? [JSON.stringify(name)] : []), ...matchers].join(", ")}}`;
 }
 
-/** Returns the selector for the metric that a field appears as. A field named after a number is a histogram bucket. */
+/** Returns the selector for the metric that a field appears as. */
 export function fieldQuery(_policy, measurement, {fieldKey}) {
-  const suffix = /^(?:-?\d[\d.e+-]*|\+Inf)$/.test(fieldKey) ? "bucket" : fieldKey;
-  return seriesName({__name__: ["value", "counter", "gauge"].includes(suffix) ? measurement : `${measurement}_${suffix}`});
+  return seriesName({__name__: fieldKey === "value" ? measurement : `${measurement}_${fieldKey}`});
 }
 
 /** Toggles a label matcher in the first selector with braces, or in a plain metric name. Otherwise returns null. */
