@@ -21,6 +21,7 @@ if TYPE_CHECKING:
     from dsdbd.coordinator.writes.consistency import Consistency
     from dsdbd.coordinator.writes.field_types import DroppedPoints
     from dsdbd.coordinator.writes.points_writer import PointsWriter
+    from dsdbd.model.columns import Points
     from dsdbd.model.line_protocol.parsed import Parsed
 
 INLINE_BYTES = 4 << 10
@@ -102,7 +103,7 @@ class Intake:
         return dropped
 
     async def store_together(
-        self, parsed: Parsed, destination: Destination, requests: Sequence[tuple[str, int]]
+        self, points: Sequence[Points], destination: Destination, requests: Sequence[tuple[str, int]]
     ) -> CombinedWriteOutcome:
         """Store the points of several requests as one write; see ``PointsWriter.store_together``.
 
@@ -110,7 +111,7 @@ class Intake:
         """
         database, policy, level = destination
         result = await self._writer.store_together(
-            database=database, policy=policy, points=parsed.points, consistency=level, requests=len(requests)
+            database=database, policy=policy, points=points, consistency=level, requests=len(requests)
         )
         if result is CombinedWriteOutcome.STORED:
             counts = self._writer.recent.senders.now

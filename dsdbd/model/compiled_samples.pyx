@@ -1,17 +1,28 @@
 # cython: language_level=3, boundscheck=False, wraparound=False
-"""The compiled version of ``Samples.divide``, which avoids NumPy's fixed overhead when splitting small writes."""
+"""The compiled versions of ``Samples.divide``, ``Samples.concat``, ``have_first_types`` and ``PlainKeyNumbers``.
+
+They avoid NumPy's fixed overhead for small writes, and never release the GIL, which is slow to reacquire.
+"""
 
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize
-from libc.stdint cimport int32_t, int64_t, uint8_t
+from cpython.list cimport PyList_GET_ITEM
+from cpython.ref cimport Py_INCREF, Py_XDECREF, PyObject
+from cpython.unicode cimport PyUnicode_AsUTF8AndSize
+from libc.stdint cimport int32_t, int64_t, uint8_t, uint32_t
 from libcpp.algorithm cimport sort
 from libcpp.vector cimport vector
+
+import zlib
 
 import numpy as np
 import pyarrow as pa
 
-from dsdbd.model.field_type import FieldType
+from dsdbd.model.field_type import FieldType, has_changed_types
 from dsdbd.model.samples import Samples
 from dsdbd.model.words import NO_TEXTS
+
+cdef extern from *:
+    void prefetch "__builtin_prefetch"(const void*) noexcept nogil
 
 cdef object _frombuffer = np.frombuffer
 cdef object _INT64 = np.dtype(np.int64), _INT32 = np.dtype(np.int32), _BOOL = np.dtype(np.bool_)
@@ -114,3 +125,190 @@ cdef object _own_texts(
             used.append(words[at])
             words[at] = len(used) - 1
     return texts.take(pa.array(used, pa.int64())) if used else NO_TEXTS
+
+
+def concat_samples(parts):
+    """Concatenate one or more tables in the given order. Raises ValueError if a table has string values."""
+    cdef Py_ssize_t at, start = 0, count = sum([len(part.words) for part in parts])
+    cdef bint has_begins = any([part.begins is not None for part in parts])
+    key_of, field_of = np.empty(count, _INT32), np.empty(count, _INT32)
+    time_ns, words, begins = np.empty(count, _INT64), np.empty(count, _INT64), np.empty(count, _BOOL)
+    cdef int32_t[::1] all_keys = key_of, all_fields = field_of
+    cdef int64_t[::1] all_times = time_ns, all_words = words
+    cdef uint8_t[::1] all_begins = begins.view(np.uint8)
+    cdef const int32_t[:] own_keys, own_fields
+    cdef const int64_t[:] own_times, own_words
+    cdef const uint8_t[:] own_begins
+    cdef list keys = []
+    cdef dict fields = {}
+    cdef vector[int32_t] places
+    for part in parts:
+        if len(part.texts):
+            raise ValueError("samples with string values cannot be concatenated")
+        own_keys, own_fields, own_times, own_words = part.key_of, part.field_of, part.time_ns, part.words
+        own_begins = None if part.begins is None else part.begins.view(np.uint8)
+        count = own_words.shape[0]
+        if not count == own_keys.shape[0] == own_fields.shape[0] == own_times.shape[0] or (
+            own_begins is not None and own_begins.shape[0] != count
+        ):
+            raise ValueError("the columns have different lengths")
+        places.clear()
+        for field in part.fields:
+            places.push_back(fields.setdefault(field, len(fields)))
+        for at in range(count):
+            if <size_t>own_fields[at] >= places.size():
+                raise ValueError("a sample has no field")
+            all_keys[start + at], all_fields[start + at] = own_keys[at] + len(keys), places[own_fields[at]]
+            all_times[start + at], all_words[start + at] = own_times[at], own_words[at]
+            all_begins[start + at] = own_begins is None or own_begins[at]
+        keys.extend(part.keys)
+        start += count
+    return Samples(keys, list(fields), key_of, field_of, time_ns, words, NO_TEXTS, begins if has_begins else None)
+
+
+def match_schema(fields, tuple buckets not None):
+    """Return True if all fields have their registered types, and no field of their measurements has changed its type.
+
+    ``buckets`` belongs to the ``PersistentMap`` that holds the field types of each measurement.
+    """
+    cdef dict schemas = {}
+    cdef tuple field
+    cdef list keys = []
+    for item in fields:
+        if not isinstance(item, tuple) or len(<tuple>item) != 3:
+            raise TypeError("a field must have a measurement, a key and a type")
+        if not buckets:
+            return False
+        field = <tuple>item
+        known = (<dict?>buckets[_crc32(field[0]) & (len(buckets) - 1)]).get(field[0])
+        if known is None or known.get(field[1]) is not field[2]:
+            return False
+        if len(known) == 1:
+            keys.append(field[1])
+        else:
+            schemas[field[0]] = known  # a measurement can have thousands of fields, so they are listed only once
+    for known in schemas.values():
+        keys.extend(known)
+    return not has_changed_types(keys)
+
+
+cdef uint32_t[256] _CRC_TABLE = [zlib.crc32(bytes([byte]), 0xFFFFFFFF) ^ 0xFFFFFFFF for byte in range(256)]
+
+
+cdef int64_t _crc32(str text) except -1:
+    """Return ``zlib.crc32(text.encode())``."""
+    cdef Py_ssize_t at, size
+    cdef const uint8_t* data = <const uint8_t*>PyUnicode_AsUTF8AndSize(text, &size)
+    cdef uint32_t crc = 0xFFFFFFFFU
+    for at in range(size):
+        crc = _CRC_TABLE[(crc ^ data[at]) & 0xFF] ^ (crc >> 8)
+    return crc ^ 0xFFFFFFFFU
+
+
+cdef struct _Slot:
+    PyObject* key  # an owned reference, or NULL in a free slot
+    uint32_t hash
+    uint32_t number
+
+cdef enum:
+    _BLOCK = 32  # the number of keys whose memory is prefetched together
+    _FIRST_SLOTS = 16
+
+
+cdef class CompiledKeyNumbers:
+    """A hash table that maps series keys to IDs below 2**32. The GIL makes each lookup and insertion atomic.
+
+    Successive writes have different series, so nearly every lookup misses the CPU caches. Unlike a dictionary, this
+    table waits for the memory of many lookups at the same time.
+    """
+
+    cdef vector[_Slot] slots
+    cdef size_t count
+
+    def __cinit__(self):
+        self.slots.resize(_FIRST_SLOTS)
+
+    def __dealloc__(self):
+        self._release()
+
+    def __len__(self):
+        return self.count
+
+    def clear(self):
+        """Remove all keys."""
+        cdef vector[_Slot] empty = vector[_Slot](_FIRST_SLOTS)
+        self._release()
+        self.slots.swap(empty)
+        self.count = 0
+
+    def update(self, pairs):
+        """Set the IDs of several keys, given as (key, ID) pairs."""
+        cdef bytes key
+        cdef uint32_t number, code
+        cdef _Slot* slot
+        for key, number in pairs:
+            if 2 * self.count >= self.slots.size():
+                self._grow()
+            code = _hash_of(key)
+            slot = self._slot_of(key, code)
+            if slot.key == NULL:
+                Py_INCREF(key)
+                slot.key, slot.hash = <PyObject*>key, code
+                self.count += 1
+            slot.number = number
+
+    def find(self, keys):
+        """Return the ID of each key as int64[n], with -1 for a key that is not in the table."""
+        cdef list wanted = keys if type(keys) is list else list(keys)
+        cdef Py_ssize_t start = 0, stop, at, count = len(wanted)
+        result = np.empty(count, _INT64)
+        cdef int64_t[::1] numbers = result
+        cdef uint32_t[_BLOCK] codes
+        cdef size_t mask = self.slots.size() - 1
+        cdef _Slot* slot
+        while start < count:
+            stop = min(start + _BLOCK, count)
+            for at in range(stop, min(stop + _BLOCK, count)):
+                prefetch(PyList_GET_ITEM(wanted, at))
+            for at in range(start, stop):
+                codes[at - start] = _hash_of(wanted[at])
+                prefetch(&self.slots[codes[at - start] & mask])
+            for at in range(start, stop):
+                prefetch(self.slots[codes[at - start] & mask].key)
+            for at in range(start, stop):
+                slot = self._slot_of(wanted[at], codes[at - start])
+                numbers[at] = -1 if slot.key == NULL else <int64_t>slot.number
+            start = stop
+        return result
+
+    cdef _Slot* _slot_of(self, bytes key, uint32_t code) except NULL:
+        """Return the slot that holds a key, or the free slot in which the key belongs."""
+        cdef size_t mask = self.slots.size() - 1, at = code & mask
+        cdef _Slot* slot = &self.slots[at]
+        while slot.key != NULL and slot.key != <PyObject*>key and (slot.hash != code or <bytes>slot.key != key):
+            at = (at + 1) & mask
+            slot = &self.slots[at]
+        return slot
+
+    cdef int _grow(self) except -1:
+        cdef vector[_Slot] larger = vector[_Slot](2 * self.slots.size())
+        cdef size_t at, mask = larger.size() - 1
+        for slot in self.slots:
+            if slot.key != NULL:
+                at = slot.hash & mask
+                while larger[at].key != NULL:
+                    at = (at + 1) & mask
+                larger[at] = slot
+        self.slots.swap(larger)
+        return 0
+
+    cdef void _release(self) noexcept:
+        for slot in self.slots:
+            Py_XDECREF(slot.key)
+
+
+cdef inline uint32_t _hash_of(bytes key) except? 0:
+    """Return the low bits of Python's hash, which has a secret seed and is cached in the key."""
+    if key is None:
+        raise TypeError("a series key must be bytes")
+    return <uint32_t>hash(key)

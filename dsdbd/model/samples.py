@@ -135,6 +135,26 @@ class Samples(Sequence[Points]):
         places_of = key_of.astype(np.int32), field_of.astype(np.int32)
         return Samples(keys, list(fields), *places_of, time_ns, all_words, pa.concat_arrays(texts), begins)
 
+    @staticmethod
+    def concat(parts: Sequence[Samples]) -> Samples:
+        """Concatenate one or more tables in the given order. A field key must have the same type in all of them.
+
+        Raises ValueError if a table has string values.
+        """
+        keys: list[bytes] = []
+        fields: dict[SampledField, int] = {}
+        columns: list[tuple[Any, ...]] = []
+        for part in parts:
+            if len(part.texts):
+                raise ValueError("samples with string values cannot be concatenated")
+            places = np.array([fields.setdefault(field, len(fields)) for field in part.fields], np.int32)
+            begins = np.ones(len(part.words), np.bool_) if part.begins is None else part.begins
+            columns.append((part.key_of + np.int32(len(keys)), places[part.field_of], part.time_ns, part.words, begins))
+            keys += part.keys
+        key_of, field_of, time_ns, words, begins = map(np.concatenate, zip(*columns, strict=True))
+        has_begins = any(part.begins is not None for part in parts)
+        return Samples(keys, list(fields), key_of, field_of, time_ns, words, NO_TEXTS, begins if has_begins else None)
+
     def select(self, samples: Int64s) -> Samples:
         """Return the samples at the given indices, in that order. The selection must not split a point."""
         (found,) = self._cut(samples, np.array([0, len(samples)]))

@@ -12,6 +12,7 @@ from hypothesis import strategies as st
 from dsdbd.errors import CorruptData
 from dsdbd.model.columns import Batch
 from dsdbd.model.encoding.batch_codec import decode_batch, encode_batch
+from dsdbd.model.encoding.samples_codec import estimate_encoded_bytes
 from dsdbd.model.point_sets import count_rows
 from dsdbd.model.samples import Samples, Target
 from tests.helpers.samples import rows_of, samples_of_rows
@@ -168,3 +169,36 @@ def test_the_compiled_split_equals_the_reference(points: list[Point], parts: int
         return [(number, encode_batch(Batch(1, part))) for number, part in found]
 
     assert encoded(compiled.divide_samples(samples, part_of)) == encoded(samples.divide(part_of))
+
+
+@given(st.lists(st.tuples(written, st.booleans()), min_size=1, max_size=4))
+def test_concatenation_preserves_points_and_write_order(requests: list[tuple[list[Point], bool]]) -> None:
+    parts, everything = [], []
+    for points, is_single in requests:
+        numbers = [(series, time_ns, {**held, "s": 1.5}) for series, time_ns, held in points]
+        numbers = [(*point[:2], {"s": float(at)}) for at, point in enumerate(numbers)] if is_single else numbers
+        parts.append(samples_of(numbers))
+        if is_single:
+            parts[-1].begins = None
+        everything += numbers
+    whole = Samples.concat(parts)
+    assert rows_of(list(whole)) == expected(everything)
+    assert (whole.rows, len(set(whole.fields))) == (len(everything), len(whole.fields))
+    encoded = encode_batch(Batch(1, whole))
+    assert rows_of(list(decode_batch(encoded).points)) == expected(everything)
+    compiled = pytest.importorskip("dsdbd.model.compiled_samples")
+    assert encode_batch(Batch(1, compiled.concat_samples(parts))) == encoded
+
+
+def test_string_values_are_not_concatenated() -> None:
+    compiled = pytest.importorskip("dsdbd.model.compiled_samples")
+    for concat in (Samples.concat, compiled.concat_samples):
+        with pytest.raises(ValueError, match="string values"):
+            concat([samples_of([(0, 0, {"f": 1.0})]), samples_of([(0, 0, {"s": "a"})])])
+
+
+@pytest.mark.parametrize("padding", [0, 100, 1_000])
+def test_size_estimate_is_close_to_the_encoded_size(padding: int) -> None:
+    rows = [(b"metric%d,host=%s%d" % (at % 30, b"x" * padding, at), at, {"value": 1.0}) for at in range(500)]
+    samples = samples_of_rows(rows)
+    assert estimate_encoded_bytes(samples) == pytest.approx(len(encode_batch(Batch(1, samples))), rel=0.1)

@@ -363,9 +363,11 @@ class PointsWriter:
     ) -> list[ShardWrite]:
         """Split the points of a write by shard, and return an encoded batch for each shard.
 
-        New local series are assigned IDs before the write timeout starts.
+        The new local series of a large write are assigned IDs here, before the write timeout starts. A small write is
+        split on the event loop, so it leaves that work to the WAL thread.
         """
-        store, own, is_upgraded = self._storage.opened, self._node.data_id, self._is_upgraded
+        store = None if is_small(points) else self._storage.opened
+        own, is_upgraded = self._node.data_id, self._is_upgraded
         parts = []
         for shard, own_points in split_by_shard(points, policy.shard_groups, may_join=is_upgraded):
             key, batch = shard_key(database, policy, shard.id), batch_of(version, own_points)

@@ -1,7 +1,8 @@
-# cython: language_level=3
+# cython: language_level=3, wraparound=False
 """The compiled remote write parser: ``request_reader.hpp`` parses the bytes, and this module builds the arrays."""
 
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes_GET_SIZE
+from cpython.list cimport PyList_GET_ITEM
 from libc.math cimport isfinite
 from libc.stdint cimport int32_t, int64_t, uint64_t
 from libcpp cimport bool as cbool
@@ -24,6 +25,9 @@ cdef extern from "<string_view>" namespace "std" nogil:
         const char* data()
         size_t size()
 
+cdef extern from *:
+    void prefetch "__builtin_prefetch"(const void*) noexcept nogil
+
 cdef extern from "request_reader.hpp" namespace "remote_write" nogil:
     cdef struct Sample:
         int64_t time_ms
@@ -32,6 +36,7 @@ cdef extern from "request_reader.hpp" namespace "remote_write" nogil:
         string_view labels
         uint64_t hash
         size_t samples
+        int32_t known
         cbool is_plain
     cdef cppclass Request:
         vector[Series] series
@@ -39,6 +44,7 @@ cdef extern from "request_reader.hpp" namespace "remote_write" nogil:
         cbool read(string_view, int64_t) except +
     cdef cppclass LabelTable:
         int32_t find(string_view, uint64_t)
+        void find_all(Series*, size_t)
         int32_t add(string_view, uint64_t) except +
     cbool make_key(string_view, size_t, string_view&, string&) except +
 
@@ -51,6 +57,8 @@ cdef size_t _BRIEF_BYTES = 16 << 10
 cdef int64_t _ENTRY_BYTES = ENTRY_BYTES
 cdef size_t _SERIES_AT_ONCE = 10_000
 """The GIL is released briefly after this many series, so that other threads can run."""
+cdef size_t _BLOCK_SERIES = 64
+"""The number of series that are looked up together."""
 
 
 cdef class _Generation:
@@ -63,6 +71,14 @@ cdef class _Generation:
 
     def __cinit__(self):
         self.keys, self.fields, self.field_of = [], [], {}
+
+    cdef void find_all(self, Series* series, size_t count) noexcept:
+        """Set ``known`` in each series to its index in this generation, or to -1, and prefetch the keys."""
+        cdef size_t at
+        self.numbers.find_all(series, count)
+        for at in range(count):
+            if series[at].known >= 0:
+                prefetch(PyList_GET_ITEM(self.keys, series[at].known))
 
 
 cdef class RequestReader:
@@ -96,8 +112,7 @@ cdef class RequestReader:
                     is_read = request.read(text, _MOST_MS)
             return self._samples(request) if is_read else None
         finally:
-            with nogil:
-                del request
+            del request
 
     cdef object _samples(self, Request* request):
         cdef Series* series
@@ -108,6 +123,7 @@ cdef class RequestReader:
         cdef list keys = [], fields = [], others = []
         cdef dict places = {}
         cdef object last = None, field, marker
+        cdef _Generation searched = self.recent
         count = request.samples.size()
         key_of, field_of, number_of = [np.empty(count, np.int32) for _ in range(3)]
         time_ns, values = np.empty(count, np.int64), np.empty(count, np.float64)
@@ -117,13 +133,19 @@ cdef class RequestReader:
         for number in range(request.series.size()):
             series = &request.series[number]
             at, end = end, end + series.samples
-            known = self._find(series) if series.is_plain else -1
-            if known < 0 and series.is_plain and at < end:
-                known = self._add(series, &new_bytes)
-            if known < 0:
-                others.append(number)
-                continue
-            key, field = self.recent.keys[known], self.recent.fields[known]
+            if number % _BLOCK_SERIES == 0:
+                searched = self.recent  # the generation can change before the block is finished
+                searched.find_all(series, min(_BLOCK_SERIES, request.series.size() - number))
+            if series.known >= 0:
+                key, field = searched.keys[series.known], searched.fields[series.known]
+            else:
+                known = self._find(series) if series.is_plain else -1
+                if known < 0 and series.is_plain and at < end:
+                    known = self._add(series, &new_bytes)
+                if known < 0:
+                    others.append(number)
+                    continue
+                key, field = self.recent.keys[known], self.recent.fields[known]
             if field is not last:
                 last, place = field, -1
             before = stored

@@ -33,7 +33,7 @@ public:
     explicit Message(string_view text) : at_(text.data()), end_(text.data() + text.size()) {}
 
     // Reads the next field. Returns false at the end, or if the message is invalid or uses the obsolete group type.
-    bool next(Field& field) {
+    [[gnu::always_inline]] bool next(Field& field) {
         field.begin = at_;
         if (at_ == end_) return false;
         uint64_t head;
@@ -66,7 +66,11 @@ private:
         return false;
     }
 
-    bool read_varint(uint64_t& word) {
+    [[gnu::always_inline]] bool read_varint(uint64_t& word) {
+        if (at_ < end_ && !(*at_ & 0x80)) {
+            word = uint64_t(*at_++);
+            return true;
+        }
         word = 0;
         for (int shift = 0; shift < 70 && at_ < end_; shift += 7) {
             const uint64_t byte = static_cast<unsigned char>(*at_++);
@@ -83,13 +87,32 @@ struct Sample {
 };
 
 // A series in a request. ``samples`` is its number of entries in ``Request::samples``, which is ordered by series.
-// ``is_plain`` is true if the series contains only labels and samples with valid timestamps.
+// ``is_plain`` is true if the series contains only labels and samples with valid timestamps. ``known`` is the
+// result of ``LabelTable::find_all``.
 struct Series {
     string_view labels = "";
     uint64_t hash = 0;
     size_t samples = 0;
+    int32_t known = -1;
     bool is_plain = true;
 };
+
+// Hashes a label set with secret seeds. The four independent lanes make this faster than ``Hash`` for long strings.
+inline uint64_t hash_labels(string_view text) {
+    using line_protocol::Hash;
+    static const uint64_t seeds[4] = {Hash()("0"), Hash()("1"), Hash()("2"), Hash()("3")};
+    uint64_t lanes[4] = {seeds[0], seeds[1], seeds[2], seeds[3]}, words[4];
+    if (text.size() < sizeof(words)) return Hash()(text);
+    const char* last = text.data() + text.size() - sizeof(words);
+    for (const char* at = text.data();; at = std::min(at + sizeof(words), last)) {  // the last step may overlap
+        std::memcpy(words, at, sizeof(words));
+        for (int lane = 0; lane < 4; lane++) lanes[lane] = Hash::mix(lanes[lane] ^ words[lane]);
+        if (at == last) break;
+    }
+    uint64_t hash = text.size();
+    for (const uint64_t lane : lanes) hash = Hash::mix(hash ^ lane);
+    return hash;
+}
 
 class Request {
 public:
@@ -98,6 +121,9 @@ public:
 
     // Parses a body. Returns false if it is invalid or requires the Python parser.
     bool read(string_view body, int64_t most_ms) {
+        const size_t expected = std::min(body.size() / 100, size_t(4096));
+        series.reserve(expected);
+        samples.reserve(expected);
         Message message(body);
         Field field;
         while (message.next(field)) {
@@ -108,7 +134,7 @@ public:
             found.is_plain = read_series(field.bytes, most_ms, found.labels);
             if (!found.is_plain) samples.resize(before);
             found.samples = samples.size() - before;
-            found.hash = line_protocol::Hash()(found.labels);
+            found.hash = hash_labels(found.labels);
             series.push_back(found);
         }
         return !message.is_broken();
@@ -157,28 +183,58 @@ class LabelTable {
 public:
     // Returns the index of a label set, or -1 if it is not in the table.
     int32_t find(string_view labels, uint64_t hash) const {
-        if (slots_.empty()) return -1;
         const size_t mask = slots_.size() - 1;
         for (size_t at = hash & mask; slots_[at].number >= 0; at = (at + 1) & mask)
-            if (slots_[at].hash == hash && labels_[slots_[at].number] == labels) return slots_[at].number;
+            if (slots_[at].hash == hash && string_view(slots_[at].labels, slots_[at].size) == labels)
+                return slots_[at].number;
         return -1;
+    }
+
+    // Sets ``known`` in each of a few dozen series. Successive requests have different series, so nearly every lookup
+    // misses the CPU caches. The first two passes let the CPU wait for the memory of all lookups at the same time.
+    void find_all(Series* series, size_t count) const {
+        const size_t mask = slots_.size() - 1;
+        for (size_t at = 0; at < count; at++) __builtin_prefetch(&slots_[series[at].hash & mask]);
+        for (size_t at = 0; at < count; at++) {
+            const Slot& slot = slots_[series[at].hash & mask];
+            for (size_t offset = 0; offset < std::min(slot.size, PREFETCHED_BYTES); offset += CACHE_LINE_BYTES)
+                __builtin_prefetch(slot.labels + offset);
+        }
+        for (size_t at = 0; at < count; at++)
+            series[at].known = series[at].is_plain ? find(series[at].labels, series[at].hash) : -1;
     }
 
     // Adds a label set that is not in the table yet, and returns its new index.
     int32_t add(string_view labels, uint64_t hash) {
-        if (labels_.size() * 2 >= slots_.size()) grow();
-        labels_.emplace_back(labels);
-        place(Slot{hash, int32_t(labels_.size() - 1)});
-        return int32_t(labels_.size() - 1);
+        if (size_t(count_) * 2 >= slots_.size()) grow();
+        place(Slot{hash, copy(labels), uint32_t(labels.size()), count_});
+        return count_++;
     }
 
 private:
+    static constexpr uint32_t CACHE_LINE_BYTES = 64, PREFETCHED_BYTES = 512;
+    static constexpr size_t CHUNK_BYTES = 32 << 10;
+
     struct Slot {
         uint64_t hash = 0;
+        const char* labels = nullptr;
+        uint32_t size = 0;
         int32_t number = -1;
     };
-    std::vector<Slot> slots_;
-    std::deque<std::string> labels_;
+    std::vector<Slot> slots_ = std::vector<Slot>(64);
+    // The label sets in the order of their first request, which later requests usually repeat.
+    std::deque<std::vector<char>> chunks_;
+    int32_t count_ = 0;
+
+    // Returns a copy of a label set. The copy never moves, because a chunk does not grow beyond its capacity.
+    const char* copy(string_view labels) {
+        if (chunks_.empty() || chunks_.back().capacity() - chunks_.back().size() < labels.size())
+            chunks_.emplace_back().reserve(std::max(CHUNK_BYTES, labels.size()));
+        std::vector<char>& chunk = chunks_.back();
+        const size_t start = chunk.size();
+        chunk.insert(chunk.end(), labels.begin(), labels.end());
+        return chunk.data() + start;
+    }
 
     void place(const Slot& slot) {
         const size_t mask = slots_.size() - 1;
@@ -188,7 +244,7 @@ private:
     }
 
     void grow() {
-        std::vector<Slot> before(std::max<size_t>(slots_.size() * 2, 64));
+        std::vector<Slot> before(slots_.size() * 2);
         before.swap(slots_);
         for (const Slot& slot : before)
             if (slot.number >= 0) place(slot);

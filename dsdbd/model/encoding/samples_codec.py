@@ -55,6 +55,10 @@ _samples_decoder = msgpack_decoder(_WireSamples)
 _numbers_decoder = msgpack_decoder(_WireNumbers)
 _new_tuple = tuple.__new__
 """A shortcut that creates a named tuple three times faster than the tuple's own constructor."""
+_KEY_BYTES, _FIELD_BYTES, _SAMPLE_BYTES = 3, 64, 24
+"""The encoding overhead of a series key, the typical encoded size of a field's names, and the size of a sample."""
+_KEY_STRIDE = 13
+"""The size of a batch is estimated from one in this many series keys."""
 _TYPE_INDICES = {kind: place for place, kind in enumerate(TYPES)}
 
 
@@ -73,6 +77,13 @@ def encode_samples(samples: Samples) -> bytes:
             texts,
         )
     )
+
+
+def estimate_encoded_bytes(samples: Samples) -> int:
+    """Return the approximate size of an uncompressed batch that holds ``samples``, excluding string values."""
+    measured = samples.keys[::_KEY_STRIDE]
+    key_bytes = _KEY_BYTES + sum(map(len, measured)) // max(1, len(measured))
+    return key_bytes * len(samples.keys) + _FIELD_BYTES * len(samples.fields) + _SAMPLE_BYTES * len(samples.words)
 
 
 def decode_samples(keys: list[bytes], encoded: bytes) -> Samples:

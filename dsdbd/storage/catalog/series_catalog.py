@@ -18,6 +18,7 @@ from dsdbd.storage.catalog.integer_map import IntegerMap
 from dsdbd.storage.catalog.series_memory import SeriesMemory
 from dsdbd.storage.index.accounting import KeyCaches, Meter
 from dsdbd.storage.index.hash_table import INDEX_BATCH_SIZE
+from dsdbd.storage.index.key_numbers import new_key_numbers
 from dsdbd.storage.index.known_keys import EncodedKeys
 from dsdbd.storage.index.series_index import SeriesIndex
 
@@ -209,7 +210,7 @@ class SeriesCatalog:
         self.schema_version = 0
         self._schema_versions = IntegerMap()
         self._schema_lock = threading.Lock()
-        self._numbers: dict[bytes, int] = {}
+        self._numbers = new_key_numbers()
         """Cache of series IDs by key, for series that were written as samples."""
         self._entries: dict[str, CatalogEntry] = {}
 
@@ -228,7 +229,7 @@ class SeriesCatalog:
         agents write the same series repeatedly.
         """
         known = self._numbers
-        numbers = np.fromiter(map(known.get, keys, itertools.repeat(-1)), np.int64, len(keys))
+        numbers = known.find(keys)
         if not len(numbers) or numbers.item(numbers.argmin()) >= 0:
             return numbers
         unknown = np.flatnonzero(numbers < 0)

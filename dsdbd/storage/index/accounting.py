@@ -5,6 +5,8 @@ from __future__ import annotations
 import threading
 from collections.abc import Sequence
 
+from dsdbd.storage.index.key_numbers import KeyCache
+
 _DEFAULT_CACHE_BYTES = 40 << 20
 _CACHE_ENTRY_BYTES = 130
 """Memory overhead of caching one series key: the dictionary slot, the key's object header and the series ID."""
@@ -32,19 +34,19 @@ class Meter:
 
 
 class KeyCaches:
-    """Limits the total size of the dictionaries that cache series IDs by series key. Thread-safe.
+    """Limits the total size of the tables that cache series IDs by series key. Thread-safe.
 
-    The owner of a dictionary reads it directly, but must insert only through ``add``.
+    The owner of a table reads it directly, but must insert only through ``add``.
     """
 
     def __init__(self, max_bytes: int = _DEFAULT_CACHE_BYTES) -> None:
         self.size_bytes = 0
         self._max_bytes = max_bytes
         self._missed_bytes = 0
-        self._caches: dict[int, dict[bytes, int]] = {}
+        self._caches: dict[int, KeyCache] = {}
         self._lock = threading.RLock()
 
-    def add(self, cache: dict[bytes, int], keys: Sequence[bytes], numbers: Sequence[int]) -> None:
+    def add(self, cache: KeyCache, keys: Sequence[bytes], numbers: Sequence[int]) -> None:
         """Add series keys and their IDs to a lookup cache, unless all such caches would exceed their size limit."""
         size_bytes = sum(map(len, keys)) + _CACHE_ENTRY_BYTES * len(keys)
         with self._lock:

@@ -6,6 +6,7 @@ import contextlib
 import math
 import threading
 from collections.abc import Callable, Iterable, Iterator
+from operator import itemgetter
 from pathlib import Path
 from typing import NamedTuple
 
@@ -36,6 +37,8 @@ from dsdbd.storage.shard.state import ShardState
 from dsdbd.storage.wal.checkpoint import load_checkpoint
 from dsdbd.storage.wal.log import Position
 from dsdbd.system import durable_files
+
+_key_of = itemgetter(1)
 
 
 class ShardSizes(NamedTuple):
@@ -139,9 +142,7 @@ class Shard:
         The result passes ``check_types``. It is ``batch`` itself if no name changes.
         """
         state = self.state
-        if not state.catalog.fields.has_typed_keys and not has_changed_types(
-            key for _, key, _ in columns_of(batch.points)
-        ):
+        if not state.catalog.fields.has_typed_keys and not has_changed_types(map(_key_of, columns_of(batch.points))):
             with contextlib.suppress(FieldTypeConflict):
                 self.check_types(batch)
                 return batch

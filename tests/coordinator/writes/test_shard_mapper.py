@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import random
 from collections.abc import Iterator, Mapping
 
 import pytest
@@ -12,11 +13,11 @@ from dsdbd.coordinator.writes.shard_mapper import have_first_types, split_by_sha
 from dsdbd.meta.state import RetentionPolicy, Shard, ShardGroup
 from dsdbd.meta.state.persistent_map import PersistentMap
 from dsdbd.meta.state.shard_group_times import HOUR_NS
-from dsdbd.model.field_type import FieldType
+from dsdbd.model.field_type import FieldType, key_for
 from dsdbd.model.line_protocol.parser import parse_lines
 from dsdbd.model.point_sets import count_rows
 from dsdbd.model.samples import Samples
-from tests.helpers.samples import rows_of
+from tests.helpers.samples import rows_of, samples_of_rows
 
 ROWS = st.lists(
     st.tuples(
@@ -114,3 +115,30 @@ def test_body_with_distinct_field_per_line_is_checked_in_one_pass(measurements: 
         points, RetentionPolicy("p", 0, HOUR_NS, 1, schema=PersistentMap[Mapping[str, FieldType]]().with_items(schema))
     )
     assert [fields.passes for fields in schema.values()] == [1] * measurements
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_type_check_of_samples_equals_type_check_of_tables(seed: int) -> None:
+    """Tables are always checked in Python, and samples by the compiled extension if it is built."""
+    choose, outcomes = random.Random(seed), []
+    for _ in range(150):
+        names = [f"{choose.choice(['m', 'größe', '日本'])}{at}" for at in range(choose.choice([1, 5, 200]))]
+        schema = {name: dict.fromkeys("abc"[: choose.randint(1, 3)], FieldType.FLOAT) for name in names}
+        rows = [(name.encode(), 0, {choose.choice(list(schema[name])): 1.0}) for name in choose.choices(names, k=4)]
+        name, typed = rows[-1][0].decode(), key_for("a", FieldType.INTEGER, FieldType.FLOAT)
+        fault = choose.randrange(10)
+        if fault == 0:
+            del schema[name]
+        elif fault == 1:
+            schema[name][typed] = FieldType.INTEGER
+        elif fault == 2:
+            schema[name], rows = {typed: FieldType.INTEGER}, [(name.encode(), 0, {typed: 1})]
+        elif fault in (3, 4):
+            rows = [row for row in rows if row[0] != name.encode()]
+            rows.append((name.encode(), 0, {"a": 1} if fault == 3 else {"new": 1.0}))
+        known = PersistentMap[Mapping[str, FieldType]]()
+        policy = RetentionPolicy("p", 0, HOUR_NS, 1, schema=known if fault == 5 else known.with_items(schema))
+        samples = samples_of_rows(rows)
+        outcomes.append(have_first_types(samples, policy))
+        assert outcomes[-1] == have_first_types(list(samples), policy) == (fault > 5)
+    assert set(outcomes) == {True, False}

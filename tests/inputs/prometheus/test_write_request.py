@@ -167,6 +167,17 @@ def test_compiled_parser_matches_python_parser_for_markers(seed: int) -> None:
         assert answer(read(1, *sent, reader=compiled)) == answer(read(2, *sent)) == wanted
 
 
+@pytest.mark.parametrize("cache_bytes", [0, 30_000, 300_000, 30_000_000])
+def test_compiled_parser_matches_python_parser_while_its_cache_is_replaced(cache_bytes: int) -> None:
+    choose = random.Random(cache_bytes)
+    lengths = [*range(1, 70), 600, 40_000]
+    labels = [{"__name__": f"m{at % 7}", "a": f"{at}".rjust(choose.choice(lengths), "x")} for at in range(400)]
+    compiled, reference = RemoteWriteReader(cache_bytes), RemoteWriteReader(is_compiled=False)
+    for count in (1, 63, 64, 65, 300, 300, 128, 300):
+        sent = [series(one, (at, choose.random())) for at, one in enumerate(choose.choices(labels, k=count))]
+        assert answer(read(1, *sent, reader=compiled)) == answer(read(1, *sent, reader=reference))
+
+
 @given(st.integers(0, 2**32), st.integers(1, 8))
 def test_corrupt_bodies_are_parsed_or_rejected(seed: int, changes: int) -> None:
     choose = random.Random(seed)

@@ -79,6 +79,7 @@ class _RemoteWriteFormat(BodyFormat):
 
     packed = "snappy"
     inline_bytes = INLINE_BYTES
+    has_only_floats = True
 
     def __init__(self, read: Read) -> None:
         self._read = read

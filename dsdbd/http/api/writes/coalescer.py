@@ -8,15 +8,14 @@ bodies are stored separately, so that each request gets its own result.
 from __future__ import annotations
 
 import asyncio
-from collections import deque
 from typing import TYPE_CHECKING
 
 import msgspec
 import structlog
 
-from dsdbd.coordinator.writes.consistency import client_error
 from dsdbd.coordinator.writes.points_writer import CombinedWriteOutcome
-from dsdbd.errors import DSDBError, OutcomeUnknown
+from dsdbd.errors import OutcomeUnknown
+from dsdbd.http.api.writes.group_queue import GroupQueue, after_unknown_outcome
 from dsdbd.http.server.request_body import GZIP_MAGIC
 from dsdbd.inputs.intake import INLINE_COMPILED_BYTES
 from dsdbd.model.line_protocol.parser import parse_bodies
@@ -40,11 +39,6 @@ _MAX_BODY_BYTES = 64 << 10
 Larger bodies are parsed in parallel instead. Their batches still share WAL syncs and requests to other shard owners.
 """
 _MAX_GROUP_BYTES = 512 << 10
-_MAX_WAIT_S = 0.05
-"""The maximum time that coalesced write requests wait for the previous group of requests to be stored.
-
-The wait is limited because the shard owners for the previous group may be distant or slow.
-"""
 _SPECIAL_STARTS = frozenset(b"{ \t\n\r\x0b\x0c" + GZIP_MAGIC[:1])
 """The first bytes that can indicate a JSON or gzip body, which only the regular write handler recognizes."""
 
@@ -58,24 +52,6 @@ class _Write(msgspec.Struct):
     """
     sender: str
     done: Done
-
-
-class _Queue:
-    """The write requests that are waiting to be coalesced, all with the same database and write options.
-
-    The queue is bounded by the memory budget for request bodies.
-    """
-
-    __slots__ = ("current", "timer", "writes")
-
-    def __init__(self) -> None:
-        self.writes: deque[_Write] = deque()
-        self.current: asyncio.Task[None] | None = None
-        """The task that stores the most recent group of coalesced write requests.
-
-        Storing two groups concurrently would halve their size and double the number of WAL syncs.
-        """
-        self.timer: asyncio.TimerHandle | None = None
 
 
 class WriteCoalescer:
@@ -99,8 +75,7 @@ class WriteCoalescer:
         self._intake = intake
         self._stats = stats
         self._store_alone = store_alone
-        self._queues: dict[Target, _Queue] = {}
-        self._tasks: set[asyncio.Task[None] | None] = set()
+        self._queue: GroupQueue[_Write] = GroupQueue(self._store_group, _MAX_GROUP_BYTES)
 
     @staticmethod
     def accepts(body: bytes) -> bool:
@@ -112,14 +87,7 @@ class WriteCoalescer:
 
         ``done`` is called with None on success or with the error on failure, but never before this method returns.
         """
-        queue = self._queues.get(target)
-        if queue is None:
-            queue = self._queues[target] = _Queue()
-        queue.writes.append(_Write(body, self._now_ns(), sender, done))
-        if queue.current is None:
-            self._start(target, queue)
-        elif queue.timer is None:
-            queue.timer = asyncio.get_running_loop().call_later(_MAX_WAIT_S, self._start, target, queue)
+        self._queue.add(target, _Write(body, self._now_ns(), sender, done), len(body))
 
     async def store(self, target: Target, body: bytes, sender: str) -> None:
         """Queue a body with ``add``, wait until it is stored, and raise the error if the write fails."""
@@ -128,40 +96,13 @@ class WriteCoalescer:
         if (error := await result) is not None:
             raise error
 
-    def _start(self, target: Target, queue: _Queue) -> None:
-        """Schedule the queued write requests to be stored after this event loop iteration, so that more can join."""
-        queue.current = task = asyncio.get_running_loop().create_task(self._store_group(target, queue))
-        self._tasks.add(task)
+    async def _store_group(self, target: Target, group: list[_Write]) -> None:
+        if len(group) == 1:
+            await self._store_separately(target, group[0], CombinedWriteOutcome.NOT_STORED)
+        elif (result := await self._store_together(target, group)) is not CombinedWriteOutcome.STORED:
+            await asyncio.gather(*(self._store_separately(target, write, result) for write in group))
 
-    async def _store_group(self, target: Target, queue: _Queue) -> None:
-        if queue.timer is not None:
-            queue.timer.cancel()
-            queue.timer = None
-        group, size_bytes = [], 0
-        while queue.writes and size_bytes < _MAX_GROUP_BYTES:
-            group.append(queue.writes.popleft())
-            size_bytes += len(group[-1].body)
-        if queue.writes:
-            self._start(target, queue)
-        try:
-            if len(group) == 1:
-                await self._store_separately(target, group[0], CombinedWriteOutcome.NOT_STORED)
-            elif (
-                group
-                and (result := await self._store_together(target, group, size_bytes)) is not CombinedWriteOutcome.STORED
-            ):
-                await asyncio.gather(*(self._store_separately(target, write, result) for write in group))
-        finally:
-            task = asyncio.current_task()
-            self._tasks.discard(task)
-            if queue.current is task:
-                if queue.writes:
-                    self._start(target, queue)
-                else:
-                    # Clients can name any database and write options, so idle queues must not accumulate.
-                    del self._queues[target]
-
-    async def _store_together(self, target: Target, group: list[_Write], size_bytes: int) -> CombinedWriteOutcome:
+    async def _store_together(self, target: Target, group: list[_Write]) -> CombinedWriteOutcome:
         """Store a group of write requests as one write.
 
         If the result is ``STORED``, every request's callback has been called.
@@ -174,7 +115,7 @@ class WriteCoalescer:
             return parse_bodies(bodies, unit_ns=unit_ns, rows=rows)
 
         try:
-            parsed = await self._intake.decode(read, size_bytes, INLINE_COMPILED_BYTES)
+            parsed = await self._intake.decode(read, sum([len(write.body) for write in group]), INLINE_COMPILED_BYTES)
         except Exception:  # the bodies are retried separately, and each reports its own error
             return CombinedWriteOutcome.NOT_STORED
         if parsed.error_count or parsed.conflict_count or not parsed.rows:
@@ -182,7 +123,7 @@ class WriteCoalescer:
         error = None
         try:
             senders = [(write.sender, count) for write, count in zip(group, rows, strict=True)]
-            result = await self._intake.store_together(parsed, target.destination, senders)
+            result = await self._intake.store_together(parsed.points, target.destination, senders)
             if result is not CombinedWriteOutcome.STORED:
                 return result
             self._stats.count_points(parsed.rows)
@@ -200,16 +141,6 @@ class WriteCoalescer:
         try:
             await self._store_alone(write.body, target, write.sender, write.now_ns)
         except Exception as error:  # the client gets a response in every case
-            write.done(_after_unknown_outcome(error) if before is CombinedWriteOutcome.MAYBE_STORED else error)
+            write.done(after_unknown_outcome(error) if before is CombinedWriteOutcome.MAYBE_STORED else error)
         else:
             write.done(None)
-
-
-def _after_unknown_outcome(error: Exception) -> Exception:
-    """Return the error for a request that was retried separately after a combined write had an unknown outcome.
-
-    A server error becomes OutcomeUnknown, because the combined write may have succeeded.
-    """
-    if not isinstance(error, DSDBError) or isinstance(error, OutcomeUnknown) or client_error(error).http_status < 500:
-        return error
-    return OutcomeUnknown(f"{error.message}; an earlier attempt may have stored the points, and it is safe to retry")

@@ -58,11 +58,13 @@ class BodyFormat:
 
     This base class handles InfluxDB 1.x line protocol, and other formats override what differs. ``packed`` is the
     compression to assume if the request has no Content-Encoding header. ``inline_bytes`` is the largest body that
-    ``read`` can parse within a few milliseconds.
+    ``read`` can parse within a few milliseconds. If ``has_only_floats`` is True, concurrent requests cannot disagree
+    about a field's type, so they are combined after parsing.
     """
 
     packed = "identity"
     inline_bytes = INLINE_COMPILED_BYTES
+    has_only_floats = False
 
     @property
     def is_line_protocol(self) -> bool:

@@ -12,6 +12,7 @@ from dsdbd.coordinator.writes.consistency import client_error
 from dsdbd.errors import TOO_LARGE, BodyTooLarge, DSDBError, NotFound, RequestError
 from dsdbd.http.api.writes.coalescer import WriteCoalescer
 from dsdbd.http.api.writes.formats import BodyFormat
+from dsdbd.http.api.writes.sample_coalescer import SampleCoalescer
 from dsdbd.http.server.request_body import GZIP_MAGIC, decompress_gzip, read_body
 from dsdbd.http.server.responses import no_content
 from dsdbd.inputs.intake import INLINE_BYTES
@@ -49,6 +50,7 @@ class WriteHandler:
         self._stats = stats
         self.intake = intake
         self.coalescer = WriteCoalescer(node, intake, stats, self._store_lines)
+        self._samples = SampleCoalescer(intake)
         self._node = node
         self._catch_up = catch_up
         self._auth = auth
@@ -166,7 +168,10 @@ class WriteHandler:
         inline_bytes = INLINE_BYTES if is_packed else body_format.inline_bytes
         parsed = await self.intake.decode(read, len(body), inline_bytes)
         try:
-            dropped = await self.intake.store(parsed, target.destination, sender)
+            if body_format.has_only_floats:
+                dropped = await self._samples.store(parsed, target, sender)
+            else:
+                dropped = await self.intake.store(parsed, target.destination, sender)
         except Exception:
             self._stats.count_points(0, failed=parsed.rows)
             raise
