@@ -50,7 +50,7 @@ def main() -> None:
             first, *_, last = cluster.grow(3, monitored=True)
             first.query("CREATE DATABASE home WITH REPLICATION 2; CREATE DATABASE telegraf WITH REPLICATION 2")
             assert first.write(_points(int(time.time())), db="home", precision="s").status == 204
-            page = browser.new_page(1200, 720)
+            page = browser.new_page(1200, 770)
             page.open(first.url("/#explore?db=home"))
             page.click_text("air")
             page.click("[title='Show the field temperature']")

@@ -16,7 +16,7 @@ export function makeLegend(tell, onToggle, onEmphasize) {
     const key = h("span", {class: "key"});
     key.style.background = colorOf(number);
     return h("li", {}, h("button", {
-      type: "button", class: "quiet", title: `Show or hide ${name}`, onclick: () => onToggle(name),
+      type: "button", class: "quiet", title: "Show or hide", onclick: () => onToggle(name),
       onpointerenter: () => onEmphasize(name), onpointerleave: () => onEmphasize(""),
       onfocus: () => onEmphasize(name), onblur: () => onEmphasize(""),
     }, key, h("span", {class: "name"}, name), h("span", {class: "value"})));
