@@ -15,6 +15,7 @@ HEADERS = {
         "tables.hpp",
         "text.hpp",
     ],
+    "dsdbd/promql/compiled": ["kernels.hpp", "../query/output/row_writer.hpp"],
     "dsdbd/query/execution/compiled_buckets": [],
     "dsdbd/query/functions/compiled_search": ["parameter_search.hpp"],
     "dsdbd/query/output/compiled_rows": ["row_writer.hpp"],

@@ -33,6 +33,7 @@ _COMPILED = {
     "JSON answers": "dsdbd.query.output.compiled_rows",
     "small scans": "dsdbd.storage.scan.compiled_scan",
     "aggregates": "dsdbd.query.execution.compiled_buckets",
+    "PromQL": "dsdbd.promql.compiled",
 }
 
 

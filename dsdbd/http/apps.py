@@ -95,6 +95,7 @@ class Applications:
             make_connection,
             self._write,
             self._query,
+            self._promql,
             self._stats,
             self._remote_write.packed,
             log_enabled=self._node.config.http.log_enabled,

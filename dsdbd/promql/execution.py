@@ -96,4 +96,4 @@ class SlicedResult:
     def finish(self) -> Result:
         """Return the result of the whole query."""
         query_memory.reserve(self._size * SAMPLE_BYTES // 2)
-        return Result(join_runs(self._parts, units_per_ms=1), self._notes)
+        return Result(join_runs(self._parts, are_ms=True), self._notes)

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator
-from typing import Any
 
 import msgspec
 import numpy as np
 
 from dsdbd.model.columns import Int64s
+from dsdbd.promql import kernel
 from dsdbd.promql.evaluation.evaluator import Value
 from dsdbd.promql.evaluation.vector import Vector
 from dsdbd.promql.labels import Labels
@@ -48,7 +48,6 @@ def listing(entries: list[Labels] | list[str]) -> Iterator[bytes]:
 
 def query_data(value: Value, time_ms: int) -> Iterator[bytes]:
     """Yield the result of a query. Anything but a range vector is a value at a single step, ``time_ms``."""
-    time = _seconds(np.array([time_ms]))[0]
     if isinstance(value, Samples):
         yield b'{"resultType":"matrix","result":['
         yield from _matrix(value)
@@ -56,53 +55,48 @@ def query_data(value: Value, time_ms: int) -> Iterator[bytes]:
         yield b'{"resultType":"vector","result":['
         for start in range(0, len(value.labels), _ENTRIES_AT_ONCE):
             rows = slice(start, start + _ENTRIES_AT_ONCE)
-            pairs = zip(value.labels[rows], number_texts(value.values[rows, 0]), strict=True)
-            entries = [
-                b'{"metric":%b,"value":[%b,"%b"]}' % (_encode(dict(labels)), time, text) for labels, text in pairs
-            ]
+            pairs = zip(value.labels[rows], _single_points(time_ms, value.values[rows, 0]), strict=True)
+            entries = [b'{"metric":%b,"value":[%b]}' % (_encode(dict(labels)), text) for labels, text in pairs]
             yield (b"," if start else b"") + b",".join(entries)
     elif isinstance(value, str):
-        yield b'{"resultType":"string","result":[%b,%b' % (time, _encode(value))
+        yield b'{"resultType":"string","result":[%b,%b' % (_seconds(time_ms).encode(), _encode(value))
     else:
-        yield b'{"resultType":"scalar","result":[%b,"%b"' % (time, number_texts(value)[0])
+        yield b'{"resultType":"scalar","result":[%b' % _single_points(time_ms, value)[0]
     yield b"]}"
 
 
 def _matrix(samples: Samples) -> Iterator[bytes]:
     """Yield the series that have samples."""
     offsets, opening = samples.offsets.tolist(), b'{"metric":'
-    known_ms, template = samples.time_ms[:0], b""
     for labels, start, end in zip(samples.labels, offsets, offsets[1:], strict=False):
         for first in range(start, end, _SAMPLES_AT_ONCE):
-            rows = slice(first, min(first + _SAMPLES_AT_ONCE, end))
-            # The series of a range query usually have equal timestamps.
-            if samples.time_ms[rows].tobytes() != known_ms.tobytes():
-                known_ms = samples.time_ms[rows]
-                template = b"[" + b',"%b"],['.join(_seconds(known_ms)) + b',"%b"]'
+            stop = min(first + _SAMPLES_AT_ONCE, end)
             head = b'%b%b,"values":[' % (opening, _encode(dict(labels))) if first == start else b","
-            yield head + template % tuple(number_texts(samples.values[rows])) + (b"]}" if rows.stop == end else b"")
+            yield head + points(samples.time_ms, samples.values, first, stop) + (b"]}" if stop == end else b"")
             opening = b',{"metric":'
 
 
-def _seconds(time_ms: Int64s) -> list[bytes]:
-    return _encode((time_ms / 1000 if (time_ms % 1000).any() else time_ms // 1000).tolist())[1:-1].split(b",")
+def _single_points(time_ms: int, values: Floats) -> list[bytes]:
+    """Encode each value with the timestamp, without the enclosing brackets."""
+    return points(np.full(len(values), time_ms), values.copy(), 0, len(values))[1:-1].split(b"],[")
 
 
-def number_texts(values: Floats) -> list[bytes]:
-    """Format one or more values as Prometheus does: with the fewest digits, and an exponent only if extreme."""
-    numbers = values.tolist()
-    encoded = _encode(numbers)
-    texts = (encoded[1:-1] + b",").replace(b".0,", b",").split(b",")[:-1]
-    if b"e" in encoded or b"null" in encoded:
-        return [
-            _unusual(number) if b"e" in text or text == b"null" else text
-            for text, number in zip(texts, numbers, strict=True)
-        ]
-    return texts
+def points(time_ms: Int64s, values: Floats, start: int, stop: int) -> bytes:
+    """Encode the samples from ``start`` up to ``stop`` as JSON arrays, separated by commas."""
+    if kernel.IS_COMPILED:
+        return kernel.compiled.points(time_ms, values, start, stop)
+    pairs = zip(time_ms[start:stop].tolist(), values[start:stop].tolist(), strict=True)
+    return ",".join([f'[{_seconds(time)},"{_number(value)}"]' for time, value in pairs]).encode()
 
 
-def _unusual(number: Any) -> bytes:
-    text = repr(number)
-    if 1e-6 <= abs(number) < 1e21:
-        text = np.format_float_positional(number, trim="-")
-    return _NOT_FINITE.get(text, text).encode()
+def _seconds(time_ms: int) -> str:
+    seconds, rest = divmod(abs(time_ms), 1000)
+    return f"{'-' * (time_ms < 0)}{seconds}.{rest:03}".rstrip("0").rstrip(".")
+
+
+def _number(value: float) -> str:
+    """Format a value as Prometheus does: with the fewest digits, and with an exponent only if it is extreme."""
+    text = repr(value).removesuffix(".0")
+    if "e" in text and 1e-6 <= abs(value) < 1e21:
+        return np.format_float_positional(value, trim="-")
+    return _NOT_FINITE.get(text, text)

@@ -5,5 +5,6 @@ one point, and a quarter of the cost of a small query.
 
 ``connection`` implements the protocol for every connection to a public address, ``request_head`` recognizes ordinary
 requests, and ``query_client`` sends query responses. All other requests are passed to aiohttp on the same connection.
-Both paths use ``WriteHandler`` and ``QueryHandler``, and produce the same responses, log lines and counters.
+Both paths use ``WriteHandler``, ``QueryHandler`` and ``QueryApi``, and produce the same responses, log lines and
+counters.
 """

@@ -17,6 +17,7 @@ from aiohttp.http import SERVER_SOFTWARE
 
 from dsdbd.coordinator.writes.consistency import client_error
 from dsdbd.errors import DSDBError
+from dsdbd.http.api.prometheus.query_api import ApiRequest, api_error
 from dsdbd.http.api.writes.handler import LINE_PROTOCOL, NO_ADDRESS
 from dsdbd.http.fast_path.query_client import QueryClient
 from dsdbd.http.fast_path.request_head import (
@@ -44,6 +45,7 @@ if TYPE_CHECKING:
     from aiohttp import web
 
     from dsdbd.http.api.influxql.handler import Query, QueryHandler
+    from dsdbd.http.api.prometheus.query_api import QueryApi
     from dsdbd.http.api.writes.formats import BodyFormat
     from dsdbd.http.api.writes.handler import WriteHandler
     from dsdbd.http.server.aiohttp_connection import AiohttpConnection
@@ -68,6 +70,7 @@ class FastPath:
         make_aiohttp: Callable[[], AiohttpConnection],
         handler: WriteHandler,
         queries: QueryHandler,
+        promql: QueryApi,
         stats: RequestStats,
         samples: BodyFormat,
         *,
@@ -77,6 +80,7 @@ class FastPath:
         self.make_aiohttp = make_aiohttp
         self.handler = handler
         self.queries = queries
+        self.promql = promql
         self.stats = stats
         self.samples = samples
         self.log_enabled = log_enabled
@@ -331,7 +335,11 @@ class FastPathConnection(asyncio.Protocol):
         head, size = parse_query(data)
         if head is None or head.headers.size_bytes >= self._path.handler.max_body_bytes():
             return False
-        query = self._path.queries.accept(head.form, head)
+        query: Query | ApiRequest | None
+        if head.path == "/query":
+            query = self._path.queries.accept(head.form, head)
+        else:
+            query = self._path.promql.accept(head.path, head.form, head)
         if query is None:
             return False
         assert self._transport is not None, "a transport exists while data is received"
@@ -345,12 +353,16 @@ class FastPathConnection(asyncio.Protocol):
         self._task = asyncio.get_running_loop().create_task(self._run_query(self._query, head, query))
         return True
 
-    async def _run_query(self, client: QueryClient, head: QueryHead, query: Query) -> None:
+    async def _run_query(self, client: QueryClient, head: QueryHead, query: Query | ApiRequest) -> None:
         path, status, response = self._path, 200, b""
+        route = query.route if isinstance(query, ApiRequest) else "/query"
         try:
-            with path.stats.active("/query"):
-                path.queries.log(client, query)
-                await path.queries.answer(client, query)
+            with path.stats.active(route):
+                if isinstance(query, ApiRequest):
+                    await path.promql.answer(client, query)
+                else:
+                    path.queries.log(client, query)
+                    await path.queries.answer(client, query)
         except Exception as error:  # the client gets a response in every case
             if not isinstance(error, DSDBError | ConnectionError):
                 log.exception("internal error in a request", method=head.method, path=redact(head.path_qs))
@@ -359,16 +371,20 @@ class FastPathConnection(asyncio.Protocol):
                 client.abort()
             else:
                 reported = error if isinstance(error, DSDBError) else DSDBError(INTERNAL_ERROR)
-                response = _encode(
-                    formatted_error(reported, client.content_type, is_query=True), client.common_headers()
+                is_influxql = route == "/query"
+                failure = (
+                    formatted_error(reported, client.content_type, is_query=True)
+                    if is_influxql
+                    else api_error(reported)
                 )
+                response = _encode(failure, client.common_headers())
                 status, client.size_bytes = _outcome_of(response)
         finally:
             self._task = self._query = None
         self._finish(response)
         if not head.headers.keeps_open:
             self.close()
-        self._record(head, "/query", client.user or "-", status, client.size_bytes, client.request_id)
+        self._record(head, route, client.user or "-", status, client.size_bytes, client.request_id)
 
     # --- writes
 

@@ -21,7 +21,7 @@ from dsdbd.text.redaction import RedactedText, redact
 
 REMOTE_WRITE = "/api/v1/prom/write"
 WRITE_STARTS = (b"POST /write?", b"POST /api/v1/prom/write?")
-QUERY_STARTS = (b"GET /query?", b"POST /query?", b"POST /query ")
+QUERY_STARTS = (b"GET /query?", b"POST /query?", b"POST /query ", b"GET /prometheus/", b"POST /prometheus/")
 STARTS = WRITE_STARTS + QUERY_STARTS
 """The first bytes of the requests that may be simple enough to be served without aiohttp."""
 HEAD_END = b"\r\n\r\n"
@@ -35,7 +35,8 @@ _VERSION = " HTTP/1.1"
 _HEADER_NAME = re.compile(rb"[!#$%&'*+.^_`|~0-9A-Za-z-]+")
 _HEADER_VALUE = re.compile(rb"[\t\x20-\x7e]*")
 _PLAIN_QUERY = re.compile(r"[!$&'()*+,./0-9:;=?@A-Z_a-z~%-]*")
-_QUERY_LINE = re.compile(rf"(GET|POST) (/query(?:\?({_PLAIN_QUERY.pattern}))?){re.escape(_VERSION)}")
+_QUERY_PATH = r"/query|/prometheus(?:/[A-Za-z0-9_][A-Za-z0-9_.-]*){1,2}/api/v1/query(?:_range)?"
+_QUERY_LINE = re.compile(rf"(GET|POST) (({_QUERY_PATH})(?:\?({_PLAIN_QUERY.pattern}))?){re.escape(_VERSION)}")
 _MAX_FORM_BYTES = 4096
 _FORM_TYPES = ("application/x-www-form-urlencoded", "application/x-www-form-urlencoded; charset=utf-8")
 _UNSUPPORTED = frozenset(
@@ -91,9 +92,10 @@ class RequestHeaders(NamedTuple):
 
 
 class QueryHead(NamedTuple):
-    """A fast-path request to ``/query``. ``form`` holds the parameters from both the URL and the body."""
+    """A fast-path InfluxQL or PromQL query. ``form`` holds the parameters from both the URL and the body."""
 
     method: str
+    path: str
     path_qs: str
     form: Mapping[str, str]
     headers: RequestHeaders
@@ -142,7 +144,7 @@ def parse_query(data: bytes) -> tuple[QueryHead | None, int]:
     headers = None if line is None else _parse_headers(lines)
     if line is None or headers is None or headers.packed or headers.has_samples:
         return None, 0
-    method, path_qs, query = line.groups("")
+    method, path_qs, path, query = line.groups("")
     end += len(HEAD_END)
     if headers.size_bytes > 0:
         if method != "POST" or not headers.has_form or headers.size_bytes > min(len(data) - end, _MAX_FORM_BYTES):
@@ -154,7 +156,7 @@ def parse_query(data: bytes) -> tuple[QueryHead | None, int]:
     params = _parameters(query)
     if params is None or "pretty" in (form := normalize_params(params)):
         return None, 0
-    return QueryHead(method, path_qs, form, headers), end
+    return QueryHead(method, path, path_qs, form, headers), end
 
 
 def _parameters(query: str) -> dict[str, str] | None:

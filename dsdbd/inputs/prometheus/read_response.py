@@ -46,7 +46,7 @@ def add_rows(found: FoundSamples, query: Selection, rows: SeriesRows) -> int:
     for runs, (values, valid) in ((found.runs, samples), (found.histograms, (marker.values, marker.valid))):
         kept = slice(None) if valid is None else valid
         if count := len(values[kept]):
-            runs.append(Runs([labels], np.array([0]), np.array([count]), time_ns[kept], values[kept]))
+            runs.append(Runs([labels], np.array([0]), np.array([count]), time_ns[kept].copy(), values[kept].copy()))
     return len(time_ns) * SAMPLE_BYTES
 
 

@@ -8,6 +8,7 @@ from typing import NamedTuple
 import numpy as np
 
 from dsdbd.model.columns import Int64s
+from dsdbd.promql import kernel
 from dsdbd.promql.errors import EvaluationError
 from dsdbd.promql.evaluation import reducers
 from dsdbd.promql.evaluation.budget import Budget
@@ -65,6 +66,10 @@ class _Members(NamedTuple):
 
 def reduce(name: str, vector: Vector, grouping: Grouping) -> Vector:
     """Apply one of the ``REDUCERS`` to each group."""
+    if name == "sum" and kernel.IS_COMPILED:
+        labels, of_series = Groups.of(grouping_keys(vector.labels, grouping))
+        cells = np.ascontiguousarray(vector.values), np.ascontiguousarray(vector.present)
+        return Vector(labels, *kernel.compiled.group_sums(*cells, of_series, len(labels)))
     members = _Members.of(vector, grouping)
     return members.vector(REDUCERS[name](members.ranges), vector.values.shape[1])
 

@@ -8,6 +8,7 @@ from functools import partial
 import numpy as np
 
 from dsdbd.model.columns import Bools
+from dsdbd.promql import kernel
 from dsdbd.promql.evaluation import reducers
 from dsdbd.promql.evaluation.reducers import Ranges
 from dsdbd.promql.evaluation.windows import WindowFunction, Windows
@@ -75,7 +76,8 @@ def _count_pairs(windows: Windows, holds: Callable[[Floats, Floats], Bools]) -> 
     """Count the pairs of consecutive values for which ``holds(previous, current)`` is true."""
     values, first, end = windows.ranges
     counts = np.append(0.0, np.cumsum(holds(values[:-1], values[1:])))
-    return counts[end - 1] - counts[first]
+    within: Floats = counts[end - 1] - counts[first]
+    return within
 
 
 def _differ(previous: Floats, current: Floats) -> Bools:
@@ -115,22 +117,31 @@ def _reducing(reducer: Callable[[Ranges], Floats], *, reads_all: bool = True) ->
     return WindowFunction(lambda windows: reducer(windows.ranges), reads_all=reads_all)
 
 
-LAST, LAST_TIMESTAMP = WindowFunction(_last), WindowFunction(_last_timestamp)
+def _extrapolating(*, is_counter: bool, per_second: bool) -> WindowFunction:
+    return WindowFunction(
+        partial(_extrapolated, is_counter=is_counter, per_second=per_second),
+        min_samples=2,
+        natively=lambda *windows: kernel.compiled.extrapolated(*windows, is_counter=is_counter, per_second=per_second),
+    )
+
+
+LAST = WindowFunction(_last, natively=lambda *windows: kernel.compiled.last_values(*windows))
+LAST_TIMESTAMP = WindowFunction(_last_timestamp)
 RANGE_FUNCTIONS = {
     "avg_over_time": _reducing(reducers.mean),
     "changes": WindowFunction(partial(_count_pairs, holds=_differ)),
     "count_over_time": _reducing(reducers.count, reads_all=False),
-    "delta": WindowFunction(partial(_extrapolated, is_counter=False, per_second=False), min_samples=2),
+    "delta": _extrapolating(is_counter=False, per_second=False),
     "deriv": WindowFunction(lambda windows: _regression(windows)[0], min_samples=2, reads_all=True),
     "first_over_time": WindowFunction(_first),
     "idelta": WindowFunction(_idelta, min_samples=2),
-    "increase": WindowFunction(partial(_extrapolated, is_counter=True, per_second=False), min_samples=2),
+    "increase": _extrapolating(is_counter=True, per_second=False),
     "irate": WindowFunction(_irate, min_samples=2),
     "last_over_time": LAST,
     "max_over_time": _reducing(reducers.maximum),
     "min_over_time": _reducing(reducers.minimum),
     "present_over_time": _reducing(reducers.one, reads_all=False),
-    "rate": WindowFunction(partial(_extrapolated, is_counter=True, per_second=True), min_samples=2),
+    "rate": _extrapolating(is_counter=True, per_second=True),
     "resets": WindowFunction(partial(_count_pairs, holds=np.greater)),
     "stddev_over_time": _reducing(reducers.deviation),
     "stdvar_over_time": _reducing(reducers.variance),

@@ -40,6 +40,8 @@ class Vector(NamedTuple):
 
     def pruned(self) -> Vector:
         """Return the series that have a value at any step."""
+        if np.count_nonzero(self.present) == self.present.size:
+            return self
         is_used = self.present.any(axis=1)
         return self if is_used.all() else self.take(np.flatnonzero(is_used))
 
@@ -49,6 +51,10 @@ class Vector(NamedTuple):
 
     def samples(self, times_ms: Int64s) -> Samples:
         """Return the values as samples with the timestamps of the steps."""
+        series, steps = self.present.shape
+        if np.count_nonzero(self.present) == series * steps:
+            time_ms = times_ms if series == 1 else np.tile(times_ms, series)
+            return Samples(self.labels, np.arange(0, series * steps + 1, steps), time_ms, self.values.ravel())
         offsets = np.append(0, np.cumsum(self.present.sum(axis=1)))
         time_ms = np.broadcast_to(times_ms, self.present.shape)[self.present]
         return Samples(self.labels, offsets, time_ms, self.values[self.present])

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
+from itertools import pairwise
 from typing import NamedTuple
 
 import numpy as np
 
-from dsdbd.model.columns import Int64s
+from dsdbd.model.columns import Bools, Int64s
+from dsdbd.promql import kernel
 from dsdbd.promql.evaluation.budget import Budget
 from dsdbd.promql.evaluation.reducers import Ranges
 from dsdbd.promql.evaluation.steps import Steps
@@ -44,11 +46,16 @@ class Windows(NamedTuple):
 
 
 class WindowFunction(NamedTuple):
-    """A function of the samples in a window. ``reads_all`` is true if its cost grows with the window's length."""
+    """A function of the samples in a window.
+
+    ``reads_all`` is true if its cost grows with the window's length. ``natively`` computes all windows at once with the
+    compiled extension, given the arrays of ``Samples``, the window ends and the range.
+    """
 
     compute: Callable[[Windows], Floats]
     min_samples: int = 1
     reads_all: bool = False
+    natively: Callable[..., tuple[Floats, Bools]] | None = None
 
 
 def over_windows(samples: Samples, ends: Steps, range_ms: int, function: WindowFunction, budget: Budget) -> Vector:
@@ -56,11 +63,14 @@ def over_windows(samples: Samples, ends: Steps, range_ms: int, function: WindowF
     series, steps = len(samples.labels), ends.size
     budget.allocate(series, steps)
     budget.work(len(samples.values) // 4)
+    if function.natively is not None and kernel.IS_COMPILED:
+        return Vector(samples.labels, *function.natively(*samples[1:], ends, range_ms))
     values, present = np.zeros((series, steps)), np.zeros((series, steps), np.bool_)
-    ends_ms, rows_at_once = ends.times_ms(), max(_BLOCK_WINDOWS // steps, 1)
+    rows_at_once = max(_BLOCK_WINDOWS // steps, 1)
+    window_bounds = kernel.compiled.window_bounds if kernel.IS_COMPILED else _window_bounds
     for row in range(0, series, rows_at_once):
         offsets = samples.offsets[row : row + rows_at_once + 1]
-        first, end = (samples_until(samples.time_ms, offsets, times) for times in (ends_ms - range_ms, ends_ms))
+        first, end = window_bounds(offsets, samples.time_ms, ends, range_ms)
         cells = np.flatnonzero(end - first >= function.min_samples)
         windows = Windows(
             Ranges(samples.values, first[cells], end[cells]), samples.time_ms, cells % steps, ends, range_ms
@@ -89,11 +99,10 @@ def _blocks(ranges: Ranges, reads_all: bool, budget: Budget) -> Iterator[tuple[i
         start = stop
 
 
-def samples_until(time_ms: Int64s, offsets: Int64s, times_ms: Int64s) -> Int64s:
-    """Return, by series and then by time, the index after the series' last sample that is not later than the time."""
-    found = np.empty((len(offsets) - 1, len(times_ms)), np.int64)
-    bounds = offsets.tolist()
-    for row in range(len(found)):
-        found[row] = time_ms[bounds[row] : bounds[row + 1]].searchsorted(times_ms, "right")
-    found += offsets[:-1, None]
-    return found.ravel()
+def _window_bounds(offsets: Int64s, time_ms: Int64s, ends: Steps, range_ms: int) -> tuple[Int64s, Int64s]:
+    """Return the index of the first sample in each window, and the index after the last, by series and step."""
+    edges_ms = ends.times_ms() - np.array([[range_ms], [0]])
+    found = np.empty((2, len(offsets) - 1, ends.size), np.int64)
+    for row, (start, stop) in enumerate(pairwise(offsets.tolist())):
+        found[:, row] = start + time_ms[start:stop].searchsorted(edges_ms, "right")
+    return found[0].ravel(), found[1].ravel()

@@ -93,7 +93,7 @@ def _add_series(listed: Listed, labels: SeriesLabels, limit: int) -> None:
     for start in range(0, count, _SERIES_AT_ONCE):
         if 0 < limit < len(listed.series):
             return
-        listed.series.update(labels.of(np.arange(start, min(start + _SERIES_AT_ONCE, count))))
+        listed.series.update(labels.of(range(start, min(start + _SERIES_AT_ONCE, count))))
         listed.check_size()
 
 

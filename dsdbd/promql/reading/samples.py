@@ -9,10 +9,14 @@ import numpy as np
 
 from dsdbd.model.columns import Bools, Int64s
 from dsdbd.model.metric_storage import STALE_NAN_BITS
+from dsdbd.promql import kernel
 from dsdbd.promql.errors import EvaluationError
 from dsdbd.promql.labels import Labels, labels_text
 from dsdbd.promql.reading.runs import Floats, Runs
 from dsdbd.promql.reading.selection import NS_PER_MS
+
+_Piece = tuple[int, int, int, int]
+"""The first timestamp of a run, the index of its part, and its start and end."""
 
 
 class Samples(NamedTuple):
@@ -42,7 +46,7 @@ class Samples(NamedTuple):
 
     def without_stale_markers(self) -> Samples:
         """Return the samples that are not stale markers."""
-        return self.where(~is_stale(self.values))
+        return self.where(~is_stale(self.values)) if np.isnan(self.values.max(initial=0)) else self
 
 
 def is_stale(values: Floats) -> Bools:
@@ -51,33 +55,41 @@ def is_stale(values: Floats) -> Bools:
     return marked
 
 
-def join_runs(parts: Sequence[Runs], *, allows_conflicts: bool = False, units_per_ms: int = NS_PER_MS) -> Samples:
+def join_runs(parts: Sequence[Runs], *, allows_conflicts: bool = False, are_ms: bool = False) -> Samples:
     """Join runs into series, sorted by their labels. Of several samples in one millisecond, the last one is kept.
 
     Raises EvaluationError if different fields yield different values for the same labels and timestamp, unless
-    ``allows_conflicts`` is true. With ``units_per_ms=1``, the timestamps of the runs are in milliseconds.
+    ``allows_conflicts`` is true. If ``are_ms`` is true, the timestamps of the runs are in milliseconds.
     """
-    if not parts:
+    if not any(part.labels for part in parts):
         return Samples([], np.zeros(1, np.int64), np.empty(0, np.int64), np.empty(0))
-    by_labels: dict[Labels, list[tuple[int, int, int, int]]] = {}
+    by_labels: dict[Labels, list[_Piece]] = {}
     for number, part in enumerate(parts):
         first_ns, starts, ends = part.time_ns[part.starts].tolist(), part.starts.tolist(), part.ends.tolist()
         for labels, time_ns, start, end in zip(part.labels, first_ns, starts, ends, strict=True):
             by_labels.setdefault(labels, []).append((time_ns, number, start, end))
     ordered = sorted(by_labels)
-    times, values, offsets, count = [], [], [0], 0
-    for labels in ordered:
-        for _, number, start, end in sorted(by_labels[labels]):
-            times.append(parts[number].time_ns[start:end])
-            values.append(parts[number].values[start:end])
-            count += end - start
-        offsets.append(count)
-    time_ms = np.concatenate(times)
-    time_ms //= units_per_ms
-    samples = Samples(ordered, np.array(offsets), time_ms, np.concatenate(values))
-    if np.count_nonzero(_repeats(samples.offsets, time_ms)):
-        return _sorted(samples, np.concatenate(times) * (NS_PER_MS // units_per_ms), allows_conflicts)
-    return samples
+    series = [sorted(by_labels[labels]) for labels in ordered]
+    concatenate = kernel.compiled.concatenate if kernel.IS_COMPILED else _concatenate
+    offsets, time_ms, values, ascends = concatenate(parts, series, are_ms)
+    samples = Samples(ordered, offsets, time_ms, values)
+    if ascends:
+        return samples
+    time_ns = time_ms * NS_PER_MS if are_ms else _concatenate(parts, series, True)[1]
+    return _sorted(samples, time_ns, allows_conflicts)
+
+
+def _concatenate(
+    parts: Sequence[Runs], series: list[list[_Piece]], are_ms: bool
+) -> tuple[Int64s, Int64s, Floats, bool]:
+    """Return the offsets, timestamps and values of the series, and whether each series' timestamps strictly ascend."""
+    pieces = [(parts[number], slice(start, end)) for own in series for _, number, start, end in own]
+    offsets = np.cumsum([0, *(sum(end - start for _, _, start, end in own) for own in series)])
+    times = np.concatenate([part.time_ns[rows] for part, rows in pieces])
+    if not are_ms:
+        times //= NS_PER_MS
+    values = np.concatenate([part.values[rows] for part, rows in pieces])
+    return offsets, times, values, not _repeats(offsets, times).any()
 
 
 def _repeats(offsets: Int64s, times: Int64s) -> Bools:

@@ -7,7 +7,8 @@ from collections.abc import Callable, Sequence
 import numpy as np
 
 from dsdbd.errors import RequestError
-from dsdbd.model.columns import Bools, Int64s
+from dsdbd.model.columns import Bools
+from dsdbd.model.field_type import FieldType
 from dsdbd.model.metric_storage import (
     ESCAPE,
     HISTOGRAM,
@@ -77,8 +78,13 @@ class SampleScan:
                     series = known[metric] = SeriesLabels(chunk.series, metric, source.matchers)
                 self._add(self.found.runs, chunk, series, *sample_values(chunk.fields, metric.field, len(chunk)))
                 marker = chunk.fields.get(HISTOGRAM)
-                if marker is not None and (
-                    metric.label == (BOUND_LABEL, INFINITE_BOUND) or metric.name == original_label(source.measurement)
+                if (
+                    marker is not None
+                    and marker.type is FieldType.FLOAT
+                    and (
+                        metric.label == (BOUND_LABEL, INFINITE_BOUND)
+                        or metric.name == original_label(source.measurement)
+                    )
                 ):
                     self._add(self.found.histograms, chunk, series, marker.values, marker.valid)
                 if 0 < self._max_series < series.count:
@@ -93,13 +99,14 @@ class SampleScan:
             kept, starts = runs_of(valid, starts)
             run_series, time_ns, values = run_series[kept], time_ns[valid], values[valid]
         self._charge(len(values) + SERIES_COST * len(starts))
-        ends = np.append(starts[1:], len(values))[: len(starts)]
-        labels = series.of(run_series.astype(np.int64))
+        ends = np.empty_like(starts)
+        ends[:-1], ends[-1:] = starts[1:], len(values)
+        labels = series.of(run_series.tolist())
         if not all(labels):
             kept = np.flatnonzero([bool(one) for one in labels])
             labels, starts, ends = [one for one in labels if one], starts[kept], ends[kept]
         if labels:
-            found.append(Runs(labels, starts, ends, time_ns, values))
+            found.append(Runs(labels, starts, ends, np.ascontiguousarray(time_ns), np.ascontiguousarray(values)))
 
     def _charge(self, cost: int) -> None:
         if self._cancelled():
@@ -126,9 +133,9 @@ class SeriesLabels:
         """The number of series that have been converted."""
         return len(self._labels)
 
-    def of(self, rows: Int64s) -> list[Labels]:
+    def of(self, wanted: Sequence[int]) -> list[Labels]:
         """Return the labels of the series at the given indices, or an empty tuple for a series that is not selected."""
-        wanted, known = rows.tolist(), self._labels
+        known = self._labels
         new = [row for row in dict.fromkeys(wanted) if row not in known]
         if new:
             series = self.series

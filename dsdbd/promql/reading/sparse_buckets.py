@@ -90,7 +90,7 @@ def selected_samples(
         for labels, time_ms, values in series
         if len(values) and all(one.matches(label_value(labels, BOUND_LABEL)) for one in on_bound)
     ]
-    return join_runs(runs, allows_conflicts=True, units_per_ms=1)
+    return join_runs(runs, allows_conflicts=True, are_ms=True)
 
 
 def _completed(

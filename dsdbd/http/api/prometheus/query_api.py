@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from functools import partial
-from typing import TYPE_CHECKING, Literal, NamedTuple
+from typing import TYPE_CHECKING, Literal, NamedTuple, TypeVar
 
 import msgspec
 from aiohttp import web
@@ -19,8 +19,10 @@ from dsdbd.http.api.prometheus.read_access import readable_policy
 from dsdbd.http.auth.form_login import FormLogin
 from dsdbd.http.server.client import AiohttpClient
 from dsdbd.http.server.request_form import FORMS
-from dsdbd.http.server.responses import JSON, error_response
+from dsdbd.http.server.responses import JSON, REALM, formatted_error
+from dsdbd.http.server.streaming import STREAMING
 from dsdbd.limits import SMALL_RESPONSE_CELLS
+from dsdbd.meta.state import lookups
 from dsdbd.promql import response
 from dsdbd.promql.errors import EvaluationError
 from dsdbd.promql.evaluation.vector import Vector
@@ -31,16 +33,24 @@ from dsdbd.query import QueryCancelled
 from dsdbd.version import VERSION
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Iterator, Mapping
+    from collections.abc import Callable, Iterator, Mapping, Sequence
 
     from dsdbd.cluster.metadata_catch_up import MetadataCatchUp
     from dsdbd.coordinator.reads.queried_shards import Source
     from dsdbd.coordinator.services import Services
     from dsdbd.http.auth.authorizer import Authorizer
+    from dsdbd.http.auth.credentials import HasCredentials
+    from dsdbd.http.server.client import Client
 
+_Response = TypeVar("_Response")
 _PREFIXES = ("/prometheus/{db}/api/v1/", "/prometheus/{db}/{rp}/api/v1/")
 _LANGUAGE_VERSION = "3.0.0"
 """The Prometheus version that ``status/buildinfo`` reports, from which clients derive the supported features."""
+_LISTS: dict[str, Literal["series", "names", "values"]] = {
+    "series": "series",
+    "labels": "names",
+    "label/{name}/values": "values",
+}
 _FIXED_DATA = {
     "status/buildinfo": {"version": _LANGUAGE_VERSION, "revision": f"DSDB {VERSION}", "branch": "", "goVersion": ""},
     "metadata": {},
@@ -52,14 +62,16 @@ _MAX_INLINE_CHARS = 1_000
 """The maximum length of a query that is parsed on the event loop."""
 
 
-class _Request(NamedTuple):
-    """An authorized request."""
+class ApiRequest(NamedTuple):
+    """An authorized request. ``route`` is the pattern of its path, and ``endpoint`` the part after ``api/v1/``."""
 
-    http: web.Request
+    route: str
+    endpoint: str
     params: Mapping[str, str]
-    selectors: list[str]
     source: Source
-    cancelled: Cancellation
+    user: str | None
+    selectors: Sequence[str] = ()
+    label: str = ""
 
 
 class _Data(NamedTuple):
@@ -83,43 +95,23 @@ class QueryApi:
 
     def routes(self) -> list[web.RouteDef]:
         """Return the routes, each for GET and POST."""
-        endpoints: dict[str, Callable[[_Request], Awaitable[_Data]]] = {
-            "query": partial(self._query, is_range=False),
-            "query_range": partial(self._query, is_range=True),
-            "series": partial(self._list, "series"),
-            "labels": partial(self._list, "names"),
-            "label/{name}/values": partial(self._list, "values"),
-            **{path: partial(_fixed, data) for path, data in _FIXED_DATA.items()},
-        }
         return [
-            web.route(method, prefix + path, partial(self._serve, endpoint))
+            web.route(method, prefix + endpoint, partial(self._serve, endpoint))
             for prefix in _PREFIXES
-            for path, endpoint in endpoints.items()
+            for endpoint in ("query", "query_range", *_LISTS, *_FIXED_DATA)
             for method in ("GET", "POST")
         ]
 
-    async def _serve(self, endpoint: Callable[[_Request], Awaitable[_Data]], http: web.Request) -> web.StreamResponse:
-        body = cancelled = None
+    async def _serve(self, endpoint: str, http: web.Request) -> web.StreamResponse:
         try:
-            request = await self._authorize(http)
-            client, cancelled = AiohttpClient(http), request.cancelled
-            body = BlockResponse(client, JSON)
-            text = request.params.get("query") or " ".join([http.path.rpartition("/v1/")[2], *request.selectors])
-            database, timeout_ms = request.source[0], query_parameters.timeout_ms(request.params)
-            if self._node.config.data.query_log_enabled:
-                log_statement(text, database, client.user, client.address or "-", client.request_id)
-            with track_text(self._node, self._queries, client, text, database, cancelled) as watch:
-                if timeout_ms:
-                    watch.time_out_after(timeout_ms / 1000)
-                with client.cancel_when_gone(cancelled):
-                    return await self._send(await endpoint(request), body, cancelled)
+            request = await self._authorize(endpoint, http)
+            return await self.answer(AiohttpClient(http), request)
         except DSDBError as error:
-            if body is not None and body.is_begun:
+            if http.get(STREAMING):
                 raise
-            is_cancelled = isinstance(error, QueryCancelled) and error.message == INTERRUPTED
-            return _error(QueryCancelled(cancelled.reason) if is_cancelled and cancelled else error, http)
+            return api_error(error, http.app.get(REALM))
 
-    async def _authorize(self, http: web.Request) -> _Request:
+    async def _authorize(self, endpoint: str, http: web.Request) -> ApiRequest:
         await self._catch_up.catch_up()
         has_form = http.method == "POST" and http.content_type in FORMS
         posted = http.clone(client_max_size=self._node.config.http.max_body_size_bytes) if has_form else http
@@ -129,15 +121,49 @@ class QueryApi:
         selectors = http.query.getall("match[]", [])
         if has_form:
             selectors += [one for one in (await posted.post()).getall("match[]", []) if isinstance(one, str)]
-        # Unless the client accepts a partial result, a replica that may be stale must be repaired before it is read.
-        is_partial = params.get("partial") == "true"
-        level = parse_read_level(params.get("consistency", ""))
-        options = ReadOptions(level, allows_partial=is_partial, accepts_stale=is_partial, answer_begun=not is_partial)
-        return _Request(http, params, selectors, (database, policy.name), Cancellation(options))
+        route = _PREFIXES[bool(name)] + endpoint
+        return ApiRequest(
+            route, endpoint, params, (database, policy.name), user, selectors, http.match_info.get("name", "")
+        )
 
-    async def _send(
-        self, data: _Data, body: BlockResponse[web.StreamResponse], cancelled: Cancellation
-    ) -> web.StreamResponse:
+    def accept(self, path: str, params: Mapping[str, str], sender: HasCredentials) -> ApiRequest | None:
+        """Authorize a request to ``query`` or ``query_range`` for the fast path. The path must have no escapes.
+
+        Returns None, without side effects, if the request is invalid or needs further checks.
+        """
+        _, _, database, *name, _, _, endpoint = path.split("/")
+        user = self._auth.known_user(sender.credentials) if self._auth.enabled else None
+        if not self._catch_up.caught_up or not self._auth.may_read(user, database):
+            return None
+        try:
+            policy = lookups.policy(self._node.metadata.state, database, "".join(name))
+        except NotFound:
+            return None
+        return ApiRequest(_PREFIXES[len(name)] + endpoint, endpoint, params, (database, policy.name), user)
+
+    async def answer(self, client: Client[_Response], request: ApiRequest) -> _Response:
+        """Execute a request and send its result. Raises DSDBError or ConnectionError."""
+        params, database = request.params, request.source[0]
+        if params.get("consistency") == "linearizable":
+            await self._catch_up.newer()
+        # Unless the client accepts a partial result, a replica that may be stale must be repaired before it is read.
+        is_partial, level = params.get("partial") == "true", parse_read_level(params.get("consistency", ""))
+        cancelled = Cancellation(ReadOptions(level, is_partial, accepts_stale=is_partial, answer_begun=not is_partial))
+        is_query = request.endpoint in ("query", "query_range")
+        text = params.get("query", "") if is_query else _description(request)
+        if self._node.config.data.query_log_enabled:
+            log_statement(text, database, request.user, client.address or "-", client.request_id)
+        with track_text(self._node, self._queries, client, text, database, cancelled) as watch:
+            if timeout_ms := query_parameters.timeout_ms(params):
+                watch.time_out_after(timeout_ms / 1000)
+            try:
+                with client.cancel_when_gone(cancelled):
+                    data = await (self._query if is_query else self._list)(request, cancelled)
+                    return await self._send(data, BlockResponse(client, JSON), cancelled)
+            except QueryCancelled:
+                raise QueryCancelled(cancelled.reason) from None  # The threads do not know the reason.
+
+    async def _send(self, data: _Data, body: BlockResponse[_Response], cancelled: Cancellation) -> _Response:
         if warning := cancelled.options.message():
             data.notes.add(warning)
         parts = response.document(data.parts, data.notes)
@@ -148,11 +174,11 @@ class QueryApi:
                 await body.add(block)
         return await body.finish()
 
-    async def _query(self, request: _Request, *, is_range: bool) -> _Data:
-        params, cancelled = request.params, request.cancelled
+    async def _query(self, request: ApiRequest, cancelled: Cancellation) -> _Data:
+        params = request.params
         limit, now_ms = query_parameters.limit_of(params), self._node.clock.now_ns() // NS_PER_MS
         parse = partial(query_parameters.range_query, params)
-        if not is_range:
+        if request.endpoint == "query":
             parse = partial(query_parameters.instant_query, params, now_ms)
         is_short = len(params.get("query", "")) <= _MAX_INLINE_CHARS
         query = parse() if is_short else await cancelled.guard(self._reader.work(parse))
@@ -163,17 +189,19 @@ class QueryApi:
             size = value.values.size + len(value.labels) * SERIES_COST
         return _Data(response.query_data(value, query.start_ms), size, notes)
 
-    async def _list(self, kind: Literal["series", "names", "values"], request: _Request) -> _Data:
-        label = request.http.match_info.get("name", "")
-        parse = partial(query_parameters.list_request, kind, request.params, request.selectors, label)
-        wanted = await request.cancelled.guard(self._reader.work(parse))
-        entries = await self._reader.promql.labels(wanted, request.source, request.cancelled)
+    async def _list(self, request: ApiRequest, cancelled: Cancellation) -> _Data:
+        if request.endpoint in _FIXED_DATA:
+            return _Data(iter([msgspec.json.encode(_FIXED_DATA[request.endpoint])]), 1, set())
+        arguments = _LISTS[request.endpoint], request.params, request.selectors, request.label
+        wanted = await cancelled.guard(self._reader.work(query_parameters.list_request, *arguments))
+        entries = await self._reader.promql.labels(wanted, request.source, cancelled)
         notes = {_TRUNCATED} if 0 < wanted.limit < len(entries) else set()
         return _Data(response.listing(entries[: wanted.limit or None]), len(entries) * SERIES_COST, notes)
 
 
-async def _fixed(data: object, _: _Request) -> _Data:
-    return _Data(iter([msgspec.json.encode(data)]), 1, set())
+def _description(request: ApiRequest) -> str:
+    """Return the text that SHOW QUERIES and the logs show for a request that is not a query."""
+    return " ".join([request.endpoint.replace("{name}", request.label), *request.selectors])
 
 
 def _first_series(value: Samples | Vector, limit: int, notes: set[str]) -> Samples | Vector:
@@ -186,11 +214,11 @@ def _first_series(value: Samples | Vector, limit: int, notes: set[str]) -> Sampl
     return value._replace(labels=value.labels[:limit], offsets=value.offsets[: limit + 1])
 
 
-def _error(error: DSDBError, request: web.Request) -> web.Response:
+def api_error(error: DSDBError, name_realm: Callable[[], str] | None = None) -> web.Response:
     """Return the response for an error, with the status and error type that Prometheus uses."""
     if isinstance(error, QueryCancelled) and error.message not in (INTERRUPTED, TIMED_OUT):
         error = Overloaded(error.message)  # max-concurrent-queries
-    answer = error_response(error, request)
+    answer = formatted_error(error, name_realm=name_realm)
     if isinstance(error, QueryCancelled):
         kind = "timeout" if error.message == TIMED_OUT else "canceled"
         answer.set_status(503 if kind == "timeout" else 499)
