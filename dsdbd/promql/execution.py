@@ -15,7 +15,7 @@ from dsdbd.promql.evaluation.evaluator import Evaluator, Value, scalar_vector
 from dsdbd.promql.evaluation.steps import Query, Steps
 from dsdbd.promql.evaluation.vector import Vector
 from dsdbd.promql.reading.runs import SAMPLE_BYTES, FoundSamples, Runs
-from dsdbd.promql.reading.samples import Samples, join_runs
+from dsdbd.promql.reading.samples import Samples, SeriesRuns
 from dsdbd.promql.reading.selection import Selection
 from dsdbd.promql.reading.sparse_buckets import selected_samples
 from dsdbd.storage.nonblocking import check_may_scan
@@ -96,4 +96,4 @@ class SlicedResult:
     def finish(self) -> Result:
         """Return the result of the whole query."""
         query_memory.reserve(self._size * SAMPLE_BYTES // 2)
-        return Result(join_runs(self._parts, are_ms=True), self._notes)
+        return Result(SeriesRuns(self._parts, are_ms=True).joined(), self._notes)

@@ -81,6 +81,7 @@ LOWERED: dict[str, dict[str, int]] = {
         "_MIN_SHARDS_FOR_COMBINED_SORT": 2,
         "_MAX_TABLE_ROWS_FOR_COMBINED_SORT": 16,
         "_MAX_COMPILED_SCAN_VALUES": 96,
+        "_MIN_SHARED_ROWS_TO_SELECT": 8,
     },
     "reading.shard_set": {
         "_MIN_SHARDS_TO_CACHE": 2,

@@ -10,8 +10,9 @@ from dsdbd.inputs.prometheus import messages
 from dsdbd.inputs.prometheus.read_request import FIELDS
 from dsdbd.model.metric_storage import HISTOGRAM, VALUE, original_label
 from dsdbd.promql.labels import label_value
-from dsdbd.promql.reading.runs import Runs, labels_of, sample_values
+from dsdbd.promql.reading.runs import Runs, sample_values
 from dsdbd.promql.reading.selection import inexact
+from dsdbd.promql.reading.series_labels import labels_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterable

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from typing import Any
 
 import numpy as np
@@ -15,7 +15,7 @@ from dsdbd.promql.evaluation.value_functions import VALUE_FUNCTIONS
 from dsdbd.promql.evaluation.vector import Vector
 from dsdbd.promql.evaluation.windows import WindowFunction, over_windows
 from dsdbd.promql.reading.runs import Floats
-from dsdbd.promql.reading.samples import Samples, is_stale, join_runs
+from dsdbd.promql.reading.samples import Samples, SeriesRuns, is_stale
 from dsdbd.promql.reading.selection import Selection
 from dsdbd.promql.syntax import tree
 
@@ -38,7 +38,7 @@ class Evaluator:
     The parser has checked the types of all operands and arguments.
     """
 
-    def __init__(self, query: Query, samples: Mapping[Selection, Samples], budget: Budget) -> None:
+    def __init__(self, query: Query, samples: Mapping[Selection, SeriesRuns], budget: Budget) -> None:
         self._query = query
         self._samples = samples
         self._budget = budget
@@ -48,8 +48,10 @@ class Evaluator:
         """Return the value of the query. Raises EvaluationError and the errors of ``Budget``."""
         node = self._query.expression
         with np.errstate(all="ignore"):
-            if isinstance(node, tree.RangeSelector | tree.Subquery):
-                return self._range(node, steps)
+            if isinstance(node, tree.RangeSelector):
+                return self._samples[self._query.selection(node, steps)].joined().without_stale_markers()
+            if isinstance(node, tree.Subquery):
+                return self._subquery(node, steps)
             value: Value = self._value(node, steps)
             return value
 
@@ -91,20 +93,35 @@ class Evaluator:
 
     def _latest(self, node: tree.Selector, steps: Steps, function: WindowFunction = LAST) -> Vector:
         """Return a function of each series' latest sample within the lookback period, unless the series has ended."""
-        windows = self._samples[self._query.selection(node, steps)], self._query.window_ends(node.shift, steps)
-        latest = over_windows(*windows, self._query.lookback_ms, LAST, self._budget)
-        result = latest if function is LAST else over_windows(*windows, self._query.lookback_ms, function, self._budget)
-        return result._replace(present=latest.present & ~is_stale(latest.values))
+        runs = self._samples[self._query.selection(node, steps)]
+        windows = self._query.window_ends(node.shift, steps), self._query.lookback_ms
+        self._budget.allocate(len(runs.labels), steps.size)
+        latest = over_windows(runs.blocks(), *windows, LAST, self._budget)
+        result = latest if function is LAST else over_windows(runs.blocks(), *windows, function, self._budget)
+        return Vector(result.labels, result.values, latest.present & ~is_stale(latest.values))
 
-    def _range(self, node: tree.RangeSelector | tree.Subquery, steps: Steps) -> Samples:
-        """Return the samples in any window of a range selector or subquery."""
-        if isinstance(node, tree.RangeSelector):
-            return self._samples[self._query.selection(node, steps)].without_stale_markers()
+    def _subquery(self, node: tree.Subquery, steps: Steps) -> Samples:
+        """Return the samples in any window of a subquery."""
         inner = self._query.inner_steps(node, steps)
         if not inner.size:
-            return join_runs([])
+            return SeriesRuns([]).joined()
         vector: Vector = self._value(node.inner, inner)
         return vector.samples(inner.times_ms())
+
+    def _over_ranges(
+        self, node: tree.RangeSelector | tree.Subquery, steps: Steps, size: int, function: WindowFunction
+    ) -> Vector:
+        """Apply a function to the windows of a range selector or subquery, at the first ``size`` steps."""
+        source: SeriesRuns | Samples
+        if isinstance(node, tree.RangeSelector):
+            source = runs = self._samples[self._query.selection(node, steps)]
+            blocks: Iterable[Samples] = map(Samples.without_stale_markers, runs.blocks())
+        else:
+            source = samples = self._subquery(node, steps)
+            blocks = [samples]
+        self._budget.allocate(len(source.labels), size)
+        ends = self._query.window_ends(node.shift, steps.part(0, size))
+        return over_windows(blocks, ends, node.range_ms, function, self._budget).pruned()
 
     def _range_call(self, node: tree.Call, steps: Steps) -> Vector:
         is_quantile = node.name == "quantile_over_time"
@@ -120,8 +137,7 @@ class Evaluator:
             function, is_constant = range_functions.predict_linear(steps.times_ms().astype(np.float64), seconds), False
         else:
             function = RANGE_FUNCTIONS.get(node.name, LAST)
-        ends = self._query.window_ends(source.shift, steps.part(0, 1) if is_constant else steps)
-        vector = over_windows(self._range(source, steps), ends, source.range_ms, function, self._budget).pruned()
+        vector = self._over_ranges(source, steps, 1 if is_constant else steps.size, function)
         if is_constant:
             self._budget.allocate(len(vector.labels), steps.size)
             vector = Vector(vector.labels, vector.values.repeat(steps.size, 1), vector.present.repeat(steps.size, 1))

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
-from itertools import pairwise
+from collections.abc import Callable, Iterable, Iterator
+from itertools import chain, pairwise
 from typing import NamedTuple
 
 import numpy as np
@@ -58,10 +58,19 @@ class WindowFunction(NamedTuple):
     natively: Callable[..., tuple[Floats, Bools]] | None = None
 
 
-def over_windows(samples: Samples, ends: Steps, range_ms: int, function: WindowFunction, budget: Budget) -> Vector:
+def over_windows(
+    blocks: Iterable[Samples], ends: Steps, range_ms: int, function: WindowFunction, budget: Budget
+) -> Vector:
     """Apply a function to each series and step whose window has enough samples."""
+    results = [_over_block(samples, ends, range_ms, function, budget) for samples in blocks]
+    if len(results) < 2:
+        return results[0] if results else Vector.empty(ends.size)
+    labels, values, present = zip(*results, strict=True)
+    return Vector(list(chain.from_iterable(labels)), np.concatenate(values), np.concatenate(present))
+
+
+def _over_block(samples: Samples, ends: Steps, range_ms: int, function: WindowFunction, budget: Budget) -> Vector:
     series, steps = len(samples.labels), ends.size
-    budget.allocate(series, steps)
     budget.work(len(samples.values) // 4)
     if function.natively is not None and kernel.IS_COMPILED:
         return Vector(samples.labels, *function.natively(*samples[1:], ends, range_ms))

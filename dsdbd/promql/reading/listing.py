@@ -18,8 +18,9 @@ from dsdbd.promql.errors import TooLarge
 from dsdbd.promql.labels import Labels
 from dsdbd.promql.reading.metric_names import Metric, Source, numeric_fields, sources
 from dsdbd.promql.reading.runs import SAMPLE_BYTES, SERIES_COST
-from dsdbd.promql.reading.scan import SeriesLabels, source_predicate, stored_fields
+from dsdbd.promql.reading.scan import source_predicate, stored_fields
 from dsdbd.promql.reading.selection import Selection, inexact
+from dsdbd.promql.reading.series_labels import series_labels
 from dsdbd.query.cancel import QueryCancelled
 from dsdbd.query.shard_reader import ShardReader
 from dsdbd.query.show.conditions import take_series
@@ -81,19 +82,19 @@ def list_labels(readers: Sequence[ShardReader], request: ListRequest, cancelled:
                     if cancelled():
                         raise QueryCancelled("query interrupted")
                     if request.kind == "series":
-                        _add_series(listed, SeriesLabels(series, metric, ()), request.limit)
+                        _add_series(listed, series, metric, request.limit)
                     else:
                         listed.texts.update(_texts(request, metric, series))
                         listed.check_size()
     return msgspec.msgpack.encode(listed)
 
 
-def _add_series(listed: Listed, labels: SeriesLabels, limit: int) -> None:
-    count = len(labels.series)
+def _add_series(listed: Listed, series: SeriesSet, metric: Metric, limit: int) -> None:
+    count = len(series)
     for start in range(0, count, _SERIES_AT_ONCE):
         if 0 < limit < len(listed.series):
             return
-        listed.series.update(labels.of(range(start, min(start + _SERIES_AT_ONCE, count))))
+        listed.series.update(series_labels(series, list(range(start, min(start + _SERIES_AT_ONCE, count))), metric, ()))
         listed.check_size()
 
 

@@ -14,15 +14,12 @@ from dsdbd.errors import CorruptData
 from dsdbd.model.columns import Bools, Column, Int64s
 from dsdbd.model.field_type import FieldType
 from dsdbd.model.metric_storage import (
-    ESCAPE,
-    NAME_LABEL,
     STALE,
     STALE_NAN_BITS,
     nonfinite_field,
     nonfinite_values,
-    original_label,
 )
-from dsdbd.promql.labels import Labels, with_labels
+from dsdbd.promql.labels import Labels
 
 Floats = npt.NDArray[np.float64]
 SAMPLE_BYTES = 16
@@ -103,13 +100,6 @@ def _decode_runs(encoded: _EncodedRuns) -> Runs:
     if ((starts < 0) | (ends <= starts) | (ends > len(time_ns))).any():
         raise ValueError("a run is out of range")
     return runs
-
-
-def labels_of(tags: Labels, name: str, extra: tuple[str, str] | None = None) -> Labels:
-    """Return the labels of a stored series as part of the metric ``name``, which replaces the tag ``__name__``."""
-    if any(ESCAPE in key or ESCAPE in value for key, value in tags):
-        tags = tuple([(original_label(key), original_label(value)) for key, value in tags])
-    return with_labels(tags, ((NAME_LABEL, name),) if extra is None else ((NAME_LABEL, name), extra))
 
 
 def sample_values(columns: Mapping[str, Column], field: str, rows: int) -> tuple[Floats, Bools | None]:

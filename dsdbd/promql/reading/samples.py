@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from operator import itemgetter
 from typing import NamedTuple
 
 import numpy as np
@@ -15,6 +16,7 @@ from dsdbd.promql.labels import Labels, labels_text
 from dsdbd.promql.reading.runs import Floats, Runs
 from dsdbd.promql.reading.selection import NS_PER_MS
 
+_BLOCK_SAMPLES = 50_000
 _Piece = tuple[int, int, int, int]
 """The first timestamp of a run, the index of its part, and its start and end."""
 
@@ -44,6 +46,12 @@ class Samples(NamedTuple):
             self.labels, self.offsets - dropped.searchsorted(self.offsets), self.time_ms[kept], self.values[kept]
         )
 
+    def pruned(self) -> Samples:
+        """Return the series that have samples."""
+        rows = np.flatnonzero(np.diff(self.offsets))
+        labels = [self.labels[row] for row in rows.tolist()]
+        return Samples(labels, np.append(self.offsets[rows], self.offsets[-1]), self.time_ms, self.values)
+
     def without_stale_markers(self) -> Samples:
         """Return the samples that are not stale markers."""
         return self.where(~is_stale(self.values)) if np.isnan(self.values.max(initial=0)) else self
@@ -55,28 +63,47 @@ def is_stale(values: Floats) -> Bools:
     return marked
 
 
-def join_runs(parts: Sequence[Runs], *, allows_conflicts: bool = False, are_ms: bool = False) -> Samples:
-    """Join runs into series, sorted by their labels. Of several samples in one millisecond, the last one is kept.
+class SeriesRuns:
+    """Runs grouped by series, which are sorted by their labels.
 
-    Raises EvaluationError if different fields yield different values for the same labels and timestamp, unless
-    ``allows_conflicts`` is true. If ``are_ms`` is true, the timestamps of the runs are in milliseconds.
+    Of several samples in one millisecond, the last one is kept. Reading the samples raises EvaluationError if different
+    fields yield different values for the same labels and timestamp, unless ``allows_conflicts`` is true. If ``are_ms``
+    is true, the timestamps of the runs are in milliseconds.
     """
-    if not any(part.labels for part in parts):
-        return Samples([], np.zeros(1, np.int64), np.empty(0, np.int64), np.empty(0))
-    by_labels: dict[Labels, list[_Piece]] = {}
-    for number, part in enumerate(parts):
-        first_ns, starts, ends = part.time_ns[part.starts].tolist(), part.starts.tolist(), part.ends.tolist()
-        for labels, time_ns, start, end in zip(part.labels, first_ns, starts, ends, strict=True):
-            by_labels.setdefault(labels, []).append((time_ns, number, start, end))
-    ordered = sorted(by_labels)
-    series = [sorted(by_labels[labels]) for labels in ordered]
-    concatenate = kernel.compiled.concatenate if kernel.IS_COMPILED else _concatenate
-    offsets, time_ms, values, ascends = concatenate(parts, series, are_ms)
-    samples = Samples(ordered, offsets, time_ms, values)
-    if ascends:
-        return samples
-    time_ns = time_ms * NS_PER_MS if are_ms else _concatenate(parts, series, True)[1]
-    return _sorted(samples, time_ns, allows_conflicts)
+
+    def __init__(self, parts: Sequence[Runs], *, allows_conflicts: bool = False, are_ms: bool = False) -> None:
+        self._parts, self._allows_conflicts, self._are_ms = parts, allows_conflicts, are_ms
+        by_labels: dict[Labels, list[_Piece]] = {}
+        for number, part in enumerate(parts):
+            first_ns, starts, ends = part.time_ns[part.starts].tolist(), part.starts.tolist(), part.ends.tolist()
+            for labels, time_ns, start, end in zip(part.labels, first_ns, starts, ends, strict=True):
+                by_labels.setdefault(labels, []).append((time_ns, number, start, end))
+        ordered = sorted(by_labels.items(), key=itemgetter(0))
+        self.labels = [labels for labels, _ in ordered]
+        self._series = [sorted(pieces) for _, pieces in ordered]
+
+    def joined(self) -> Samples:
+        """Return the samples of all series."""
+        return self._join(slice(None))
+
+    def blocks(self) -> Iterator[Samples]:
+        """Yield the samples of consecutive series, in blocks that usually fit in the CPU cache."""
+        series, total = len(self.labels), sum(len(part.values) for part in self._parts)
+        size = max(series * _BLOCK_SAMPLES // max(total, 1), 1)
+        for start in range(0, series, size):
+            yield self._join(slice(start, start + size))
+
+    def _join(self, rows: slice) -> Samples:
+        series = self._series[rows]
+        if not series:
+            return Samples([], np.zeros(1, np.int64), np.empty(0, np.int64), np.empty(0))
+        concatenate = kernel.compiled.concatenate if kernel.IS_COMPILED else _concatenate
+        offsets, time_ms, values, ascends = concatenate(self._parts, series, self._are_ms)
+        samples = Samples(self.labels[rows], offsets, time_ms, values)
+        if ascends:
+            return samples
+        time_ns = time_ms * NS_PER_MS if self._are_ms else concatenate(self._parts, series, True)[1]
+        return _sorted(samples, time_ns, self._allows_conflicts)
 
 
 def _concatenate(

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 
 import numpy as np
 
@@ -10,7 +10,6 @@ from dsdbd.errors import RequestError
 from dsdbd.model.columns import Bools
 from dsdbd.model.field_type import FieldType
 from dsdbd.model.metric_storage import (
-    ESCAPE,
     HISTOGRAM,
     NAME_LABEL,
     STALE,
@@ -19,18 +18,16 @@ from dsdbd.model.metric_storage import (
     stored_name,
 )
 from dsdbd.model.predicate import AllOf, TagEquals, TagPredicate, flattened
-from dsdbd.model.scan import ScanChunk, ScanRequest, SeriesSet, runs_of
-from dsdbd.model.series import parse_key
-from dsdbd.promql.labels import BOUND_LABEL, Labels, Matcher, label_value
+from dsdbd.model.scan import ScanChunk, ScanRequest, runs_of
+from dsdbd.promql.labels import BOUND_LABEL, Labels
 from dsdbd.promql.reading.metric_names import Metric, Source, sources
-from dsdbd.promql.reading.runs import SAMPLE_BYTES, SERIES_COST, Floats, FoundSamples, Runs, labels_of, sample_values
-from dsdbd.promql.reading.selection import INFINITE_BOUND, Selection, inexact, tag_predicate
+from dsdbd.promql.reading.runs import SAMPLE_BYTES, SERIES_COST, Floats, FoundSamples, Runs, sample_values
+from dsdbd.promql.reading.selection import INFINITE_BOUND, Selection, tag_predicate
+from dsdbd.promql.reading.series_labels import series_labels
 from dsdbd.query.cancel import QueryCancelled
 from dsdbd.query.shard_reader import ShardReader
 from dsdbd.storage.nonblocking import check_may_scan
 from dsdbd.system import query_memory
-
-_ESCAPE_BYTES = ESCAPE.encode()
 
 
 class TooManySamples(Exception):
@@ -70,43 +67,28 @@ class SampleScan:
             max_ns=max_ns,
             fields=stored_fields(source, source.metrics, STALE, HISTOGRAM),
         )
-        known: dict[Metric, SeriesLabels] = {}
+        chunks: dict[int, list[ScanChunk]] = {}
         for chunk in reader.scan(request):
-            for metric in source.metrics:
-                series = known.get(metric)
-                if series is None or series.series is not chunk.series:
-                    series = known[metric] = SeriesLabels(chunk.series, metric, source.matchers)
-                self._add(self.found.runs, chunk, series, *sample_values(chunk.fields, metric.field, len(chunk)))
-                marker = chunk.fields.get(HISTOGRAM)
-                if (
-                    marker is not None
-                    and marker.type is FieldType.FLOAT
-                    and (
-                        metric.label == (BOUND_LABEL, INFINITE_BOUND)
-                        or metric.name == original_label(source.measurement)
-                    )
-                ):
-                    self._add(self.found.histograms, chunk, series, marker.values, marker.valid)
-                if 0 < self._max_series < series.count:
-                    raise RequestError(f"max-select-series limit exceeded: ({self._max_series + 1}/{self._max_series})")
+            self._charge(len(chunk) + SERIES_COST * len(chunk.run_starts))
+            chunks.setdefault(id(chunk.series), []).append(chunk)
+        for of_series_set in chunks.values():
+            rows = sorted({row for chunk in of_series_set for row in chunk.run_series.tolist()})
+            if 0 < self._max_series < len(rows):
+                raise RequestError(f"max-select-series limit exceeded: ({self._max_series + 1}/{self._max_series})")
+            for number, metric in enumerate(source.metrics):
+                if number:
+                    self._charge(sum(len(one) + SERIES_COST * len(one.run_starts) for one in of_series_set))
+                labels = series_labels(of_series_set[0].series, rows, metric, source.matchers)
+                self._add_metric(source, metric, of_series_set, dict(zip(rows, labels, strict=True)))
 
-    def _add(
-        self, found: list[Runs], chunk: ScanChunk, series: SeriesLabels, values: Floats, valid: Bools | None
-    ) -> None:
-        """Append the valid samples of a chunk to ``found``."""
-        run_series, starts, time_ns = chunk.run_series, chunk.run_starts, chunk.time_ns
-        if valid is not None:
-            kept, starts = runs_of(valid, starts)
-            run_series, time_ns, values = run_series[kept], time_ns[valid], values[valid]
-        self._charge(len(values) + SERIES_COST * len(starts))
-        ends = np.empty_like(starts)
-        ends[:-1], ends[-1:] = starts[1:], len(values)
-        labels = series.of(run_series.tolist())
-        if not all(labels):
-            kept = np.flatnonzero([bool(one) for one in labels])
-            labels, starts, ends = [one for one in labels if one], starts[kept], ends[kept]
-        if labels:
-            found.append(Runs(labels, starts, ends, np.ascontiguousarray(time_ns), np.ascontiguousarray(values)))
+    def _add_metric(self, source: Source, metric: Metric, chunks: list[ScanChunk], labels: dict[int, Labels]) -> None:
+        for chunk in chunks:
+            self.found.runs += _runs(chunk, labels, *sample_values(chunk.fields, metric.field, len(chunk)))
+            marker = chunk.fields.get(HISTOGRAM)
+            if marker is None or marker.type is not FieldType.FLOAT:
+                continue
+            if metric.label == (BOUND_LABEL, INFINITE_BOUND) or metric.name == original_label(source.measurement):
+                self.found.histograms += _runs(chunk, labels, marker.values, marker.valid)
 
     def _charge(self, cost: int) -> None:
         if self._cancelled():
@@ -118,42 +100,18 @@ class SampleScan:
         query_memory.reserve(self._cost * SAMPLE_BYTES // 2)
 
 
-class SeriesLabels:
-    """Converts the series of a ``SeriesSet`` to the label sets of one metric, each series at most once."""
-
-    def __init__(self, series: SeriesSet, metric: Metric, matchers: Sequence[Matcher]) -> None:
-        self.series = series
-        self._metric = metric
-        self._matchers = matchers
-        self._name_pair = NAME_LABEL, metric.name
-        self._labels: dict[int, Labels] = {}
-
-    @property
-    def count(self) -> int:
-        """The number of series that have been converted."""
-        return len(self._labels)
-
-    def of(self, wanted: Sequence[int]) -> list[Labels]:
-        """Return the labels of the series at the given indices, or an empty tuple for a series that is not selected."""
-        known = self._labels
-        new = [row for row in dict.fromkeys(wanted) if row not in known]
-        if new:
-            series = self.series
-            keys = SeriesSet("", series.all_keys, series.numbers[new], {}).series_keys()
-            known.update(zip(new, map(self._convert, keys), strict=True))
-        return [known[row] for row in wanted]
-
-    def _convert(self, key: bytes) -> Labels:
-        tags, metric = parse_key(key).tags, self._metric
-        is_escaped = _ESCAPE_BYTES in key
-        if tags and tags[0] == self._name_pair and not is_escaped and metric.label is None:
-            return () if metric.has_name_tag is False else tags
-        if metric.has_name_tag not in (None, bool(label_value(tags, NAME_LABEL))):
-            return ()
-        labels = labels_of(tags, metric.name, metric.label)
-        if is_escaped and not all(one.matches(label_value(labels, one.name)) for one in inexact(self._matchers)):
-            return ()
-        return labels
+def _runs(chunk: ScanChunk, by_row: Mapping[int, Labels], values: Floats, valid: Bools | None) -> list[Runs]:
+    """Return the valid samples of a chunk's selected series, if there are any."""
+    run_series, starts, time_ns = chunk.run_series, chunk.run_starts, chunk.time_ns
+    if valid is not None:
+        kept, starts = runs_of(valid, starts)
+        run_series, time_ns, values = run_series[kept], time_ns[valid], values[valid]
+    ends = np.array([*starts[1:].tolist(), len(values)])
+    labels = [by_row[row] for row in run_series.tolist()]
+    if not all(labels):
+        kept = np.flatnonzero([bool(one) for one in labels])
+        labels, starts, ends = [one for one in labels if one], starts[kept], ends[kept]
+    return [Runs(labels, starts, ends, np.ascontiguousarray(time_ns), np.ascontiguousarray(values))] if labels else []
 
 
 def source_predicate(source: Source, *, with_infinite_bound: bool) -> TagPredicate:

@@ -19,7 +19,7 @@ from dsdbd.model.columns import Bools, Int64s
 from dsdbd.model.metric_storage import FIXED_BOUNDS, NAME_LABEL, STALE_NAN_BITS
 from dsdbd.promql.labels import BOUND_LABEL, Labels, Matcher, label_value, with_labels, without_label
 from dsdbd.promql.reading.runs import Floats, FoundSamples, Runs
-from dsdbd.promql.reading.samples import Samples, is_stale, join_runs
+from dsdbd.promql.reading.samples import Samples, SeriesRuns, is_stale
 from dsdbd.promql.reading.selection import Selection
 
 _Series = tuple[Labels, Int64s, Floats]
@@ -76,21 +76,23 @@ def needs_all_bounds(found: FoundSamples, selection: Selection) -> bool:
 
 def selected_samples(
     found: FoundSamples, selection: Selection, charge: Callable[[int], None], *, allows_conflicts: bool = False
-) -> Samples:
-    """Join the runs that the owners have read, complete sparse histograms, and apply the matchers on ``le``.
+) -> SeriesRuns:
+    """Group the runs that the owners have read, complete sparse histograms, and apply the matchers on ``le``.
 
     ``charge`` is called with the total number of samples before they are created, and may raise an error.
     """
-    samples, on_bound = join_runs(found.runs, allows_conflicts=allows_conflicts), selection.on(BOUND_LABEL)
+    samples, on_bound = SeriesRuns(found.runs, allows_conflicts=allows_conflicts), selection.on(BOUND_LABEL)
     if not found.histograms and not on_bound:
         return samples
-    series = _completed(samples, join_runs(found.histograms, allows_conflicts=True), on_bound, charge)
+    series = _completed(
+        samples.joined(), SeriesRuns(found.histograms, allows_conflicts=True).joined(), on_bound, charge
+    )
     runs = [
         Runs([labels], np.array([0]), np.array([len(values)]), time_ms, values)
         for labels, time_ms, values in series
         if len(values) and all(one.matches(label_value(labels, BOUND_LABEL)) for one in on_bound)
     ]
-    return join_runs(runs, allows_conflicts=True, are_ms=True)
+    return SeriesRuns(runs, allows_conflicts=True, are_ms=True)
 
 
 def _completed(

@@ -63,17 +63,27 @@ class SharedRows:
         """Return the distinct IDs of the series that have rows."""
         return np.unique(np.concatenate([self.file.series[places] for _, places in self._columns]))
 
-    def rows_of(self, fields: Container[str] | None = None) -> list[Rows]:
+    def rows_of(self, fields: Container[str] | None = None, series: Int64s | None = None) -> list[Rows]:
         """Return one batch of rows per field, sorted by series and time. Raises CorruptData or OSError.
 
-        If ``fields`` is given, only those fields are read.
+        If ``fields`` is given, only those fields are read. If the ascending IDs ``series`` are given, the rows of other
+        series may be omitted.
         """
         found = []
         for field, places in self._columns:
             if fields is None or field.key in fields:
-                start, stop = self.file.starts[places.start], self.file.starts[places.stop]
-                found.append(self.file.read(int(start), int(stop)).rows(field.key))
+                first, end = (places.start, places.stop) if series is None else self._span(places, series)
+                if first < end:
+                    found.append(
+                        self.file.read(int(self.file.starts[first]), int(self.file.starts[end])).rows(field.key)
+                    )
         return found
+
+    def _span(self, places: slice, series: Int64s) -> tuple[int, int]:
+        """Return the smallest range within the columns of a field that includes the given series."""
+        stored = self.file.series[places]
+        (wanted,) = (series.searchsorted(stored, "right") > series.searchsorted(stored)).nonzero()
+        return (places.start + int(wanted[0]), places.start + int(wanted[-1]) + 1) if len(wanted) else (0, 0)
 
     def blocks(self) -> list[MemoryBlock]:
         """Return the rows as in-memory blocks, reusing blocks still held by a reader. Raises CorruptData or OSError."""

@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from dsdbd.errors import ShardUnavailable
 from dsdbd.model.field_type import FieldType
+from dsdbd.model.predicate import EVERY_SERIES
 from dsdbd.model.scan import ScanChunk, ScanRequest
 from dsdbd.storage.blocks.block import CorruptBlock
 from dsdbd.storage.blocks.rows import Rows, concat_rows
@@ -31,6 +32,8 @@ from dsdbd.system import query_memory
 
 _MIN_SHARDS_FOR_COMBINED_SORT = 4
 _MAX_TABLE_ROWS_FOR_COMBINED_SORT = 1_024
+_MIN_SHARED_ROWS_TO_SELECT = 4_096
+"""The number of rows in a shared segment from which a scan looks up its series first, to read only their rows."""
 _UNSORTED_ROW_BYTES = 32
 _MAX_COMPILED_SCAN_VALUES = 600_000
 """The maximum number of values that a scan may read with the compiled fast path, which copies the data.
@@ -178,7 +181,16 @@ def _pin_shard(state: ShardState, request: ScanRequest, *, among_many: bool, wit
 
 def _shared_rows(state: ShardState, request: ScanRequest) -> tuple[tuple[SharedRows, ...], list[Rows]]:
     wanted = frozenset(request.fields) if request.only_with_values else None
-    shared, parts = state.read_shared(request.measurement, lambda rows: rows.rows_of(wanted))
+
+    def read(rows: SharedRows) -> list[Rows]:
+        if rows.min_ns > request.max_ns or rows.max_ns < request.min_ns:
+            return []
+        if request.predicate == EVERY_SERIES or rows.rows < _MIN_SHARED_ROWS_TO_SELECT:
+            return rows.rows_of(wanted)
+        index = state.catalog.entry(request.measurement).index
+        return rows.rows_of(wanted, index.select(request.predicate) if len(index) <= rows.rows else None)
+
+    shared, parts = state.read_shared(request.measurement, read)
     return shared, [rows for part in parts for rows in part]
 
 

@@ -124,7 +124,7 @@ cdef class SmallScan:
             raise _Declined
 
     cdef add_loose(self, object rows):
-        cdef int64_t count = len(rows.time_ns), row, position, word
+        cdef int64_t count = len(rows.time_ns), row, word, number = -1, position = -1
         cdef int64_t* series = integers(rows.series, count)
         cdef int64_t* times = integers(rows.time_ns, count)
         cdef char* values
@@ -139,7 +139,9 @@ cdef class SmallScan:
             valid = mask(column.valid, count)
             for row in range(count):
                 if self.min_ns <= times[row] <= self.max_ns and (valid == NULL or valid[row]):
-                    position = find(self.wanted, self.series, series[row])
+                    if series[row] != number:
+                        number = series[row]
+                        position = find(self.wanted, self.series, number)
                     if position >= 0:
                         word = values[row] if self.widths[field] == 1 else (<int64_t*> values)[row]
                         self.add_value(position, times[row], word, field)

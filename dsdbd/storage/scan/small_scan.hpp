@@ -59,9 +59,11 @@ public:
         std::sort(slices.begin(), slices.end(), [](const Slice& a, const Slice& b) {
             return a.position != b.position ? a.position < b.position : a.times[0] < b.times[0];
         });
-        std::sort(loose.begin(), loose.end(), [](const Value& a, const Value& b) {
+        const auto precedes = [](const Value& a, const Value& b) {
             return a.position != b.position ? a.position < b.position : a.time < b.time;
-        });
+        };
+        // The values of each shared segment are already sorted, which a merge sort takes advantage of.
+        if (!std::is_sorted(loose.begin(), loose.end(), precedes)) std::stable_sort(loose.begin(), loose.end(), precedes);
         size_t slice = 0, value = 0;
         while (slice < slices.size() || value < loose.size()) {
             const int64_t position = std::min(slice < slices.size() ? slices[slice].position : INT64_MAX,

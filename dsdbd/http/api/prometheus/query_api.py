@@ -206,6 +206,8 @@ def _description(request: ApiRequest) -> str:
 
 def _first_series(value: Samples | Vector, limit: int, notes: set[str]) -> Samples | Vector:
     """Return the first ``limit`` series, adding a warning if there are more."""
+    if isinstance(value, Samples):
+        value = value.pruned()
     if len(value.labels) <= limit:
         return value
     notes.add(_TRUNCATED)
