@@ -41,21 +41,18 @@ def evaluate(
     query: Query, steps: Steps, found: Mapping[Selection, FoundSamples], limit: int, cancelled: Callable[[], bool]
 ) -> Result:
     """Evaluate some steps of a query, holding at most ``limit`` samples. Raises EvaluationError and QueryCancelled."""
-    costs = [one.cost() for one in found.values()]
-    _charge(limit, 0, sum(costs))
-    samples = {
-        selection: selected_samples(runs, selection, partial(_charge, limit, sum(costs) - cost))
-        for (selection, runs), cost in zip(found.items(), costs, strict=True)
-    }
+    samples, used = {}, sum([runs.cost() for runs in found.values()])
+    _charge(limit, 0, used)
+    for selection, runs in found.items():
+        samples[selection] = selected_samples(runs, selection, partial(_charge, limit, used))
     evaluator = Evaluator(query, samples, Budget(cancelled))
     value = evaluator.run(steps)
-    evaluator.notes.update(
-        f'PromQL warning: the histogram "{name}" is stored as a classic histogram; query {name}_bucket, '
-        f"{name}_count or {name}_sum"
-        for selection, runs in found.items()
-        for name in runs.native_histograms
-        if not samples[selection].labels
-    )
+    for selection, runs in found.items():
+        for name in () if samples[selection].labels else runs.native_histograms:
+            evaluator.notes.add(
+                f'PromQL warning: the histogram "{name}" is stored as a classic histogram; query {name}_bucket, '
+                f"{name}_count or {name}_sum"
+            )
     if query.step_ms:
         vector = scalar_vector(value) if isinstance(value, np.ndarray) else value
         assert isinstance(vector, Vector), "a range query is a scalar or an instant vector"

@@ -52,7 +52,7 @@ class PromqlExecutor:
     async def run(self, query: Query, source: Source, cancelled: Cancellation) -> Result:
         """Return the result of a query."""
         steps, slice_samples = query.steps(), self._threads.slice_bytes // SAMPLE_BYTES
-        sliced, done, size, min_size = SlicedResult(), 0, steps.size, _min_slice_size(query)
+        sliced, done, size, min_size = SlicedResult(), 0, steps.size, 1
         while done < steps.size:
             await self._threads.wait_for_turn(cancelled)
             part, points = steps.part(done, size), cancelled.points.used
@@ -62,6 +62,7 @@ class PromqlExecutor:
             except TooLarge:
                 if part.size <= min_size:
                     raise
+                min_size = _min_slice_size(query)
                 size, cancelled.points.used = max(part.size // _SHRINK, min_size), points
                 continue
             if part.size == steps.size:
@@ -90,13 +91,15 @@ class PromqlExecutor:
 
     async def _read(self, selection: Selection, source: Source, limit: int, cancelled: Cancellation) -> FoundSamples:
         """Read the samples of a selection. Raises TooLarge if there are more than ``limit``."""
-        names, times_ns = candidate_measurements(selection) or [], selection.times_ns()
+        names, times_ns = candidate_measurements(selection.exact_names()) or [], selection.times_ns()
         most = max(min(limit, _MAX_RESPONSE_SAMPLES), 1)
         request, points = (
             ReadRequest("samples", *source, [], encode(selection), names, most_rows=most),
             cancelled.points.used,
         )
         responses = await self._gather(request, None, times_ns, cancelled)
+        if len(responses) == 1 and isinstance(responses[0], FoundSamples):
+            return responses[0]
         if not any(isinstance(one, bytes) and not one for one in responses):
             parts = [one for one in responses if isinstance(one, FoundSamples)]
             for data in (one for one in responses if isinstance(one, bytes)):
@@ -128,7 +131,5 @@ class PromqlExecutor:
 
 def _min_slice_size(query: Query) -> int:
     """Return the number of steps that the longest window spans. Shorter slices would mostly read the same samples."""
-    if not query.step_ms:
-        return 1
     window_ms = max((one.max_ms - one.min_ms for one in query.selections(query.steps().part(0, 1))), default=0)
     return max(window_ms // query.step_ms, 1)

@@ -58,12 +58,12 @@ class Evaluator:
     def _value(self, node: tree.Node, steps: Steps) -> Any:
         if isinstance(node, str):
             return node
+        if isinstance(node, tree.Selector):
+            return self._latest(node, steps).pruned()
         self._budget.allocate(1, steps.size)
         value: Vector | Floats
         if isinstance(node, float):
             value = np.full(steps.size, node)
-        elif isinstance(node, tree.Selector):
-            value = self._latest(node, steps)
         elif isinstance(node, tree.Call):
             value = self._call(node, steps)
         elif isinstance(node, tree.Aggregation):

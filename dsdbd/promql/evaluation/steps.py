@@ -30,7 +30,9 @@ class Steps(NamedTuple):
 
     def times_ms(self) -> Int64s:
         """Return all timestamps."""
-        return self.first_ms + np.arange(self.size) * self.step_ms
+        if self.step_ms:
+            return np.arange(self.first_ms, self.first_ms + self.size * self.step_ms, self.step_ms)
+        return np.full(self.size, self.first_ms)
 
     def part(self, start: int, size: int) -> Steps:
         """Return up to ``size`` steps, starting at the index ``start``."""

@@ -51,19 +51,23 @@ class Source(NamedTuple):
     matchers: Sequence[Matcher]
 
 
-def candidate_measurements(selection: Selection) -> list[str] | None:
-    """Return the measurements that can hold the selected metrics, or None if all measurements must be examined."""
-    names = selection.exact_names()
-    if names is None or sum(name.count("_") + 1 for name in names) > _MAX_CANDIDATES:
-        return None
-    found = [name[:at] for name in names for at in range(1, len(name) + 1) if name[at : at + 1] in ("_", "")]
-    return list(dict.fromkeys(map(stored_name, found)))
+def candidate_measurements(names: Sequence[str] | None) -> list[str] | None:
+    """Return the measurements that can hold metrics with these names, or None if all measurements must be examined."""
+    found: dict[str, None] = {}
+    for name in names or ():
+        found[stored_name(name)] = None
+        while (at := name.rfind("_")) > 0:
+            name = name[:at]
+            found[stored_name(name)] = None
+            if len(found) > _MAX_CANDIDATES:
+                return None
+    return None if names is None else list(found)
 
 
 def sources(reader: ShardReader, selection: Selection, *, with_infinite_bound: bool) -> Iterator[Source]:
     """Yield the selected metrics by measurement. ``with_infinite_bound`` is as for ``tag_predicate``."""
-    candidates, on_name = candidate_measurements(selection), selection.on(NAME_LABEL)
-    exact = frozenset(selection.exact_names() or ())
+    names, on_name = selection.exact_names(), selection.on(NAME_LABEL)
+    candidates, exact = candidate_measurements(names), frozenset(names or ())
     for measurement in reader.measurements() if candidates is None else candidates:
         summary = reader.summary(measurement)
         if not summary.fields:

@@ -55,7 +55,7 @@ class FoundSamples(msgspec.Struct):
 
     def cost(self) -> int:
         """Return the number of samples, plus an allowance for the labels."""
-        return sum(len(one.values) + SERIES_COST * len(one.labels) for one in (*self.runs, *self.histograms))
+        return sum([len(one.values) + SERIES_COST * len(one.labels) for one in self.runs + self.histograms])
 
     def size_bytes(self) -> int:
         """Return the approximate size in memory."""

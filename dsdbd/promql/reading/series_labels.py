@@ -15,19 +15,16 @@ from dsdbd.promql.labels import Labels, Matcher, label_value, with_labels
 from dsdbd.promql.reading.metric_names import Metric
 from dsdbd.promql.reading.selection import inexact
 
+_ESCAPE_BYTES = ESCAPE.encode()
 _MIN_SERIES_PER_TAG = 8
 """The number of series per tag key from which reading the tag columns is faster than parsing the series keys."""
 
 
 def labels_of(tags: Labels, name: str, extra: tuple[str, str] | None = None) -> Labels:
     """Return the labels of a stored series as part of the metric ``name``, which replaces the tag ``__name__``."""
-    if _is_escaped(tags):
+    if ESCAPE in "".join(map("".join, tags)):
         tags = tuple([(original_label(key), original_label(value)) for key, value in tags])
     return with_labels(tags, ((NAME_LABEL, name),) if extra is None else ((NAME_LABEL, name), extra))
-
-
-def _is_escaped(tags: Labels) -> bool:
-    return ESCAPE in "".join(map("".join, tags))
 
 
 def series_labels(series: SeriesSet, rows: list[int], metric: Metric, matchers: Sequence[Matcher]) -> list[Labels]:
@@ -39,15 +36,21 @@ def series_labels(series: SeriesSet, rows: list[int], metric: Metric, matchers: 
         labels = _from_columns(series, rows, metric)
         if labels is not None:
             return labels
-    keys = SeriesSet("", series.all_keys, series.numbers[rows], {}).series_keys()
-    return [_from_tags(parse_key(key).tags, metric, matchers) for key in keys]
+    if len(rows) < _MIN_SERIES_PER_TAG:
+        keys = [series.all_keys[int(series.numbers[row])] for row in rows]
+    else:
+        keys = SeriesSet("", series.all_keys, series.numbers[rows], {}).series_keys()
+    return [_from_key(key, metric, matchers) for key in keys]
 
 
-def _from_tags(tags: Labels, metric: Metric, matchers: Sequence[Matcher]) -> Labels:
+def _from_key(key: bytes, metric: Metric, matchers: Sequence[Matcher]) -> Labels:
+    tags, is_escaped = parse_key(key).tags, _ESCAPE_BYTES in key
+    if not is_escaped and metric.label is None and tags[:1] == ((NAME_LABEL, metric.name),):
+        return () if metric.has_name_tag is False else tags
     if metric.has_name_tag is not None and metric.has_name_tag != bool(label_value(tags, NAME_LABEL)):
         return ()
     labels = labels_of(tags, metric.name, metric.label)
-    if _is_escaped(tags) and not all(one.matches(label_value(labels, one.name)) for one in inexact(matchers)):
+    if is_escaped and not all(one.matches(label_value(labels, one.name)) for one in inexact(matchers)):
         return ()
     return labels
 

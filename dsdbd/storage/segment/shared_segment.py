@@ -323,6 +323,11 @@ class SharedSegment:
 
     def _groups(self, first: int, last: int, *, keep: bool) -> Iterator[Sequence[Any]]:
         """Yield the timestamp, version, value and string arrays for each row group from ``first`` to ``last``."""
+        if last - first == 1:
+            arrays = [self._cache.find(self._id, name, first) for name in _CACHED_ARRAY_NAMES]
+            if all(arrays):
+                yield [found.column.values for found in arrays if found]
+                return
         wanted = list(range(first, last))
         cached = [self._cache.get(self._id, name, wanted) for name in _CACHED_ARRAY_NAMES]
         missing = [group for group in wanted if any(group not in found for found in cached)]
