@@ -14,7 +14,7 @@ from dsdbd.model.point_sets import times_of
 MAX_LINE_BYTES = 1 << 20
 """The maximum line length that the server accepts."""
 
-_KEY = rb"[^\\\n ]*+(?:\\[\s\S][^\\\n ]*+)*+"
+_KEY = rb"[^\\\n ]*+(?:\\++[\s\S][^\\\n ]*+)*+"
 _FIELDS = rb'(?:[^\\\n=]++|=(?!")|="(?:[^"\\]++|\\[\s\S])*+"|\\[\s\S])*+'
 _LINE = re.compile(rb"[ \t\0]*+(?:#[^\n]*+|" + _KEY + _FIELDS + rb")\n")
 _TIMED = re.compile(rb" -?[0-9]++ *+\r?\Z")

@@ -10,7 +10,7 @@ from dsdb_cli.importing.lines import complete_lines, each_line, parse_plain, wit
 from dsdbd.model.line_protocol.line_reader import numbered_lines
 from tests.helpers.examples import examples
 
-_GOOD = ('m v="a\n#b\r\n" 1', "m\\ n v=1 2", "# it's \"", "", 'm,t=" v=1i 3', "m v=1\r")
+_GOOD = ('m v="a\n#b\r\n" 1', "m\\ n v=1 2", "# it's \"", "", 'm,t=" v=1i 3', "m v=1\r", r'm,a=\\ x,b=" v=1 4')
 _PIECES = (
     "m",
     "m,a=b",
