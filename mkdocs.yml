@@ -36,6 +36,7 @@ nav:
           - guides/export.md
       - Query data:
           - guides/sql.md
+          - guides/promql.md
           - guides/python.md
           - guides/spark.md
           - guides/slow-queries.md

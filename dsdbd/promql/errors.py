@@ -9,6 +9,7 @@ class EvaluationError(RequestError):
     """A valid query cannot be evaluated on the stored data."""
 
     http_status = 422
+    code = "evaluation_failed"
 
 
 class TooLarge(EvaluationError):
