@@ -1,5 +1,5 @@
 # cython: language_level=3, boundscheck=False, wraparound=False
-"""The compiled versions of ``Samples.divide``, ``Samples.concat``, ``have_first_types`` and ``PlainKeyNumbers``.
+"""The compiled versions of the loops over the samples, series and fields of a write.
 
 They avoid NumPy's fixed overhead for small writes, and never release the GIL, which is slow to reacquire.
 """
@@ -23,6 +23,8 @@ from dsdbd.model.words import NO_TEXTS
 
 cdef extern from *:
     void prefetch "__builtin_prefetch"(const void*) noexcept nogil
+    bint is_bytes "PyBytes_CheckExact"(PyObject*) noexcept
+    Py_hash_t python_hash "PyObject_Hash"(PyObject*) except -1
 
 cdef object _frombuffer = np.frombuffer
 cdef object _INT64 = np.dtype(np.int64), _INT32 = np.dtype(np.int32), _BOOL = np.dtype(np.bool_)
@@ -166,6 +168,21 @@ def concat_samples(parts):
     return Samples(keys, list(fields), key_of, field_of, time_ns, words, NO_TEXTS, begins if has_begins else None)
 
 
+def pack_columns(samples, const int64_t[:] fields not None, const int64_t[:] series not None):
+    """Return the column ID of each sample as int64[n], given the IDs of ``samples.fields`` and ``samples.keys``."""
+    cdef const int32_t[:] key_of = samples.key_of, field_of = samples.field_of
+    cdef Py_ssize_t at
+    if key_of.shape[0] != field_of.shape[0]:
+        raise ValueError("the columns have different lengths")
+    result = np.empty(key_of.shape[0], _INT64)
+    cdef int64_t[::1] columns = result
+    for at in range(key_of.shape[0]):
+        if not 0 <= key_of[at] < series.shape[0] or not 0 <= field_of[at] < fields.shape[0]:
+            raise ValueError("a sample has no key or field")
+        columns[at] = fields[field_of[at]] << 32 | series[key_of[at]]
+    return result
+
+
 def match_schema(fields, tuple buckets not None):
     """Return True if all fields have their registered types, and no field of their measurements has changed its type.
 
@@ -249,8 +266,8 @@ cdef class CompiledKeyNumbers:
         for key, number in pairs:
             if 2 * self.count >= self.slots.size():
                 self._grow()
-            code = _hash_of(key)
-            slot = self._slot_of(key, code)
+            code = _hash_of(<PyObject*>key)
+            slot = self._slot_of(<PyObject*>key, code)
             if slot.key == NULL:
                 Py_INCREF(key)
                 slot.key, slot.hash = <PyObject*>key, code
@@ -258,9 +275,10 @@ cdef class CompiledKeyNumbers:
             slot.number = number
 
     def find(self, keys):
-        """Return the ID of each key as int64[n], with -1 for a key that is not in the table."""
+        """Return the ID of each key as int64[n], and the number of unknown keys, whose ID is -1."""
+        # The loops borrow the keys, because changing a reference count would move the key between the cores' caches.
         cdef list wanted = keys if type(keys) is list else list(keys)
-        cdef Py_ssize_t start = 0, stop, at, count = len(wanted)
+        cdef Py_ssize_t start = 0, stop, at, unknown = 0, count = len(wanted)
         result = np.empty(count, _INT64)
         cdef int64_t[::1] numbers = result
         cdef uint32_t[_BLOCK] codes
@@ -271,21 +289,22 @@ cdef class CompiledKeyNumbers:
             for at in range(stop, min(stop + _BLOCK, count)):
                 prefetch(PyList_GET_ITEM(wanted, at))
             for at in range(start, stop):
-                codes[at - start] = _hash_of(wanted[at])
+                codes[at - start] = _hash_of(PyList_GET_ITEM(wanted, at))
                 prefetch(&self.slots[codes[at - start] & mask])
             for at in range(start, stop):
                 prefetch(self.slots[codes[at - start] & mask].key)
             for at in range(start, stop):
-                slot = self._slot_of(wanted[at], codes[at - start])
+                slot = self._slot_of(PyList_GET_ITEM(wanted, at), codes[at - start])
                 numbers[at] = -1 if slot.key == NULL else <int64_t>slot.number
+                unknown += slot.key == NULL
             start = stop
-        return result
+        return result, unknown
 
-    cdef _Slot* _slot_of(self, bytes key, uint32_t code) except NULL:
+    cdef _Slot* _slot_of(self, PyObject* key, uint32_t code) except NULL:
         """Return the slot that holds a key, or the free slot in which the key belongs."""
         cdef size_t mask = self.slots.size() - 1, at = code & mask
         cdef _Slot* slot = &self.slots[at]
-        while slot.key != NULL and slot.key != <PyObject*>key and (slot.hash != code or <bytes>slot.key != key):
+        while slot.key != NULL and slot.key != key and (slot.hash != code or <bytes>slot.key != <bytes>key):
             at = (at + 1) & mask
             slot = &self.slots[at]
         return slot
@@ -307,8 +326,8 @@ cdef class CompiledKeyNumbers:
             Py_XDECREF(slot.key)
 
 
-cdef inline uint32_t _hash_of(bytes key) except? 0:
+cdef inline uint32_t _hash_of(PyObject* key) except? 0:
     """Return the low bits of Python's hash, which has a secret seed and is cached in the key."""
-    if key is None:
+    if not is_bytes(key):
         raise TypeError("a series key must be bytes")
-    return <uint32_t>hash(key)
+    return <uint32_t>python_hash(key)

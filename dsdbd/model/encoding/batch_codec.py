@@ -192,7 +192,8 @@ def encode_batch(batch: Batch, *, may_pack: bool = False) -> bytes:
     not.
     """
     if type(batch.points) is Samples:
-        item = _WirePoints("", list(batch.points.keys), encode_samples(batch.points))
+        keys = batch.points.keys
+        item = _WirePoints("", keys if type(keys) is list else list(keys), encode_samples(batch.points))
         encoded = _encoder.encode(_WireBatch(_FORMAT_SAMPLES, batch.version, [item]))
         should_compress = len(encoded) >= _MIN_SAMPLES_BYTES_TO_COMPRESS
     else:

@@ -11,6 +11,15 @@ from dsdbd.model.samples import Samples
 from dsdbd.storage.blocks.value_table import ValueTable, column_numbers
 from dsdbd.storage.catalog.series_catalog import SeriesCatalog
 
+try:
+    from dsdbd.model.compiled_samples import pack_columns
+except ImportError:
+
+    def pack_columns(samples: Samples, fields: Int64s, series: Int64s) -> Int64s:
+        """Return the column ID of each sample, given the IDs of ``samples.fields`` and ``samples.keys``."""
+        return column_numbers(fields[samples.field_of], series[samples.key_of])
+
+
 _PREASSIGN_THRESHOLD_KEYS = 1_024
 """A write with more series or fields than this gets its series and field IDs before it is applied to a shard.
 
@@ -25,8 +34,9 @@ def field_numbers(samples: Samples, catalog: SeriesCatalog) -> Int64s:
 
 def values_of(samples: Samples, fields: Int64s, version: int, catalog: SeriesCatalog) -> ValueTable:
     """Convert samples to a ``ValueTable``, given the catalog IDs of their fields."""
-    columns = column_numbers(fields[samples.field_of], _series_numbers(samples, catalog)[samples.key_of])
-    versions = np.full(len(columns), version, np.int64)
+    columns = pack_columns(samples, fields, _series_numbers(samples, catalog))
+    versions = np.empty(len(columns), np.int64)
+    versions.fill(version)
     return ValueTable(columns, samples.time_ns, versions, samples.words, samples.texts)
 
 

@@ -229,8 +229,8 @@ class SeriesCatalog:
         agents write the same series repeatedly.
         """
         known = self._numbers
-        numbers = known.find(keys)
-        if not len(numbers) or numbers.item(numbers.argmin()) >= 0:
+        numbers, unknown_count = known.find(keys)
+        if not unknown_count:
             return numbers
         unknown = np.flatnonzero(numbers < 0)
         new: dict[str, list[int]] = {}

@@ -26,16 +26,17 @@ class KeyCache(Protocol):
 class KeyNumbers(KeyCache, Protocol):
     """A thread-safe map from series keys to series IDs."""
 
-    def find(self, keys: Sequence[bytes]) -> Int64s:
-        """Return the ID of each key, with -1 for a key that is not in the map. The caller may modify the result."""
+    def find(self, keys: Sequence[bytes]) -> tuple[Int64s, int]:
+        """Return a new array with the ID of each key, and the number of unknown keys, whose ID is -1."""
 
 
 class PlainKeyNumbers(dict[bytes, int]):
     """The implementation of ``KeyNumbers`` that is used if the compiled extension is not built."""
 
-    def find(self, keys: Sequence[bytes]) -> Int64s:
-        """Return the ID of each key, with -1 for a key that is not in the map."""
-        return np.fromiter(map(self.get, keys, repeat(-1)), np.int64, len(keys))
+    def find(self, keys: Sequence[bytes]) -> tuple[Int64s, int]:
+        """Return a new array with the ID of each key, and the number of unknown keys, whose ID is -1."""
+        numbers = np.fromiter(map(self.get, keys, repeat(-1)), np.int64, len(keys))
+        return numbers, int(np.count_nonzero(numbers < 0))
 
 
 new_key_numbers: Callable[[], KeyNumbers]

@@ -164,7 +164,9 @@ class HeadValues:
             is_new = known[np.minimum(positions, len(known) - 1)] != columns if len(known) else positions == 0
             if is_new.any():
                 check_may_scan(len(known))
-                new = np.unique(columns[is_new])
+                # Writes wait for this method, and sorting is several times faster than the hash table of ``np.unique``.
+                new = np.sort(columns[is_new])
+                new = new[np.append(True, new[1:] != new[:-1])]
                 at = known.searchsorted(new)
                 known = np.insert(known, at, new)
                 first_ns, last_ns = np.insert(first_ns, at, MAX_NS), np.insert(last_ns, at, MIN_NS)
