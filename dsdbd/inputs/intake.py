@@ -77,17 +77,17 @@ class Intake:
 
     async def decode(self, read: Callable[[], Parsed], size_bytes: int, inline_bytes: int = INLINE_BYTES) -> Parsed:
         """Call ``read`` to decode a body, in a thread if the body exceeds ``inline_bytes``. Raises DSDBError."""
-
-        def work() -> Parsed:
-            parsed = read()
-            if parsed.rows:
-                check_cardinality(self._node.memory, parsed.points)
-            return parsed
-
         if size_bytes <= inline_bytes:
-            return work()
+            return self.decode_inline(read)
         await wait_for_memory(self._node)
-        return await asyncio.get_running_loop().run_in_executor(self._threads, work)
+        return await asyncio.get_running_loop().run_in_executor(self._threads, self.decode_inline, read)
+
+    def decode_inline(self, read: Callable[[], Parsed]) -> Parsed:
+        """Call ``read`` to decode a body in the current thread. Raises DSDBError."""
+        parsed = read()
+        if parsed.rows:
+            check_cardinality(self._node.memory, parsed.points)
+        return parsed
 
     async def store(self, parsed: Parsed, destination: Destination, sender: str) -> list[DroppedPoints]:
         """Store the points, wait until they are durable on enough shard owners, and return any dropped points.

@@ -412,10 +412,10 @@ class FastPathConnection(asyncio.Protocol):
         except DSDBError as error:
             self._respond(error)
             return
-        coalescer = self._path.handler.coalescer
-        if not (head.headers.packed or head.headers.has_samples) and coalescer.accepts(body):
-            coalescer.add(head.line.target, body, self._sender, self._respond)
-        else:
+        handler, target, has_samples = self._path.handler, head.line.target, head.headers.has_samples
+        if not (head.headers.packed or has_samples) and handler.coalescer.accepts(body):
+            handler.coalescer.add(target, body, self._sender, self._respond)
+        elif not (has_samples and handler.add_samples(body, target, self._sender, self._path.samples, self._respond)):
             self._task = asyncio.get_running_loop().create_task(self._store(head, body))
 
     async def _store(self, head: RequestHead, body: bytes) -> None:

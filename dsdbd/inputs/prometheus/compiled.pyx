@@ -59,6 +59,12 @@ cdef size_t _SERIES_AT_ONCE = 10_000
 """The GIL is released briefly after this many series, so that other threads can run."""
 cdef size_t _BLOCK_SERIES = 64
 """The number of series that are looked up together."""
+cdef object _frombuffer = np.frombuffer
+cdef object _INT32 = np.dtype(np.int32), _INT64 = np.dtype(np.int64), _FLOAT64 = np.dtype(np.float64)
+
+
+cdef inline bytes _buffer(size_t size):
+    return PyBytes_FromStringAndSize(NULL, size)
 
 
 cdef class _Generation:
@@ -125,11 +131,14 @@ cdef class RequestReader:
         cdef object last = None, field, marker
         cdef _Generation searched = self.recent
         count = request.samples.size()
-        key_of, field_of, number_of = [np.empty(count, np.int32) for _ in range(3)]
-        time_ns, values = np.empty(count, np.int64), np.empty(count, np.float64)
-        cdef int32_t[::1] keys_at = key_of, fields_at = field_of, numbers_at = number_of
-        cdef int64_t[::1] times_at = time_ns
-        cdef double[::1] values_at = values
+        # Bytes are cheaper to create and to access than arrays.
+        key_of, field_of, number_of = _buffer(count * 4), _buffer(count * 4), _buffer(count * 4)
+        time_ns, values = _buffer(count * 8), _buffer(count * 8)
+        cdef int32_t* keys_at = <int32_t*>PyBytes_AS_STRING(key_of)
+        cdef int32_t* fields_at = <int32_t*>PyBytes_AS_STRING(field_of)
+        cdef int32_t* numbers_at = <int32_t*>PyBytes_AS_STRING(number_of)
+        cdef int64_t* times_at = <int64_t*>PyBytes_AS_STRING(time_ns)
+        cdef double* values_at = <double*>PyBytes_AS_STRING(values)
         for number in range(request.series.size()):
             series = &request.series[number]
             at, end = end, end + series.samples
@@ -172,7 +181,13 @@ cdef class RequestReader:
                 with nogil:
                     pass
         return PlainSamples(
-            keys, fields, key_of[:stored], field_of[:stored], number_of[:stored], time_ns[:stored], values[:stored],
+            keys,
+            fields,
+            _frombuffer(key_of, _INT32, stored),
+            _frombuffer(field_of, _INT32, stored),
+            _frombuffer(number_of, _INT32, stored),
+            _frombuffer(time_ns, _INT64, stored),
+            _frombuffer(values, _FLOAT64, stored),
             others,
         )
 

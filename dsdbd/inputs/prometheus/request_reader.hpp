@@ -141,8 +141,20 @@ public:
     }
 
 private:
+    // Returns the size of the labels at the start of a series that are shorter than 128 bytes, as nearly all are.
+    static size_t short_labels_size(string_view text) {
+        size_t size = 0;
+        while (size + 2 <= text.size() && text[size] == (1 << 3 | BYTES)) {
+            const size_t length = static_cast<unsigned char>(text[size + 1]);
+            if (length >= 0x80 || size + 2 + length > text.size()) break;
+            size += 2 + length;
+        }
+        return size;
+    }
+
     bool read_series(string_view text, int64_t most_ms, string_view& labels) {
-        Message message(text);
+        labels = text.substr(0, short_labels_size(text));
+        Message message(text.substr(labels.size()));
         Field field;
         while (message.next(field)) {
             if (field.number == 1) {
@@ -160,7 +172,7 @@ private:
         return !message.is_broken();
     }
 
-    bool read_sample(string_view text, int64_t most_ms) {
+    [[gnu::always_inline]] bool read_sample(string_view text, int64_t most_ms) {
         Message message(text);
         Field field;
         Sample sample;

@@ -81,7 +81,7 @@ _MIN_SAMPLES_BYTES_TO_COMPRESS = 4 << 10
 
 Samples shrink by 75% or more, because series share most of their tags.
 """
-MAX_BYTES_TO_COMPRESS = 1 << 20
+_MAX_BYTES_TO_COMPRESS = 1 << 20
 """The maximum size of a batch to compress.
 
 Larger batches remain uncompressed, because queues rely on the encoded size to bound their memory.
@@ -203,7 +203,7 @@ def encode_batch(batch: Batch, *, may_pack: bool = False) -> bytes:
         should_compress = len(items) >= _MIN_TABLES_TO_COMPRESS and len(encoded) <= _MAX_TABLE_BYTES_TO_COMPRESS * len(
             items
         )
-    if not may_pack or not should_compress or len(encoded) > MAX_BYTES_TO_COMPRESS:
+    if not may_pack or not should_compress or len(encoded) > _MAX_BYTES_TO_COMPRESS:
         return encoded
     packed = len(encoded).to_bytes(4, "little") + _lz4.compress(encoded, asbytes=True)
     return _encoder.encode(_WireBatch(_FORMAT_COMPRESSED, batch.version, [_WirePoints("", [], packed)]))
@@ -212,7 +212,7 @@ def encode_batch(batch: Batch, *, may_pack: bool = False) -> bytes:
 def _decompress(table: bytes) -> bytes:
     """Decompress the payload of a compressed batch. Raises CorruptData or OSError if it is invalid."""
     size = int.from_bytes(table[:4], "little")
-    if size > MAX_BYTES_TO_COMPRESS:
+    if size > _MAX_BYTES_TO_COMPRESS:
         raise CorruptData(f"compressed batch declares an invalid size of {size} bytes")
     unpacked: bytes = _lz4.decompress(table[4:], decompressed_size=size, asbytes=True)
     return unpacked

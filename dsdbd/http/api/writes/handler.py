@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from typing import TYPE_CHECKING
 
 import structlog
@@ -28,7 +29,9 @@ if TYPE_CHECKING:
     from dsdbd.cluster.local_node import LocalNode
     from dsdbd.cluster.metadata_catch_up import MetadataCatchUp
     from dsdbd.coordinator.writes.field_types import DroppedPoints
+    from dsdbd.http.api.writes.coalescer import Done
     from dsdbd.http.api.writes.formats import Target
+    from dsdbd.http.api.writes.sample_coalescer import Result
     from dsdbd.http.auth.authorizer import Authorizer
     from dsdbd.http.auth.credentials import HasCredentials
     from dsdbd.http.server.request_stats import RequestStats
@@ -136,6 +139,36 @@ class WriteHandler:
         else:
             body_format.check(*await self.store_valid(body, target, sender, body_format))
 
+    def add_samples(self, body: bytes, target: Target, sender: str, body_format: BodyFormat, done: Done) -> bool:
+        """Do what ``store`` does for a small remote write, but without the overhead of a task.
+
+        ``done`` is called with None or with the error, but never before this method returns. Returns False, with no
+        side effects, if the body must be passed to ``store`` instead.
+        """
+        if len(body) > body_format.inline_bytes or body.startswith(GZIP_MAGIC):
+            return False
+        try:
+            parsed = self.intake.decode_inline(lambda: body_format.read(body, "", target, self._node.clock.now_ns()))
+        except Exception as error:  # the client gets a response in every case
+            asyncio.get_running_loop().call_soon(done, error)
+            return True
+
+        def finish(result: Result) -> None:
+            if isinstance(result, Exception):
+                self._stats.count_points(0, failed=parsed.rows)
+                done(result)
+                return
+            self._count_points(parsed, result)
+            try:
+                body_format.check(parsed, result)
+            except DSDBError as error:
+                done(error)
+            else:
+                done(None)
+
+        self._samples.add(parsed, target, sender, finish)
+        return True
+
     async def _store_lines(self, body: bytes, target: Target, sender: str, now_ns: int) -> None:
         LINE_PROTOCOL.check(*await self.store_valid(body, target, sender, now_ns=now_ns))
 
@@ -175,6 +208,9 @@ class WriteHandler:
         except Exception:
             self._stats.count_points(0, failed=parsed.rows)
             raise
-        lost = sum(drop.count for drop in dropped)
-        self._stats.count_points(parsed.rows - lost, dropped=lost + parsed.conflict_count)
+        self._count_points(parsed, dropped)
         return parsed, dropped
+
+    def _count_points(self, parsed: Parsed, dropped: list[DroppedPoints]) -> None:
+        lost = sum([drop.count for drop in dropped])
+        self._stats.count_points(parsed.rows - lost, dropped=lost + parsed.conflict_count)

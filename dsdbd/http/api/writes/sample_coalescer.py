@@ -16,15 +16,19 @@ import structlog
 from dsdbd.coordinator.writes.points_writer import CombinedWriteOutcome
 from dsdbd.errors import OutcomeUnknown
 from dsdbd.http.api.writes.group_queue import GroupQueue, after_unknown_outcome
-from dsdbd.model.encoding.batch_codec import MAX_BYTES_TO_COMPRESS
 from dsdbd.model.encoding.samples_codec import estimate_encoded_bytes
 from dsdbd.model.line_protocol.parsed import Parsed
 from dsdbd.model.samples import Samples
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from dsdbd.coordinator.writes.field_types import DroppedPoints
     from dsdbd.http.api.writes.formats import Target
     from dsdbd.inputs.intake import Intake
+
+    Result = list[DroppedPoints] | Exception
+    """The points that a write dropped, or its error."""
 
 try:
     from dsdbd.model.compiled_samples import concat_samples
@@ -32,26 +36,20 @@ except ImportError:
     concat_samples = Samples.concat
 
 log = structlog.get_logger("http")
-_MAX_GROUP_BYTES = MAX_BYTES_TO_COMPRESS * 7 // 8
-"""The maximum estimated size of a group's encoded samples. A larger batch might not be compressed."""
-_MAX_SAMPLES = 4_096
-"""The maximum number of samples in a request that is coalesced. Larger requests have negligible fixed costs."""
+_MAX_GROUP_BYTES = 400 << 10
+"""The maximum estimated size of a group's encoded samples, which is enough for about 2,000 samples.
+
+A larger group would take in the requests of all connections, and leave none to parse while it waits for the disk.
+"""
+_MAX_ROWS = 4_096
+"""The number of points above which ``store`` does not coalesce a request, because its fixed costs are negligible."""
 
 
 class _Write(msgspec.Struct):
     parsed: Parsed
     samples: Samples
     sender: str
-    result: asyncio.Future[list[DroppedPoints]]
-
-    def finish(self, result: list[DroppedPoints] | Exception) -> None:
-        """Report the dropped points or the error, unless the request has been cancelled."""
-        if self.result.done():
-            return
-        if isinstance(result, Exception):
-            self.result.set_exception(result)
-        else:
-            self.result.set_result(result)
+    finish: Callable[[Result], None]
 
 
 class SampleCoalescer:
@@ -64,16 +62,24 @@ class SampleCoalescer:
         self._intake = intake
         self._queue: GroupQueue[_Write] = GroupQueue(self._store_group, _MAX_GROUP_BYTES)
 
+    def add(self, parsed: Parsed, target: Target, sender: str, finish: Callable[[Result], None]) -> None:
+        """Queue float samples for writing, and call ``finish`` with the result after this method has returned."""
+        samples = parsed.points
+        if not parsed.rows:
+            asyncio.get_running_loop().call_soon(finish, [])
+            return
+        assert type(samples) is Samples, "remote writes are parsed into samples"
+        self._queue.add(target, _Write(parsed, samples, sender, finish), estimate_encoded_bytes(samples))
+
     async def store(self, parsed: Parsed, target: Target, sender: str) -> list[DroppedPoints]:
-        """Store points that have only float fields. The result and the errors are the same as for ``Intake.store``."""
-        points = parsed.points
-        if type(points) is Samples and 0 < len(points.words) <= _MAX_SAMPLES:
-            size_bytes = estimate_encoded_bytes(points)
-            if size_bytes <= _MAX_GROUP_BYTES // 2:
-                result: asyncio.Future[list[DroppedPoints]] = asyncio.get_running_loop().create_future()
-                self._queue.add(target, _Write(parsed, points, sender, result), size_bytes)
-                return await result
-        return await self._intake.store(parsed, target.destination, sender)
+        """Store float samples. The result and the errors are the same as for ``Intake.store``."""
+        if parsed.rows > _MAX_ROWS:
+            return await self._intake.store(parsed, target.destination, sender)
+        finished: asyncio.Future[Result] = asyncio.get_running_loop().create_future()
+        self.add(parsed, target, sender, lambda result: None if finished.done() else finished.set_result(result))
+        if isinstance(result := await finished, Exception):
+            raise result
+        return result
 
     async def _store_group(self, target: Target, group: list[_Write]) -> None:
         if len(group) == 1:
@@ -101,6 +107,8 @@ class SampleCoalescer:
 
     async def _store_separately(self, target: Target, write: _Write, before: CombinedWriteOutcome) -> None:
         try:
-            write.finish(await self._intake.store(write.parsed, target.destination, write.sender))
+            dropped = await self._intake.store(write.parsed, target.destination, write.sender)
         except Exception as error:  # the client gets a response in every case
             write.finish(after_unknown_outcome(error) if before is CombinedWriteOutcome.MAYBE_STORED else error)
+        else:
+            write.finish(dropped)
