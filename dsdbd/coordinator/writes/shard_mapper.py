@@ -28,8 +28,10 @@ if TYPE_CHECKING:
 
 try:
     from dsdbd.model.compiled_samples import divide_samples, match_schema
+
+    _IS_COMPILED = True
 except ImportError:
-    match_schema = None  # type: ignore[assignment]
+    _IS_COMPILED = False
 
     def divide_samples(samples: Samples, part_of: Int64s) -> list[tuple[int, Samples]]:
         """Split a table of field values by the partition numbers in ``part_of``, and return (number, table) pairs."""
@@ -54,7 +56,7 @@ def have_first_types(points: Sequence[Points], policy: RetentionPolicy) -> bool:
 
     A field with several types needs a further check, because the valid type depends on the shard group.
     """
-    if match_schema is not None and type(points) is Samples:
+    if _IS_COMPILED and type(points) is Samples:
         return match_schema(points.fields, policy.schema.buckets)
     # Cache schema lookups, because one measurement can have thousands of fields.
     schemas: dict[str, Mapping[str, FieldType]] = {}
