@@ -140,7 +140,7 @@ def test_native_histogram_is_stored_as_classic_series(version: int) -> None:
     parsed = read(version, sent)
     assert rows(parsed) == [
         ("rpc_bucket,__name__=rpc_bucket,job=a,le=+Inf", TIME_MS, 1.0),
-        ("rpc_bucket,__name__=rpc_bucket,job=a,le=+Inf __histogram__", TIME_MS, 1.0),
+        ("rpc_bucket,__name__=rpc_bucket,job=a,le=+Inf __histogram__", TIME_MS, 3.0),  # the number of buckets
         ("rpc_bucket,__name__=rpc_bucket,job=a,le=0.5", TIME_MS, 0.0),
         ("rpc_bucket,__name__=rpc_bucket,job=a,le=1", TIME_MS, 1.0),
         ("rpc_count,__name__=rpc_count,job=a", TIME_MS, 1.0),
