@@ -25,7 +25,8 @@ def minimise_error(list series, list start, double epsilon, int most_steps, chec
     cdef int step = 0
     cdef cbool found = False
     try:
-        simplex = new Simplex(fitted[0], point)
+        with nogil:  # This fits the series once per parameter, which takes seconds for a long season.
+            simplex = new Simplex(fitted[0], point)
         while step < most_steps and not found:
             check()
             with nogil:
