@@ -71,6 +71,24 @@ inline void last_values(Samples samples, Windows windows, double* results, uint8
         });
 }
 
+// The sum of a queue of values, in amortized constant time. Subtracting removed values would leave rounding errors.
+class QueueSum {
+   public:
+    void push(double value) { newer_.push_back(value), newer_sum_ += value; }
+    void pop() {
+        if (older_sums_.empty()) {
+            for (double sum = 0; !newer_.empty(); newer_.pop_back()) older_sums_.push_back(sum += newer_.back());
+            newer_sum_ = 0;
+        }
+        older_sums_.pop_back();
+    }
+    double sum() const { return (older_sums_.empty() ? 0 : older_sums_.back()) + newer_sum_; }
+
+   private:
+    std::vector<double> newer_, older_sums_;
+    double newer_sum_ = 0;
+};
+
 // Computes rate, increase and delta.
 inline void extrapolated(Samples samples, Windows windows, bool is_counter, bool per_second, double* results,
                          uint8_t* present) {
@@ -81,14 +99,16 @@ inline void extrapolated(Samples samples, Windows windows, bool is_counter, bool
         resets.clear();
         for (int64_t at = samples.offsets[row]; is_counter && at + 1 < samples.offsets[row + 1]; ++at)
             if (values[at + 1] < values[at]) resets.push_back(at);
-        size_t next_reset = 0;
+        QueueSum before_resets;  // holds the values of the resets from `removed` up to `added`
+        size_t removed = 0, added = 0;
         each_window(samples, windows, row, [&](int64_t cell, int64_t first, int64_t end, int64_t end_ms) {
             present[cell] = end - first >= 2;
             results[cell] = 0;
             if (end - first < 2) return;
             double change = values[end - 1] - values[first];
-            while (next_reset < resets.size() && resets[next_reset] < first) ++next_reset;
-            for (size_t at = next_reset; at < resets.size() && resets[at] < end - 1; ++at) change += values[resets[at]];
+            for (; added < resets.size() && resets[added] < end - 1; ++added) before_resets.push(values[resets[added]]);
+            for (; removed < added && resets[removed] < first; ++removed) before_resets.pop();
+            if (removed < added) change += before_resets.sum();
             const int64_t first_ms = samples.time_ms[first], last_ms = samples.time_ms[end - 1];
             const double sampled_s = double(last_ms - first_ms) / 1000;
             const double interval_s = sampled_s / double(end - 1 - first);

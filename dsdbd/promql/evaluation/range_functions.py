@@ -121,6 +121,7 @@ def _extrapolating(*, is_counter: bool, per_second: bool) -> WindowFunction:
     return WindowFunction(
         partial(_extrapolated, is_counter=is_counter, per_second=per_second),
         min_samples=2,
+        reads_all=is_counter,
         natively=lambda *windows: kernel.compiled.extrapolated(*windows, is_counter=is_counter, per_second=per_second),
     )
 
