@@ -22,7 +22,8 @@ _EXPERIMENTAL_FUNCTIONS = frozenset(
         "ts_of_min_over_time",
     )
 )
-_DURATION = "a duration such as 5m (expressions in durations are experimental and not supported)"
+_NO_ARITHMETIC = "(expressions in durations are experimental and not supported)"
+_DURATION = f"a duration such as 5m {_NO_ARITHMETIC}"
 
 
 class Outline:
@@ -111,7 +112,8 @@ class Outline:
             raise tokens.unexpected("an expression")
         name = tokens.advance() if tokens.kind == WORD else ""
         is_aggregation = name.lower() in self._aggregations
-        if tokens.text != "(" and not (is_aggregation and tokens.text.lower() in ("by", "without")):
+        may_group = is_aggregation or name in _EXPERIMENTAL_FUNCTIONS
+        if tokens.text != "(" and not (may_group and tokens.text.lower() in ("by", "without")):
             self._add(self._selector(name, position), "s{}")
             return 0
         if name and not is_aggregation and name not in self._functions:
@@ -137,7 +139,7 @@ class Outline:
             self._add(tokens.value(NUMBER, _positive_duration_ms, _DURATION))
             if self._copy(":") and tokens.text != "]":
                 self._add(tokens.value(NUMBER, _positive_duration_ms, _DURATION))
-            self._require("]")
+            self._require("]", f'"]" {_NO_ARITHMETIC}' if tokens.text in _BINARY else "")
         elif kind == "@" and self._copy("start", "end"):
             self._require("(")
             self._require(")")

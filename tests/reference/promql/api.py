@@ -112,11 +112,21 @@ class Api:
     url: str
     write_url: str
 
+    @property
+    def database(self) -> str:
+        return self.url.rpartition("/")[2]
+
     def write(self, data: Iterable[tuple[Labels, Samples]]) -> None:
         """Store samples with one remote write request, which must succeed."""
-        body = request_1(*(series(dict(labels), *samples) for labels, samples in data if samples))
+        self.write_encoded(*(series(dict(labels), *samples) for labels, samples in data if samples))
+
+    def write_encoded(self, *all_series: bytes) -> None:
+        body = request_1(*all_series)
         answer = request("POST", self.write_url, pa.compress(body, codec="snappy", asbytes=True), _WRITE_HEADERS, 60)
         assert answer.status == 204, f"remote write failed: {answer.status} {answer.body[:500]!r}"
+
+    def get(self, route: str, **params: Any) -> Answer:
+        return request("GET", f"{self.url}/api/v1/{route}?{urllib.parse.urlencode(params, doseq=True)}", timeout_s=60)
 
     def post(self, route: str, **params: Any) -> Answer:
         body = urllib.parse.urlencode(params, doseq=True).encode()

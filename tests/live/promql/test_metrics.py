@@ -1,0 +1,132 @@
+"""How stored points appear as metrics: names, exact labels, and histograms that can be added."""
+
+import json
+import math
+import random
+import re
+from collections import Counter
+from itertools import pairwise
+
+import pytest
+
+from tests.inputs.labels import label_sets
+from tests.inputs.prometheus.requests import series
+from tests.live.daemons import request
+from tests.reference.promql.api import STALE, labels_of
+
+pytestmark = pytest.mark.slow
+
+
+def values_by(label, result):
+    assert result.kind == "vector", result.text
+    return {dict(labels).get(label): samples[0][1] for labels, samples in result.series}
+
+
+def write_otlp(node, api, *metrics):
+    body = json.dumps({"resourceMetrics": [{"scopeMetrics": [{"metrics": metrics}]}]}).encode()
+    response = request("POST", node.url("/v1/metrics", db=api.database), body, {"Content-Type": "application/json"})
+    assert (response.status, response.json) == (200, {})
+
+
+def test_line_protocol_fields_are_metrics(node, api):
+    lines = 'disk_io,host=a read_bytes=3i,ok=true,note="x" 1\ndisk_io,host=b ok=false 1\n°C value=21.5 1'
+    assert node.write(lines, db=api.database).status == 204
+    expected = {"disk_io_ok": 1, "disk_io_read_bytes": 3, "°C_value": 21.5}
+    assert values_by("__name__", api.instant('{__name__=~".+",host!="b"}', 1)) == expected
+    assert api.post("label/__name__/values").json["data"] == list(expected)
+    assert api.post("label/host/values", **{"match[]": "disk_io_read_bytes"}).json["data"] == ["a"]
+    assert values_by("host", api.instant("disk_io_ok", 1)) == {"a": 1, "b": 0}
+    assert values_by("__name__", api.instant('{"°C"}', 1)) == {"°C": 21.5}
+    assert node.write("disk,host=a io_ok=7 1", db=api.database).status == 204
+    assert "different values" in api.instant("disk_io_ok", 1).text
+
+
+def test_otlp_names(node, api):
+    time = {"timeUnixNano": "1"}
+    totals = time | {"count": "3", "sum": 9}
+    write_otlp(
+        node,
+        api,
+        {"name": "a.b", "gauge": {"dataPoints": [time | {"asDouble": "Infinity"}]}},
+        {"name": "c", "sum": {"isMonotonic": True, "dataPoints": [time | {"asInt": "2"}]}},
+        {"name": "h", "histogram": {"dataPoints": [totals | {"explicitBounds": [0.5], "bucketCounts": ["1", "2"]}]}},
+        {"name": "s", "summary": {"dataPoints": [totals | {"quantileValues": [{"quantile": 0.5, "value": 4}]}]}},
+    )
+    names = ["a.b_gauge", "c_counter", "h_bucket", "h_count", "h_sum", "s", "s_count", "s_sum"]
+    assert api.post("label/__name__/values").json["data"] == names
+    assert values_by("__name__", api.instant("{__name__=~`a\\.b|c`}", 1)) == {"a.b": math.inf, "c": 2}
+    assert values_by("le", api.instant("h_bucket", 1)) == {"0.5": 1, "+Inf": 3}
+    assert values_by("quantile", api.instant("s", 1)) == {"0.5": 4}
+
+
+def test_renamed_metric_keeps_its_history_and_markers(node, api):
+    old, new = labels_of({"__name__": "old"}), labels_of({"__name__": "new"})
+    api.write([(old, [(1, 1), (2, math.inf), (3, STALE)])])
+    node.rows("ALTER MEASUREMENT old RENAME TO new", db=api.database)
+    api.write([(new, [(4, 4)])])
+    assert api.range('{__name__=~".+"}', 1, 4, 1).series == [(new, [(1, 1), (2, math.inf), (4, 4)])]
+
+
+def test_matchers_see_exact_labels(api):
+    choose, all_labels = random.Random(1), label_sets(seed=2, count=300, metrics=6)
+    api.write((labels_of(labels), [(1, 1)]) for labels in all_labels)
+    for _ in range(150):
+        name, value = choose.choice(sorted(choose.choice(all_labels).items()))
+        operator, pattern = choose.choice(("=", "!=", "=~", "!~", "=~")), re.sub(r"([\\{])", r"\\\1", value)
+        if "~" in operator:
+            value = pattern = choose.choice((pattern, f"{pattern}|n", f"({pattern}|)", f".*{pattern}", "..", ".+\n"))
+        selector = '{__name__!="",' + operator.join(json.dumps(one, ensure_ascii=False) for one in (name, value)) + "}"
+        expected = sorted(
+            labels_of(labels)
+            for labels in all_labels
+            if bool(re.fullmatch(pattern, labels.get(name, ""), re.DOTALL)) != operator.startswith("!")
+        )
+        assert [labels for labels, _ in api.instant(selector, 1).series] == expected, selector
+        assert list(map(labels_of, api.post("series", **{"match[]": selector}).json["data"])) == expected, selector
+
+
+def buckets(observed, scale):
+    """Return the index of the first exponential bucket of the positive observations, and the bucket counts."""
+    counts = Counter(math.ceil(math.log2(value) * 2.0**scale) for value in observed if value > 0)
+    first = min(counts, default=0)
+    return first, [counts[index] for index in range(first, max(counts, default=-1) + 1)]
+
+
+def write_native(node, api, pod, time_ms, observed, scale):
+    point = {"timestamp": time_ms, "schema": scale, "count_int": len(observed), "zero_count_int": observed.count(0)}
+    for side, sign in (("positive", 1), ("negative", -1)):
+        first, counts = buckets([sign * value for value in observed], scale)
+        point[f"{side}_spans"] = [{"offset": first, "length": len(counts)}]
+        point[f"{side}_deltas"] = [count - previous for previous, count in pairwise([0, *counts])]
+    point["sum"] = sum(observed) if observed else STALE
+    api.write_encoded(series({"__name__": "rpc", "pod": pod}, histograms=[point]))
+
+
+def write_exponential(node, api, pod, time_ms, observed, scale):
+    point = {"timeUnixNano": time_ms * 10**6, "scale": scale, "count": len(observed), "zeroCount": observed.count(0)}
+    for side, sign in (("positive", 1), ("negative", -1)):
+        first, counts = buckets([sign * value for value in observed], scale)
+        point[side] = {"offset": first - 1, "bucketCounts": counts}
+    point |= {"attributes": [{"key": "pod", "value": {"stringValue": pod}}], "flags": int(not observed)}
+    write_otlp(node, api, {"name": "rpc", "exponentialHistogram": {"dataPoints": [point]}})
+
+
+@pytest.mark.parametrize("write", [write_native, write_exponential])
+@pytest.mark.parametrize("seed", range(4))
+def test_sums_of_sparse_buckets_count_the_observations(node, api, write, seed):
+    """Series have different resolutions and ranges, gain buckets, end with a stale marker and start again."""
+    choose, everything = random.Random(seed), {time_ms: [] for time_ms in range(1, 9)}
+    for pod in "abcd":
+        observed, scale, center = [], choose.randint(-1, 3), choose.uniform(-4, 4)
+        for time_ms, total in everything.items():
+            observed += [choose.choice((1, 1, 1, 0, -1)) * choose.lognormvariate(center, 1) for _ in range(3)]
+            if pod != "a" and choose.random() < 0.2:
+                observed, scale = [], choose.randint(-1, 3)
+            write(node, api, pod, time_ms, observed, scale)
+            total.extend(observed)
+    for selector, min_bounds in (("rpc_bucket", 8), ('rpc_bucket{le="4"}', 1), ('rpc_bucket{le!~"-.*"}', 4)):
+        found = api.range(f"sum by (le) ({selector})", 1, 8, 1).series
+        assert len(found) >= min_bounds
+        for ((_, bound),), samples in found:
+            assert samples == [(time, sum(one <= float(bound) for one in total)) for time, total in everything.items()]
+    assert "rpc_bucket" in api.instant("rpc", 8).warnings[0]
