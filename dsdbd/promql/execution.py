@@ -41,15 +41,15 @@ def evaluate(
     query: Query, steps: Steps, found: Mapping[Selection, FoundSamples], limit: int, cancelled: Callable[[], bool]
 ) -> Result:
     """Evaluate some steps of a query, holding at most ``limit`` samples. Raises EvaluationError and QueryCancelled."""
-    samples, used = {}, sum([runs.cost() for runs in found.values()])
+    notes: set[str] = set()
+    used = sum([runs.cost() for runs in found.values()])
     _charge(limit, 0, used)
-    for selection, runs in found.items():
-        samples[selection] = selected_samples(runs, selection, partial(_charge, limit, used))
+    samples = selected_samples(found, partial(_charge, limit, used), notes)
     evaluator = Evaluator(query, samples, Budget(cancelled))
     value = evaluator.run(steps)
     for selection, runs in found.items():
         for name in () if samples[selection].labels else runs.native_histograms:
-            evaluator.notes.add(
+            notes.add(
                 f'PromQL warning: the histogram "{name}" is stored as a classic histogram; query {name}_bucket, '
                 f"{name}_count or {name}_sum"
             )
@@ -59,7 +59,7 @@ def evaluate(
         if len(vector.labels) > 1:
             vector = vector.take(np.array(sorted(range(len(vector.labels)), key=vector.labels.__getitem__)))
         value = vector.samples(steps.times_ms())
-    return Result(value, evaluator.notes)
+    return Result(value, notes | evaluator.notes)
 
 
 def _charge(limit: int, others: int, samples: int) -> None:

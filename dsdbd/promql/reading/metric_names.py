@@ -10,6 +10,7 @@ from dsdbd.model.field_type import FieldType
 from dsdbd.model.metric_storage import (
     HISTOGRAM,
     NAME_LABEL,
+    STALE,
     VALUE,
     field_of_nonfinite,
     is_marker,
@@ -98,7 +99,7 @@ def numeric_fields(summary: MeasurementSummary) -> list[str]:
 def _metrics(name: str, summary: MeasurementSummary, exact: frozenset[str]) -> Iterator[Metric]:
     """Yield the metrics of a measurement. Alternative names are included only if they are in ``exact``."""
     fields = numeric_fields(summary)
-    if NAME_LABEL in summary.tags and VALUE not in fields:
+    if VALUE not in fields and STALE in summary.fields and NAME_LABEL in summary.tags:
         fields.append(VALUE)  # These shards may have only the stale markers of a series.
     label = _field_label(summary.fields, fields)
     for field in fields:

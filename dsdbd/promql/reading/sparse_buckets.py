@@ -10,14 +10,14 @@ from __future__ import annotations
 
 import contextlib
 import math
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 import numpy as np
 
 from dsdbd.model.columns import Bools, Int64s
 from dsdbd.model.metric_storage import FIXED_BOUNDS, NAME_LABEL, STALE_NAN_BITS
-from dsdbd.promql.labels import BOUND_LABEL, Labels, Matcher, label_value, with_labels, without_label
+from dsdbd.promql.labels import BOUND_LABEL, Labels, label_value, with_labels, without_label
 from dsdbd.promql.reading.runs import Floats, FoundSamples, Runs
 from dsdbd.promql.reading.samples import Samples, SeriesRuns, is_stale
 from dsdbd.promql.reading.selection import Selection
@@ -40,20 +40,28 @@ class _Histogram(NamedTuple):
     returned as they are stored.
     """
 
+    selection: Selection
     labels: Labels
     buckets: list[_Bucket]
     sparse_ms: Int64s
     plain_ms: Int64s
 
     @staticmethod
-    def of(labels: Labels, buckets: list[_Bucket], marked_ms: Int64s, markers: Floats) -> _Histogram:
+    def of(
+        selection: Selection, labels: Labels, buckets: list[_Bucket], marked_ms: Int64s, markers: Floats
+    ) -> _Histogram:
         """Classify the points. Buckets can be in different shards, so a point that is being written is incomplete."""
         buckets.sort(key=lambda bucket: bucket.bound)
         sparse_ms, expected = marked_ms[markers != FIXED_BOUNDS], markers[markers != FIXED_BOUNDS]
         stored_ms = np.sort(np.concatenate([bucket.time_ms for bucket in buckets]))
         stored = stored_ms.searchsorted(sparse_ms, "right") - stored_ms.searchsorted(sparse_ms, "left")
         plain_ms = np.setdiff1d(buckets[-1].time_ms, sparse_ms) if len(sparse_ms) else stored_ms
-        return _Histogram(labels, buckets, sparse_ms[stored >= expected], plain_ms)
+        return _Histogram(selection, labels, buckets, sparse_ms[stored >= expected], plain_ms)
+
+    def has_plain_values(self) -> bool:
+        """Return True if any point has fixed bounds or no marker, apart from stale markers."""
+        last = self.buckets[-1]
+        return bool(np.isin(self.plain_ms, last.time_ms[~is_stale(last.counts)]).any())
 
     def counts_at(self, bounds: Floats) -> tuple[Floats, Bools]:
         """Return the counts at the bounds (rows) of the sparse points, and for each bound whether all are known."""
@@ -75,84 +83,148 @@ def needs_all_bounds(found: FoundSamples, selection: Selection) -> bool:
 
 
 def selected_samples(
-    found: FoundSamples, selection: Selection, charge: Callable[[int], None], *, allows_conflicts: bool = False
-) -> SeriesRuns:
-    """Group the runs that the owners have read, complete sparse histograms, and apply the matchers on ``le``.
+    found: Mapping[Selection, FoundSamples],
+    charge: Callable[[int], None],
+    notes: set[str],
+    *,
+    allows_conflicts: bool = False,
+) -> dict[Selection, SeriesRuns]:
+    """Group the runs of a query's selections by series, complete sparse histograms, and apply the matchers on ``le``.
 
-    ``charge`` is called with the total number of samples before they are created, and may raise an error.
+    ``charge`` is called with the total number of completed samples before they are created, and may raise an error.
+    Warnings are added to ``notes``.
     """
-    samples, on_bound = SeriesRuns(found.runs, allows_conflicts=allows_conflicts), selection.on(BOUND_LABEL)
-    if not found.histograms and not on_bound:
+    samples = {one: SeriesRuns(read.runs, allows_conflicts=allows_conflicts) for one, read in found.items()}
+    series: dict[Selection, list[_Series]] = {}
+    histograms: list[_Histogram] = []
+    for selection, read in found.items():
+        if read.histograms or selection.on(BOUND_LABEL):
+            markers = SeriesRuns(read.histograms, allows_conflicts=True).joined()
+            series[selection], marked = _separated(selection, samples[selection].joined(), markers)
+            histograms += marked
+    if not series:
         return samples
-    series = _completed(
-        samples.joined(), SeriesRuns(found.histograms, allows_conflicts=True).joined(), on_bound, charge
-    )
-    runs = [
-        Runs([labels], np.array([0]), np.array([len(values)]), time_ms, values)
-        for labels, time_ms, values in series
-        if len(values) and all(one.matches(label_value(labels, BOUND_LABEL)) for one in on_bound)
-    ]
-    return SeriesRuns(runs, allows_conflicts=True, are_ms=True)
+    notes.update(_mixed_layouts(histograms, samples))
+    total = 0
+    for group in _addable_groups(histograms):
+        texts = _candidate_bounds(group)
+        total += sum(max(len(texts), len(one.buckets)) * len(one.sparse_ms) for one in group)
+        charge(total)
+        for histogram, counts in zip(group, _common_counts(group, texts, notes), strict=True):
+            series[histogram.selection] += _bucket_series(histogram, counts)
+    for selection, own in series.items():
+        on_bound = selection.on(BOUND_LABEL)
+        runs = [
+            Runs([labels], np.array([0]), np.array([len(values)]), time_ms, values)
+            for labels, time_ms, values in own
+            if all(one.matches(label_value(labels, BOUND_LABEL)) for one in on_bound)
+        ]
+        samples[selection] = SeriesRuns(runs, allows_conflicts=True, are_ms=True)
+    return samples
 
 
-def _completed(
-    samples: Samples, markers: Samples, on_bound: Sequence[Matcher], charge: Callable[[int], None]
-) -> Iterator[_Series]:
-    """Yield the samples in runs that may overlap, with the buckets of marked histograms completed."""
+def _separated(selection: Selection, samples: Samples, markers: Samples) -> tuple[list[_Series], list[_Histogram]]:
+    """Return the series that do not belong to a histogram with markers, and the histograms with markers."""
     marked = [without_label(labels, BOUND_LABEL) for labels in markers.labels]
     buckets: dict[Labels, list[_Bucket]] = {labels: [] for labels in marked}
+    plain: list[_Series] = []
     for index, labels in enumerate(samples.labels):
         own, text = buckets.get(without_label(labels, BOUND_LABEL)), label_value(labels, BOUND_LABEL)
         if own is None or math.isnan(bound := bound_of(text)):
-            yield labels, *samples.series(index)
+            plain.append((labels, *samples.series(index)))
         else:
             own.append(_Bucket(bound, text, *samples.series(index)))
-    by_name: dict[str, list[_Histogram]] = {}
-    for index, labels in enumerate(marked):
-        if own := buckets.pop(labels, None):
-            histogram = _Histogram.of(labels, own, *markers.series(index))
-            by_name.setdefault(label_value(labels, NAME_LABEL), []).append(histogram)
-    total = len(samples.values)
-    for of_metric in by_name.values():
-        sparse = [one for one in of_metric if len(one.sparse_ms)]
-        texts = _candidate_bounds(sparse, on_bound)
-        total += sum(max(len(texts), len(one.buckets)) * len(one.sparse_ms) for one in sparse)
-        charge(total)
-        yield from _metric(of_metric, texts)
+    return plain, [
+        _Histogram.of(selection, labels, own, *markers.series(index))
+        for index, labels in enumerate(marked)
+        if (own := buckets.pop(labels, None))
+    ]
 
 
-def _candidate_bounds(histograms: Sequence[_Histogram], on_bound: Sequence[Matcher]) -> list[str]:
-    """Return the values of ``le`` that the selector names, or otherwise those of all sparse points."""
-    for matcher in on_bound:
+def _mixed_layouts(histograms: Sequence[_Histogram], samples: Mapping[Selection, SeriesRuns]) -> Iterator[str]:
+    """Yield a warning for each metric that has both sparse points and points whose bounds cannot be completed."""
+    sparse = {one.labels for one in histograms if len(one.sparse_ms)}
+    if not sparse:
+        return
+    fixed = {one.labels for one in histograms if one.has_plain_values()}
+    unmarked = {
+        without_label(labels, BOUND_LABEL)
+        for runs in samples.values()
+        for labels in runs.labels
+        if math.isfinite(bound_of(label_value(labels, BOUND_LABEL)))
+    } - {one.labels for one in histograms}
+    names = {label_value(labels, NAME_LABEL) for labels in fixed | unmarked}
+    for name in names.intersection(label_value(labels, NAME_LABEL) for labels in sparse):
+        yield (
+            f'PromQL warning: "{name}" contains a mix of classic and native histograms, whose buckets cannot be added; '
+            "select series and a time range with only one kind"
+        )
+
+
+def _addable_groups(histograms: Sequence[_Histogram]) -> list[list[_Histogram]]:
+    """Group the histograms that need equal bounds, because the query may add or subtract them.
+
+    All metrics that the query names form one group. Metrics that only match a pattern are usually unrelated.
+    """
+    selections = {one.selection for one in histograms}
+    named = {name for one in selections for name in one.exact_names() or ()}
+    with_bounds = {one for one in selections if _named_bounds(one) is not None}
+    groups: dict[tuple[Selection | None, str], list[_Histogram]] = {}
+    for one in histograms:
+        name = label_value(one.labels, NAME_LABEL)
+        key = one.selection if one.selection in with_bounds else None, "" if name in named else name
+        groups.setdefault(key, []).append(one)
+    return list(groups.values())
+
+
+def _named_bounds(selection: Selection) -> list[str] | None:
+    """Return the values of ``le`` that a selector lists, or None if it does not list any."""
+    for matcher in selection.on(BOUND_LABEL):
         if not matcher.is_negated and (texts := matcher.literals()) is not None:
-            return [text for text in dict.fromkeys(texts) if not math.isnan(bound_of(text))]
-    return list(dict.fromkeys(bucket.text for one in histograms for bucket in one.buckets))
+            return [text for text in texts if not math.isnan(bound_of(text))]
+    return None
 
 
-def _metric(histograms: Sequence[_Histogram], texts: Sequence[str]) -> Iterator[_Series]:
-    """Yield the bucket series of the histograms of one metric."""
+def _candidate_bounds(group: Sequence[_Histogram]) -> list[str]:
+    """Return one value of ``le`` for each bound that the selector names, or otherwise for each stored bound."""
+    texts = _named_bounds(group[0].selection)
+    if texts is None:
+        texts = list({bucket.text for one in group if len(one.sparse_ms) for bucket in one.buckets})
+    return list({bound_of(text): text for text in sorted(texts, reverse=True)}.values())
+
+
+def _common_counts(group: Sequence[_Histogram], texts: Sequence[str], notes: set[str]) -> list[dict[str, Floats]]:
+    """Return the counts of each histogram's sparse points, for the bounds at which all histograms have known counts."""
     bounds = np.array([bound_of(text) for text in texts])
-    counts, is_known = {}, np.ones(len(texts), np.bool_)
-    for histogram in histograms:
-        if len(histogram.sparse_ms):
-            counts[histogram.labels], known = histogram.counts_at(bounds)
-            is_known &= known
-    for labels, buckets, sparse_ms, plain_ms in histograms:
-        runs = []
-        for _, text, time_ms, values in buckets:
-            is_plain = np.isin(time_ms, plain_ms) & ~is_stale(values)
-            runs.append((text, time_ms[is_plain], values[is_plain]))
-        if len(sparse_ms):
-            runs += [(texts[row], sparse_ms, counts[labels][row]) for row in np.flatnonzero(is_known).tolist()]
-        # A stale marker of the bucket +Inf ends all buckets, because the marker of a native histogram has no bounds.
-        ended = {text: time_ms[is_stale(values)] for _, text, time_ms, values in buckets}
-        all_ended_ms = ended[buckets[-1].text] if buckets[-1].bound == math.inf else sparse_ms[:0]
-        for text in dict.fromkeys([*ended, *(run[0] for run in runs)]):
-            ended_ms = np.union1d(all_ended_ms, ended[text]) if len(ended.get(text, ())) else all_ended_ms
-            runs.append((text, ended_ms, np.full(len(ended_ms), _STALE_NAN)))
-        for text, time_ms, values in runs:
-            if len(values):
-                yield with_labels(labels, [(BOUND_LABEL, text)]), time_ms, values
+    found = [one.counts_at(bounds) if len(one.sparse_ms) else None for one in group]
+    is_known = np.ones(len(texts), np.bool_)
+    for _, known in filter(None, found):
+        is_known &= known
+    if not is_known.all() and _named_bounds(group[0].selection):
+        notes.add(
+            f'PromQL warning: le="{texts[is_known.argmin()]}" is inside a bucket of a native histogram, so its count '
+            "is unknown; use histogram_fraction() to estimate it"
+        )
+    rows = np.flatnonzero(is_known).tolist()
+    return [{texts[row]: one[0][row] for row in rows} if one else {} for one in found]
+
+
+def _bucket_series(histogram: _Histogram, counts: Mapping[str, Floats]) -> Iterator[_Series]:
+    """Yield the samples of a histogram in runs that may overlap, given the counts of its sparse points by bound."""
+    labels, buckets, sparse_ms, plain_ms = histogram[1:]
+    runs = [(text, sparse_ms, values) for text, values in counts.items()]
+    for _, text, time_ms, values in buckets if len(plain_ms) else ():
+        is_plain = np.isin(time_ms, plain_ms) & ~is_stale(values)
+        runs.append((text, time_ms[is_plain], values[is_plain]))
+    # A stale marker of the bucket +Inf ends all buckets, because the marker of a native histogram has no bounds.
+    ended = {text: time_ms[is_stale(values)] for _, text, time_ms, values in buckets}
+    all_ended_ms = ended[buckets[-1].text] if buckets[-1].bound == math.inf else sparse_ms[:0]
+    for text in dict.fromkeys([*ended, *counts]):
+        ended_ms = np.union1d(all_ended_ms, ended[text]) if len(ended.get(text, ())) else all_ended_ms
+        runs.append((text, ended_ms, np.full(len(ended_ms), _STALE_NAN)))
+    for text, time_ms, values in runs:
+        if len(values):
+            yield with_labels(labels, [(BOUND_LABEL, text)]), time_ms, values
 
 
 def bound_of(text: str) -> float:

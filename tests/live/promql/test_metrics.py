@@ -124,9 +124,54 @@ def test_sums_of_sparse_buckets_count_the_observations(node, api, write, seed):
                 observed, scale = [], choose.randint(-1, 3)
             write(node, api, pod, time_ms, observed, scale)
             total.extend(observed)
-    for selector, min_bounds in (("rpc_bucket", 8), ('rpc_bucket{le="4"}', 1), ('rpc_bucket{le!~"-.*"}', 4)):
-        found = api.range(f"sum by (le) ({selector})", 1, 8, 1).series
+    for selector, min_bounds in [
+        ("rpc_bucket", 8),
+        ('rpc_bucket{pod="a"} or rpc_bucket{pod!="a"}', 8),
+        ('rpc_bucket{le=~"4|4\\\\.0"}', 1),
+        ('rpc_bucket{le!~"-.*"}', 4),
+    ]:
+        result = api.range(f"sum by (le) ({selector})", 1, 8, 1)
+        found = result.series
+        assert not result.warnings
+        assert len({float(labels[0][1]) for labels, _ in found}) == len(found)
         assert len(found) >= min_bounds
         for ((_, bound),), samples in found:
             assert samples == [(time, sum(one <= float(bound) for one in total)) for time, total in everything.items()]
     assert "rpc_bucket" in api.instant("rpc", 8).warnings[0]
+
+
+def test_histograms_at_different_times_can_be_subtracted(node, api):
+    write_native(node, api, "a", 0, [1.5] * 10, 0)
+    write_native(node, api, "a", 600_000, [1.5] * 10 + [100] * 10, 0)
+    result = api.instant("histogram_quantile(0.5, rpc_bucket - rpc_bucket offset 10m)", 600_000)
+    assert values_by("pod", result) == {"a": 96}
+
+
+def test_native_and_exponential_histograms_can_be_added(node, api):
+    """The two protocols spell large bounds differently."""
+    write_native(node, api, "a", 1, [3e6], 0)
+    write_exponential(node, api, "b", 1, [3e6], 0)
+    assert values_by("pod", api.instant("histogram_quantile(0.5, sum by (le) (rpc_bucket))", 1)) == {None: 3 * 2**20}
+
+
+def test_buckets_that_cannot_be_completed_cause_a_warning(node, api):
+    write_native(node, api, "a", 1, [3], 0)
+    assert "histogram_fraction" in api.instant('rpc_bucket{le="3"}', 1).warnings[0]
+    api.write((labels_of({"__name__": "rpc_bucket", "pod": "b", "le": bound}), [(1, 1)]) for bound in ("5", "+Inf"))
+    assert "mix of classic and native" in api.instant("sum by (le) (rpc_bucket)", 1).warnings[0]
+    assert not any(api.instant(f'rpc_bucket{{pod="{pod}"}}', 1).warnings for pod in "ab")
+
+
+def test_downsampled_histograms_can_be_added(node, api):
+    """This is the statement from the manual."""
+    for pod, value in (("a", 1.5), ("b", 100)):
+        write_native(node, api, pod, 1000, [value], 0)
+        write_native(node, api, pod, 2000, [value] * 10, 0)
+    fields = "last(value) AS value, last(__histogram__) AS __histogram__"
+    node.rows(f"SELECT {fields} INTO low_bucket FROM rpc_bucket WHERE time < 1m GROUP BY time(1m), *", db=api.database)
+    assert values_by("pod", api.instant("histogram_quantile(0.75, sum by (le) (low_bucket))", 1)) == {None: 96}
+
+
+def test_name_tag_alone_does_not_create_a_metric(node, api):
+    assert node.write("copy,__name__=up last_value=1 1", db=api.database).status == 204
+    assert api.get("label/__name__/values").json["data"] == ["copy_last_value"]

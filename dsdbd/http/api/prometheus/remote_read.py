@@ -107,8 +107,10 @@ def _check_size(size_bytes: int) -> None:
 
 
 def _encode(found: FoundSamples, query: Selection) -> list[bytes]:
-    samples = selected_samples(found, query, lambda count: _check_size(count * SAMPLE_BYTES), allows_conflicts=True)
-    return encode_result(samples.joined())
+    samples = selected_samples(
+        {query: found}, lambda count: _check_size(count * SAMPLE_BYTES), set(), allows_conflicts=True
+    )
+    return encode_result(samples[query].joined())
 
 
 def _encode_and_compress(results: list[list[bytes]]) -> bytes:
