@@ -83,6 +83,13 @@ class KeyColumn(Sequence[bytes]):
             raise IndexError(index)
         return self.key(number)
 
+    def take(self, numbers: Int64s) -> list[bytes]:
+        """Return the series keys at the given indices."""
+        if len(numbers) <= _MAX_SERIES_WITHOUT_ARROW:
+            return list(map(self.key, numbers.tolist()))
+        found: list[bytes] = self.array(numbers).cast(pa.large_binary()).to_pylist()
+        return found
+
     @abstractmethod
     def key(self, number: int) -> bytes:
         """Return the series key at the given index."""
@@ -118,9 +125,8 @@ class SeriesSet(msgspec.Struct, frozen=True):
     def series_keys(self) -> list[bytes]:
         """Return the canonical key of each series as a list of bytes."""
         keys = self.all_keys
-        if isinstance(keys, KeyColumn) and len(self) > _MAX_SERIES_WITHOUT_ARROW:
-            found: list[bytes] = self.key_array().cast(pa.large_binary()).to_pylist()
-            return found
+        if isinstance(keys, KeyColumn):
+            return keys.take(self.numbers)
         return [keys[number] for number in self.numbers.tolist()]
 
     def distinct_keys(self) -> Any:

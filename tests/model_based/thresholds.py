@@ -38,7 +38,11 @@ LOWERED: dict[str, dict[str, int]] = {
         "_MAX_STRING_BATCH_ROWS": 8,
         "_MIN_BATCH_ROWS": 8,
     },
-    "index.columns": {"_MAX_KEYS_FOR_PYTHON_SORT": 2, "_MIN_VECTORIZED_GROUP_SERIES": 3},
+    "index.columns": {
+        "_MAX_KEYS_FOR_PYTHON_JOIN": 4,
+        "_MAX_KEYS_FOR_PYTHON_SORT": 2,
+        "_MIN_VECTORIZED_GROUP_SERIES": 3,
+    },
     "index.hash_table": {"INDEX_BATCH_SIZE": 8, "_INITIAL_SLOTS": 4},
     "index.key_order": {"_PACKED_RANK_LIMIT": 16},
     "index.key_parser": {"_MIN_KEYS_FOR_BULK_PARSE": 3},

@@ -18,6 +18,8 @@ from dsdbd.storage.index.key_order import TableRows, can_order, key_order
 from dsdbd.storage.index.series_table import SeriesTable
 from dsdbd.storage.index.tag_values import ValueDictionary
 
+_MAX_KEYS_FOR_PYTHON_JOIN = 1_024
+"""The maximum number of keys that are built without Arrow, which releases the GIL several times for each tag."""
 _MAX_KEYS_FOR_PYTHON_SORT = 16
 """The maximum number of series keys to sort directly as Python bytes."""
 _MIN_VECTORIZED_GROUP_SERIES = 32
@@ -149,13 +151,22 @@ class Keys(KeyColumn):
         verbatim = self._columns.verbatim.get(number)
         if verbatim is not None:
             return verbatim
-        table = self._columns.tables[int(self._columns.table_of.view()[number])]
-        return table.key(int(self._columns.row_of.view()[number]))
+        table = self._columns.tables[int(self._columns.table_of.view().item(number))]
+        return table.key(self._columns.row_of.view().item(number))
 
     def __iter__(self) -> Iterator[bytes]:
         for start in range(0, len(self), INDEX_BATCH_SIZE):
             numbers = np.arange(start, min(start + INDEX_BATCH_SIZE, len(self)), dtype=np.int64)
             yield from self.array(numbers).cast(pa.large_binary()).to_pylist()
+
+    def take(self, numbers: Int64s) -> list[bytes]:
+        """Return the keys of the given series."""
+        columns = self._columns
+        if len(columns.tables) == 1 and not columns.verbatim and 1 < len(numbers) <= _MAX_KEYS_FOR_PYTHON_JOIN:
+            keys = columns.tables[0].plain_keys(columns.row_of.view()[numbers])
+            if keys is not None:
+                return keys
+        return super().take(numbers)
 
     def array(self, numbers: Int64s) -> Any:
         """Return the keys of the given series as an Arrow ``large_string`` array."""

@@ -51,12 +51,21 @@ class SeriesTable:
     def key(self, row: int) -> bytes:
         """Build the series key of one row."""
         values = [
-            dictionary.text(int(column.view()[row]))
+            dictionary.text(column.view().item(row))
             for dictionary, column in zip(self.dictionaries, self.codes, strict=True)
         ]
         if any(dictionary.has_escapes for dictionary in self.dictionaries):
             return self.prefix.encode() + Series("", tuple(zip(self.names, values, strict=True))).key()
         return "".join([part for pair in zip(self.literals, values, strict=True) for part in pair]).encode()
+
+    def plain_keys(self, rows: Int64s) -> list[bytes] | None:
+        """Build the series keys of the given rows, or return None if there are no tags or a value needs escaping."""
+        parts: list[list[str]] = []
+        for literal, dictionary, column in zip(self.literals, self.dictionaries, self.codes, strict=False):
+            if dictionary.has_escapes:
+                return None
+            parts += [literal] * len(rows), dictionary.take(column.view()[rows].tolist())
+        return list(map(str.encode, map("".join, zip(*parts, strict=True)))) if parts else None
 
     def keys(self, rows: Int64s) -> Any:
         """Build the series keys of the given rows as an Arrow ``large_string`` array."""

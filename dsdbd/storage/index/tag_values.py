@@ -153,6 +153,11 @@ class ValueDictionary:
         items = self._items
         return items[code] if self._packed is None else self._packed.text(code)
 
+    def take(self, codes: list[int]) -> list[str]:
+        """Return the tag values with the given dictionary codes."""
+        items = self._items
+        return [items[code] for code in codes] if self._packed is None else list(map(self._packed.text, codes))
+
     def code(self, text: str) -> int:
         """Return the dictionary code of a tag value, or -1 if the value is unknown."""
         codes = self._codes

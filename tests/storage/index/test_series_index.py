@@ -331,3 +331,13 @@ def test_size_bytes_matches_the_memory_of_many_series() -> None:
     print(report)
     assert report["stated_bytes_per_series"] < 350
     assert report["resident_bytes_per_series"] < 500
+
+
+@pytest.mark.parametrize("value", ["ü", "x y", "x\\y"])
+@pytest.mark.parametrize("count", [50, 5000])
+def test_keys_are_rebuilt_in_any_quantity(value, count):
+    index, keys = SeriesIndex(), multiplied([{"a b": value}], count)
+    numbers = index.numbers(keys)
+    for size in (0, 1, 2, 100, 2000):
+        chosen = np.random.default_rng(size).permutation(count)[:size]
+        assert index.keys.take(numbers[chosen]) == [keys[position] for position in chosen]
