@@ -32,7 +32,7 @@ def number(text: str) -> float:
 
 def duration_ms(text: str) -> int:
     """Return the length of a duration such as ``1h30m``, or of a number of seconds."""
-    found = _DURATION.fullmatch(text) if text else None
+    found = _DURATION.fullmatch(text) if text[-1:].isalpha() else None
     length: float
     if found is None:
         length = number(text) * 1000

@@ -21,6 +21,8 @@ def parse(query: str, aggregations: Container[str], functions: Container[str]) -
         reason = f"the query has {len(query)} characters, but the limit is {MAX_PROMQL_CHARS} (MAX_PROMQL_CHARS)"
         raise parse_error(query, 0, reason)
     outline = Outline(query, aggregations, functions)
+    if outline.parts == ["s1"]:  # A single selector has no grammar or types left to check.
+        return tree.Selector(outline.values[1], tree.Shift())
     try:
         parsed = library.parse(" ".join(outline.parts))
     except ValueError as error:

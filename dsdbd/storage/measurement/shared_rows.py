@@ -11,6 +11,7 @@ from dsdbd.model.columns import Int64s
 from dsdbd.model.field_type import FieldType, add_type
 from dsdbd.model.scan import Extent, MeasurementSummary
 from dsdbd.storage.blocks.rows import Rows
+from dsdbd.storage.blocks.value_table import series_of
 from dsdbd.storage.catalog.field_numbers import FieldNumbers
 from dsdbd.storage.catalog.series_catalog import SeriesCatalog
 from dsdbd.storage.measurement.head_table import in_portions
@@ -24,6 +25,7 @@ Regular segment numbers start at 1.
 """
 
 _ONLY_SERIES: Int64s = np.zeros(1, dtype=np.int64)
+_UNKNOWN = MeasurementSummary({}, frozenset(), ())
 
 
 class SharedRows:
@@ -61,7 +63,7 @@ class SharedRows:
 
     def series(self) -> Int64s:
         """Return the distinct IDs of the series that have rows."""
-        return np.unique(np.concatenate([self.file.series[places] for _, places in self._columns]))
+        return np.unique(np.concatenate([series_of(self.file.columns[places]) for _, places in self._columns]))
 
     def rows_of(self, fields: Container[str] | None = None, series: Int64s | None = None) -> list[Rows]:
         """Return one batch of rows per field, sorted by series and time. Raises CorruptData or OSError.
@@ -74,15 +76,16 @@ class SharedRows:
             if fields is None or field.key in fields:
                 first, end = (places.start, places.stop) if series is None else self._span(places, series)
                 if first < end:
-                    found.append(
-                        self.file.read(int(self.file.starts[first]), int(self.file.starts[end])).rows(field.key)
-                    )
+                    found.append(self.file.read_columns(first, end, field.key, field.type))
         return found
 
     def _span(self, places: slice, series: Int64s) -> tuple[int, int]:
         """Return the smallest range within the columns of a field that includes the given series."""
-        stored = self.file.series[places]
-        (wanted,) = (series.searchsorted(stored, "right") > series.searchsorted(stored)).nonzero()
+        stored = series_of(self.file.columns[places])
+        if len(series) == 1:
+            (wanted,) = (stored == series).nonzero()
+        else:
+            (wanted,) = (series.searchsorted(stored, "right") > series.searchsorted(stored)).nonzero()
         return (places.start + int(wanted[0]), places.start + int(wanted[-1]) + 1) if len(wanted) else (0, 0)
 
     def blocks(self) -> list[MemoryBlock]:
@@ -100,6 +103,8 @@ def summary_of_shared(
 ) -> MeasurementSummary:
     """Summarize a measurement across the shared segments of several shards, without creating per-shard objects."""
     numbers = [(number, catalog.fields.field(number)) for number in reversed(catalog.fields.of(name))]
+    if not numbers:
+        return _UNKNOWN
     entry = catalog.entry(name)
     types: dict[str, FieldType] = {}
     extents, series = [], []
@@ -114,12 +119,12 @@ def summary_of_shared(
                     rows += int(file.starts[places.stop] - file.starts[places.start])
                     times += file.times_of(places)
                     if len(entry) > 1:
-                        series.append(file.series[places])
+                        series.append(series_of(file.columns[places]))
         if held:
             extents.append(Extent(rows, min(times), max(times)))
             for key, kind in held.items():
                 add_type(types, key, kind)
     if not types:
-        return MeasurementSummary({}, frozenset(), ())
+        return _UNKNOWN
     known = np.unique(np.concatenate(series)) if series else _ONLY_SERIES
     return MeasurementSummary(types, frozenset(entry.tag_keys(known)), tuple(extents))

@@ -17,9 +17,11 @@ import pyarrow.parquet as pq
 from dsdbd.errors import CorruptData
 from dsdbd.model.columns import ARROW_TYPES, Bools, Column, Int64s
 from dsdbd.model.field_type import TYPES, FieldType
+from dsdbd.model.words import column_of
 from dsdbd.storage.bad_sectors import is_unreadable
 from dsdbd.storage.blocks.file_columns import FileColumns
 from dsdbd.storage.blocks.row_ranges import expand
+from dsdbd.storage.blocks.rows import Rows
 from dsdbd.storage.blocks.value_table import ValueTable, concat_values, fields_of, series_of, type_codes
 from dsdbd.storage.nonblocking import check_may_read
 from dsdbd.storage.segment.column_cache import CachedColumn, ColumnCache, next_file_id
@@ -246,11 +248,6 @@ class SharedSegment:
             self.columns, self.fields = self._file_columns.numbers, self._file_columns.fields
             self._table = None
 
-    @property
-    def series(self) -> Int64s:
-        """The series ID of each column in the file, where a column holds one field of one series."""
-        return series_of(self.columns)
-
     def columns_of(self, field: int) -> slice | None:
         """Return the index range of a field's columns (one per series), or None if the file lacks the field."""
         at = int(self.fields.searchsorted(field))
@@ -299,6 +296,20 @@ class SharedSegment:
             parts.append(ValueTable(self._column_of(range_start, end), arrays[0], arrays[1], arrays[2], texts))
         return concat_values(parts)
 
+    def read_columns(self, first: int, end: int, key: str, kind: FieldType) -> Rows:
+        """Read and cache a non-empty range of the columns of one field, given the field's key and type."""
+        start, stop, group_starts = self.starts.item(first), self.starts.item(end), self.group_starts()
+        group = int(group_starts.searchsorted(start, "right")) - 1
+        cached = [one.column.values for name in _CACHED_ARRAY_NAMES if (one := self._cache.find(self._id, name, group))]
+        if len(cached) < len(_CACHED_ARRAY_NAMES) or stop > group_starts.item(group + 1):
+            return self.read(start, stop).rows(key)
+        times, versions, words, texts = cached
+        rows = slice(start - group_starts.item(group), stop - group_starts.item(group))
+        series = series_of(self.columns[first:end]).repeat(self.bounds.lengths[first:end])
+        return Rows(
+            series, times[rows].copy(), versions[rows].copy(), {key: column_of(kind, words[rows].copy(), texts)}
+        )
+
     def read_fields(self, fields: Int64s) -> ValueTable:
         """Return the values of fields that are close to each other in the file, without caching them."""
         bounds = self.bounds_of(fields)
@@ -323,11 +334,6 @@ class SharedSegment:
 
     def _groups(self, first: int, last: int, *, keep: bool) -> Iterator[Sequence[Any]]:
         """Yield the timestamp, version, value and string arrays for each row group from ``first`` to ``last``."""
-        if last - first == 1:
-            arrays = [self._cache.find(self._id, name, first) for name in _CACHED_ARRAY_NAMES]
-            if all(arrays):
-                yield [found.column.values for found in arrays if found]
-                return
         wanted = list(range(first, last))
         cached = [self._cache.get(self._id, name, wanted) for name in _CACHED_ARRAY_NAMES]
         missing = [group for group in wanted if any(group not in found for found in cached)]

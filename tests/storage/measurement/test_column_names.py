@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import random
 import tempfile
 from pathlib import Path
 
@@ -17,7 +18,9 @@ from dsdbd.model.field_type import FieldType
 from dsdbd.storage.blocks.value_table import ValueTable, concat_values
 from dsdbd.storage.catalog.series_catalog import SeriesCatalog
 from dsdbd.storage.measurement.column_names import fields_in_file_order, in_file_order, name_columns, number_columns
+from dsdbd.storage.measurement.shared_rows import SharedRows
 from dsdbd.storage.segment import shared_segment
+from dsdbd.storage.segment.column_cache import ColumnCache
 from dsdbd.storage.segment.shared_format import ColumnNames
 from dsdbd.storage.segment.shared_segment import SharedSegment, write_shared_segment
 from tests.helpers.examples import examples
@@ -87,6 +90,33 @@ def test_values_round_trip_between_catalogs(written: list[Value], known: list[Va
             assert found_in(file.read(), reader) == found_in(table, writer)
             parts = [file.read(at, min(at + 7, file.values)) for at in range(0, file.values, 7)]
             assert found_in(concat_values(parts), reader) == found_in(table, writer)
+
+
+@pytest.mark.parametrize("group_rows", [7, 40, 1000])
+def test_selected_series_are_read_from_file_and_cache(tmp_path, monkeypatch, group_rows):
+    choose, writer, reader = random.Random(group_rows), SeriesCatalog(), SeriesCatalog()
+    cells = [choose.choice([("f", n / 2), ("i", n), ("s", str(n)), ("b", n % 2 == 0)]) for n in range(300)]
+    written = [
+        (choose.choice("am"), choose.choice("abcdef"), key, n, n + 1, cell) for n, (key, cell) in enumerate(cells)
+    ]
+    table_of(written[::-1], reader)  # The reader's series IDs are not in file order.
+    monkeypatch.setattr(shared_segment, "GROUP_ROWS", group_rows)
+    portions = portions_of(table_of(written, writer).in_order(), writer)
+    write_shared_segment(tmp_path / "file", portions, lambda some: name_columns(some, writer))
+    file = SharedSegment(tmp_path / "file", 1, 1, ColumnCache(1 << 24, 1))
+    file.number_columns(lambda columns: number_columns(columns, reader))
+    for _ in range(100):
+        key, tags = choose.choice("fisb"), choose.sample("abcdef", choose.randint(1, 3))
+        wanted = {reader.entry("m").number(f"m,tag={tag}".encode()): tag for tag in tags}
+        found = [
+            ("m", wanted[series], key, *row)
+            for rows in SharedRows.find(file, "m", reader.fields).rows_of([key], np.array(sorted(wanted)))
+            for series, *row in zip(
+                rows.series, rows.time_ns, rows.version, rows.fields[key].to_arrow().to_pylist(), strict=True
+            )
+            if series in wanted
+        ]
+        assert sorted(found) == sorted(one for one in written if one[0] == "m" and one[1] in tags and one[2] == key)
 
 
 FIRST = Path(__file__).parent / "data" / "shared-format-1.parquet"
