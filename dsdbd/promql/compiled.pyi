@@ -17,7 +17,14 @@ def last_values(
     offsets: Int64s, time_ms: Int64s, values: _Floats, ends: _Steps, range_ms: int
 ) -> tuple[_Floats, Bools]: ...
 def extrapolated(
-    offsets: Int64s, time_ms: Int64s, values: _Floats, ends: _Steps, range_ms: int, is_counter: bool, per_second: bool
+    offsets: Int64s,
+    time_ms: Int64s,
+    values: _Floats,
+    ends: _Steps,
+    range_ms: int,
+    *,
+    is_counter: bool,
+    per_second: bool,
 ) -> tuple[_Floats, Bools]: ...
 def group_sums(values: _Floats, present: Bools, group_of: Int64s, groups: int) -> tuple[_Floats, Bools]: ...
 def points(time_ms: Int64s, values: _Floats, start: int, stop: int) -> bytes: ...

@@ -52,8 +52,8 @@ class QueryMemory:
         if size_bytes > self._limit_bytes:
             raise RequestError(
                 f"the query needs more than {self._limit_bytes >> 20} MiB, the maximum allowed by this node's "
-                f"{self._budget}; select fewer rows with WHERE, LIMIT or coarser groups, or give the node more "
-                "memory"
+                f"{self._budget}; select fewer series, a shorter time range or coarser groups, or give the node "
+                "more memory"
             )
         self._reserved_bytes[thread] = size_bytes
         # Exclude one copy, because the results that the threads already hold are part of the measured memory.

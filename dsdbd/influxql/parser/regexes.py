@@ -40,7 +40,8 @@ def check_regex(pattern: str) -> None:
     """
     if len(pattern) > MAX_REGEX_CHARS:
         raise ValueError(
-            f"error parsing regexp: the pattern is {len(pattern)} characters long, but the limit is {MAX_REGEX_CHARS}"
+            f"error parsing regexp: the pattern is {len(pattern)} characters long, but the limit is {MAX_REGEX_CHARS} "
+            "(MAX_REGEX_CHARS)"
         )
     if len(pattern) > _MAX_CACHED_CHARS:
         _check(pattern)

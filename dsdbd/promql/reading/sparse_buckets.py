@@ -202,8 +202,8 @@ def _common_counts(group: Sequence[_Histogram], texts: Sequence[str], notes: set
         is_known &= known
     if not is_known.all() and _named_bounds(group[0].selection):
         notes.add(
-            f'PromQL warning: le="{texts[is_known.argmin()]}" is inside a bucket of a native histogram, so its count '
-            "is unknown; use histogram_fraction() to estimate it"
+            f'PromQL warning: le="{texts[int(is_known.argmin())]}" is inside a bucket of a native histogram, so its '
+            "count is unknown; use histogram_fraction() to estimate it"
         )
     rows = np.flatnonzero(is_known).tolist()
     return [{texts[row]: one[0][row] for row in rows} if one else {} for one in found]

@@ -69,7 +69,7 @@ def test_errors(api):
         ("query", {"query": "(" * 1000}, 400, "bad_data", "MAX_PROMQL_DEPTH"),
         ("query", {"query": "up", "time": "NaN"}, 400, "bad_data", '"time"'),
         ("query", {"query": "vector(1)[1y:1ms]"}, 422, "execution", "MAX_PROMQL_CELLS"),
-        ("query", {"query": ENDLESS, "timeout": "10ms"}, 503, "timeout", "timeout"),
+        ("query", {"query": ENDLESS, "timeout": "10ms"}, 503, "timeout", "timeout parameter"),
         ("query_range", {"query": "up", "start": 0, "end": 1e6, "step": 1}, 400, "bad_data", "MAX_PROMQL_STEPS"),
         ("query_range", {"query": "up", "start": 0, "end": 1, "step": 0}, 400, "bad_data", '"step"'),
         ("query_range", {"query": "up[1m]", "start": 0, "end": 1, "step": 1}, 400, "bad_data", "range vector"),

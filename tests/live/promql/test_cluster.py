@@ -4,7 +4,7 @@ import pytest
 
 from tests.live.daemons import wait_until
 from tests.live.released import released_environ
-from tests.reference.promql.api import labels_of
+from tests.reference.promql.api import labels_of, parse_result
 from tests.reference.promql.servers import database_api
 
 pytestmark = pytest.mark.slow
@@ -35,6 +35,22 @@ def test_node_failure(cluster):
             response = api.post(route, **params)
             assert (response.status, response.json["errorType"]) == (503, "unavailable")
             assert "shard" in api.post(route, partial="true", **params).json["warnings"][0]
+
+
+def test_restart_while_a_peer_is_down(cluster):
+    """With two replicas, the restarted node cannot find out whether it has missed writes."""
+    first, restarted, failing = cluster.grow(3)
+    for replicas in (2, 3):
+        first.rows(f"CREATE DATABASE d{replicas} WITH REPLICATION {replicas}")
+        database_api(first.url(""), f"d{replicas}").write(DATA)
+    restarted.stop()
+    failing.kill()
+    restarted.start()
+    assert total(restarted, "d3").series == EXPECTED
+    assert "partial=true" in total(restarted, "d2").text
+    response = database_api(restarted.url(""), "d2").post("query", query=TOTAL, time=3 * WEEK_MS / 1000, partial="true")
+    assert parse_result(response).series == EXPECTED
+    assert "out of date" in response.json["warnings"][0]
 
 
 def test_rolling_upgrade(cluster):

@@ -11,7 +11,7 @@ from aiohttp import web
 from dsdbd.coordinator.reads.cancellation import Cancellation
 from dsdbd.coordinator.reads.read_options import ReadOptions, parse_read_level
 from dsdbd.coordinator.reads.running_queries import INTERRUPTED, TIMED_OUT
-from dsdbd.errors import DSDBError, NotFound, Overloaded, RequestError, Unavailable
+from dsdbd.errors import DSDBError, NotFound, Overloaded, RequestError, ShardUnavailable, Unavailable
 from dsdbd.http.api.block_response import BlockResponse, next_block
 from dsdbd.http.api.influxql.query_tracking import log_statement, track_text
 from dsdbd.http.api.prometheus import query_parameters
@@ -232,5 +232,14 @@ def api_error(error: DSDBError, name_realm: Callable[[], str] | None = None) -> 
         kind = "bad_data"
     else:
         kind = "unavailable" if isinstance(error, Unavailable) else "internal"
-    answer.body = response.error_document(kind, error.message)
+    answer.body = response.error_document(kind, error.message + _advice(error))
     return answer
+
+
+def _advice(error: DSDBError) -> str:
+    """Return the remedy that this API offers for an error that all query languages share, or an empty string."""
+    if error.message == TIMED_OUT:
+        return "; select less data, or raise the timeout parameter or [cluster] query-timeout, whichever was reached"
+    if type(error) is ShardUnavailable:
+        return "; to accept a result that may be incomplete, add the parameter partial=true"
+    return ""
