@@ -32,7 +32,8 @@ FIXED_BOUNDS, SPARSE_BOUNDS = 0.0, 1.0
 """With sparse bounds, a point has both bounds of each bucket that holds values, but may omit all other bounds.
 
 The marker is the number of series that hold the buckets of the point, so that a reader can tell whether it has all of
-them. ``SPARSE_BOUNDS`` is the marker of a point whose buckets are the fields of a single series.
+them. ``SPARSE_BOUNDS`` is the marker of a point whose buckets are the fields of a single series. Native
+histograms with custom bounds also count as sparse, because their bounds can differ between series and points.
 """
 _NONFINITE = "__nonfinite__"
 

@@ -10,6 +10,7 @@ import numpy as np
 
 from dsdbd.limits import MAX_PROMQL_CELLS, MAX_PROMQL_SAMPLES
 from dsdbd.promql.errors import EvaluationError, TooLarge
+from dsdbd.promql.evaluation.bucket_scopes import bucket_scopes
 from dsdbd.promql.evaluation.budget import Budget
 from dsdbd.promql.evaluation.evaluator import Evaluator, Value, scalar_vector
 from dsdbd.promql.evaluation.steps import Query, Steps
@@ -44,7 +45,8 @@ def evaluate(
     notes: set[str] = set()
     used = sum([runs.cost() for runs in found.values()])
     _charge(limit, 0, used)
-    samples = selected_samples(found, partial(_charge, limit, used), notes)
+    scopes = bucket_scopes(query, steps) if any(runs.histograms for runs in found.values()) else {}
+    samples = selected_samples(found, scopes, partial(_charge, limit, used), notes)
     evaluator = Evaluator(query, samples, Budget(cancelled))
     value = evaluator.run(steps)
     for selection, runs in found.items():

@@ -12,7 +12,6 @@ import numpy as np
 from dsdbd.inputs.prometheus.samples import is_stale
 from dsdbd.inputs.sparse_buckets import Bucket, cumulative_counts
 from dsdbd.limits import MAX_HISTOGRAM_BUCKETS
-from dsdbd.model.metric_storage import FIXED_BOUNDS
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -63,7 +62,7 @@ def bounds_marker(histogram: Any, samples: int) -> float | None:
     """
     if is_stale(histogram.sum):
         return None
-    return FIXED_BOUNDS if histogram.schema == _CUSTOM_BOUNDS else samples - 2.0  # all but the count and the sum
+    return samples - 2.0  # all but the count and the sum
 
 
 def _custom_buckets(histogram: Any) -> list[tuple[float, float]]:

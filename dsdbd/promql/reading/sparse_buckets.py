@@ -10,20 +10,38 @@ from __future__ import annotations
 
 import contextlib
 import math
-from collections.abc import Callable, Iterator, Mapping, Sequence
+import re
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 import numpy as np
 
 from dsdbd.model.columns import Bools, Int64s
 from dsdbd.model.metric_storage import FIXED_BOUNDS, NAME_LABEL, STALE_NAN_BITS
-from dsdbd.promql.labels import BOUND_LABEL, Labels, label_value, with_labels, without_label
+from dsdbd.promql.labels import BOUND_LABEL, Labels, label_value, with_labels, without_label, without_name
 from dsdbd.promql.reading.runs import Floats, FoundSamples, Runs
 from dsdbd.promql.reading.samples import Samples, SeriesRuns, is_stale
-from dsdbd.promql.reading.selection import Selection
+from dsdbd.promql.reading.selection import INFINITE_BOUND, Selection
 
 _Series = tuple[Labels, Int64s, Floats]
+_NUMBER = re.compile(r"-?[0-9]+(?:\.[0-9]+)?(?:e[+-]?[0-9]+)?")
+_ROUNDING_ERROR = 1e-9
 _STALE_NAN = np.int64(STALE_NAN_BITS).view(np.float64)
+
+
+class Scope(NamedTuple):
+    """A part of a query that may combine the buckets of its histograms.
+
+    It combines only series that agree in the labels ``names`` or, if ``excludes`` is true, in all other labels.
+    """
+
+    number: int = 0
+    names: frozenset[str] = frozenset()
+    excludes: bool = False
+
+    def key(self, labels: Labels) -> Labels:
+        """Return the labels that keep a series apart from other series."""
+        return tuple([pair for pair in without_name(labels) if (pair[0] in self.names) != self.excludes])
 
 
 class _Bucket(NamedTuple):
@@ -58,12 +76,14 @@ class _Histogram(NamedTuple):
         plain_ms = np.setdiff1d(buckets[-1].time_ms, sparse_ms) if len(sparse_ms) else stored_ms
         return _Histogram(selection, labels, buckets, sparse_ms[stored >= expected], plain_ms)
 
-    def has_plain_values(self) -> bool:
-        """Return True if any point has fixed bounds or no marker, apart from stale markers."""
-        last = self.buckets[-1]
-        return bool(np.isin(self.plain_ms, last.time_ms[~is_stale(last.counts)]).any())
+    def plain_runs(self) -> Iterator[tuple[str, Int64s, Floats]]:
+        """Yield the value of ``le`` and the samples of each bucket that has values in the points of ``plain_ms``."""
+        for _, text, time_ms, values in self.buckets if len(self.plain_ms) else ():
+            is_plain = np.isin(time_ms, self.plain_ms) & ~is_stale(values)
+            if is_plain.any():
+                yield text, time_ms[is_plain], values[is_plain]
 
-    def counts_at(self, bounds: Floats) -> tuple[Floats, Bools]:
+    def counts_at(self, bounds: Floats, notes: set[str]) -> tuple[Floats, Bools]:
         """Return the counts at the bounds (rows) of the sparse points, and for each bound whether all are known."""
         stored = np.full((len(self.buckets) + 2, len(self.sparse_ms)), np.nan)
         stored[0] = 0
@@ -74,6 +94,11 @@ class _Histogram(NamedTuple):
         own = np.array([-math.inf, *(bucket.bound for bucket in self.buckets)])
         below = np.fmax.accumulate(stored)[own.searchsorted(bounds, "right") - 1]
         above = np.fmin.accumulate(stored[::-1])[::-1][own.searchsorted(bounds, "left")]
+        if (below > above * (1 + _ROUNDING_ERROR)).any():
+            notes.add(
+                f'PromQL warning: the buckets of "{label_value(self.labels, NAME_LABEL)}" contradict each other, so '
+                "the result may be wrong; they may have been downsampled or partly overwritten"
+            )
         return below, np.logical_and.reduce(below >= above, axis=1)
 
 
@@ -84,6 +109,7 @@ def needs_all_bounds(found: FoundSamples, selection: Selection) -> bool:
 
 def selected_samples(
     found: Mapping[Selection, FoundSamples],
+    scopes: Mapping[Selection, Scope],
     charge: Callable[[int], None],
     notes: set[str],
     *,
@@ -92,7 +118,7 @@ def selected_samples(
     """Group the runs of a query's selections by series, complete sparse histograms, and apply the matchers on ``le``.
 
     ``charge`` is called with the total number of completed samples before they are created, and may raise an error.
-    Warnings are added to ``notes``.
+    ``scopes`` determines which histograms get equal bounds. Warnings are added to ``notes``.
     """
     samples = {one: SeriesRuns(read.runs, allows_conflicts=allows_conflicts) for one, read in found.items()}
     series: dict[Selection, list[_Series]] = {}
@@ -104,20 +130,21 @@ def selected_samples(
             histograms += marked
     if not series:
         return samples
-    notes.update(_mixed_layouts(histograms, samples))
+    layouts = _classic_layouts(histograms, samples) if any(len(one.sparse_ms) for one in histograms) else {}
     total = 0
-    for group in _addable_groups(histograms):
+    for group in _addable_groups(histograms, scopes):
         texts = _candidate_bounds(group)
         total += sum(max(len(texts), len(one.buckets)) * len(one.sparse_ms) for one in group)
         charge(total)
         for histogram, counts in zip(group, _common_counts(group, texts, notes), strict=True):
             series[histogram.selection] += _bucket_series(histogram, counts)
+            if len(histogram.sparse_ms):
+                _check_layouts(histogram, counts, layouts, notes)
     for selection, own in series.items():
-        on_bound = selection.on(BOUND_LABEL)
         runs = [
             Runs([labels], np.array([0]), np.array([len(values)]), time_ms, values)
             for labels, time_ms, values in own
-            if all(one.matches(label_value(labels, BOUND_LABEL)) for one in on_bound)
+            if _selects(selection, label_value(labels, BOUND_LABEL))
         ]
         samples[selection] = SeriesRuns(runs, allows_conflicts=True, are_ms=True)
     return samples
@@ -141,62 +168,87 @@ def _separated(selection: Selection, samples: Samples, markers: Samples) -> tupl
     ]
 
 
-def _mixed_layouts(histograms: Sequence[_Histogram], samples: Mapping[Selection, SeriesRuns]) -> Iterator[str]:
-    """Yield a warning for each metric that has both sparse points and points whose bounds cannot be completed."""
-    sparse = {one.labels for one in histograms if len(one.sparse_ms)}
-    if not sparse:
-        return
-    fixed = {one.labels for one in histograms if one.has_plain_values()}
-    unmarked = {
-        without_label(labels, BOUND_LABEL)
-        for runs in samples.values()
-        for labels in runs.labels
-        if math.isfinite(bound_of(label_value(labels, BOUND_LABEL)))
-    } - {one.labels for one in histograms}
-    names = {label_value(labels, NAME_LABEL) for labels in fixed | unmarked}
-    for name in names.intersection(label_value(labels, NAME_LABEL) for labels in sparse):
-        yield (
+def _selects(selection: Selection, text: str) -> bool:
+    """Return True if a value of ``le`` satisfies the matchers of a selection."""
+    return all(one.matches(text) for one in selection.on(BOUND_LABEL))
+
+
+def _classic_layouts(
+    histograms: Sequence[_Histogram], samples: Mapping[Selection, SeriesRuns]
+) -> dict[str, set[frozenset[str]]]:
+    """Return, by metric name, the distinct sets of ``le`` values of the histograms that cannot be completed."""
+    bounds: dict[Labels, set[str]] = {}
+    marked = {(one.selection, one.labels) for one in histograms}
+    for selection, runs in samples.items():
+        for labels in runs.labels:
+            text, histogram = label_value(labels, BOUND_LABEL), without_label(labels, BOUND_LABEL)
+            if text and (selection, histogram) not in marked:
+                bounds.setdefault(histogram, set()).add(text)
+    for one in histograms:
+        bounds.setdefault(one.labels, set()).update(run[0] for run in one.plain_runs())
+    layouts: dict[str, set[frozenset[str]]] = {}
+    for labels, texts in bounds.items():
+        if texts - {INFINITE_BOUND}:  # The stale marker of a native histogram has only this bound.
+            layouts.setdefault(label_value(labels, NAME_LABEL), set()).add(frozenset(texts))
+    return layouts
+
+
+def _check_layouts(
+    histogram: _Histogram, texts: Iterable[str], layouts: Mapping[str, set[frozenset[str]]], notes: set[str]
+) -> None:
+    """Add a warning if the completed bounds of a histogram differ from a classic layout of its metric."""
+
+    def selected(layout: Iterable[str]) -> set[float]:
+        return {bound_of(text) for text in layout if _selects(histogram.selection, text)}
+
+    name = label_value(histogram.labels, NAME_LABEL)
+    if any(selected(layout) != selected(texts) for layout in layouts.get(name, ())):
+        notes.add(
             f'PromQL warning: "{name}" contains a mix of classic and native histograms, whose buckets cannot be added; '
             "select series and a time range with only one kind"
         )
 
 
-def _addable_groups(histograms: Sequence[_Histogram]) -> list[list[_Histogram]]:
+def _addable_groups(histograms: Sequence[_Histogram], scopes: Mapping[Selection, Scope]) -> list[list[_Histogram]]:
     """Group the histograms that need equal bounds, because the query may add or subtract them.
 
-    All metrics that the query names form one group. Metrics that only match a pattern are usually unrelated.
+    Within a scope, all metrics that the query names form one group. Metrics that only match a pattern are usually
+    unrelated. A selector that names its bounds does not depend on other selectors.
     """
     selections = {one.selection for one in histograms}
     named = {name for one in selections for name in one.exact_names() or ()}
-    with_bounds = {one for one in selections if _named_bounds(one) is not None}
-    groups: dict[tuple[Selection | None, str], list[_Histogram]] = {}
+    scope_of = {one: one if _named_bounds(one) else scopes[one] for one in selections}
+    groups: dict[tuple[object, Labels, str], list[_Histogram]] = {}
     for one in histograms:
         name = label_value(one.labels, NAME_LABEL)
-        key = one.selection if one.selection in with_bounds else None, "" if name in named else name
+        key = scope_of[one.selection], scopes[one.selection].key(one.labels), "" if name in named else name
         groups.setdefault(key, []).append(one)
     return list(groups.values())
 
 
-def _named_bounds(selection: Selection) -> list[str] | None:
-    """Return the values of ``le`` that a selector lists, or None if it does not list any."""
-    for matcher in selection.on(BOUND_LABEL):
-        if not matcher.is_negated and (texts := matcher.literals()) is not None:
-            return [text for text in texts if not math.isnan(bound_of(text))]
-    return None
+def _named_bounds(selection: Selection) -> list[str]:
+    """Return the selected values of ``le`` that appear in the matchers, including the numbers within patterns."""
+    return [
+        text
+        for matcher in selection.on(BOUND_LABEL)
+        if not matcher.is_negated
+        for text in matcher.literals() or _NUMBER.findall(matcher.value.replace("\\", ""))
+        if not math.isnan(bound_of(text)) and _selects(selection, text)
+    ]
 
 
 def _candidate_bounds(group: Sequence[_Histogram]) -> list[str]:
-    """Return one value of ``le`` for each bound that the selector names, or otherwise for each stored bound."""
-    texts = _named_bounds(group[0].selection)
-    if texts is None:
-        texts = list({bucket.text for one in group if len(one.sparse_ms) for bucket in one.buckets})
+    """Return one value of ``le`` for each bound that is stored or that the selector names."""
+    texts = {bucket.text for one in group if len(one.sparse_ms) for bucket in one.buckets}
+    if named := _named_bounds(group[0].selection):
+        texts = {*named, *(text for text in texts if _selects(group[0].selection, text))}
     return list({bound_of(text): text for text in sorted(texts, reverse=True)}.values())
 
 
 def _common_counts(group: Sequence[_Histogram], texts: Sequence[str], notes: set[str]) -> list[dict[str, Floats]]:
     """Return the counts of each histogram's sparse points, for the bounds at which all histograms have known counts."""
     bounds = np.array([bound_of(text) for text in texts])
-    found = [one.counts_at(bounds) if len(one.sparse_ms) else None for one in group]
+    found = [one.counts_at(bounds, notes) if len(one.sparse_ms) else None for one in group]
     is_known = np.ones(len(texts), np.bool_)
     for _, known in filter(None, found):
         is_known &= known
@@ -205,17 +257,16 @@ def _common_counts(group: Sequence[_Histogram], texts: Sequence[str], notes: set
             f'PromQL warning: le="{texts[int(is_known.argmin())]}" is inside a bucket of a native histogram, so its '
             "count is unknown; use histogram_fraction() to estimate it"
         )
+    elif not is_known.all():
+        notes.add("PromQL info: native histograms with different bucket layouts were reduced to their common bounds")
     rows = np.flatnonzero(is_known).tolist()
     return [{texts[row]: one[0][row] for row in rows} if one else {} for one in found]
 
 
 def _bucket_series(histogram: _Histogram, counts: Mapping[str, Floats]) -> Iterator[_Series]:
     """Yield the samples of a histogram in runs that may overlap, given the counts of its sparse points by bound."""
-    labels, buckets, sparse_ms, plain_ms = histogram[1:]
-    runs = [(text, sparse_ms, values) for text, values in counts.items()]
-    for _, text, time_ms, values in buckets if len(plain_ms) else ():
-        is_plain = np.isin(time_ms, plain_ms) & ~is_stale(values)
-        runs.append((text, time_ms[is_plain], values[is_plain]))
+    labels, buckets, sparse_ms = histogram.labels, histogram.buckets, histogram.sparse_ms
+    runs = [*((text, sparse_ms, values) for text, values in counts.items()), *histogram.plain_runs()]
     # A stale marker of the bucket +Inf ends all buckets, because the marker of a native histogram has no bounds.
     ended = {text: time_ms[is_stale(values)] for _, text, time_ms, values in buckets}
     all_ended_ms = ended[buckets[-1].text] if buckets[-1].bound == math.inf else sparse_ms[:0]

@@ -163,7 +163,7 @@ def test_native_histogram_is_stored_as_classic_series(version: int) -> None:
             {
                 "bucket,le=5": 0,
                 "bucket,le=+Inf": 1,
-                "bucket,le=+Inf __histogram__": 0,
+                "bucket,le=+Inf __histogram__": 2,
                 "count": 1,
                 "sum __nonfinite__value": 1,
             },

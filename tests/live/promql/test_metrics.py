@@ -162,14 +162,80 @@ def test_buckets_that_cannot_be_completed_cause_a_warning(node, api):
     assert not any(api.instant(f'rpc_bucket{{pod="{pod}"}}', 1).warnings for pod in "ab")
 
 
-def test_downsampled_histograms_can_be_added(node, api):
-    """This is the statement from the manual."""
-    for pod, value in (("a", 1.5), ("b", 100)):
-        write_native(node, api, pod, 1000, [value], 0)
-        write_native(node, api, pod, 2000, [value] * 10, 0)
+def test_buckets_from_different_samples_cause_a_warning(node, api):
+    write_native(node, api, "a", 1000, [1.5] * 10, 0)
+    write_native(node, api, "a", 2000, [100], 0)
     fields = "last(value) AS value, last(__histogram__) AS __histogram__"
     node.rows(f"SELECT {fields} INTO low_bucket FROM rpc_bucket WHERE time < 1m GROUP BY time(1m), *", db=api.database)
-    assert values_by("pod", api.instant("histogram_quantile(0.75, sum by (le) (low_bucket))", 1)) == {None: 96}
+    assert "downsampled" in api.instant("low_bucket", 1).warnings[0]
+
+
+def write_custom(api, pod, time_ms, bounds, counts):
+    point = {"timestamp": time_ms, "schema": -53, "count_float": sum(counts), "custom_values": bounds}
+    point |= {"positive_spans": [{"offset": 0, "length": len(counts)}], "positive_counts": counts}
+    api.write_encoded(series({"__name__": "rpc", "pod": pod}, histograms=[point]))
+
+
+def test_custom_bounds_are_reduced_to_common_bounds(api):
+    write_custom(api, "a", 1, [1, 2, 5], [1, 2, 3, 4])
+    write_custom(api, "b", 1, [2, 3, 5], [10, 20, 30, 40])
+    result = api.instant("sum by (le) (rpc_bucket)", 1)
+    assert values_by("le", result) == {"2": 13, "5": 66, "+Inf": 110}
+    assert "common bounds" in result.infos[0]
+
+
+def test_custom_bounds_can_be_added_to_equal_classic_bounds(api):
+    write_custom(api, "a", 1, [5], [1, 2])
+    api.write((labels_of({"__name__": "rpc_bucket", "pod": "b", "le": bound}), [(1, 1)]) for bound in ("5", "+Inf"))
+    result = api.instant("sum by (le) (rpc_bucket)", 1)
+    assert (values_by("le", result), result.warnings) == ({"5": 2, "+Inf": 4}, ())
+
+
+@pytest.mark.parametrize("missing", ["2", "+Inf"])
+def test_partly_stored_sample_is_ignored(node, api, missing):
+    """The buckets of a sample can reach their shards at different times."""
+    write_custom(api, "a", 1, [1, 2], [1, 1, 1])
+    write_custom(api, "a", 2, [1, 2], [5, 5, 5])
+    node.rows(f"DELETE FROM rpc_bucket WHERE le = '{missing}' AND time = 2ms", db=api.database)
+    assert values_by("le", api.instant("rpc_bucket", 2)) == {"1": 1, "2": 2, "+Inf": 3}
+
+
+def test_unrelated_series_does_not_lower_the_resolution(node, api):
+    write_native(node, api, "a", 1, [0.3], 3)
+    write_native(node, api, "b", 1, [0.3], -2)
+    fine, coarse = 'rpc_bucket{pod="a"}', 'rpc_bucket{pod="b"}'
+    for query in (
+        "histogram_quantile(0.5, rpc_bucket)",
+        "histogram_quantile(0.5, sum by (le, pod) (last_over_time(rpc_bucket[1m])))",
+        f"histogram_quantile(0.5, {fine}) or histogram_quantile(0.5, {coarse})",
+        f"histogram_quantile(0.5, {fine} and on () {coarse})",
+        f"histogram_quantile(0.5, max({coarse}) * on () group_right {fine})",
+    ):
+        assert values_by("pod", api.instant(query, 1))["a"] == pytest.approx((2 ** (-14 / 8) + 2 ** (-13 / 8)) / 2)
+
+
+def test_every_way_of_adding_histograms_aligns_them(node, api):
+    write_native(node, api, "a", 1, [1.5] * 10, 0)
+    write_native(node, api, "b", 1, [100] * 10, 0)
+    separate = "0 * sum(histogram_quantile(0.5, rpc_bucket))"
+    for total in (
+        "sum by (le) (rpc_bucket)",
+        "sum without (pod) (rpc_bucket)",
+        "sum by (le, pod) (sum by (le) (rpc_bucket))",
+        'sum by (le, pod) (label_replace(label_join(rpc_bucket, "old", "", "pod"), "pod", "", "pod", ".*"))',
+        'rpc_bucket{pod="a"} + on (le) rpc_bucket{pod="b"}',
+        "sum by (le) (vector(1) * on () group_right rpc_bucket)",
+        "last_over_time(sum by (le) (rpc_bucket)[5ms:1ms])",
+    ):
+        quantile = f"histogram_quantile(0.75, {total})"
+        for query in (quantile, f"{quantile} + {separate}", f"{separate} + {quantile}"):
+            assert values_by("pod", api.instant(query, 1)) == {None: 96}, query
+
+
+def test_patterns_select_bounds_that_are_not_stored(node, api):
+    write_native(node, api, "a", 1, [0.07, 3], 3)
+    assert values_by("le", api.instant('rpc_bucket{le=~"0.5|8|.Inf"}', 1)) == {"0.5": 1, "8": 2, "+Inf": 2}
+    assert values_by("le", api.instant(r"rpc_bucket{le=~`1(\.0)?`}", 1)) == {"1": 1}
 
 
 def test_name_tag_alone_does_not_create_a_metric(node, api):

@@ -23,7 +23,7 @@ from dsdbd.inputs.prometheus.read_response import SAMPLE_BYTES, add_rows, encode
 from dsdbd.limits import MAX_REMOTE_READ_BYTES, MAX_REMOTE_READ_BYTES_HELD
 from dsdbd.promql.labels import BOUND_LABEL
 from dsdbd.promql.reading.runs import FoundSamples
-from dsdbd.promql.reading.sparse_buckets import needs_all_bounds, selected_samples
+from dsdbd.promql.reading.sparse_buckets import Scope, needs_all_bounds, selected_samples
 from dsdbd.query.tables.series_rows import iterate_series
 from dsdbd.system.memory_budget import Share
 
@@ -108,7 +108,7 @@ def _check_size(size_bytes: int) -> None:
 
 def _encode(found: FoundSamples, query: Selection) -> list[bytes]:
     samples = selected_samples(
-        {query: found}, lambda count: _check_size(count * SAMPLE_BYTES), set(), allows_conflicts=True
+        {query: found}, {query: Scope()}, lambda count: _check_size(count * SAMPLE_BYTES), set(), allows_conflicts=True
     )
     return encode_result(samples[query].joined())
 
