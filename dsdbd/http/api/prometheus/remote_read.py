@@ -107,9 +107,12 @@ def _check_size(size_bytes: int) -> None:
 
 
 def _encode(found: FoundSamples, query: Selection) -> list[bytes]:
-    samples = selected_samples(
-        {query: found}, {query: Scope()}, lambda count: _check_size(count * SAMPLE_BYTES), set(), allows_conflicts=True
-    )
+    stored = sum(len(runs.values) for runs in found.runs)
+
+    def charge(completed: int) -> None:
+        _check_size((stored + completed) * SAMPLE_BYTES)
+
+    samples = selected_samples({query: found}, {query: Scope()}, charge, set(), allows_conflicts=True)
     return encode_result(samples[query].joined())
 
 
