@@ -25,7 +25,7 @@ Regular segment numbers start at 1.
 """
 
 _ONLY_SERIES: Int64s = np.zeros(1, dtype=np.int64)
-_UNKNOWN = MeasurementSummary({}, frozenset(), ())
+EMPTY_SUMMARY = MeasurementSummary({}, frozenset(), ())
 
 
 class SharedRows:
@@ -104,7 +104,7 @@ def summary_of_shared(
     """Summarize a measurement across the shared segments of several shards, without creating per-shard objects."""
     numbers = [(number, catalog.fields.field(number)) for number in reversed(catalog.fields.of(name))]
     if not numbers:
-        return _UNKNOWN
+        return EMPTY_SUMMARY
     entry = catalog.entry(name)
     types: dict[str, FieldType] = {}
     extents, series = [], []
@@ -125,6 +125,6 @@ def summary_of_shared(
             for key, kind in held.items():
                 add_type(types, key, kind)
     if not types:
-        return _UNKNOWN
+        return EMPTY_SUMMARY
     known = np.unique(np.concatenate(series)) if series else _ONLY_SERIES
     return MeasurementSummary(types, frozenset(entry.tag_keys(known)), tuple(extents))

@@ -300,8 +300,10 @@ class SharedSegment:
         """Read and cache a non-empty range of the columns of one field, given the field's key and type."""
         start, stop, group_starts = self.starts.item(first), self.starts.item(end), self.group_starts()
         group = int(group_starts.searchsorted(start, "right")) - 1
+        if stop > group_starts.item(group + 1):
+            return self.read(start, stop).rows(key)
         cached = [one.column.values for name in _CACHED_ARRAY_NAMES if (one := self._cache.find(self._id, name, group))]
-        if len(cached) < len(_CACHED_ARRAY_NAMES) or stop > group_starts.item(group + 1):
+        if len(cached) < len(_CACHED_ARRAY_NAMES):
             return self.read(start, stop).rows(key)
         times, versions, words, texts = cached
         rows = slice(start - group_starts.item(group), stop - group_starts.item(group))

@@ -16,7 +16,7 @@ from dsdbd.storage.blocks.tombstone import MeasurementTombstones, deletion_masks
 from dsdbd.storage.blocks.value_table import column_numbers, fields_of, series_of
 from dsdbd.storage.measurement.head_table import MAX_READER_MERGE_ROWS, HeadTable
 from dsdbd.storage.measurement.measurement import Measurement
-from dsdbd.storage.measurement.shared_rows import SharedRows, summary_of_shared
+from dsdbd.storage.measurement.shared_rows import EMPTY_SUMMARY, SharedRows, summary_of_shared
 from dsdbd.storage.nonblocking import check_may_read, check_may_wait, locked
 from dsdbd.storage.scan.live_content import LiveContent, live_content
 from dsdbd.storage.scan.run_selection import MAX_NS, MIN_NS
@@ -26,7 +26,6 @@ from dsdbd.storage.shard.schema_changes import SchemaChanges
 from dsdbd.storage.shard.state import ShardState
 
 _Part = HeadTable | Segment | SharedRows | Extent
-_UNKNOWN = MeasurementSummary({}, frozenset(), ())
 _ids = itertools.count(1)
 
 
@@ -90,7 +89,7 @@ class ShardSchema:
         with locked(state.lock):
             measurement = state.find(name)
             if measurement is None:
-                return _UNKNOWN
+                return EMPTY_SUMMARY
             parts: list[_Part] = [*measurement.segments, *state.shared_rows_of(name)]
             for head in state.heads():
                 if (backlog := head.backlog(name, measurement.series)) is not None:
@@ -102,7 +101,7 @@ class ShardSchema:
         check_may_wait()
         series, fields = self.live_contents(name)
         if not series.any():
-            return _UNKNOWN
+            return EMPTY_SUMMARY
         return MeasurementSummary(fields, measurement.index.tag_keys(np.flatnonzero(series)), _extents(parts))
 
     def only_shared(self, name: str) -> Sequence[SharedSegment] | None:
