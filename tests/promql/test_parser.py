@@ -64,6 +64,13 @@ def test_depth_is_limited(before, after):
         run(f"{before * 20_000}vector(1){after * 20_000}")
 
 
+def test_single_selector_is_parsed_as_the_library_parses_it():
+    generator = Generator(random.Random(1))
+    for _ in range(200):
+        text = generator.series() + generator.modifiers()
+        assert parse(text, AGGREGATIONS, FUNCTIONS) == parse(f"({text})", AGGREGATIONS, FUNCTIONS)
+
+
 def test_length_is_limited():
     with pytest.raises(QueryParseError, match="MAX_PROMQL_CHARS"):
         run("x" * (MAX_PROMQL_CHARS + 1))

@@ -3,8 +3,8 @@
 import gzip
 import json
 import subprocess
-import urllib.parse
 from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
 
 import pytest
 
@@ -21,10 +21,8 @@ ENDLESS = "max_over_time(quantile_over_time(0.5, vector(time())[5d:1s])[5d:1s])"
 
 def send_every_way(api, route, params):
     """Send a request with GET and POST, on the fast path and through aiohttp, and return the common response."""
-    query = urllib.parse.urlencode(params, doseq=True)
-    escaped = api.url.replace("/promql_", "/promql%5F")  # The fast path does not accept escapes in a path.
-    responses = [api.post(route, **params), request("POST", f"{escaped}/api/v1/{route}", query.encode())]
-    responses += [request("GET", f"{url}/api/v1/{route}?{query}") for url in (api.url, escaped)]
+    escaped = replace(api, url=api.url.replace("/promql_", "/promql%5F"))  # The fast path does not accept escapes.
+    responses = [send(route, **params) for send in (api.post, escaped.post, api.get, escaped.get)]
     assert len({(one.status, one.headers["Content-Type"], one.body) for one in responses}) == 1
     return responses[0]
 

@@ -68,3 +68,13 @@ def test_rolling_upgrade(cluster):
     upgrade(second)
     wait_until(lambda: total(first, "d").status == 200, "the second node is reachable")
     assert total(first, "d").series == total(second, "d").series == EXPECTED
+
+
+def test_points_of_the_first_release_are_metrics(cluster):
+    (node,) = cluster.grow(1, environ=released_environ("0.1.0"))
+    node.rows("CREATE DATABASE d")
+    lines = [f"m,n={n} value={n} {week * WEEK_MS}" for n in range(30) for week in range(3)]
+    assert node.write("\n".join(lines), db="d", precision="ms").status == 204
+    node.stop()
+    node.environ = {}
+    assert total(node.start(), "d").series == EXPECTED
