@@ -245,7 +245,46 @@ class AlterMeasurement(Statement, frozen=True):
     new_name: str
 
 
+class DropField(Statement, frozen=True):
+    """ALTER MEASUREMENT name DROP FIELD field."""
+
+    name: str
+    field: str
+
+
+class RenameField(Statement, frozen=True):
+    """ALTER MEASUREMENT name RENAME FIELD field TO new_field."""
+
+    name: str
+    field: str
+    new_field: str
+
+
+class RenameTagKey(Statement, frozen=True):
+    """ALTER MEASUREMENT name RENAME TAG key TO new_key."""
+
+    name: str
+    key: str
+    new_key: str
+
+
+class RenameTagValue(Statement, frozen=True):
+    """ALTER MEASUREMENT name RENAME TAG key VALUE 'value' TO 'new_value'."""
+
+    name: str
+    key: str
+    value: str
+    new_value: str
+
+
 # --- databases and retention policies
+
+
+class Downsample(msgspec.Struct, frozen=True):
+    """The clause DOWNSAMPLE TO interval AFTER age. An interval of 0 means DOWNSAMPLE OFF."""
+
+    interval_ns: int = 0
+    after_ns: int = 0
 
 
 class PolicyOptions(msgspec.Struct, frozen=True):
@@ -292,6 +331,7 @@ class CreateRetentionPolicy(Statement, frozen=True):
     shard_duration_ns: int | None = None
     default: bool = False
     consistency: str | None = None
+    downsample: Downsample | None = None
 
 
 class AlterRetentionPolicy(Statement, frozen=True):
@@ -304,6 +344,13 @@ class AlterRetentionPolicy(Statement, frozen=True):
     shard_duration_ns: int | None = None
     default: bool = False
     consistency: str | None = None
+    downsample: Downsample | None = None
+
+
+class ExplainDownsampling(Statement, frozen=True):
+    """EXPLAIN for a CREATE or ALTER RETENTION POLICY statement that has a DOWNSAMPLE clause."""
+
+    statement: CreateRetentionPolicy | AlterRetentionPolicy
 
 
 class DropRetentionPolicy(Statement, frozen=True):

@@ -11,6 +11,8 @@ import math
 import re
 from typing import TYPE_CHECKING
 
+from dsdbd.model.summary_fields import is_summary_field
+
 if TYPE_CHECKING:
     import numpy as np
     import numpy.typing as npt
@@ -60,7 +62,9 @@ def field_of_nonfinite(marker: str) -> str | None:
 
 def is_marker(field: str) -> bool:
     """Return True for a marker field. Marker fields are returned only to queries that name them."""
-    return field in (STALE, HISTOGRAM) or field.startswith(_NONFINITE)
+    return field[:2] == "__" and (
+        field in (STALE, HISTOGRAM) or field.startswith(_NONFINITE) or is_summary_field(field)
+    )
 
 
 def nonfinite_code(value: float) -> float:

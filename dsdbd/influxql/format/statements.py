@@ -30,6 +30,19 @@ def _policy_attributes(
     )
 
 
+def _downsample_clause(clause: ast.Downsample | None) -> str:
+    if clause is None:
+        return ""
+    if not clause.interval_ns:
+        return " DOWNSAMPLE OFF"
+    return f" DOWNSAMPLE TO {format_duration(clause.interval_ns)} AFTER {format_duration(clause.after_ns)}"
+
+
+@to_text.register
+def _(node: ast.ExplainDownsampling) -> str:
+    return f"EXPLAIN {to_text(node.statement)}"
+
+
 @to_text.register
 def _(node: ast.CreateDatabase) -> str:
     text = f"CREATE DATABASE {quote_identifier(node.name)}"
@@ -52,6 +65,7 @@ def _(node: ast.CreateRetentionPolicy) -> str:
     return (
         f"CREATE RETENTION POLICY {quote_identifier(node.name)} ON {quote_identifier(node.database)}"
         + _policy_attributes(node.duration_ns, node.replication, node.shard_duration_ns, node.consistency)
+        + _downsample_clause(node.downsample)
         + (" DEFAULT" if node.default else "")
     )
 
@@ -61,6 +75,7 @@ def _(node: ast.AlterRetentionPolicy) -> str:
     return (
         f"ALTER RETENTION POLICY {quote_identifier(node.name)} ON {quote_identifier(node.database)}"
         + _policy_attributes(node.duration_ns, node.replication, node.shard_duration_ns, node.consistency)
+        + _downsample_clause(node.downsample)
         + (" DEFAULT" if node.default else "")
     )
 
@@ -121,6 +136,29 @@ def _(node: ast.DropMeasurement) -> str:
 @to_text.register
 def _(node: ast.AlterMeasurement) -> str:
     return f"ALTER MEASUREMENT {quote_identifier(node.name)} RENAME TO {quote_identifier(node.new_name)}"
+
+
+@to_text.register
+def _(node: ast.DropField) -> str:
+    return f"ALTER MEASUREMENT {quote_identifier(node.name)} DROP FIELD {quote_identifier(node.field)}"
+
+
+@to_text.register
+def _(node: ast.RenameField) -> str:
+    change = f"{quote_identifier(node.field)} TO {quote_identifier(node.new_field)}"
+    return f"ALTER MEASUREMENT {quote_identifier(node.name)} RENAME FIELD {change}"
+
+
+@to_text.register
+def _(node: ast.RenameTagKey) -> str:
+    change = f"{quote_identifier(node.key)} TO {quote_identifier(node.new_key)}"
+    return f"ALTER MEASUREMENT {quote_identifier(node.name)} RENAME TAG {change}"
+
+
+@to_text.register
+def _(node: ast.RenameTagValue) -> str:
+    change = f"{quote_identifier(node.key)} VALUE {quote_string(node.value)} TO {quote_string(node.new_value)}"
+    return f"ALTER MEASUREMENT {quote_identifier(node.name)} RENAME TAG {change}"
 
 
 @to_text.register

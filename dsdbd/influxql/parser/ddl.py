@@ -14,14 +14,17 @@ from dsdbd.influxql.ast import (
     CreateSubscription,
     CreateUser,
     Delete,
+    Downsample,
     DropContinuousQuery,
     DropDatabase,
+    DropField,
     DropRetentionPolicy,
     DropSeries,
     DropServer,
     DropShard,
     DropSubscription,
     Explain,
+    ExplainDownsampling,
     Expr,
     Grant,
     GrantAdmin,
@@ -29,6 +32,9 @@ from dsdbd.influxql.ast import (
     Measurement,
     PolicyOptions,
     Privilege,
+    RenameField,
+    RenameTagKey,
+    RenameTagValue,
     Revoke,
     RevokeAdmin,
     Select,
@@ -57,6 +63,7 @@ _DATABASE_OPTIONS = ("DURATION", "NAME", "REPLICATION", "SHARD")
 _POLICY_OPTIONS = ("DURATION", "REPLICATION", "SHARD", "DEFAULT")
 _CONSISTENCY = "CONSISTENCY"
 """The name of the consistency option. It is not reserved, so it remains a valid tag or field name."""
+_DOWNSAMPLE = "DOWNSAMPLE"
 _CONSISTENCY_LEVELS = {"ANY": "any", "ONE": "one", "QUORUM": "quorum", "ALL": "all", "DEFAULT": ""}
 
 # --- databases and retention policies
@@ -67,7 +74,7 @@ def parse_create_database(cursor: Cursor) -> CreateDatabase:
     name = cursor.identifier()
     if not cursor.accept("WITH"):
         return CreateDatabase(name)
-    if cursor.peek().kind not in _DATABASE_OPTIONS and not _is_consistency(cursor):
+    if _option_name(cursor) not in (*_DATABASE_OPTIONS, _CONSISTENCY):
         raise cursor.expected(cursor.peek(), *_DATABASE_OPTIONS)
     given: set[str] = set()
     duration_ns = replication = shard_duration_ns = policy_name = consistency = None
@@ -95,33 +102,60 @@ def parse_create_policy(cursor: Cursor) -> CreateRetentionPolicy:
     duration_ns = cursor.duration()
     cursor.expect("REPLICATION")
     replication = cursor.replication()
-    consistency = _consistency_level(cursor) if cursor.accept_word(_CONSISTENCY) else None
-    shard_duration_ns = _shard_duration(cursor) if cursor.accept("SHARD") else None
-    if consistency is None and cursor.accept_word(_CONSISTENCY):
-        consistency = _consistency_level(cursor)
-    default = cursor.accept("DEFAULT")
-    if consistency is None and cursor.accept_word(_CONSISTENCY):
-        consistency = _consistency_level(cursor)
+    given: set[str] = set()
+    shard_duration_ns = consistency = downsample = None
+    options: tuple[str, ...] = ("SHARD", "DEFAULT", _CONSISTENCY, _DOWNSAMPLE)
+    # As in InfluxDB, SHARD DURATION must precede DEFAULT. DSDB's own options may appear in any position.
+    while (kind := _option_name(cursor)) in options and kind not in given:
+        cursor.advance()
+        given.add(kind)
+        if kind == "SHARD":
+            shard_duration_ns = _shard_duration(cursor)
+        elif kind == _CONSISTENCY:
+            consistency = _consistency_level(cursor)
+        elif kind == _DOWNSAMPLE:
+            downsample = _downsample(cursor)
+        else:
+            options = (_CONSISTENCY, _DOWNSAMPLE)
     return CreateRetentionPolicy(
-        name, database, duration_ns, replication, shard_duration_ns, default=default, consistency=consistency
+        name, database, duration_ns, replication, shard_duration_ns, "DEFAULT" in given, consistency, downsample
     )
 
 
-def parse_alter(cursor: Cursor) -> AlterRetentionPolicy | AlterMeasurement:
+def parse_alter(cursor: Cursor) -> Statement:
     """Parse ALTER RETENTION POLICY or ALTER MEASUREMENT.
 
     If neither form matches, the syntax error omits MEASUREMENT from its list of expected keywords.
     """
-    if not cursor.accept("MEASUREMENT"):
-        cursor.expect("RETENTION")
-        cursor.expect("POLICY")
-        return parse_alter_policy(cursor)
+    if cursor.accept("MEASUREMENT"):
+        return _alter_measurement(cursor)
+    cursor.expect("RETENTION", "POLICY")
+    return parse_alter_policy(cursor)
+
+
+def _alter_measurement(cursor: Cursor) -> Statement:
     name = cursor.identifier()
-    token = cursor.take()
-    if token.kind != "IDENT" or token.quoted or token.text.upper() != "RENAME":
-        raise cursor.expected(token, "RENAME")
+    if cursor.accept("DROP"):
+        cursor.expect("FIELD")
+        return DropField(name, cursor.identifier())
+    if not cursor.accept_word("RENAME"):
+        raise cursor.expected(cursor.peek(), "RENAME", "DROP")
+    if cursor.accept("TO"):
+        return AlterMeasurement(name, cursor.identifier())
+    if cursor.accept("FIELD"):
+        field = cursor.identifier()
+        cursor.expect("TO")
+        return RenameField(name, field, cursor.identifier())
+    if not cursor.accept("TAG"):
+        raise cursor.expected(cursor.peek(), "TO", "FIELD", "TAG")
+    key = cursor.identifier()
+    if cursor.accept("TO"):
+        return RenameTagKey(name, key, cursor.identifier())
+    if not cursor.accept_word("VALUE"):
+        raise cursor.expected(cursor.peek(), "TO", "VALUE")
+    value = cursor.string()
     cursor.expect("TO")
-    return AlterMeasurement(name, cursor.identifier())
+    return RenameTagValue(name, key, value, cursor.string())
 
 
 def parse_alter_policy(cursor: Cursor) -> AlterRetentionPolicy:
@@ -129,11 +163,11 @@ def parse_alter_policy(cursor: Cursor) -> AlterRetentionPolicy:
     name = "default" if cursor.accept("DEFAULT") else cursor.identifier()
     cursor.expect("ON")
     database = cursor.identifier()
-    if cursor.peek().kind not in _POLICY_OPTIONS and not _is_consistency(cursor):
+    if _option_name(cursor) not in (*_POLICY_OPTIONS, _CONSISTENCY, _DOWNSAMPLE):
         raise cursor.expected(cursor.peek(), *_POLICY_OPTIONS)
     given: set[str] = set()
-    duration_ns = replication = shard_duration_ns = consistency = None
-    while (kind := _option(cursor, _POLICY_OPTIONS, given)) is not None:
+    duration_ns = replication = shard_duration_ns = consistency = downsample = None
+    while (kind := _option(cursor, (*_POLICY_OPTIONS, _DOWNSAMPLE), given)) is not None:
         if kind == "DURATION":
             duration_ns = cursor.duration()
         elif kind == "REPLICATION":
@@ -142,8 +176,10 @@ def parse_alter_policy(cursor: Cursor) -> AlterRetentionPolicy:
             shard_duration_ns = _shard_duration(cursor)
         elif kind == _CONSISTENCY:
             consistency = _consistency_level(cursor)
+        elif kind == _DOWNSAMPLE:
+            downsample = _downsample(cursor)
     return AlterRetentionPolicy(
-        name, database, duration_ns, replication, shard_duration_ns, "DEFAULT" in given, consistency
+        name, database, duration_ns, replication, shard_duration_ns, "DEFAULT" in given, consistency, downsample
     )
 
 
@@ -186,7 +222,7 @@ def _new_name(cursor: Cursor) -> str | None:
 
 def _option(cursor: Cursor, options: tuple[str, ...], given: set[str]) -> str | None:
     token = cursor.peek()
-    kind = _CONSISTENCY if _is_consistency(cursor) else token.kind
+    kind = _option_name(cursor)
     if kind in given:
         raise cursor.error_at(f"found duplicate {kind} option", token.at)
     if kind not in (*options, _CONSISTENCY):
@@ -196,8 +232,24 @@ def _option(cursor: Cursor, options: tuple[str, ...], given: set[str]) -> str | 
     return kind
 
 
-def _is_consistency(cursor: Cursor) -> bool:
-    return cursor.kind == "IDENT" and not cursor.quoted and cursor.text.upper() == _CONSISTENCY
+def _option_name(cursor: Cursor) -> str:
+    """Return the next keyword, which may be an unreserved word."""
+    return cursor.text.upper() if cursor.kind == "IDENT" and not cursor.quoted else cursor.kind
+
+
+def _downsample(cursor: Cursor) -> Downsample:
+    """Parse the rest of a DOWNSAMPLE clause."""
+    if cursor.accept_word("OFF"):
+        return Downsample()
+    if not cursor.accept("TO"):
+        raise cursor.expected(cursor.peek(), "TO", "OFF")
+    at = cursor.peek().at
+    interval_ns = cursor.duration(infinite=False)
+    if not interval_ns:
+        raise cursor.error_at("the downsampling interval must not be zero", at)
+    if not cursor.accept_word("AFTER"):
+        raise cursor.expected(cursor.peek(), "AFTER")
+    return Downsample(interval_ns, cursor.duration(infinite=False))
 
 
 def _consistency_level(cursor: Cursor) -> str:
@@ -394,8 +446,17 @@ def parse_kill_query(cursor: Cursor) -> KillQuery:
     return KillQuery(query_id, cursor.identifier() if cursor.accept("ON") else None)
 
 
-def parse_explain(cursor: Cursor) -> Explain:
+def parse_explain(cursor: Cursor) -> Explain | ExplainDownsampling:
     """Parse an EXPLAIN or EXPLAIN ANALYZE statement."""
+    if cursor.kind in ("ALTER", "CREATE"):
+        first = cursor.take()
+        if not cursor.accept("RETENTION"):
+            raise cursor.expected(first, "SELECT")
+        cursor.expect("POLICY")
+        change = parse_alter_policy(cursor) if first.kind == "ALTER" else parse_create_policy(cursor)
+        if change.downsample is None:
+            raise cursor.expected(cursor.peek(), _DOWNSAMPLE)
+        return ExplainDownsampling(change)
     analyze = cursor.accept("ANALYZE")
     cursor.expect("SELECT")
     return Explain(parse_select(cursor), analyze)

@@ -1,0 +1,43 @@
+"""The names of the marker fields in which downsampling stores aggregate states.
+
+Downsampling keeps the last point of each series, field and interval. If the interval had more points, the row of that
+point also gets a summary: one marker field per aggregate state. A point without a summary stands only for itself. The
+names in this module are part of the stored data and must never change.
+"""
+
+from __future__ import annotations
+
+import re
+
+from dsdbd.model.field_type import FieldType
+
+PREFIX = "__summary_"
+_STATE = re.compile(rf"{PREFIX}[a-z0-9]+_(?:float|integer|string|boolean)__")
+_REMOVED_ROWS = re.compile(rf"{PREFIX}rows_([1-9][0-9]{{0,8}})s__")
+
+
+def state_field(state: str, field: str, kind: FieldType) -> str:
+    """Return the marker field for one aggregate state of a field's values of one type."""
+    return f"{PREFIX}{state}_{kind.value}__{field}"
+
+
+def field_of_state(marker: str) -> str | None:
+    """Return the field whose aggregate state a marker field holds, or None for any other field."""
+    found = _STATE.match(marker)
+    return None if found is None else marker[found.end() :]
+
+
+def removed_rows_field(interval_ns: int) -> str:
+    """Return the marker field that counts the rows that were removed from an interval of a series."""
+    return f"{PREFIX}rows_{interval_ns // 10**9}s__"
+
+
+def interval_of(marker: str) -> int:
+    """Return the interval in the name of a ``removed_rows_field`` in nanoseconds, or 0 for any other field."""
+    found = _REMOVED_ROWS.fullmatch(marker)
+    return 0 if found is None else int(found[1]) * 10**9
+
+
+def is_summary_field(field: str) -> bool:
+    """Return True for a marker field that downsampling writes."""
+    return field.startswith(PREFIX) and bool(_STATE.match(field) or _REMOVED_ROWS.fullmatch(field))
