@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from dsdbd.errors import NotOwner
 from dsdbd.meta.state import lookups
+from dsdbd.meta.state.downsampling import closed_shards
 from dsdbd.meta.state.lookups import stored_names
 from dsdbd.storage import ShardKey
 
@@ -33,6 +34,7 @@ class _Index(NamedTuple):
     state: MetaState
     places: dict[int, ShardPlace]
     elsewhere: frozenset[int]
+    closed: frozenset[int]
 
 
 class ShardMap:
@@ -53,7 +55,7 @@ class ShardMap:
             return known[1]
         places = {place.shard.id: place for place in lookups.stored_shards(state)}
         elsewhere = frozenset(one for one, place in places.items() if own not in lookups.write_targets(place.shard))
-        index = _Index(state, places, elsewhere)
+        index = _Index(state, places, elsewhere, closed_shards(state))
         self._index = own, index
         return index
 
@@ -68,6 +70,10 @@ class ShardMap:
     def elsewhere(self) -> frozenset[int]:
         """Return the IDs of the shards that this node neither owns nor is receiving."""
         return self._now().elsewhere
+
+    def closed(self) -> frozenset[int]:
+        """Return the IDs of the shards that reject writes because downsampling is replacing or has replaced them."""
+        return self._now().closed
 
     def not_owner(self, shard_id: int) -> NotOwner:
         """Return the error for a request about a shard that this node does not own."""

@@ -12,7 +12,7 @@ from typing import Annotated
 import msgspec
 
 from dsdbd.limits import MAX_ZONE_CHARACTERS
-from dsdbd.meta.state import BackupRun, Privilege, SubscriptionMode
+from dsdbd.meta.state import BackupRun, Privilege, Shard, SubscriptionMode
 from dsdbd.model.field_type import FieldType
 
 Int64 = Annotated[int, msgspec.Meta(ge=-(2**63), le=2**63 - 1)]
@@ -182,6 +182,8 @@ class CreateRetentionPolicy(_NamedInDatabase, frozen=True):
     shard_group_duration_ns: Int64 = 0
     default: bool = False
     consistency: str | None = None
+    downsample: tuple[Int64, Int64] | None = None
+    """The interval and the age of a DOWNSAMPLE clause. An interval of 0 turns downsampling off."""
 
 
 class UpdateRetentionPolicy(_NamedInDatabase, frozen=True):
@@ -192,6 +194,7 @@ class UpdateRetentionPolicy(_NamedInDatabase, frozen=True):
     shard_group_duration_ns: Int64 | None = None
     default: bool = False
     consistency: str | None = None
+    downsample: tuple[Int64, Int64] | None = None
 
 
 class RaiseReplication(_Command, frozen=True):
@@ -235,6 +238,39 @@ class DeleteShardGroup(_Command, frozen=True):
     policy: str
     id: Int64
     keep_ns: Int64 = 0
+
+
+class StartDownsampling(_Command, frozen=True):
+    """Close a shard group to writes, and create a hidden shard group with the same owners for its summaries.
+
+    The hidden group is a dropped object whose ID is the command's Raft index. FreeDropped cancels the attempt.
+    """
+
+    database: str
+    policy: str
+    id: Int64
+
+
+class FinishDownsampling(_Command, frozen=True):
+    """Replace a shard group with its summaries, unless its shards or their owners differ from ``verified``.
+
+    ``id`` is the Raft index of StartDownsampling.
+    """
+
+    id: Int64
+    verified: tuple[Shard, ...]
+    keep_ns: Int64
+
+
+class CreateDownsampledGroup(_Command, frozen=True):
+    """Create an empty, downsampled shard group for a restore, unless another shard group overlaps its time range."""
+
+    database: str
+    policy: str
+    start_ns: Int64
+    end_ns: Int64
+    interval_ns: Int64
+    avoid: tuple[int, ...] = ()
 
 
 class PruneShardGroups(_Command, frozen=True):
@@ -462,6 +498,9 @@ Command = (
     | DropRetentionPolicy
     | CreateShardGroups
     | DeleteShardGroup
+    | StartDownsampling
+    | FinishDownsampling
+    | CreateDownsampledGroup
     | PruneShardGroups
     | DropShard
     | Undrop

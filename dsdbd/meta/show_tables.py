@@ -58,14 +58,16 @@ def show_databases(state: MetaState) -> Table:
 def show_retention_policies(state: MetaState, database_name: str) -> Table:
     """Return a database's retention policies, in order of creation. Raises NotFound.
 
-    The consistency column is included only if a retention policy sets a level, because clients address columns by
-    position.
+    The consistency and downsampling columns are included only if a retention policy sets them, because clients address
+    columns by position.
     """
     owner = lookups.database(state, database_name)
     levels = any(policy.consistency for policy in owner.policies.values())
+    has_rules = any(policy.downsampling for policy in owner.policies.values())
+    optional = [*(["consistency"] if levels else []), *(["downsampleTo", "downsampleAfter"] if has_rules else [])]
     return Table(
         "",
-        ("name", "duration", "shardGroupDuration", "replicaN", "default", *(["consistency"] if levels else [])),
+        ("name", "duration", "shardGroupDuration", "replicaN", "default", *optional),
         [
             (
                 policy.name,
@@ -74,10 +76,16 @@ def show_retention_policies(state: MetaState, database_name: str) -> Table:
                 policy.replica_n,
                 policy.name == owner.default_rp,
                 *([policy.consistency or ""] if levels else []),
+                *(_downsampling_cells(policy) if has_rules else ()),
             )
             for policy in owner.policies.values()
         ],
     )
+
+
+def _downsampling_cells(policy: RetentionPolicy) -> tuple[str, str]:
+    rule = policy.downsampling
+    return ("", "") if rule is None else (duration_text(rule.interval_ns), duration_text(rule.after_ns))
 
 
 def show_servers(state: MetaState) -> list[Table]:
@@ -100,21 +108,28 @@ def show_shards(state: MetaState) -> list[Table]:
 
 
 def show_shard_groups(state: MetaState) -> Table:
-    """Return the live shard groups of all databases."""
-    columns = ("id", "database", "retention_policy", "start_time", "end_time", "expiry_time")
+    """Return the live shard groups of all databases, with their downsampling intervals if any group has one."""
+    columns = ("id", "database", "retention_policy", "start_time", "end_time", "expiry_time", "downsampled_to")
     rows: list[tuple[Cell, ...]] = [
-        (group.id, owner.name, policy.name, *_span(policy, group))
+        (
+            group.id,
+            owner.name,
+            policy.name,
+            *_span(policy, group),
+            duration_text(group.downsampled_ns) if group.downsampled_ns else "",
+        )
         for owner in state.databases.values()
         for policy in owner.policies.values()
         for group in policy.shard_groups
     ]
-    return Table("shard groups", columns, rows)
+    end = None if any(row[-1] for row in rows) else -1
+    return Table("shard groups", columns[:end], [row[:end] for row in rows])
 
 
 def show_dropped(state: MetaState, sizes: Mapping[int, int]) -> Table:
     """Return the objects that UNDROP can restore, oldest first; ``sizes`` has each shard's total bytes."""
     rows: list[tuple[Cell, ...]] = []
-    for entry in state.dropped:
+    for entry in lookups.restorable_objects(state):
         shards = [place.shard.id for place in lookups.shards_of(entry.content)]
         size_bytes = sum(sizes.get(shard_id, 0) for shard_id in shards)
         times = time_text(entry.dropped_ns), time_text(entry.until_ns)

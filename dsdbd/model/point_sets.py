@@ -104,10 +104,15 @@ def series_by_measurement(points: Sequence[Points]) -> dict[str, list[bytes]]:
 
 def drop_before(points: Sequence[Points], oldest_ns: int) -> tuple[Sequence[Points], int]:
     """Return the points at or after ``oldest_ns``, and the number of points that were removed."""
+    return drop_by_time(points, lambda time_ns: time_ns < oldest_ns)
+
+
+def drop_by_time(points: Sequence[Points], is_dropped: Callable[[Int64s], Bools]) -> tuple[Sequence[Points], int]:
+    """Remove the points whose timestamps ``is_dropped`` selects. Return the remaining points and the number removed."""
     if type(points) is Samples:
-        remaining = points.without(points.time_ns < oldest_ns)
+        remaining = points.without(is_dropped(points.time_ns))
         return remaining, points.rows - remaining.rows
-    return filter_rows(points, [part.time_ns >= oldest_ns for part in points])
+    return filter_rows(points, [~is_dropped(part.time_ns) for part in points])
 
 
 def drop_matching(

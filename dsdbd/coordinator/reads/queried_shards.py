@@ -9,6 +9,7 @@ import msgspec
 from dsdbd import query
 from dsdbd.coordinator.reads.scatter_gather import ReadRequest
 from dsdbd.meta.state import lookups
+from dsdbd.meta.state.downsampling import replaced_shards
 from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
 
 if TYPE_CHECKING:
@@ -60,7 +61,8 @@ def shards_between(
 def requested_shards(state: MetaState, request: ReadRequest) -> tuple[ShardPlace, ...]:
     """Return the shards listed in a remote coordinator's request, omitting unknown shards.
 
-    A delete by value also reads the schema and the rows of dropped shards that UNDROP can restore.
+    A delete by value also reads the schema and the rows of dropped shards that UNDROP can restore. A coordinator with
+    older metadata may read shards that downsampling has just replaced.
     """
     wanted = set(request.shards)
     places: list[ShardPlace] = []
@@ -72,9 +74,11 @@ def requested_shards(state: MetaState, request: ReadRequest) -> tuple[ShardPlace
             places[:0] = [lookups.ShardPlace(owner, policy, group, one) for one in group.shards if one.id in wanted]
             if len(places) == len(wanted):
                 break
-    if places or request.kind not in ("schema", "rows"):
+    if len(places) == len(wanted):
         return tuple(places)
-    return tuple(place for place in lookups.dropped_shards(state) if place.shard.id in wanted)
+    is_delete = not places and request.kind in ("schema", "rows")
+    others = lookups.dropped_shards(state) if is_delete else replaced_shards(state)
+    return (*places, *(place for place in others if place.shard.id in wanted))
 
 
 def schema_requests(state: MetaState, statement: ast.Select) -> dict[Source, ReadRequest]:

@@ -51,13 +51,13 @@ async def change(statement: ast.Statement, context: StatementContext) -> None:
     if isinstance(statement, ast.DropServer):
         await _drop_server(statement, context)
         return
-    command = await _command(statement, context)
+    command = await command_of(statement, context)
     if command is not None:
         await context.node.metadata.propose(command)
     log.info("metadata changed", statement=type(statement).__name__, name=getattr(statement, "name", ""))
 
 
-async def _command(statement: ast.Statement, context: StatementContext) -> commands.Command | None:
+async def command_of(statement: ast.Statement, context: StatementContext) -> commands.Command | None:
     """Return the metadata command for a statement, or None if no change is needed."""
     match statement:
         case ast.CreateDatabase():
@@ -73,6 +73,7 @@ async def _command(statement: ast.Statement, context: StatementContext) -> comma
                 statement.shard_duration_ns or 0,
                 statement.default,
                 _level(statement.consistency, context),
+                _downsample(statement.downsample, context),
             )
         case ast.AlterRetentionPolicy():
             return commands.UpdateRetentionPolicy(
@@ -83,6 +84,7 @@ async def _command(statement: ast.Statement, context: StatementContext) -> comma
                 statement.shard_duration_ns,
                 statement.default,
                 _level(statement.consistency, context),
+                _downsample(statement.downsample, context),
             )
         case _ if isinstance(statement, continuous_queries.CHANGES):
             return continuous_queries.command_of(statement, context)
@@ -143,6 +145,18 @@ def _level(consistency: str | None, context: StatementContext) -> str | None:
             "the remaining nodes, then repeat the statement"
         )
     return consistency
+
+
+def _downsample(clause: ast.Downsample | None, context: StatementContext) -> tuple[int, int] | None:
+    """Return the values of a DOWNSAMPLE clause. Raises RequestError if any node may not support it."""
+    if clause is None:
+        return None
+    if context.node.metadata.state.feature_level < 3:
+        raise RequestError(
+            "DOWNSAMPLE requires every node in the cluster to run DSDB 0.3.0 or later; upgrade the remaining nodes, "
+            "then repeat the statement"
+        )
+    return clause.interval_ns, clause.after_ns
 
 
 async def _drop_server(statement: ast.DropServer, context: StatementContext) -> None:

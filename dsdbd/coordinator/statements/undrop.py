@@ -97,8 +97,11 @@ async def undrop(statement: ast.Statement, context: StatementContext) -> list[Se
             f"shards {', '.join(map(str, back.lost))} are empty: their only replicas were on nodes that have left "
             "the cluster"
         )
-    if entry.kind in (DroppedKind.SHARD, DroppedKind.GROUPS):
+    if entry.kind in (DroppedKind.SHARD, DroppedKind.GROUPS, DroppedKind.RAW_POINTS):
         notes += await _register_fields(entry, back, context)
+    if entry.kind is DroppedKind.RAW_POINTS and not statement.target:
+        await propagate_metadata(node, context.services.detector)
+        notes.append(f"downsampling is now off for {lookups.dropped_name(entry)}, so that the raw points are kept")
     if back.beside:
         notes.append(await _copy_back(entry, back, context))
     return [table_rows("", ("note",), [(text,) for text in notes])] if notes else []
@@ -201,6 +204,9 @@ def _chosen(statement: ast.Statement, state: MetaState) -> DroppedObject:
         raise NotFound(
             f"nothing to restore for {to_text(statement)}: SHOW DROPPED lists the objects that can be restored"
         )
+    # A dropped retention policy must be restored before the raw points that it had.
+    if any(entry.kind is DroppedKind.POLICY for entry in found):
+        found = [entry for entry in found if entry.kind is not DroppedKind.RAW_POINTS]
     if len(found) > 1:
         ids = ", ".join(f"UNDROP {entry.id} (dropped {show_tables.time_text(entry.dropped_ns)})" for entry in found)
         raise RequestError(f"several dropped objects have that name; choose one by its ID: {ids}")
@@ -218,10 +224,10 @@ def _matching_entries(statement: ast.Statement, state: MetaState) -> list[Droppe
             case ast.UndropDatabase(name) | ast.DropDatabase(name):
                 return kind is DroppedKind.DATABASE and content.name == name
             case ast.UndropRetentionPolicy(name, database) | ast.DropRetentionPolicy(name, database):
-                of_policy = kind in (DroppedKind.POLICY, DroppedKind.GROUPS)
+                of_policy = kind in (DroppedKind.POLICY, DroppedKind.GROUPS, DroppedKind.RAW_POINTS)
                 return of_policy and content.name == database and name in content.policies
             case ast.UndropShard(shard_id) | ast.DropShard(shard_id):
                 return kind is DroppedKind.SHARD and next(lookups.shards_of(content)).shard.id == shard_id
         return False
 
-    return [entry for entry in state.dropped if matches(entry)]
+    return [entry for entry in lookups.restorable_objects(state) if matches(entry)]

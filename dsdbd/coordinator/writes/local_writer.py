@@ -4,12 +4,15 @@ from __future__ import annotations
 
 import asyncio
 import itertools
+import time
 from concurrent.futures import Future
 from typing import TYPE_CHECKING
 
 import msgspec
 
 from dsdbd.coordinator.writes.backpressure import wait_for_memory
+from dsdbd.coordinator.writes.late_points import DOWNSAMPLED_REASON
+from dsdbd.errors import OutcomeUnknown, RequestError
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -35,6 +38,8 @@ class LocalBatch(msgspec.Struct):
     key: ShardKey
     batch: Batch
     encoded: bytes
+    is_hint: bool = False
+    """Whether hinted handoff sent the batch. A shard that is being downsampled accepts only such batches."""
 
 
 class LocalWriter:
@@ -47,6 +52,8 @@ class LocalWriter:
         self._tasks: set[asyncio.Task[None]] = set()
         self.opened_shards: set[int] = set()
         """The local shards that have accepted a batch since startup."""
+        self.written_s: dict[int, float] = {}
+        """The monotonic time of the last write to each local shard since startup."""
 
     def store(self, batches: Sequence[LocalBatch], done: Callable[[Results], None]) -> None:
         """Durably store one or more batches, and call ``done`` with the results after this method has returned.
@@ -71,7 +78,7 @@ class LocalWriter:
 
         def finish(futures: list[Future[None]]) -> None:
             slow.cancel()
-            results = list(map(self._result, shard_ids, futures))
+            results = list(map(self._result, batches, futures))
             # Break the reference cycle: the futures refer to this callback, and through it to the points.
             futures.clear()
             done(results)
@@ -109,20 +116,29 @@ class LocalWriter:
     def _submit(self, store: Store, one: LocalBatch, *, is_admitted: bool) -> Future[None]:
         if self._is_former_owner(one.key.shard_id):
             return _failed(self._node.shards.not_owner(one.key.shard_id))
+        if self._is_closed(one):
+            return _failed(RequestError(f"partial write: {DOWNSAMPLED_REASON}"))
+        self.written_s[one.key.shard_id] = time.monotonic()
         self._repair.crashed_coordinators.note_write(one.key.shard_id)
         try:
             return store.submit(one.key, one.batch, one.encoded, is_admitted=is_admitted)
         except Exception as error:  # every batch needs a result
             return _failed(error)
 
-    def _result(self, shard_id: int, stored: Future[None]) -> BaseException | None:
+    def _result(self, one: LocalBatch, stored: Future[None]) -> BaseException | None:
+        shard_id = one.key.shard_id
         if self._is_former_owner(shard_id):
             return self._node.shards.not_owner(shard_id)
         error = stored.exception()
         if error is not None:
             # Other owners may have the batch, and only the coordinator knows that this replica is missing it.
             self._suspect(shard_id)
+        elif self._is_closed(one):
+            return OutcomeUnknown(f"downsampling of shard {shard_id} started during the write")
         return error
+
+    def _is_closed(self, one: LocalBatch) -> bool:
+        return one.key.shard_id in self._node.shards.closed() and not one.is_hint
 
     def _suspect(self, *shard_ids: int) -> None:
         """Mark local replicas as possibly stale, except for shards that have no other replica."""

@@ -24,6 +24,7 @@ from dsdbd.coordinator.clock_agreement import clock_problem
 from dsdbd.coordinator.metadata_propagation import PropagatedShards
 from dsdbd.coordinator.writes.consistency import Consistency
 from dsdbd.coordinator.writes.field_types import DroppedPoints, has_mixed_types
+from dsdbd.coordinator.writes.late_points import drop_late_points
 from dsdbd.coordinator.writes.local_writer import LocalBatch
 from dsdbd.coordinator.writes.offload import run_or_offload
 from dsdbd.coordinator.writes.recent_points import RecentPoints
@@ -98,6 +99,7 @@ class PointsWriter:
         self._field_types = field_types
         self._forward = forward
         self.stats = replicas.stats
+        self._started_s = time.monotonic()
         self.recent = RecentPoints()
         self._propagated = PropagatedShards(node, detector)
         self._live_shards: Mapping[int, object] = {}
@@ -132,16 +134,25 @@ class PointsWriter:
         return dropped
 
     async def restore(
-        self, *, database: str, policy: str, points: Sequence[Points], consistency: Consistency | None
+        self,
+        *,
+        database: str,
+        policy: str,
+        points: Sequence[Points],
+        consistency: Consistency | None,
+        is_downsampled: bool = False,
     ) -> list[DroppedPoints]:
         """Store rows from a backup with their original versions. The result and errors are the same as for ``write``.
 
         Newer rows and deletes take precedence over the restored rows. The rows are not forwarded to subscriptions.
+        ``is_downsampled`` means that the rows come from a downsampled shard.
         """
         newest = max((part.newest_version(0) for part in points), default=0)
         # Subsequent writes must have higher versions than the restored rows.
         self.clock.observe(newest)
-        return await self._write(database, policy, points, consistency, newest, has_keys=True)
+        return await self._write(
+            database, policy, points, consistency, newest, has_keys=True, into_downsampled=is_downsampled
+        )
 
     async def rewrite(self, *, database: str, policy: str, points: Sequence[Points], version: int) -> None:
         """Store points on all owners with an earlier write version, so that later client writes take precedence.
@@ -150,9 +161,15 @@ class PointsWriter:
         any point cannot be stored, and the same errors as ``write``.
         """
         dated = [structs.replace(part, versions=np.full(len(part), version, dtype=np.int64)) for part in points]
-        dropped = await self._write(database, policy, dated, Consistency.ALL, version, keep_expired=True)
+        dropped = await self._write(
+            database, policy, dated, Consistency.ALL, version, keep_expired=True, into_downsampled=True
+        )
         if dropped:
             raise PartialWrite(f"partial write: {dropped[0].reason} dropped={sum(drop.count for drop in dropped)}")
+
+    def idle_s(self, shard_id: int) -> float:
+        """Return the seconds since the last write to a local shard, or since startup if there has been none."""
+        return time.monotonic() - self._local.written_s.get(shard_id, self._started_s)
 
     def owes(self, uuid: str) -> bool | None:
         """Return True if a node may be missing writes that this node coordinated, or None if hinted handoff is off."""
@@ -215,13 +232,14 @@ class PointsWriter:
         has_keys: bool = False,
         keep_expired: bool = False,
         is_all_or_nothing: bool = False,
+        into_downsampled: bool = False,
     ) -> list[DroppedPoints]:
         """Run all steps of a write, and return the points that were dropped.
 
         ``newest_version`` is the highest row version if the rows already have versions, or None to assign a new
         version. ``has_keys`` means that the fields already have their storage keys, as in a backup. ``keep_expired``
         also stores points that are beyond the retention policy. ``is_all_or_nothing`` stores nothing if any point is
-        dropped.
+        dropped. ``into_downsampled`` also stores points in downsampled shard groups.
         """
         policy = self._policy(database, policy_name)
         if consistency is None and policy.consistency is not None:
@@ -239,6 +257,9 @@ class PointsWriter:
                 keep_expired=keep_expired,
                 is_all_or_nothing=is_all_or_nothing,
             )
+            if not into_downsampled:
+                points, late = await drop_late_points(points, policy, self._node.shards.closed())
+                dropped += late
             if not points or (dropped and is_all_or_nothing):
                 return dropped
             version = await self.clock.next_reserved() if newest_version is None else newest_version
@@ -377,15 +398,24 @@ class PointsWriter:
         return parts
 
     async def receive(
-        self, shard_id: int, encoded: bytes, metadata_index: int, floor: int = 0, hint: int | None = None
+        self,
+        shard_id: int,
+        encoded: bytes,
+        metadata_index: int,
+        floor: int = 0,
+        hint: int | None = None,
+        *,
+        is_replay: bool = False,
     ) -> None:
         """Store one batch of points that another coordinator sent, and raise the error if that fails.
 
         If ``hint`` is set, it is the ID of an owner that missed the batch. This node then stores a hint for that owner
-        instead of storing the points.
+        instead of storing the points. ``is_replay`` means that hinted handoff is delivering the batch.
         """
         if hint is None:
-            results = await self.receive_all([ShardBatch(shard_id, encoded, True)], metadata_index, floor)
+            results = await self.receive_all(
+                [ShardBatch(shard_id, encoded, True)], metadata_index, floor, are_hints=is_replay
+            )
             if results[0] is not None:
                 # Storing the error in a local variable would create a reference cycle that keeps the batch in memory.
                 raise cast("BaseException", results.pop())
@@ -399,7 +429,9 @@ class PointsWriter:
         await self._handoff.add_hint(hint, key, encoded)
         await self.clock.keep(version)
 
-    async def receive_all(self, batches: Sequence[ShardBatch], metadata_index: int, floor: int) -> Results:
+    async def receive_all(
+        self, batches: Sequence[ShardBatch], metadata_index: int, floor: int, *, are_hints: bool = False
+    ) -> Results:
         """Store the batches of points that another coordinator sent to this node, and return the result of each.
 
         ``floor`` is the lowest write version accepted for a batch that has ``check_version`` set. An older batch fails
@@ -410,9 +442,9 @@ class PointsWriter:
         """
         await self._catch_up(metadata_index)
         if sum([len(one.encoded) for one in batches]) <= _MAX_INLINE_DECODE_BYTES:
-            decoded = self._decode_all(batches, floor)
+            decoded = self._decode_all(batches, floor, are_hints)
         else:
-            decoded = await asyncio.to_thread(self._decode_all, batches, floor)
+            decoded = await asyncio.to_thread(self._decode_all, batches, floor, are_hints)
         accepted = [one for one in decoded if isinstance(one, LocalBatch)]
         stored: Results = []
         if accepted:
@@ -439,7 +471,7 @@ class PointsWriter:
             raise Unavailable(f"shard {shard_id} is not in this node's metadata (index {index})")
         return place
 
-    def _decode_all(self, batches: Sequence[ShardBatch], floor: int) -> list[LocalBatch | DSDBError]:
+    def _decode_all(self, batches: Sequence[ShardBatch], floor: int, are_hints: bool) -> list[LocalBatch | DSDBError]:
         """Validate and decode batches, and assign IDs to their new series. Thread-safe."""
         node, store = self._node, self._storage.require()
         decoded: list[LocalBatch | DSDBError] = []
@@ -457,7 +489,7 @@ class PointsWriter:
                         seen,
                     )
                 store.number_series(key, batch.points)
-                decoded.append(LocalBatch(key, batch, one.encoded))
+                decoded.append(LocalBatch(key, batch, one.encoded, are_hints))
             except DSDBError as error:
                 decoded.append(error.with_traceback(None))
         return decoded
@@ -467,4 +499,5 @@ class PointsWriter:
         if live is not self._live_shards:
             self._live_shards = live
             self._local.opened_shards &= live.keys()
+            self._local.written_s = {one: at_s for one, at_s in self._local.written_s.items() if one in live}
             self._propagated.retain(live.keys())

@@ -51,7 +51,9 @@ class PointHandlers:
 
         async def write(body: bytes) -> bytes:
             owner = int(hint) if hint.isdigit() else None
-            await self._writer.receive(shard_id, body, int(index) if index.isdigit() else 0, floor, owner)
+            await self._writer.receive(
+                shard_id, body, int(index) if index.isdigit() else 0, floor, owner, is_replay="replay" in query
+            )
             return b""
 
         return write

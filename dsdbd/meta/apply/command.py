@@ -13,7 +13,7 @@ from msgspec.structs import replace
 
 from dsdbd.limits import REQUEST_DEDUPE_CHUNK_BYTES, REQUEST_DEDUPE_ENTRIES
 from dsdbd.meta import commands
-from dsdbd.meta.apply import backups, databases, dropped, moves, nodes, schema, shards, undrop, users
+from dsdbd.meta.apply import backups, databases, downsampling, dropped, moves, nodes, schema, shards, undrop, users
 from dsdbd.meta.apply.handler import Context
 from dsdbd.meta.envelope import decode_envelope
 from dsdbd.meta.refusals import Refusal
@@ -54,6 +54,9 @@ HANDLERS: dict[type, Handler] = {
     commands.DropRetentionPolicy: databases.drop_retention_policy,
     commands.CreateShardGroups: shards.create_shard_groups,
     commands.DeleteShardGroup: shards.delete_shard_group,
+    commands.StartDownsampling: downsampling.start_downsampling,
+    commands.FinishDownsampling: downsampling.finish_downsampling,
+    commands.CreateDownsampledGroup: downsampling.create_downsampled_group,
     commands.PruneShardGroups: shards.prune_shard_groups,
     commands.DropShard: shards.drop_shard,
     commands.Undrop: undrop.undrop,

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
+from dsdbd.meta.apply.downsampling import with_rule
 from dsdbd.meta.apply.dropped import is_retained, retain_database, retain_policy
 from dsdbd.meta.apply.handler import check_name, require_database, require_policy
 from dsdbd.meta.refusals import policy_named_by_alias, refusal
@@ -75,7 +76,7 @@ def drop_database(state: MetaState, command: DropDatabase, context: Context) -> 
     return replace(state, databases=databases, users=users), None
 
 
-def create_retention_policy(state: MetaState, command: CreateRetentionPolicy, _context: Context) -> Applied:
+def create_retention_policy(state: MetaState, command: CreateRetentionPolicy, context: Context) -> Applied:
     """Add a retention policy to a database."""
     check_name(command.name)
     if command.replica_n < 1:
@@ -86,9 +87,11 @@ def create_retention_policy(state: MetaState, command: CreateRetentionPolicy, _c
     database = require_database(state, command.database)
     level = command.consistency
     policy = RetentionPolicy(command.name, command.duration_ns, shard_ns, command.replica_n, consistency=level or None)
+    policy = with_rule(policy, command.downsample, context.now_ns)
     existing = database.policies.get(command.name)
     if existing is not None:
-        if _terms(existing) != _terms(policy) or not _has_level(existing, level):
+        is_same = _terms(existing) == _terms(policy) and _has_level(existing, level)
+        if not is_same or with_rule(existing, command.downsample, context.now_ns) is not existing:
             raise refusal("retention_policy_exists")
         if command.default and database.default_rp != command.name:
             raise refusal("retention_policy_conflict")
@@ -122,7 +125,7 @@ def update_retention_policy(state: MetaState, command: UpdateRetentionPolicy, co
         shortened=_shortened(state, policy, duration_ns, context.now_ns),
         consistency=policy.consistency if command.consistency is None else command.consistency or None,
     )
-    database = with_policy(database, changed)
+    database = with_policy(database, with_rule(changed, command.downsample, context.now_ns))
     if command.default:
         database = replace(database, default_rp=policy.name)
     return with_database(state, database), None

@@ -63,7 +63,13 @@ def retain_shard(
 
 
 def retain_group(
-    state: MetaState, context: Context, keep_ns: int, database: Database, policy: RetentionPolicy, group: ShardGroup
+    state: MetaState,
+    context: Context,
+    keep_ns: int,
+    database: Database,
+    policy: RetentionPolicy,
+    group: ShardGroup,
+    kind: DroppedKind = DroppedKind.GROUPS,
 ) -> MetaState:
     """Keep a dropped shard group so that UNDROP can restore it.
 
@@ -72,7 +78,7 @@ def retain_group(
     for entry in state.dropped:
         known = entry.content.policies.get(policy.name)
         if (
-            entry.kind is DroppedKind.GROUPS
+            entry.kind is kind
             and entry.content.name == database.name
             and known is not None
             and stored_names(entry.content.name, known) == stored_names(database.name, policy)
@@ -89,7 +95,16 @@ def retain_group(
             )
             return replace(state, dropped=tuple(grown if other is entry else other for other in state.dropped))
     content = _with_policy_only(database, with_groups_only(policy, (group,)))
-    return _retain(state, context, keep_ns, DroppedKind.GROUPS, content)
+    return _retain(state, context, keep_ns, kind, content)
+
+
+def retain_summaries(
+    state: MetaState, context: Context, keep_ns: int, database: Database, policy: RetentionPolicy, replaces: int = 0
+) -> MetaState:
+    """Keep the shard groups of ``policy`` on disk as a hidden object, which never evicts another object."""
+    content, until_ns = _without_moves(_with_policy_only(database, policy)), context.now_ns + keep_ns
+    entry = DroppedObject(context.index, DroppedKind.SUMMARIES, content, context.now_ns, until_ns, replaces=replaces)
+    return replace(state, dropped=(*state.dropped, entry))
 
 
 def without_owner(state: MetaState, node_id: int) -> MetaState:

@@ -52,7 +52,7 @@ def create_shard_groups(state: MetaState, command: CreateShardGroups, _context: 
                 groups = changed = list(groups)
             if len(changed) == most:
                 raise too_many_groups(MAX_SHARD_GROUPS_PER_WRITE)
-            group = _new_group(state, database, policy, changed, time_ns, command.avoid)
+            group = new_group(state, database, policy, changed, time_ns, command.avoid)
             changed.insert(bisect_left(changed, group.start_ns, key=_start), group)
             state = replace(state, max_shard_group_id=group.id, max_shard_id=state.max_shard_id + len(group.shards))
         covering[group.id] = group
@@ -61,7 +61,7 @@ def create_shard_groups(state: MetaState, command: CreateShardGroups, _context: 
     return state, CoveringShardGroups(tuple(covering.values()))
 
 
-def _new_group(
+def new_group(
     state: MetaState,
     database: Database,
     policy: RetentionPolicy,

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
+from dsdbd.meta.apply.downsampling import make_room_for_raw_points
 from dsdbd.meta.apply.dropped import overlaps, with_groups_only, with_shards
 from dsdbd.meta.apply.handler import check_name, require_database
 from dsdbd.meta.placement import shard_owners
@@ -30,10 +31,10 @@ if TYPE_CHECKING:
 Groups = tuple[ShardGroup, ...]
 
 
-def undrop(state: MetaState, command: Undrop, _context: Context) -> Applied:
+def undrop(state: MetaState, command: Undrop, context: Context) -> Applied:
     """Restore a dropped object under its original name or a new name."""
     entry = next((dropped for dropped in state.dropped if dropped.id == command.id), None)
-    if entry is None:
+    if entry is None or entry.kind is DroppedKind.SUMMARIES:
         raise Refusal("dropped_not_found", f"nothing that was dropped has the id {command.id}: see SHOW DROPPED")
     if not state.data_nodes:
         raise refusal("no_data_nodes")
@@ -44,8 +45,10 @@ def undrop(state: MetaState, command: Undrop, _context: Context) -> Applied:
     if entry.kind is DroppedKind.DATABASE:
         state, restored = _restore_database(state, entry, content, command)
     else:
-        database = require_database(state, content.name)
         (policy,) = content.policies.values()
+        if entry.kind is DroppedKind.RAW_POINTS and not command.name:
+            state, policy = make_room_for_raw_points(state, context, content.name, policy, lost)
+        database = require_database(state, content.name)
         if entry.kind is DroppedKind.POLICY:
             state, restored = _restore_policy(state, database, policy, command)
         else:
@@ -161,7 +164,9 @@ def _restore_groups(
             policy = replace(policy, shard_groups=(replace(first, id=free_id),))
     if command.name:
         schema = policy.schema if live is None else live.schema
-        return _restore_policy(state, database, replace(policy, schema=schema, duration_ns=0), command)
+        return _restore_policy(
+            state, database, replace(policy, schema=schema, duration_ns=0, downsampling=None), command
+        )
     if live is None or stored_names(database.name, live) != stored_names(database.name, policy):
         raise Refusal(
             "retention_policy_not_found",
@@ -174,13 +179,14 @@ def _restore_groups(
     beside = ""
     if newer:
         beside = _free_policy_name(database, command, policy.name)
-        since = replace(with_groups_only(live, newer), schema=live.schema, duration_ns=0)
+        since = replace(with_groups_only(live, newer), schema=live.schema, duration_ns=0, downsampling=None)
         database = with_policy(database, _renamed_policy(database.name, since, beside))
     former_ns = policy.duration_ns if policy.shortened is None else policy.shortened.from_ns
     restored = {restored_group.id for restored_group in policy.shard_groups}
     live = replace(
         live,
         shard_groups=groups,
+        raw_from_ns=max((one.raw_from_ns for one in (live, policy) if one.raw_from_ns is not None), default=None),
         deleted_groups=tuple(deleted for deleted in live.deleted_groups if deleted.id not in restored),
         duration_ns=0 if 0 in (former_ns, live.duration_ns) else max(former_ns, live.duration_ns),
     )

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from msgspec.structs import replace
 
-from dsdbd.errors import NotFound
+from dsdbd.errors import NotFound, ShardUnavailable
 from dsdbd.meta.state import AUTOGEN, AUTOGEN_ALIAS, DroppedKind
 from dsdbd.meta.state.shard_group_times import shard_group_bounds
 
@@ -146,6 +146,11 @@ def stored_shards(state: MetaState) -> Iterator[ShardPlace]:
     yield from dropped_shards(state)
 
 
+def restorable_objects(state: MetaState) -> list[DroppedObject]:
+    """Return the dropped objects that users can see and restore, oldest first."""
+    return [entry for entry in state.dropped if entry.kind is not DroppedKind.SUMMARIES]
+
+
 def restorable_policies(state: MetaState, database_name: str) -> Iterator[RetentionPolicy]:
     """Yield the dropped shards that UNDROP can restore into a database, as one retention policy per drop.
 
@@ -153,7 +158,7 @@ def restorable_policies(state: MetaState, database_name: str) -> Iterator[Retent
     was dropped.
     """
     for entry in state.dropped:
-        if entry.kind is not DroppedKind.DATABASE and entry.content.name == database_name:
+        if entry.kind not in (DroppedKind.DATABASE, DroppedKind.SUMMARIES) and entry.content.name == database_name:
             for part in entry.content.policies.values():
                 groups = (
                     replace(group, shards=tuple(shard for shard in group.shards if shard.owners))
@@ -185,7 +190,11 @@ def find_shard(state: MetaState, shard_id: int) -> ShardPlace | None:
 
 
 def current_places(state: MetaState, places: Iterable[ShardPlace]) -> Iterator[ShardPlace]:
-    """Look up each given shard in the newer metadata ``state``, skipping shards that have since been dropped."""
+    """Look up each given shard in the newer metadata ``state``, skipping shards that have since been dropped.
+
+    A shard that downsampling or its reversal has replaced is still returned, because its points were not deleted.
+    Raises ShardUnavailable if such a shard no longer exists.
+    """
     for place in places:
         owner = state.databases.get(place.database.name)
         chosen = None if owner is None else owner.policies.get(place.policy.name)
@@ -193,7 +202,12 @@ def current_places(state: MetaState, places: Iterable[ShardPlace]) -> Iterator[S
             yield place
         elif owner is not None and chosen is not None:
             group = group_for_time(chosen, place.group.start_ns)
-            if group is not None:
+            if group is not None and group.downsampled_ns != place.group.downsampled_ns:
+                replaced = find_shard(state, place.shard.id)
+                if replaced is None:
+                    raise ShardUnavailable(f"downsampling replaced shard {place.shard.id} during the query; retry it")
+                yield replaced
+            elif group is not None:
                 same = (shard for shard in group.shards if shard.id == place.shard.id)
                 yield from (ShardPlace(owner, chosen, group, shard) for shard in same)
 

@@ -161,6 +161,10 @@ class ShardGroup(msgspec.Struct, frozen=True, array_like=True, gc=False):
     end_ns: int
     shards: tuple[Shard, ...]
     deleted_at_ns: int | None = None
+    downsampled_ns: int = 0
+    """The interval to which the group's points were downsampled, or 0 if it has raw points."""
+    source_id: int = 0
+    """The ID of the shard group that this group summarizes, or 0."""
 
 
 class Subscription(msgspec.Struct, frozen=True, array_like=True, gc=False):
@@ -176,6 +180,14 @@ class ShortenedDuration(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
     at_ns: int
     from_ns: int
+
+
+class DownsamplingRule(msgspec.Struct, frozen=True, array_like=True, gc=False):
+    """A retention policy's DOWNSAMPLE clause, and the time at which it was set."""
+
+    interval_ns: int
+    after_ns: int
+    set_ns: int = 0
 
 
 class RetentionPolicy(msgspec.Struct, frozen=True, array_like=True):
@@ -203,6 +215,9 @@ class RetentionPolicy(msgspec.Struct, frozen=True, array_like=True):
     shortened: ShortenedDuration | None = None
     consistency: str | None = None
     """The default write consistency level (``coordinator.writes.consistency``); None means all live owners."""
+    downsampling: DownsamplingRule | None = None
+    raw_from_ns: int | None = None
+    """A time from which no shard group is downsampled or being downsampled; None if downsampling has never started."""
 
 
 class ContinuousQuery(msgspec.Struct, frozen=True, array_like=True, gc=False):
@@ -234,6 +249,10 @@ class DroppedKind(enum.Enum):
     POLICY = "retention policy"
     SHARD = "shard"
     GROUPS = "shard groups"
+    RAW_POINTS = "raw points"
+    """Shard groups that downsampling has replaced."""
+    SUMMARIES = "summaries"
+    """Downsampled shard groups that are not live yet, or that UNDROP has replaced. Users cannot see or restore them."""
 
 
 class DroppedObject(msgspec.Struct, frozen=True, array_like=True):
@@ -253,6 +272,8 @@ class DroppedObject(msgspec.Struct, frozen=True, array_like=True):
     position: int = -1
     items: int = 0
     """The number of measurements, fields and shards in the object, used to limit the size of the metadata."""
+    replaces: int = 0
+    """The ID of the live shard group that is being downsampled into this object, or 0."""
 
 
 class User(msgspec.Struct, frozen=True, array_like=True):

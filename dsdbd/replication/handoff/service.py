@@ -418,7 +418,8 @@ class HintedHandoff:
         peer = lookups.data_node(node.metadata.state, owner)
         if peer is None:
             raise Unavailable(f"data node {owner} is not registered")
-        path, body = f"/internal/shards/{key.shard_id}?index={node.metadata.state.index}", bytes(record.payload)
+        path = f"/internal/shards/{key.shard_id}?index={node.metadata.state.index}&replay=1"
+        body = bytes(record.payload)
         if record.kind is RecordKind.DELETE:
             path, body = "/internal/delete", encode_delete_hint(key, body, node.metadata.state.index)
         await node.peers.call(peer.tcp_addr, "POST", path, body, timeout_s=node.config.cluster.shard_writer_timeout_s)
