@@ -12,7 +12,7 @@ from typing import Annotated
 import msgspec
 
 from dsdbd.limits import MAX_ZONE_CHARACTERS
-from dsdbd.meta.state import BackupRun, Privilege, Shard, SubscriptionMode
+from dsdbd.meta.state import BackupRun, Privilege, SchemaChange, Shard, SubscriptionMode
 from dsdbd.model.field_type import FieldType
 
 Int64 = Annotated[int, msgspec.Meta(ge=-(2**63), le=2**63 - 1)]
@@ -371,6 +371,14 @@ class DropMeasurementSchema(_Command, frozen=True):
     measurement: str
 
 
+class RecordSchemaChange(_Command, frozen=True):
+    """Replace the record ``previous`` (None to add a record) with ``change`` (None to remove it); feature level 3."""
+
+    database: str
+    previous: SchemaChange | None
+    change: SchemaChange | None
+
+
 # --- users
 class CreateUser(_Command, frozen=True):
     """Create a user; repeating the command with the same name, hash and admin flag is not an error.
@@ -512,6 +520,7 @@ Command = (
     | CancelMoves
     | CreateFields
     | DropMeasurementSchema
+    | RecordSchemaChange
     | CreateUser
     | UpdateUser
     | DropUser

@@ -14,7 +14,8 @@ COMMANDS = """
     RemoveShardOwner BeginMoves CompleteMove CancelMoves CreateFields DropMeasurementSchema CreateUser UpdateUser
     DropUser SetPrivilege RevokePrivilege SetAdminPrivilege CreateContinuousQuery DropContinuousQuery
     CreateSubscription DropSubscription RecordContinuousQueryRuns RaiseFeatureLevel DeclareAuthentication SetZone
-    PauseNode CreateQueryNode RecordBackup
+    PauseNode CreateQueryNode RecordBackup RecordSchemaChange StartDownsampling FinishDownsampling
+    CreateDownsampledGroup
 """
 RESULTS = "ClusterIs NodeIs ShardGroupsAre ShardsOrphaned FieldTypesAre BroughtBack"
 

@@ -101,6 +101,8 @@ class PointsWriter:
         self.stats = replicas.stats
         self._started_s = time.monotonic()
         self.recent = RecentPoints()
+        self.in_flight: set[asyncio.Future[None]] = set()
+        """One future for each write in progress, which completes when the write succeeds or fails."""
         self._propagated = PropagatedShards(node, detector)
         self._live_shards: Mapping[int, object] = {}
         self.admission = SeriesAdmission(node, storage, detector)
@@ -246,6 +248,7 @@ class PointsWriter:
             consistency = Consistency(policy.consistency)
         points = self._sendable(points)
         finished: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        self.in_flight.add(finished)
         try:
             policy, points, dropped = await self._storable(
                 database,
@@ -276,6 +279,7 @@ class PointsWriter:
                 if error is not None:
                     raise error
         finally:
+            self.in_flight.discard(finished)
             finished.set_result(None)
         if newest_version is None and policy.subscriptions and self._forward is not None:
             self._forward(database, policy.name, points)

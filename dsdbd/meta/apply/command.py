@@ -13,7 +13,19 @@ from msgspec.structs import replace
 
 from dsdbd.limits import REQUEST_DEDUPE_CHUNK_BYTES, REQUEST_DEDUPE_ENTRIES
 from dsdbd.meta import commands
-from dsdbd.meta.apply import backups, databases, downsampling, dropped, moves, nodes, schema, shards, undrop, users
+from dsdbd.meta.apply import (
+    backups,
+    databases,
+    downsampling,
+    dropped,
+    moves,
+    nodes,
+    schema,
+    schema_changes,
+    shards,
+    undrop,
+    users,
+)
 from dsdbd.meta.apply.handler import Context
 from dsdbd.meta.envelope import decode_envelope
 from dsdbd.meta.refusals import Refusal
@@ -68,6 +80,7 @@ HANDLERS: dict[type, Handler] = {
     commands.CancelMoves: moves.cancel_moves,
     commands.CreateFields: schema.create_fields,
     commands.DropMeasurementSchema: schema.drop_measurement_schema,
+    commands.RecordSchemaChange: schema_changes.record_schema_change,
     commands.CreateContinuousQuery: schema.create_continuous_query,
     commands.DropContinuousQuery: schema.drop_continuous_query,
     commands.RecordContinuousQueryRuns: schema.record_continuous_query_runs,

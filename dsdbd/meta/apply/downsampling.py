@@ -12,6 +12,7 @@ from msgspec.structs import replace
 
 from dsdbd.meta.apply.dropped import overlaps, retain_group, retain_summaries, with_groups_only
 from dsdbd.meta.apply.handler import require_policy
+from dsdbd.meta.apply.schema_changes import require_no_schema_change
 from dsdbd.meta.apply.shards import new_group
 from dsdbd.meta.refusals import Refusal, named_shards, refusal
 from dsdbd.meta.show_tables import duration_text
@@ -70,6 +71,7 @@ def _rule_problem(policy: RetentionPolicy, rule: DownsamplingRule) -> str:
 def start_downsampling(state: MetaState, command: StartDownsampling, context: Context) -> Applied:
     """Create the hidden shard group that receives the summaries of a live shard group."""
     database, policy = require_policy(state, command.database, command.policy)
+    require_no_schema_change(state, database.name)
     source = next((group for group in policy.shard_groups if group.id == command.id), None)
     rule = policy.downsampling
     if source is None or source.downsampled_ns or rule is None or any(attempts(state)):

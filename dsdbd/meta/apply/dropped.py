@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 from msgspec.structs import replace
 
 from dsdbd.limits import MAX_DROPPED_OBJECT_ITEMS, MAX_DROPPED_OBJECTS
+from dsdbd.meta.apply.schema_changes import require_no_schema_change
 from dsdbd.meta.state import Database, DroppedKind, DroppedObject
 from dsdbd.meta.state.changes import without_moves, without_node
 from dsdbd.meta.state.lookups import dropped_shards, stored_names
@@ -75,6 +76,7 @@ def retain_group(
 
     If other groups of the same retention policy were dropped recently, they are combined into one restorable object.
     """
+    require_no_schema_change(state, database.name)
     for entry in state.dropped:
         known = entry.content.policies.get(policy.name)
         if (
@@ -172,6 +174,8 @@ def _retain(
     position: int = -1,
 ) -> MetaState:
     """Add an object to the list that UNDROP can restore, evicting the oldest objects if the list is too large."""
+    if kind is not DroppedKind.DATABASE:  # a database takes its schema changes along, and UNDROP resumes them
+        require_no_schema_change(state, content.name)
     until_ns = context.now_ns + keep_ns
     items = _item_count(content)
     content = _without_moves(content)

@@ -14,6 +14,7 @@ from msgspec.structs import replace
 from dsdbd.meta.apply.downsampling import make_room_for_raw_points
 from dsdbd.meta.apply.dropped import overlaps, with_groups_only, with_shards
 from dsdbd.meta.apply.handler import check_name, require_database
+from dsdbd.meta.apply.schema_changes import require_no_schema_change
 from dsdbd.meta.placement import shard_owners
 from dsdbd.meta.refusals import Refusal, name_taken, refusal
 from dsdbd.meta.results import Undropped
@@ -38,6 +39,7 @@ def undrop(state: MetaState, command: Undrop, context: Context) -> Applied:
         raise Refusal("dropped_not_found", f"nothing that was dropped has the id {command.id}: see SHOW DROPPED")
     if not state.data_nodes:
         raise refusal("no_data_nodes")
+    require_no_schema_change(state, entry.content.name)
     if command.name:
         check_name(command.name)
     content, lost = _with_owners(entry.content, [node.id for node in state.data_nodes])

@@ -232,6 +232,17 @@ class ContinuousQuery(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """
 
 
+class SchemaChange(msgspec.Struct, frozen=True, array_like=True):
+    """An unfinished ALTER MEASUREMENT statement, which the node with the UUID ``node`` has started."""
+
+    id: str
+    statement: str
+    measurements: tuple[str, ...]
+    node: str
+    version: int = 0
+    """The write version of the rewritten points, or 0 while the statement is being checked and has changed nothing."""
+
+
 class Database(msgspec.Struct, frozen=True, array_like=True):
     """A database; ``policies`` and ``continuous_queries`` keep the order of creation."""
 
@@ -240,6 +251,7 @@ class Database(msgspec.Struct, frozen=True, array_like=True):
     """The name of the default retention policy, or "" if the database has none."""
     policies: dict[str, RetentionPolicy] = {}
     continuous_queries: dict[str, ContinuousQuery] = {}
+    schema_changes: tuple[SchemaChange, ...] = ()
 
 
 class DroppedKind(enum.Enum):

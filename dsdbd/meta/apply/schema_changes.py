@@ -1,0 +1,48 @@
+"""Records unfinished ALTER MEASUREMENT statements, and rejects the commands that would interfere with them."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from msgspec.structs import replace
+
+from dsdbd.meta.apply.handler import require_database
+from dsdbd.meta.refusals import Refusal
+from dsdbd.meta.state.changes import with_database
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable
+
+    from dsdbd.meta.apply.handler import Applied, Context
+    from dsdbd.meta.commands import RecordSchemaChange
+    from dsdbd.meta.state import MetaState, SchemaChange
+
+
+def record_schema_change(state: MetaState, command: RecordSchemaChange, _context: Context) -> Applied:
+    """Add, replace or remove the record of a schema change. A measurement has at most one record."""
+    database = require_database(state, command.database)
+    if command.previous is not None and command.previous not in database.schema_changes:
+        raise Refusal("schema_change_not_found", "another node has completed or cancelled the schema change")
+    changes = tuple(other for other in database.schema_changes if other != command.previous)
+    if command.change is not None:
+        names = set(command.change.measurements)
+        _reject_any(other for other in changes if not names.isdisjoint(other.measurements))
+        changes = (*changes, command.change)
+        # Cancel any downsampling in progress, because its summaries would not reflect the change.
+        dropped = (one for one in state.dropped if not (one.replaces and one.content.name == database.name))
+        state = replace(state, dropped=tuple(dropped))
+    return with_database(state, replace(database, schema_changes=changes)), None
+
+
+def require_no_schema_change(state: MetaState, database: str) -> None:
+    """Raise Refusal if a database has an unfinished schema change.
+
+    A shard that was set aside for UNDROP during a change could come back with both the originals and their copies.
+    """
+    if database in state.databases:
+        _reject_any(state.databases[database].schema_changes)
+
+
+def _reject_any(changes: Iterable[SchemaChange]) -> None:
+    for change in changes:
+        raise Refusal("schema_change_running", f"{change.statement} is in progress; retry when it has finished")
