@@ -46,6 +46,11 @@ MAX_COLUMNS_PER_WRITE = 200_000
 # --- metadata
 MAX_COMMAND_BYTES = 256 << 10
 """Maximum size of a metadata command. Larger commands would trigger a faulty code path in the Raft library."""
+MAX_DOWNSAMPLED_FIELDS = 380
+"""Maximum fields of a measurement in one shard for downsampling. A wider measurement keeps its raw points.
+
+A field needs up to 13 columns, and an export must be able to read all columns in one SELECT.
+"""
 MAX_DROPPED_OBJECTS = 1_000
 """Maximum dropped databases, retention policies and shards kept for UNDROP. Above this, the oldest expire early."""
 MAX_DROPPED_OBJECT_ITEMS = 1_000_000

@@ -85,6 +85,7 @@ def status_lines(document: Mapping[str, Any], *, colours: bool) -> list[str]:
         f"shards     {_shards(document.get('shards') or {})}",
         *_fault_tolerance_lines(document.get("losses_borne") or {}),
         *_activity(document),
+        *map(_downsampling, document.get("downsampling") or ()),
         *_encryption(nodes),
         "",
     ]
@@ -170,6 +171,13 @@ def _activity(document: Mapping[str, Any]) -> list[str]:
         under_way = ", another backup is in progress" if backup.get("is_running") else ""
         lines.append(f"backup     {last}, to {value_text(backup.get('destination'))}{under_way}")
     return lines
+
+
+def _downsampling(progress: Mapping[str, Any]) -> str:
+    done, pending = int(progress["downsampled"]), int(progress["pending"])
+    state = "running" if progress["is_running"] else "waiting" if pending else "up to date"
+    name = f"{progress['database']}.{progress['retention_policy']}"
+    return f"downsample {name}: {done} of {counted(done + pending, 'old shard group')}, {state}"
 
 
 def _encryption(nodes: Sequence[Mapping[str, Any]]) -> list[str]:

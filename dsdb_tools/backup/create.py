@@ -333,6 +333,7 @@ class Backup:
             files,
             opened.tombstones,
             opened.digests,
+            entry.downsampled_ns,
         )
 
     def _release(self, resource: str, lease: dict[str, object]) -> None:

@@ -176,11 +176,13 @@ class Restore:
             digests = checked_digests(replica, shard)
             for name in sorted(digests):
                 for rows in _encoded_rows(replica, part, name):
-                    self._send(rows, target)
+                    self._send(rows, target, shard)
         return digests
 
-    def _send(self, rows: _EncodedRows, target: tuple[str, str]) -> None:
+    def _send(self, rows: _EncodedRows, target: tuple[str, str], shard: ShardRecord) -> None:
         parameters = {"database": target[0], "retention": target[1], "consistency": self._options.consistency}
+        if shard.downsampled_ns:
+            parameters["downsampled"] = f"{shard.start_ns},{shard.end_ns},{shard.downsampled_ns}"
         answer = self._client.call("POST", "/cluster/restore/points", _WriteResult, parameters, rows.body)
         self._rows += rows.row_count
         for drop in answer.dropped:

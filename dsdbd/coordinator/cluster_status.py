@@ -19,7 +19,7 @@ from dsdbd.decoding import decode_json
 from dsdbd.errors import DSDBError
 from dsdbd.meta import recovery
 from dsdbd.meta.placement.votes import failures_tolerated
-from dsdbd.meta.state import authentication, backups, lookups
+from dsdbd.meta.state import authentication, backups, downsampling, lookups
 from dsdbd.replication.transfer.pauses import time_left
 from dsdbd.version import VERSION
 
@@ -125,6 +125,7 @@ class ClusterStatus:
             "moves": _moves(state, rows.values()),
             "handoff_bytes": sum(row["hint_bytes"] or 0 for row in rows.values()),
             "backup": None if (last := backups.last_backup(state, now_ns)) is None else last._asdict(),
+            "downsampling": [one._asdict() for one in downsampling.progress(state, now_ns)],
         }
 
     def _fill_rows(

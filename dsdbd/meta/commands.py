@@ -270,7 +270,6 @@ class CreateDownsampledGroup(_Command, frozen=True):
     start_ns: Int64
     end_ns: Int64
     interval_ns: Int64
-    avoid: tuple[int, ...] = ()
 
 
 class PruneShardGroups(_Command, frozen=True):

@@ -8,6 +8,7 @@ names in this module are part of the stored data and must never change.
 from __future__ import annotations
 
 import re
+from collections.abc import Iterable
 
 from dsdbd.model.field_type import FieldType
 
@@ -41,3 +42,8 @@ def interval_of(marker: str) -> int:
 def is_summary_field(field: str) -> bool:
     """Return True for a marker field that downsampling writes."""
     return field.startswith(PREFIX) and bool(_STATE.match(field) or _REMOVED_ROWS.fullmatch(field))
+
+
+def may_have_summaries(fields: Iterable[str]) -> bool:
+    """Return False if none of the fields is a summary field. This is faster than testing each field."""
+    return PREFIX in "".join(fields)

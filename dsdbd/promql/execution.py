@@ -8,6 +8,7 @@ from typing import NamedTuple
 
 import numpy as np
 
+from dsdbd.influxql.durations import format_duration
 from dsdbd.limits import MAX_PROMQL_CELLS, MAX_PROMQL_SAMPLES
 from dsdbd.promql.errors import EvaluationError, TooLarge
 from dsdbd.promql.evaluation.bucket_scopes import bucket_scopes
@@ -50,6 +51,12 @@ def evaluate(
     evaluator = Evaluator(query, samples, Budget(cancelled))
     value = evaluator.run(steps)
     for selection, runs in found.items():
+        if runs.downsampled_ns:
+            interval = format_duration(runs.downsampled_ns)
+            notes.add(
+                f"PromQL warning: part of the time range is downsampled to {interval}, so the result does not show "
+                f"changes within {interval}"
+            )
         for name in () if samples[selection].labels else runs.native_histograms:
             notes.add(
                 f'PromQL warning: the histogram "{name}" is stored as a classic histogram; query {name}_bucket, '

@@ -123,6 +123,7 @@ class FoundTable(msgspec.Struct, frozen=True):
     name: str
     qualifiers: tuple[tuple[str, ...], ...]
     content: bytes
+    may_be_downsampled: bool = False
 
 
 class Tables(_Message, frozen=True):
@@ -158,6 +159,8 @@ class OpenScan(_Message, frozen=True):
 
     scan: int
     plan: bytes
+    needs_every_point: bool = False
+    """Whether the statement aggregates the rows, so that downsampled data would give a wrong result."""
 
 
 class ContinueScan(_Message, frozen=True):

@@ -60,6 +60,8 @@ class Policy(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_defau
 
     It is omitted from the JSON if unset, because version 0.1.0 rejects unknown fields.
     """
+    downsample: tuple[int, int] | None = None
+    """The interval and the threshold of the DOWNSAMPLE clause."""
 
 
 class ContinuousQuery(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -87,7 +89,7 @@ class UserEntry(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     privileges: dict[str, Privilege] = {}
 
 
-class ShardEntry(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+class ShardEntry(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=True):
     """A shard, which holds a subset of a retention policy's series for ``start_ns`` <= time < ``end_ns``."""
 
     id: int
@@ -95,6 +97,8 @@ class ShardEntry(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     policy: str
     start_ns: int
     end_ns: int
+    downsampled_ns: int = 0
+    """The downsampling interval, or 0 if the shard has raw points."""
 
 
 class Scope(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -171,7 +175,7 @@ class FileRecord(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     modified_ns: int = 0
 
 
-class ShardRecord(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+class ShardRecord(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=True):
     """The manifest entry for a shard, which combines the fields of ``ShardEntry`` and ``OpenedShard``."""
 
     id: int
@@ -186,6 +190,7 @@ class ShardRecord(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     tombstones: msgspec.Raw
     digests: dict[str, str] | None
     """The digests of all the shard's points, including points in files that were not copied; None if unknown."""
+    downsampled_ns: int = 0
 
     @property
     def whole(self) -> bool:
@@ -265,7 +270,14 @@ def describe(state: MetaState, scope: Scope, version: str, now_ns: int) -> Conte
     databases = [lookups.database(state, scope.database)] if scope.database else list(state.databases.values())
     policy = lookups.policy(state, scope.database, scope.retention).name if scope.retention else ""
     shards = [
-        ShardEntry(place.shard.id, place.database.name, place.policy.name, place.group.start_ns, place.group.end_ns)
+        ShardEntry(
+            place.shard.id,
+            place.database.name,
+            place.policy.name,
+            place.group.start_ns,
+            place.group.end_ns,
+            place.group.downsampled_ns,
+        )
         for place in lookups.all_shards(state)
         if place.database in databases and policy in ("", place.policy.name) and scope.shard in (0, place.shard.id)
     ]
@@ -315,6 +327,7 @@ def _policy(policy: RetentionPolicy, *, default: bool) -> Policy:
             for subscription in policy.subscriptions
         ],
         policy.consistency,
+        None if policy.downsampling is None else (policy.downsampling.interval_ns, policy.downsampling.after_ns),
     )
 
 

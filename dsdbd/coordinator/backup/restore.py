@@ -8,6 +8,7 @@ idempotent.
 from __future__ import annotations
 
 import asyncio
+import re
 from typing import TYPE_CHECKING
 
 import numpy as np
@@ -25,14 +26,17 @@ from dsdbd.coordinator.backup.restore_plan import (
     target_name,
     user_commands,
 )
-from dsdbd.coordinator.writes.field_types import split_fields
+from dsdbd.coordinator.writes.field_types import DroppedPoints, split_fields
 from dsdbd.coordinator.writes.shard_mapper import covered_rows, split_by_shard
 from dsdbd.decoding import json_decoder
 from dsdbd.errors import DSDBError, FieldTypeConflict, RequestError, ShardUnavailable, Unavailable
-from dsdbd.meta.commands import CreateFields
+from dsdbd.influxql import ast
+from dsdbd.influxql.format.expressions import to_text
+from dsdbd.meta.commands import CreateDownsampledGroup, CreateFields
 from dsdbd.meta.state import lookups
 from dsdbd.model.columns import Batch
 from dsdbd.model.encoding.batch_codec import decode_batch, encode_batch
+from dsdbd.model.point_sets import count_rows
 from dsdbd.storage.digest.diff import deleted_points
 
 if TYPE_CHECKING:
@@ -44,7 +48,6 @@ if TYPE_CHECKING:
     from dsdbd.coordinator.backup.restore_plan import Preparation
     from dsdbd.coordinator.backup.snapshot import BackupSource
     from dsdbd.coordinator.writes.consistency import Consistency
-    from dsdbd.coordinator.writes.field_types import DroppedPoints
     from dsdbd.coordinator.writes.points_writer import PointsWriter
     from dsdbd.coordinator.writes.shard_mapper import ShardPoints
     from dsdbd.meta.state import MetaState, Shard, ShardGroup
@@ -60,6 +63,10 @@ Subsequent writes must have higher versions than the restored rows, so the limit
 that were written while a clock was several years ahead.
 """
 _MAX_REPORTED_CONFLICTS = 20
+_OTHER_RESOLUTION = (
+    "the rows are downsampled, but their time range already has data at another resolution; restore them under a new "
+    "name with -newdb"
+)
 _compared_decoder = json_decoder(Compared)
 
 
@@ -97,16 +104,36 @@ class Restore:
         return done
 
     async def store(
-        self, database: str, policy: str, body: bytes, consistency: Consistency | None
+        self, database: str, policy: str, body: bytes, consistency: Consistency | None, downsampled: str = ""
     ) -> list[DroppedPoints]:
         """Write an encoded batch of backup rows, and return the dropped points with the reasons.
 
-        The rows keep their original write versions. Raises RequestError and any error that a write can raise.
+        The rows keep their original write versions. For the rows of a downsampled shard, ``downsampled`` has the form
+        ``START,END,INTERVAL``, in nanoseconds. Raises RequestError and any error that a write can raise.
         """
         batch = await self._decode(body)
+        if downsampled and not await self._ensure_downsampled_group(database, policy, downsampled):
+            return [DroppedPoints(_OTHER_RESOLUTION, count_rows(batch.points))]
         return await self._writes.restore(
-            database=database, policy=policy, points=batch.points, consistency=consistency
+            database=database,
+            policy=policy,
+            points=batch.points,
+            consistency=consistency,
+            is_downsampled=bool(downsampled),
         )
+
+    async def _ensure_downsampled_group(self, database: str, policy: str, downsampled: str) -> bool:
+        """Create the shard group for downsampled rows. Return False if a different group covers their time range."""
+        metadata = self._node.metadata
+        if not re.fullmatch(r"(?:-?[0-9]{1,19},){2}[0-9]{1,18}", downsampled):
+            raise RequestError("the parameter downsampled must have the form START,END,INTERVAL")
+        if metadata.state.feature_level < 3:
+            raise RequestError("downsampled data can be restored only if every node runs DSDB 0.3.0 or later")
+        start_ns, end_ns, interval_ns = map(int, downsampled.split(","))
+        if not lookups.groups_overlapping(lookups.policy(metadata.state, database, policy), start_ns, end_ns - 1):
+            await metadata.propose(CreateDownsampledGroup(database, policy, start_ns, end_ns, interval_ns))
+        group = lookups.group_for_time(lookups.policy(metadata.state, database, policy), start_ns)
+        return group is not None and (group.end_ns, group.downsampled_ns) == (end_ns, interval_ns)
 
     async def compare(self, database: str, policy: str, body: bytes) -> Compared:
         """Verify a restore by comparing an encoded batch of backup rows with the data in the cluster.
@@ -163,6 +190,11 @@ class Restore:
                 done.kept.append(
                     f"retention policy {name}.{policy.name} is left unchanged, although its durations differ from "
                     "the backup"
+                )
+            if policy.downsample and lookups.policy(metadata.state, name, policy.name).downsampling is None:
+                enable = ast.AlterRetentionPolicy(policy.name, name, downsample=ast.Downsample(*policy.downsample))
+                done.kept.append(
+                    f"downsampling is off, so that restored raw points are kept; to resume it, run: {to_text(enable)}"
                 )
             await self._register_fields(name, policy)
 

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 import msgspec
 
-from dsdbd.errors import STALE_RESULT, RequestError
+from dsdbd.errors import STALE_RESULT, RequestError, ShardUnavailable
 from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
 from dsdbd.text.counts import quantity
 
@@ -84,15 +84,23 @@ class ReadOptions(msgspec.Struct):
     """The reason why a possibly stale replica was read without read repair; empty if that did not happen."""
     warning: str = ""
     """A warning about values that were omitted from the result because of their type; empty if there are none."""
+    downsampled: str = ""
+    """A warning that downsampling has changed the result; empty if it has not."""
 
     def begin_statement(self, *, stores_result: bool) -> None:
         """Reset the per-statement state, because the next statement reads different shards and time ranges."""
         self.missing = {}
-        self.warning = ""
+        self.warning = self.downsampled = ""
         self.repaired = {}
         self.unverified = ""
         self.answer_begun = False
         self.stores_result = stores_result
+
+    def warn_of_downsampling(self, warning: str) -> None:
+        """Add a warning about downsampled data. Raises ShardUnavailable if the response has started without one."""
+        if self.answer_begun and not self.downsampled:
+            raise ShardUnavailable(f"the response started before this warning could be added: {warning}")
+        self.downsampled = self.downsampled or warning
 
     def may_omit(self, shard_id: int) -> bool:
         """Return True if the given shard may be omitted from the query result when it is unavailable."""
@@ -126,13 +134,13 @@ class ReadOptions(msgspec.Struct):
 
     def message(self) -> str:
         """Return the warning about missing shards, stale replicas and omitted values; empty if there is none."""
-        if not (self.unverified or self.missing):
+        if not (self.unverified or self.missing or self.downsampled):
             return self.warning
         stale = self.unverified and (
             f"{STALE_RESULT}, because a replica that may have missed writes could not be compared with "
             f"a majority of the owners ({self.unverified}); retry, or check the nodes with `dsdb status`"
         )
-        return "; ".join(filter(None, (stale, self._missing_text(), self.warning)))
+        return "; ".join(filter(None, (stale, self._missing_text(), self.warning, self.downsampled)))
 
     def _missing_text(self) -> str:
         if not self.missing:

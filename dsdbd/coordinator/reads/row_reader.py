@@ -13,7 +13,9 @@ import msgspec
 from dsdbd import query
 from dsdbd.coordinator.reads.queried_shards import WITH_MIXED_FIELDS, shards_between
 from dsdbd.coordinator.reads.scatter_gather import ReadRequest, ShardsRequest
+from dsdbd.errors import ShardUnavailable
 from dsdbd.limits import MAX_SQL_PUSHDOWN_GROUPS, SLICE_ROWS, SLICE_VALUES
+from dsdbd.meta.state.lookups import all_shards
 from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
 from dsdbd.query.paging.steps import RowEstimate
 
@@ -46,6 +48,7 @@ class RowReader:
         work: Callable[..., Any],
     ) -> None:
         self._node = node
+        self.metadata = node.metadata
         self._health = health
         self._executor = executor
         self._scatter = scatter
@@ -66,17 +69,32 @@ class RowReader:
         return self._executor.schema(read.request, self._executor.shards(read.places))
 
     async def schemas(
-        self, database: str, policy: str, names: Sequence[str], patterns: Sequence[str], cancelled: Cancellation
+        self,
+        database: str,
+        policy: str,
+        names: Sequence[str],
+        patterns: Sequence[str],
+        cancelled: Cancellation,
+        times: tuple[int, int] = (MIN_TIME_NS, MAX_TIME_NS),
     ) -> dict[str, MeasurementSchema]:
         """Return the fields and tags of the measurements that match the given names or RE2 patterns.
 
-        Raises NotFound or ShardUnavailable.
+        ``times`` is the inclusive time range of the shards to read. Raises NotFound or ShardUnavailable.
         """
-        return await self._scatter.gather_schemas(self._schema_read(database, policy, names, patterns), cancelled)
+        return await self._scatter.gather_schemas(
+            self._schema_read(database, policy, names, patterns, times), cancelled
+        )
 
-    def _schema_read(self, database: str, policy: str, names: Sequence[str], patterns: Sequence[str]) -> ShardsRequest:
+    def _schema_read(
+        self,
+        database: str,
+        policy: str,
+        names: Sequence[str],
+        patterns: Sequence[str],
+        times: tuple[int, int] = (MIN_TIME_NS, MAX_TIME_NS),
+    ) -> ShardsRequest:
         request = ReadRequest("schema", database, policy, [], WITH_MIXED_FIELDS, list(names), list(patterns))
-        places = shards_between(self._node.metadata.state, database, policy, MIN_TIME_NS, MAX_TIME_NS)
+        places = shards_between(self._node.metadata.state, database, policy, *times)
         return ShardsRequest(request, places)
 
     def read_locally(
@@ -181,7 +199,11 @@ class RowReader:
     def _places(self, plan: SelectPlan, shards: Collection[int]) -> tuple[ShardPlace, ...]:
         source, state = plan.sources[0], self._node.metadata.state
         places = shards_between(state, source.database, source.policy, plan.min_ns, plan.max_ns)
-        return tuple(place for place in places if place.shard.id in shards) if shards else places
+        if not shards:
+            return places
+        for shard_id in self._node.shards.closed().intersection(shards) - {one.shard.id for one in all_shards(state)}:
+            raise ShardUnavailable(f"downsampling has replaced shard {shard_id}; list the shards again and retry")
+        return tuple(place for place in places if place.shard.id in shards)
 
 
 def _aggregates_request(plan: SelectPlan) -> ReadRequest:

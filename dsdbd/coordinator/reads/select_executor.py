@@ -7,6 +7,7 @@ fails with an error that identifies the shard, so a result is never silently inc
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from functools import partial
 from typing import TYPE_CHECKING
 
@@ -17,6 +18,7 @@ from dsdbd import query
 from dsdbd.cluster.metadata_catch_up import reach_index
 from dsdbd.cluster.rpc.message_codec import decode_request
 from dsdbd.coordinator.reads import prefetch, subqueries
+from dsdbd.coordinator.reads.downsampled_ranges import downsampled_ranges, is_downsampling
 from dsdbd.coordinator.reads.interleaving import interleave
 from dsdbd.coordinator.reads.local.executor import LocalExecutor, encode_response, requested_plan
 from dsdbd.coordinator.reads.local.shards import LocalShards
@@ -29,12 +31,14 @@ from dsdbd.coordinator.reads.scatter_gather import ReadRequest, ScatterGather, S
 from dsdbd.coordinator.reads.show_executor import ShowExecutor
 from dsdbd.errors import RequestError, ShardUnavailable, Unavailable
 from dsdbd.limits import MAX_CACHED_STATEMENT_CHARS
+from dsdbd.model.summary_fields import may_have_summaries
 from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
+from dsdbd.query.downsampling.resolution import statement_warning
 from dsdbd.query.output.documents import ResultPart
 from dsdbd.query.select_limits import limit_buckets
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, Sequence
+    from collections.abc import AsyncGenerator, Callable, Sequence
 
     from dsdbd.cluster.local_node import LocalNode
     from dsdbd.cluster.local_store import LocalStore
@@ -73,7 +77,7 @@ class SelectExecutor:
 
     def __init__(self, node: LocalNode, storage: LocalStore, health: ReplicaHealth, repair: AntiEntropy) -> None:
         self._node = node
-        self._health = health
+        self.health = health
         self._threads = threads = QueryThreads(node.memory)
         self.work = threads.run
         self.local_shards = LocalShards(node, storage, health)
@@ -94,6 +98,7 @@ class SelectExecutor:
         """
         await self._threads.wait_for_turn(cancelled)
         parsed = _Select(statement, now_ns, query.time_parts(statement, now_ns), query.is_small_statement(statement))
+        state = self._node.metadata.state
         schemas, prefetched = await self._schemas(parsed, cancelled)
         if prefetched is not None and prefetch.have_same_columns(prefetched.guessed, schemas):
             plans, warning = prefetched.typed
@@ -103,6 +108,38 @@ class SelectExecutor:
                 partial(self._plan, parsed, schemas), cancelled, may_be_small=may_be_small
             )
         cancelled.options.warning = cancelled.options.warning or warning
+        if not any(
+            is_downsampling(state, *source) or any(may_have_summaries(one.fields) for one in found.values())
+            for source, found in schemas.items()
+        ):
+            return await self._start(plans, schemas, prefetched, cancelled)
+
+        def warn() -> None:
+            ranges_of = partial(downsampled_ranges, state, self._node.metadata.state, schemas)
+            if found := statement_warning(plans, ranges_of, is_stored=statement.target is not None):
+                cancelled.options.warn_of_downsampling(found)
+
+        parts = await self._start(plans, schemas, prefetched, cancelled)
+        warn()
+        return self._watched(parts, warn, self._node.metadata.state.index)
+
+    async def _watched(
+        self, parts: AsyncGenerator[ResultPart, None], on_change: Callable[[], None], index: int
+    ) -> AsyncGenerator[ResultPart, None]:
+        """Yield the parts of a result, first calling ``on_change`` if the metadata has advanced past ``index``."""
+        async with contextlib.aclosing(parts):
+            async for part in parts:
+                if index != (index := self._node.metadata.state.index):
+                    on_change()
+                yield part
+
+    async def _start(
+        self,
+        plans: Sequence[query.NestedPlan],
+        schemas: Schemas,
+        prefetched: prefetch.Prefetched | None,
+        cancelled: Cancellation,
+    ) -> AsyncGenerator[ResultPart, None]:
         if prefetched is not None:
             if plans == prefetched.typed.plans:
                 result = await self._merge(plans[0].plan, prefetched.answers, cancelled)
@@ -115,7 +152,7 @@ class SelectExecutor:
             else await self.run(query.paginate(nested.plan, schemas), cancelled)
             for nested in plans
         ]
-        return results[0] if len(results) == 1 else interleave(results, ascending=statement.ascending)
+        return results[0] if len(results) == 1 else interleave(results, ascending=plans[0].plan.ascending)
 
     def _plan(self, parsed: _Select, schemas: Schemas) -> query.TypedPlans:
         """Plan a SELECT within the configured limits. Raises RequestError."""
@@ -221,7 +258,7 @@ class SelectExecutor:
             raise ShardUnavailable(
                 "some of the requested shards are not in this node's metadata; they may have just been dropped"
             )
-        await self._health.wait_until_caught_up(places, refuse_behind=when_behind is WhenBehind.REFUSE)
+        await self.health.wait_until_caught_up(places, refuse_behind=when_behind is WhenBehind.REFUSE)
         plan = None
         if len(request.argument) <= _MAX_INLINE_BYTES and request.kind in ("query", "select"):
             plan = requested_plan(request)
@@ -236,7 +273,7 @@ class SelectExecutor:
     async def _read_locally(
         self, part: ShardsRequest, places: Sequence[ShardPlace], cancelled: Cancellation, *, refuse_behind: bool
     ) -> OwnerResponse:
-        await self._health.wait_until_caught_up(places, refuse_behind=refuse_behind)
+        await self.health.wait_until_caught_up(places, refuse_behind=refuse_behind)
         return await self._run(part.request, self._executor.shards(places), part.plan, cancelled)
 
     async def _run(

@@ -57,12 +57,18 @@ async def show_dropped(node: LocalNode) -> SeriesRows:
     """Return the SHOW DROPPED table, with sizes summed over all reachable nodes."""
     state = node.metadata.state
     shards = [place.shard.id for entry in state.dropped for place in lookups.shards_of(entry.content)]
+    return rows_of(show_tables.show_dropped(state, await shard_sizes(node, shards)))
+
+
+async def shard_sizes(node: LocalNode, shards: Sequence[int]) -> dict[int, int]:
+    """Return the size of each shard in bytes, summed over its reachable replicas."""
+    state = node.metadata.state
     sizes: dict[int, int] = {}
     if shards:
         for found in await asyncio.gather(*(_sizes_at(node, peer, shards) for peer in state.data_nodes)):
             for shard_id, size_bytes in found.items():
                 sizes[shard_id] = sizes.get(shard_id, 0) + size_bytes
-    return rows_of(show_tables.show_dropped(state, sizes))
+    return sizes
 
 
 async def _sizes_at(node: LocalNode, peer: DataNode, shards: Sequence[int]) -> dict[int, int]:

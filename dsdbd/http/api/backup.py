@@ -133,7 +133,9 @@ class BackupRoutes:
         database, policy = _database_and_policy(request)
         with self._bodies.held() as hold:
             body = await read_body(request, limits.MAX_RESTORE_BODY_BYTES, hold)
-            dropped = await self._restore.store(database, policy, body, consistency)
+            dropped = await self._restore.store(
+                database, policy, body, consistency, request.query.get("downsampled", "")
+            )
         return json_response({"dropped": [{"reason": one.reason, "count": one.count} for one in dropped]})
 
     async def _compare(self, request: web.Request) -> web.StreamResponse:

@@ -9,6 +9,7 @@ import msgspec
 import structlog
 from aiohttp import web
 
+from dsdbd.coordinator.downsampling.owner import serve_step
 from dsdbd.coordinator.reads.cancellation import Cancellation
 from dsdbd.coordinator.reads.scatter_gather import WhenBehind
 from dsdbd.coordinator.statements.show_queries import local_queries
@@ -33,6 +34,7 @@ class PointHandlers:
     """Serves write, delete and read requests from coordinators on other nodes."""
 
     def __init__(self, services: Services) -> None:
+        self._services = services
         self._node = services.node
         self._writer = services.writer
         self._deleter = services.deleter
@@ -83,6 +85,10 @@ class PointHandlers:
             return b""
 
         return await respond_when_done(request, delete())
+
+    async def downsample(self, request: web.Request, body: bytes) -> web.StreamResponse:
+        """Run a step of downsampling on a local shard."""
+        return await respond_when_done(request, serve_step(self._services, body))
 
     async def serve_read(self, body: bytes, *, when_behind: WhenBehind) -> bytes:
         """Read shards. Cancelling the call also stops its worker thread."""

@@ -73,7 +73,8 @@ class Query(NamedTuple):
     def selection(self, selector: tree.Selector | tree.RangeSelector, steps: Steps) -> Selection:
         """Return the samples that a selector needs."""
         ends = self.window_ends(selector.shift, steps)
-        return Selection(selector.matchers, ends.first_ms - self.range_ms(selector) + 1, ends.last_ms)
+        function = "last_over_time" if isinstance(selector, tree.Selector) else selector.function
+        return Selection(selector.matchers, ends.first_ms - self.range_ms(selector) + 1, ends.last_ms, function)
 
     def selections(self, steps: Steps) -> list[Selection]:
         """Return the distinct selections that the expression needs at the given steps."""

@@ -47,11 +47,13 @@ class FoundSamples(msgspec.Struct):
     Attributes:
         histograms: The values of the marker field ``HISTOGRAM``, with the labels of the bucket ``le="+Inf"``.
         native_histograms: The selected names that have no samples because they are stored as classic histograms.
+        downsampled_ns: The longest downsampling interval among the samples, or 0.
     """
 
     runs: list[Runs] = msgspec.field(default_factory=list)
     histograms: list[Runs] = msgspec.field(default_factory=list)
     native_histograms: list[str] = msgspec.field(default_factory=list)
+    downsampled_ns: int = 0
 
     def cost(self) -> int:
         """Return the number of samples, plus an allowance for the labels."""
@@ -69,6 +71,7 @@ class FoundSamples(msgspec.Struct):
             found.runs += part.runs
             found.histograms += part.histograms
             found.native_histograms += part.native_histograms
+            found.downsampled_ns = max(found.downsampled_ns, part.downsampled_ns)
         return found
 
     def encode(self) -> bytes:
@@ -77,14 +80,16 @@ class FoundSamples(msgspec.Struct):
             [(one.labels, *[np.ascontiguousarray(array).data for array in one[1:]]) for one in part]
             for part in (self.runs, self.histograms)
         )
-        return msgspec.msgpack.encode((runs, histograms, self.native_histograms))
+        return msgspec.msgpack.encode((runs, histograms, self.native_histograms, self.downsampled_ns))
 
     @staticmethod
     def decode(data: bytes) -> FoundSamples:
         """Decode the response of an owner. Raises CorruptData."""
         try:
-            runs, histograms, names = decode_msgpack(data, tuple[list[_EncodedRuns], list[_EncodedRuns], list[str]])
-            return FoundSamples(list(map(_decode_runs, runs)), list(map(_decode_runs, histograms)), names)
+            runs, histograms, names, interval_ns = decode_msgpack(
+                data, tuple[list[_EncodedRuns], list[_EncodedRuns], list[str], int]
+            )
+            return FoundSamples(list(map(_decode_runs, runs)), list(map(_decode_runs, histograms)), names, interval_ns)
         except (msgspec.MsgspecError, ValueError) as error:
             raise CorruptData(f"samples of {len(data)} bytes cannot be decoded: {error}") from error
 

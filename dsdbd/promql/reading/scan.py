@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 
 import numpy as np
 
@@ -19,11 +19,15 @@ from dsdbd.model.metric_storage import (
 )
 from dsdbd.model.predicate import AllOf, TagEquals, TagPredicate, flattened
 from dsdbd.model.scan import ScanChunk, ScanRequest, runs_of
+from dsdbd.model.summaries import has_summaries, stored_states
+from dsdbd.model.summary_fields import interval_of, may_have_summaries
+from dsdbd.model.timestamps import MAX_TIME_NS
 from dsdbd.promql.labels import BOUND_LABEL, Labels
 from dsdbd.promql.reading.metric_names import Metric, Source, sources
 from dsdbd.promql.reading.runs import SAMPLE_BYTES, SERIES_COST, Floats, FoundSamples, Runs, sample_values
 from dsdbd.promql.reading.selection import INFINITE_BOUND, Selection, tag_predicate
 from dsdbd.promql.reading.series_labels import series_labels
+from dsdbd.promql.reading.summaries import expand, needed_states
 from dsdbd.query.cancel import QueryCancelled
 from dsdbd.query.shard_reader import ShardReader
 from dsdbd.storage.nonblocking import check_may_scan
@@ -60,12 +64,18 @@ class SampleScan:
     def _read_source(self, reader: ShardReader, source: Source) -> None:
         self._charge(0)
         min_ns, max_ns = self._selection.times_ns()
+        stored, fields = source.summary.fields, stored_fields(source, source.metrics, STALE, HISTOGRAM)
+        interval_ns = max(map(interval_of, stored)) if may_have_summaries(stored) else 0
+        if interval_ns:
+            states = needed_states(self._selection.function)
+            fields += {name for metric in source.metrics for name in stored_states(stored, metric.field, states)}
+            max_ns = min(max_ns + interval_ns, MAX_TIME_NS)  # A summary is stored with its interval's last point.
         request = ScanRequest(
             measurement=source.measurement,
             predicate=source_predicate(source, with_infinite_bound=True),
             min_ns=min_ns,
             max_ns=max_ns,
-            fields=stored_fields(source, source.metrics, STALE, HISTOGRAM),
+            fields=fields,
         )
         chunks: dict[int, list[ScanChunk]] = {}
         for chunk in reader.scan(request):
@@ -79,7 +89,22 @@ class SampleScan:
                 if number:
                     self._charge(sum(len(one) + SERIES_COST * len(one.run_starts) for one in of_series_set))
                 labels = series_labels(of_series_set[0].series, rows, metric, source.matchers)
-                self._add_metric(source, metric, of_series_set, dict(zip(rows, labels, strict=True)))
+                read = list(self._expanded(of_series_set, metric.field, interval_ns)) if interval_ns else of_series_set
+                self._add_metric(source, metric, read, dict(zip(rows, labels, strict=True)))
+
+    def _expanded(self, chunks: list[ScanChunk], field: str, interval_ns: int) -> Iterator[ScanChunk]:
+        """Yield the rows in the selected time range, with samples in place of downsampling summaries."""
+        function, times_ns = self._selection.function, self._selection.times_ns()
+        for chunk in chunks:
+            is_plain = chunk.time_ns <= times_ns[1]
+            if has_summaries(chunk, field) and (column := chunk.fields[field]).type is not FieldType.STRING:
+                self.found.downsampled_ns = max(self.found.downsampled_ns, interval_ns)
+                if function:
+                    valid = np.ones(len(chunk), np.bool_) if column.valid is None else column.valid
+                    yield from filter(None, [expand(chunk.where(valid), field, function, times_ns, self._charge)])
+                    is_plain &= ~valid
+            if is_plain.any():
+                yield chunk.where(is_plain)
 
     def _add_metric(self, source: Source, metric: Metric, chunks: list[ScanChunk], labels: dict[int, Labels]) -> None:
         for chunk in chunks:

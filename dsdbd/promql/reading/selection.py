@@ -20,6 +20,8 @@ class Selection(NamedTuple):
     matchers: tuple[Matcher, ...]
     min_ms: int
     max_ms: int
+    function: str = ""
+    """The function for which downsampled intervals are expanded (see ``summaries``); empty for the stored samples."""
 
     def times_ns(self) -> tuple[int, int]:
         """Return the inclusive range of the stored timestamps, which are truncated to milliseconds when read."""

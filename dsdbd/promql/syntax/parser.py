@@ -55,16 +55,18 @@ class _Converter:
     def __init__(self, values: Sequence[Any]) -> None:
         self._values = values
 
-    def node(self, parsed: Any) -> tree.Node:
-        """Convert an expression."""
+    def node(self, parsed: Any, function: str = "") -> tree.Node:
+        """Convert an expression, which is an argument of ``function`` unless that is empty."""
         kind = type(parsed)
         if kind is library.VectorSelector:
             return tree.Selector(self._named(parsed.name), self._shift(parsed))
         if kind is library.MatrixSelector:
             inner = parsed.vector_selector
-            return tree.RangeSelector(self._named(inner.name), self._shift(inner), self._duration_ms(parsed.range))
+            return tree.RangeSelector(
+                self._named(inner.name), self._shift(inner), self._duration_ms(parsed.range), function
+            )
         if kind is library.Call:
-            return tree.Call(parsed.func.name, tuple([self.node(one) for one in parsed.args]))
+            return tree.Call(parsed.func.name, tuple([self.node(one, parsed.func.name) for one in parsed.args]))
         if kind is library.AggregateExpr:
             return self._aggregation(parsed)
         if kind is library.BinaryExpr:
@@ -74,7 +76,7 @@ class _Converter:
             return value if parsed.val > 0 else -value
         if kind is library.StringLiteral:
             return str(self._values[int(parsed.val)])
-        inner = self.node(parsed.expr)
+        inner = self.node(parsed.expr, function)
         if kind is library.SubqueryExpr:
             lengths_ms = self._duration_ms(parsed.range), self._duration_ms(parsed.step)
             return tree.Subquery(inner, self._shift(parsed), *lengths_ms)

@@ -24,11 +24,12 @@ class Selector(msgspec.Struct, frozen=True):
 
 
 class RangeSelector(msgspec.Struct, frozen=True):
-    """A range vector selector."""
+    """A range vector selector. ``function`` is the name of the function that it is passed to, if any."""
 
     matchers: tuple[Matcher, ...]
     shift: Shift
     range_ms: int
+    function: str = ""
 
 
 class Subquery(msgspec.Struct, frozen=True):

@@ -54,11 +54,12 @@ class ScannedRows(msgspec.Struct, frozen=True):
         upper: int,
         *,
         every_row: bool = False,
+        is_filtered: bool = True,
     ) -> Iterator[ScannedRows]:
         """Scan an inclusive time range and yield chunks of the rows that pass the filter.
 
         If ``every_row`` is set, rows without a value in any of the plan's columns are included, unless they have only
-        marker fields that the plan does not name.
+        marker fields that the plan does not name. If ``is_filtered`` is false, the caller must call ``filtered``.
         """
         refs = [*plan.refs, *(call.ref for call in plan.calls)]
         derived = measurement.derived
@@ -87,10 +88,8 @@ class ScannedRows(msgspec.Struct, frozen=True):
             rows = ScannedRows(
                 points, groups, None, points.run_series, group, points.run_starts, points.time_ns, derived
             )
-            if measurement.filter is not None:
-                # Cache lookups, because a statement may reference the same tag thousands of times.
-                lookup = cache(_FilterColumns(rows).lookup)
-                rows = rows.where(to_mask(evaluate(measurement.filter, lookup), len(rows)))
+            if is_filtered:
+                rows = rows.filtered(measurement)
             if len(rows):
                 yield rows
 
@@ -125,6 +124,14 @@ class ScannedRows(msgspec.Struct, frozen=True):
             runs = piece.run_series
             found.append(ScannedRows(piece, groups, None, runs, group[runs], piece.run_starts, piece.time_ns))
         return found, left
+
+    def filtered(self, measurement: MeasurementPlan) -> ScannedRows:
+        """Return the rows that pass a measurement's row filter."""
+        if measurement.filter is None:
+            return self
+        # Cache lookups, because a statement may reference the same tag thousands of times.
+        lookup = cache(_FilterColumns(self).lookup)
+        return self.where(to_mask(evaluate(measurement.filter, lookup), len(self)))
 
     def where(self, mask: Bools) -> ScannedRows:
         """Return the rows for which ``mask`` is True. Must not be called on rows that are already filtered."""
@@ -169,7 +176,8 @@ def _row_limit(
     only applies if every scanned row contributes to the result, so there must be no row filter and no column that is
     read as an incompatible type.
     """
-    edge = None if measurement.filter is not None else _edge(plan, len(field_names))
+    # Without a filter, ``filter_fields`` holds only summary fields, which have no rows of their own.
+    edge = None if measurement.filter is not None else _edge(plan, len(field_names - set(measurement.filter_fields)))
     if edge is None:
         return None
     stored = reader.summary(measurement.name).fields

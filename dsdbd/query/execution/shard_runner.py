@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from dsdbd.model.columns import Column
 from dsdbd.model.field_type import FieldType
+from dsdbd.model.summary_fields import may_have_summaries
 from dsdbd.query.cancel import QueryCancelled
 from dsdbd.query.execution.aggregate_scan import aggregate_every_row, aggregate_rows
 from dsdbd.query.execution.aggregate_state import AggregateStates
@@ -16,8 +17,10 @@ from dsdbd.query.execution.partial_result import PartialCollector, PartialResult
 from dsdbd.query.execution.raw_points import raw_point_table
 from dsdbd.query.execution.row_batches import scan_every_row
 from dsdbd.query.execution.scan import ScannedRows
-from dsdbd.query.logical_plan import MeasurementPlan, SelectPlan, predicate_from_wire
+from dsdbd.query.execution.summary_scan import reduce_summaries
+from dsdbd.query.logical_plan import MeasurementPlan, SelectPlan, SourcePlan, predicate_from_wire
 from dsdbd.query.plan.subquery_scope import read_range
+from dsdbd.query.schema import shard_schema
 from dsdbd.query.shard_reader import MultiMeasurementReader, ShardReader
 from dsdbd.query.tables.groups import group_series
 
@@ -30,8 +33,12 @@ def run_partial(
     readers: Sequence[ShardReader],
     cancelled: Callable[[], bool],
     most_rows: int = 0,
+    *,
+    with_summaries: bool = False,
 ) -> PartialResult:
     """Run a plan on shards of one database and retention policy. This blocks, so call it in a worker thread.
+
+    ``with_summaries`` must be true if the shards may have downsampling summaries.
 
     Raises:
         QueryCancelled: ``cancelled`` returned True.
@@ -40,6 +47,8 @@ def run_partial(
     """
     collected = PartialCollector(plan, most_rows)
     measurements = _measurements(plan, source)
+    if with_summaries and plan.calls:
+        measurements = _add_summarized(collected, measurements, readers, cancelled)
     left: list[Mapping[str, ShardReader] | None] = [None] * len(readers)
     if len(measurements) >= _MIN_MEASUREMENTS_FOR_COMBINED_SCAN:
         left = [_add_small(plan, measurements, reader, collected) for reader in readers]
@@ -70,6 +79,31 @@ def _add(
         collected.add(*aggregate_rows(plan, rows, scanned))
     else:
         collected.add(None, [raw_point_table(plan, rows, all_rows=all_rows)])
+
+
+def _add_summarized(
+    collected: PartialCollector,
+    measurements: Sequence[MeasurementPlan],
+    readers: Sequence[ShardReader],
+    cancelled: Callable[[], bool],
+    *,
+    every_row: bool = False,
+) -> list[MeasurementPlan]:
+    """Add the measurements that have downsampling summaries to ``collected``, and return the remaining measurements."""
+    plan, scanned, remaining = collected.plan, read_range(collected.plan), []
+    readers = [within for reader in readers if (within := reader.between(*scanned)) is not None]
+    schemas = shard_schema(readers, [one.name for one in measurements])
+    for measurement in measurements:
+        schema = schemas.get(measurement.name)
+        if schema is None or not may_have_summaries(schema.fields):
+            remaining.append(measurement)
+            continue
+        for reader in readers:
+            for reduced in reduce_summaries(plan, measurement, schema.fields, reader, every_row=every_row):
+                collected.add(*reduced)
+                if cancelled():
+                    raise QueryCancelled("query interrupted")
+    return remaining
 
 
 def _add_small(
@@ -108,6 +142,8 @@ def run_aggregates(
     readers: Sequence[ShardReader],
     cancelled: Callable[[], bool],
     most_rows: int = 0,
+    *,
+    with_summaries: bool = False,
 ) -> PartialResult:
     """Aggregate with SQL semantics: every row that passes the filter counts, regardless of which fields it has.
 
@@ -115,6 +151,9 @@ def run_aggregates(
     ``run_partial``.
     """
     collected = PartialCollector(plan, most_rows)
+    if with_summaries:
+        raw = _add_summarized(collected, _measurements(plan, source), readers, cancelled, every_row=True)
+        plan = replace(plan, sources=[SourcePlan(*source, raw)])
     for rows in scan_every_row(plan, source, readers, cancelled):
         collected.add(aggregate_every_row(plan, rows), [])
     return collected.result()

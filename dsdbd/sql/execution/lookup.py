@@ -64,7 +64,8 @@ class TableLookup:
             return None
         self._reads.allow(database, policy, name, schemas[name].extents)
         content = encode_schema({name: schemas[name]})
-        return FoundTable(database, policy, name, qualifiers_of(self._state, location), content)
+        may_be_downsampled = self._reads.may_be_downsampled(database, policy, name)
+        return FoundTable(database, policy, name, qualifiers_of(self._state, location), content, may_be_downsampled)
 
     def catalog(self, *, with_tables: bool) -> Catalog:
         """Return the databases and users that the user may see, and optionally the tables of the session's database."""

@@ -8,10 +8,14 @@ import weakref
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from dsdbd.coordinator.reads.cancellation import Cancellation
+from dsdbd.coordinator.reads.downsampled_ranges import downsampled_ranges, is_downsampling
 from dsdbd.coordinator.reads.read_options import ReadOptions
 from dsdbd.errors import Forbidden
+from dsdbd.model.summary_fields import may_have_summaries
 from dsdbd.query import QueryCancelled
+from dsdbd.query.downsampling.resolution import loss_of
 from dsdbd.query.schema import without_markers
+from dsdbd.sql.interface import SqlError
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Collection, Coroutine, Generator, Iterator, Sequence
@@ -39,6 +43,8 @@ class Reads:
         self._options = ReadOptions(accepts_stale=True)
         self._loop = asyncio.get_running_loop()
         self._extents: dict[tuple[str, str, str], Sequence[Extent]] = {}
+        self._summarized: set[tuple[str, str, str]] = set()
+        self._first_state = rows.metadata.state
 
     def start_result(self) -> str:
         """Mark the response as started, and return a warning if a stale replica was read, or an empty string.
@@ -77,21 +83,25 @@ class Reads:
         found = self._rows.schemas_locally(database, policy, names, patterns)
         if found is None:
             found = self.wait(self._rows.schemas(database, policy, names, patterns, self._cancellation()))
+        self._summarized |= {(database, policy, name) for name in found if may_have_summaries(found[name].fields)}
         return {name: visible for name, schema in found.items() if (visible := without_markers(schema)).fields}
+
+    def may_be_downsampled(self, database: str, policy: str, name: str) -> bool:
+        """Return True if a measurement that ``schemas`` has returned has summaries, or may get some at any time."""
+        return (database, policy, name) in self._summarized or is_downsampling(self._first_state, database, policy)
 
     def allow(self, database: str, policy: str, name: str, extents: Sequence[Extent]) -> None:
         """Allow scans of a measurement for which the user's privileges have been checked."""
         self._extents[database, policy, name] = extents
 
-    def read(self, plan: SelectPlan) -> Generator[Any, None, None]:
+    def read(self, plan: SelectPlan, *, needs_every_point: bool = False) -> Generator[Any, None, None]:
         """Execute a query plan and yield its rows as record batches."""
         extents, cancelled = self._check_allowed(plan), self._cancellation()
         local = self._rows.read_locally(plan, cancelled, self._shards)
-        yield from (
-            self._from_slices(self._rows.read(plan, extents, cancelled, self._shards)) if local is None else local
-        )
+        batches = self._from_slices(self._rows.read(plan, extents, cancelled, self._shards)) if local is None else local
+        yield from self._checked(batches, plan, needs_every_point)
 
-    def read_in_small_slices(self, plan: SelectPlan) -> Generator[Any, None, None]:
+    def read_in_small_slices(self, plan: SelectPlan, *, needs_every_point: bool = False) -> Generator[Any, None, None]:
         """Execute a query plan like ``read``, but fetch fewer rows at a time.
 
         This is slower, but a scan that is paused holds little memory.
@@ -99,14 +109,44 @@ class Reads:
         slices = self._rows.read(
             plan, self._check_allowed(plan), self._cancellation(), self._shards, _SMALL_SLICE_VALUES
         )
-        yield from self._from_slices(slices)
+        yield from self._checked(self._from_slices(slices), plan, needs_every_point)
 
     def aggregate(self, plan: SelectPlan) -> PartialResult | None:
         """Return the partial aggregates for a query plan, or None if the shard owners cannot compute them."""
         self._check_allowed(plan)
         cancelled = self._cancellation()
         found = self._rows.aggregate_locally(plan, cancelled, self._shards)
-        return self.wait(self._rows.aggregate(plan, cancelled, self._shards)) if found is None else found
+        found = self.wait(self._rows.aggregate(plan, cancelled, self._shards)) if found is None else found
+        self._check_resolution(plan, is_aggregate=True)
+        return found
+
+    def _checked(self, batches: Iterator[Any], plan: SelectPlan, needs_every_point: bool) -> Iterator[Any]:
+        """Yield the batches of a scan, checking for downsampled data at the start and if the metadata has changed."""
+        state = self._rows.metadata.state
+        self._check_resolution(plan, needs_every_point=needs_every_point)
+        yield from batches
+        if state is not self._rows.metadata.state:
+            self._check_resolution(plan, needs_every_point=needs_every_point)
+
+    def _check_resolution(
+        self, plan: SelectPlan, *, is_aggregate: bool = False, needs_every_point: bool = False
+    ) -> None:
+        """Add a warning if downsampling changes what a plan reads, or raise SqlError if every point is needed."""
+        source, name = (plan.sources[0].database, plan.sources[0].policy), plan.sources[0].measurements[0].name
+        if not self.may_be_downsampled(*source, name):
+            return
+        schemas = self.wait(self._rows.schemas(*source, [name], (), self._cancellation(), (plan.min_ns, plan.max_ns)))
+        ranges = downsampled_ranges(self._first_state, self._rows.metadata.state, {source: schemas}, plan)
+        if (loss := loss_of(plan, ranges, counts_rows=is_aggregate)) is None:
+            return
+        if needs_every_point:
+            raise SqlError(
+                f'an aggregate in this statement needs raw points, but measurement "{name}" is downsampled in part of '
+                "the time range; compare time with a more recent constant, or use only count, sum, avg, min and max "
+                "of fields, grouped by tags and time buckets",
+                "Not implemented",
+            )
+        self._options.warn_of_downsampling(loss.warning())
 
     def _check_allowed(self, plan: SelectPlan) -> Sequence[Extent]:
         """Check that the statement may scan the single measurement of a query plan. Raises Forbidden.

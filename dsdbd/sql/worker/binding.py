@@ -24,6 +24,7 @@ from dsdbd.sql.statements.tokens import Kind
 from dsdbd.sql.tables.dataset import Measurement
 from dsdbd.sql.tables.table import Column, MeasurementTable, columns_of, renamed_columns
 from dsdbd.sql.worker.advice import table_advice
+from dsdbd.sql.worker.aggregate_calls import needs_every_point
 from dsdbd.sql.worker.bound_statement import BoundStatement, BoundTable
 from dsdbd.sql.worker.catalog_access import table_names, translate_catalog_statement
 from dsdbd.sql.worker.daemon_link import RequestFailed
@@ -78,6 +79,9 @@ class Binder:
             bound.order_edits = order_by_time(bound.statement, Source(bound.written), time_columns)
         if len(bound.statement.tables) == len(bound.tables) == 1:
             self._daemon.limit = find_limit(bound.statement.tree, {one.name.start: one.columns for one in bound.tables})
+        if bound.statement.functions and self._daemon.may_read_downsampled():
+            tags = {key.lower() for table in bound.tables for key in table.schema.tags - table.schema.fields.keys()}
+            self._daemon.needs_every_point = needs_every_point(bound.statement, self._instance.aggregates, tags)
         bound.translation = translation
         return bound
 

@@ -35,13 +35,15 @@ class DaemonLink:
         self._awaited: list[tuple[str, ...]] = []
         self.limit: LimitPushdown | None = None
         """The row limit to push down if the statement reads a single table, or None."""
+        self.needs_every_point = False
+        """Whether the statement has an aggregate that must not be computed from downsampled rows."""
         self.failure: Exception | None = None
         """The first exception raised by a scan. It is saved because DuckDB reports it only as a string."""
 
     def begin_statement(self) -> None:
         """Reset the per-statement state and start accepting requests."""
         self.limit, self.failure, self._is_open = None, None, True
-        self._tables = {}
+        self._tables, self.needs_every_point = {}, False
 
     def end_statement(self) -> None:
         """Wait for a request in progress and reject further requests, which the daemon would no longer read."""
@@ -65,6 +67,10 @@ class DaemonLink:
             self._tables.update(zip(missing, found, strict=True))
         return [self._tables[path] for path in paths]
 
+    def may_read_downsampled(self) -> bool:
+        """Return True if a table that the statement has looked up may have downsampled data."""
+        return any(table is not None and table.may_be_downsampled for table in self._tables.values())
+
     def catalog(self, *, with_tables: bool) -> protocol.Catalog:
         """Request the databases, users and tables that the current user may see from the daemon."""
         return self._request(protocol.ListCatalog(with_tables), protocol.Catalog)[0]
@@ -72,7 +78,9 @@ class DaemonLink:
     def read_rows(self, plan: SelectPlan) -> Iterator[Any]:
         """Execute a query plan and yield its rows as record batches."""
         scan = next(self._scans)
-        request: protocol.Request = protocol.OpenScan(scan, encode_plan(self.limit.apply(plan) if self.limit else plan))
+        request: protocol.Request = protocol.OpenScan(
+            scan, encode_plan(self.limit.apply(plan) if self.limit else plan), self.needs_every_point
+        )
         while True:
             rows, payload = self._request(request, protocol.Rows)
             if payload:

@@ -16,6 +16,7 @@ from dsdbd.sql.catalog.functions import DEFINITIONS
 from dsdbd.sql.catalog.names import string_literal
 from dsdbd.sql.interface import SqlError
 from dsdbd.sql.statements.statement import quoted
+from dsdbd.sql.worker.aggregate_calls import aggregate_names
 from dsdbd.sql.worker.dialect import prepare_connection
 from dsdbd.sql.worker.duckdb_errors import sql_error
 from dsdbd.sql.worker.functions import Functions, add_functions
@@ -144,6 +145,12 @@ class Instance:
     def run_small(self, text: str, parameters: Parameters, batch_rows: int) -> Any:
         """Run a statement like ``run``, but start faster at the cost of one extra copy of the rows."""
         return self._connection.execute(self._read_only_statement(text), parameters or None).to_arrow_reader(batch_rows)
+
+    @functools.cached_property
+    def aggregates(self) -> frozenset[str]:
+        """The names of all aggregate functions, including macros."""
+        listing = "SELECT DISTINCT function_name, function_type, macro_definition FROM duckdb_functions()"
+        return aggregate_names(self._connection.execute(listing).fetchall())
 
     def column_names(self, text: str, parameters: Parameters) -> list[str]:
         """Return the names of a statement's columns. Raises duckdb.Error."""

@@ -10,6 +10,7 @@ import numpy as np
 
 from dsdbd.model.columns import Int64s
 from dsdbd.model.field_type import TYPES, FieldType, has_changed_types
+from dsdbd.model.summary_fields import is_summary_field
 from dsdbd.storage.index.accounting import Meter
 
 _CODES = {kind: code for code, kind in enumerate(TYPES)}
@@ -34,12 +35,14 @@ class FieldNumbers:
     Attributes:
         retyped: The IDs of the fields whose key has more than one type.
         has_typed_keys: Whether any key includes a type (see ``model.field_type``).
+        has_summaries: Whether any field holds downsampling summaries.
     """
 
     def __init__(self, meter: Meter | None = None) -> None:
         self._meter = meter or Meter()
         self.retyped: set[int] = set()
         self.has_typed_keys = False
+        self.has_summaries = False
         self._numbers: dict[tuple[str, str, FieldType], int] = {}
         self._fields: list[NumberedField] = []
         self._of: dict[str, list[int]] = {}
@@ -81,6 +84,7 @@ class FieldNumbers:
                 self._meter.add(_FIELD_BYTES + len(field.measurement) + len(field.key))
                 self._of.setdefault(field.measurement, []).append(found)
                 self.has_typed_keys |= has_changed_types((field.key,))
+                self.has_summaries |= is_summary_field(field.key)
                 numbers, (name, key, _) = self._numbers, field
                 others = [numbers[name, key, kind] for kind in TYPES if (name, key, kind) in numbers]
                 if others:

@@ -269,6 +269,11 @@ class ShardSet:
                 check_may_read()
                 span.state.load()
 
+    def may_have_summaries(self) -> bool:
+        """Return True if any shard that shares this set's catalog has downsampling summaries."""
+        self._load()
+        return self.spans[0].state.catalog.fields.has_summaries
+
     def _has_changed_types(self, measurement: str) -> bool:
         """Return True if a field of the measurement may have several types. This is cheaper than ``summary``."""
         self._load()

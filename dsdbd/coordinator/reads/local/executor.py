@@ -128,7 +128,8 @@ class LocalExecutor:
             if request.kind == "rows":
                 return query.read_batches(plan, source, limited, cancelled, request.most_rows)
             run = query.run_aggregates if request.kind == "aggregates" else query.run_partial
-            return run(plan, source, limited, cancelled, request.most_rows)
+            with_summaries = any(map(ShardSet.may_have_summaries, readers))
+            return run(plan, source, limited, cancelled, request.most_rows, with_summaries=with_summaries)
         except query.TooManyRows:
             return b""
 

@@ -1,0 +1,156 @@
+"""Inspects, summarizes and verifies the local replica of a shard.
+
+No step changes the raw points. A crash leaves at most a partial hidden shard, which the leader discards.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from typing import TYPE_CHECKING
+
+from dsdbd.cluster.metadata_catch_up import reach_index
+from dsdbd.cluster.rpc.message_codec import decode_request, encode
+from dsdbd.cluster.shard_map import key_of
+from dsdbd.coordinator.downsampling.requests import StepRequest, StepResult
+from dsdbd.errors import CorruptData, ShardUnavailable, Unavailable
+from dsdbd.meta.state.downsampling import find_attempt
+from dsdbd.model.columns import Batch
+from dsdbd.query.downsampling.estimate import size_ratio
+from dsdbd.query.downsampling.summarize import Summarizer
+from dsdbd.query.downsampling.verify import find_difference
+from dsdbd.storage import ShardSet, ShardSpan
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from dsdbd.coordinator.services import Services
+    from dsdbd.meta.state.lookups import ShardPlace
+    from dsdbd.model.columns import Points
+    from dsdbd.storage.shard.replica import Replica
+
+_METADATA_TIMEOUT_S = 5.0
+_MEMORY_POLL_S = 0.05
+_BATCH_VALUES = 1 << 16
+"""The number of values from which the rows of small measurements are written, so that they share a WAL sync."""
+
+
+async def serve_step(services: Services, body: bytes) -> bytes:
+    """Run a ``StepRequest`` and return its encoded ``StepResult``. Raises DSDBError."""
+    request, node = decode_request(body, StepRequest), services.node
+    await reach_index(node, request.metadata_index, _METADATA_TIMEOUT_S)
+    place = node.shards.get(request.shard)
+    if place is None or node.data_id not in place.shard.owners:
+        raise node.shards.not_owner(request.shard)
+    try:
+        return encode(await _LocalStep(services, place, request).run())
+    except OSError as error:
+        raise ShardUnavailable(f"data node {node.data_id} cannot downsample shard {request.shard}: {error}") from error
+
+
+class _LocalStep:
+    def __init__(self, services: Services, source: ShardPlace, request: StepRequest) -> None:
+        self._services = services
+        self._node = services.node
+        self._store = services.storage.require()
+        self._source = source
+        self._request = request
+
+    async def run(self) -> StepResult:
+        step, services = self._request.step, self._services
+        if step == "estimate":
+            return StepResult(size_ratio=await asyncio.to_thread(self._estimate))
+        if step == "inspect":
+            await self._require_complete()
+            return StepResult(idle_s=services.writer.idle_s(self._source.shard.id))
+        target, own = self._target(), self._node.data_id
+        assert own is not None, "this node owns the shard"
+        if step == "summarize":
+            await services.repair.read_repair.repair_from_all(own, [self._source])
+            await asyncio.to_thread(self._summarize, target, await services.versions.next_reserved())
+            return StepResult()
+        await services.repair.read_repair.repair_from_all(own, [self._source, target])
+        digests = await asyncio.to_thread(self._verify, target)
+        await self._require_complete()
+        return StepResult(digests=digests)
+
+    async def _require_complete(self) -> None:
+        """Raise ShardUnavailable if the raw points may be incomplete, because points cannot be added later."""
+        services, shard = self._services, self._source.shard
+        replica = f"the replica of shard {shard.id} on data node {self._node.data_id}"
+        if not services.reader.health.is_read_locally(self._source) or services.detector.may_have_missed_writes():
+            raise ShardUnavailable(f"{replica} may be missing writes until hinted handoff and repair have finished")
+        if shard.id in services.storage.losses.incomplete:
+            raise ShardUnavailable(f"{replica} has lost points that a backup could restore")
+        stored = self._store.shard(shard.id)
+        if len(shard.owners) == 1 and stored is not None and await asyncio.to_thread(stored.has_quarantined_files):
+            raise ShardUnavailable(f"{replica} has quarantined files")
+
+    def _target(self) -> ShardPlace:
+        """Return the hidden shard for the summaries. Raises Unavailable if the attempt was cancelled."""
+        attempt = find_attempt(self._node.metadata.state, self._request.attempt)
+        for source, target in zip(attempt.source.shards, attempt.target.shards, strict=True) if attempt else ():
+            if attempt is not None and source.id == self._source.shard.id:
+                return self._source._replace(group=attempt.target, shard=target)
+        raise Unavailable("a concurrent change cancelled the attempt")
+
+    def _check(self) -> bool:
+        """Raise Unavailable if the work must stop, and otherwise return False."""
+        if self._node.fatal.done():
+            raise Unavailable("the node is stopping")
+        if self._request.attempt:
+            self._target()
+        return False
+
+    def _replica(self, place: ShardPlace) -> Replica:
+        return self._store.make_replica(key_of(place), place.group.start_ns, place.group.end_ns)
+
+    def _summarizers(self, interval_ns: int) -> Iterator[Summarizer]:
+        reader, schema = _reader(self._replica(self._source)), self._source.policy.schema
+        for name in reader.measurements():
+            yield Summarizer(reader, name, schema.get(name) or {}, interval_ns, self._check)
+
+    def _estimate(self) -> float | None:
+        return size_ratio(list(self._summarizers(self._request.interval_ns)))
+
+    def _summarize(self, target: ShardPlace, version: int) -> None:
+        tables: list[Points] = []
+        values = 0
+        for summarizer in self._summarizers(target.group.downsampled_ns):
+            for table in summarizer.rows():
+                tables.append(table)
+                values += len(table) * len(table.fields)
+                if values >= _BATCH_VALUES:
+                    self._write(target, Batch(version, tables))
+                    tables, values = [], 0
+        if tables:
+            self._write(target, Batch(version, tables))
+
+    def _write(self, target: ShardPlace, batch: Batch) -> None:
+        while not self._check() and self._store.is_catching_up():
+            time.sleep(_MEMORY_POLL_S)
+        self._store.submit(key_of(target), batch).result()
+
+    def _verify(self, target: ShardPlace) -> tuple[int, ...]:
+        """Compare the summaries in their final files with the raw points, and return the digests of both."""
+        raw, summaries = self._replica(self._source), self._replica(target)
+        self._store.flush(target.shard.id)
+        summaries.shard.merge(full=True)
+        digests = _digest(raw), _digest(summaries)
+        difference = find_difference(_reader(raw), _reader(summaries), target.group.downsampled_ns, self._check)
+        if self._check() or digests != (_digest(raw), _digest(summaries)):
+            raise Unavailable(f"shard {self._source.shard.id} changed during verification")
+        if difference is not None:
+            raise CorruptData(
+                f"the summaries of {difference} do not match shard {self._source.shard.id} on data node "
+                f"{self._node.data_id}; the raw points are kept"
+            )
+        return digests
+
+
+def _reader(replica: Replica) -> ShardSet:
+    return ShardSet([ShardSpan(replica.shard, replica.start_ns, replica.end_ns)])
+
+
+def _digest(replica: Replica) -> int:
+    return sum(grid.total for grid in replica.digests().values()) % (1 << 64)

@@ -1,0 +1,56 @@
+"""The requests with which a node runs a step of downsampling on a shard owner."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Literal
+
+import msgspec
+
+from dsdbd.cluster.rpc.message_codec import decode_response, encode
+from dsdbd.errors import ShardUnavailable
+from dsdbd.meta.state import lookups
+
+if TYPE_CHECKING:
+    from dsdbd.cluster.local_node import LocalNode
+
+PATH = "/internal/downsample"
+_TIMEOUT_S = 60.0
+"""The maximum silence of an owner, which sends keep-alive bytes while it works."""
+Step = Literal["inspect", "estimate", "summarize", "verify"]
+
+
+class StepRequest(msgspec.Struct, frozen=True):
+    """A step for a shard with raw points. ``interval_ns`` applies only to ``estimate``."""
+
+    step: Step
+    shard: int
+    metadata_index: int
+    attempt: int = 0
+    interval_ns: int = 0
+
+
+class StepResult(msgspec.Struct, frozen=True):
+    """The result of a step.
+
+    Attributes:
+        idle_s: The time since the last write (``inspect``).
+        size_ratio: The size of the summaries divided by the size of the raw points (``estimate``).
+        digests: The digests of the raw points and of the summaries (``verify``).
+    """
+
+    idle_s: float = 0.0
+    size_ratio: float | None = None
+    digests: tuple[int, ...] = ()
+
+
+async def run_step(
+    node: LocalNode, owner: int, step: Step, shard_id: int, *, attempt: int = 0, interval_ns: int = 0
+) -> StepResult:
+    """Run a step on an owner, which may be this node. Raises DSDBError."""
+    state = node.metadata.state
+    peer = lookups.data_node(state, owner)
+    if peer is None:
+        raise ShardUnavailable(f"data node {owner} is not registered")
+    body = encode(StepRequest(step, shard_id, state.index, attempt, interval_ns))
+    response = await node.peers.call(peer.tcp_addr, "POST", PATH, body, timeout_s=_TIMEOUT_S)
+    return decode_response(response, StepResult, peer.tcp_addr)
