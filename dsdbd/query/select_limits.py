@@ -27,10 +27,8 @@ def limit_buckets(plan: SelectPlan, most: int) -> SelectPlan:
     if not most or not plan.interval_ns or not plan.calls or plan.max_ns < plan.min_ns:
         return plan
     if not plan.bounded_below:
-        last = plan.bucket_start(plan.max_ns)
-        return replace(plan, read_from_ns=max(last - (most - 1) * plan.interval_ns, MIN_TIME_NS))
-    ranges = [(plan.bucket_start(low), plan.bucket_start(high)) for low, high in plan.ranges]
-    buckets = sum((last - first) // plan.interval_ns + 1 for first, last in ranges)
+        return replace(plan, read_from_ns=max(plan.bucket_start(plan.max_ns, 1 - most), MIN_TIME_NS))
+    buckets = sum(plan.bucket_count(low, high) for low, high in plan.ranges)
     if buckets > most:
         raise RequestError(f"max-select-buckets limit exceeded: ({buckets}/{most})")
     return plan
