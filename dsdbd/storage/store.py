@@ -88,6 +88,7 @@ class Store:
         on_fatal: Callable[[BaseException], None] = lambda _: None,
         on_problem: Callable[[str], None] = lambda _: None,
         on_damaged: Callable[[int], None] = lambda _: None,
+        on_stored: Callable[[ShardKey, Sequence[Points]], None] = lambda _key, _points: None,
         late_ns: Callable[[], int] = lambda: LATE_BATCH_NS,
         settled: Callable[[int], int] | None = None,
         disks: Disks | None = None,
@@ -95,12 +96,16 @@ class Store:
         memory: MemoryBudget | None = None,
         accepts_any_type: Callable[[], bool] = lambda: False,
     ) -> None:
-        """Create the store. No file is accessed until ``open`` is called."""
+        """Create the store. No file is accessed until ``open`` is called.
+
+        The WAL thread calls ``on_stored`` for each new batch after it has become visible and before it is confirmed.
+        """
         self._data_dir = data_dir
         self._wal_dir = wal_dir
         self._settings = settings = settings or StoreSettings()
         self._memory = memory or MemoryBudget()
         self._on_problem = on_problem
+        self._on_stored = on_stored
         self._accepts_any_type = accepts_any_type
         self._disks = disks or Disks({"data": data_dir, "wal": wal_dir}, settings.reserve_bytes)
         self._cache = ColumnCache(settings.read_cache_bytes, piece_bytes=settings.piece_bytes)
@@ -401,6 +406,7 @@ class Store:
             shard = self._shard_for(key)
             shard.insert(pending.batch, wal_sequence, time.monotonic(), wal_end, pending.fields)
             self.index.limit.note_write(key.shard_id, pending.batch.points)
+            self._on_stored(key, pending.batch.points)
             shard.writes += 1
             rows = count_rows(pending.batch.points)
             shard.points += rows
