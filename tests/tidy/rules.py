@@ -27,6 +27,7 @@ PURE_MODULES = (
     "dsdb_tools/backup/flags.py",
     "dsdbd/coordinator/backup/manifest.py",
     "dsdbd/coordinator/backup/restore_plan.py",
+    "dsdbd/coordinator/schema_changes/edits.py",
     "dsdbd/coordinator/writes/shard_mapper.py",
     "dsdbd/coordinator/writes/consistency.py",
     "dsdbd/coordinator/writes/recent_points.py",

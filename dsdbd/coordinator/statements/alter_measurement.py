@@ -21,6 +21,7 @@ from dsdbd.meta.commands import CreateFields, DropMeasurementSchema
 from dsdbd.meta.state import lookups
 from dsdbd.model.field_type import FieldType, field_of
 from dsdbd.model.metric_storage import is_marker
+from dsdbd.query import MAX_NS, MIN_NS, Deletion
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -57,7 +58,7 @@ async def alter_measurement(statement: ast.AlterMeasurement, context: StatementC
         await _copy(statement, concerned, version, context)
     for policy in concerned:
         await _register_unused_fields(statement, policy, context)
-        await context.services.deleter.delete_older(policy, statement.name, version)
+        await context.services.deleter.delete_older(policy, Deletion(statement.name, None, MIN_NS, MAX_NS), version)
     # Keep the field types if clients are still writing to the old name, or if UNDROP can restore points under it.
     is_restorable = any(lookups.restorable_policies(context.node.metadata.state, database))
     if not is_restorable and not await _has_points(statement.name, concerned, context):
@@ -131,7 +132,9 @@ async def _copy(
         for policy in policies:
             # Only the copies have this version, so newer points that clients wrote under the new name are preserved.
             try:
-                await context.services.deleter.delete_older(policy, statement.new_name, version + 1)
+                await context.services.deleter.delete_older(
+                    policy, Deletion(statement.new_name, None, MIN_NS, MAX_NS), version + 1
+                )
             except DSDBError as error:
                 log.warning(
                     "copies of a renaming that failed are left", measurement=statement.new_name, reason=error.message

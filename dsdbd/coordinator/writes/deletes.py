@@ -9,6 +9,7 @@ because the delete and its hints could be lost with a single host.
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from typing import TYPE_CHECKING
 
 import msgspec
@@ -24,6 +25,7 @@ from dsdbd.cluster.shard_map import key_of
 from dsdbd.coordinator.clock_agreement import clock_problem
 from dsdbd.coordinator.reads.cancellation import Cancellation
 from dsdbd.coordinator.writes.delete_targets import DeleteTargets
+from dsdbd.coordinator.writes.in_flight import InFlight
 from dsdbd.decoding import decode_json
 from dsdbd.errors import DSDBError, NoLeader, NotOwner, OutcomeUnknown, RequestError, ShardUnavailable, Unavailable
 from dsdbd.influxql import ast
@@ -36,7 +38,7 @@ from dsdbd.storage import RecordKind, ShardKey
 from dsdbd.storage.blocks.tombstone import Tombstone, decode_tombstones, encode_tombstones
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Mapping, Sequence
+    from collections.abc import AsyncIterator, Collection, Mapping, Sequence
 
     from dsdbd.cluster.clocks.version_clock import VersionClock
     from dsdbd.cluster.local_node import LocalNode
@@ -90,6 +92,8 @@ class Deleter:
         self._repair = repair
         self._reader = reader
         self._field_types = field_types
+        self.in_flight = InFlight()
+        """The deletes and UNDROP statements that this node coordinates, which must not overlap a schema change."""
 
     async def delete(
         self,
@@ -109,7 +113,32 @@ class Deleter:
         Raises RequestError, NotFound or Unavailable if nothing was deleted. Raises OutcomeUnknown if some owners may
         have applied the delete, in which case the statement is safe to retry.
         """
-        await self._node.metadata.barrier(_BARRIER_TIMEOUT_S)
+        async with self._deleting(database, statement.sources):
+            await self._delete(database, statement, now_ns, policy, cancelled or Cancellation())
+
+    @contextlib.asynccontextmanager
+    async def _deleting(self, database: str, sources: Sequence[ast.Source]) -> AsyncIterator[None]:
+        """Update the metadata, and exclude schema changes, whose copies would bring deleted points back.
+
+        A change that is already recorded makes the delete fail. A later change waits for the ``with`` block.
+        """
+        with self.in_flight.track():
+            await self._node.metadata.barrier(_BARRIER_TIMEOUT_S)
+            for change in lookups.database(self._node.metadata.state, database).schema_changes:
+                if query.select_measurements(sources, change.measurements):
+                    raise Unavailable(
+                        f"nothing was deleted: {change.statement} is in progress; retry when it has finished"
+                    )
+            yield
+
+    async def _delete(
+        self,
+        database: str,
+        statement: ast.Delete | ast.DropSeries,
+        now_ns: int,
+        policy: str | None,
+        cancelled: Cancellation,
+    ) -> None:
         split = [split_by_time(statement.condition, time_ns) for time_ns in (now_ns, now_ns + 1)]
         if split[0] != split[1] and (reason := clock_problem(self._node, self._detector, self._clock)):
             raise Unavailable(f"cannot delete relative to now(): {reason}. Use an absolute timestamp instead")
@@ -120,7 +149,7 @@ class Deleter:
         await self._observe_versions()
         # Choose the version before looking up the points, so that points written from now on are not deleted.
         version = await self._clock.next_reserved()
-        targets = DeleteTargets(self._reader, owner, cancelled or Cancellation())
+        targets = DeleteTargets(self._reader, owner, cancelled)
         try:
             deletions = await targets.find(policies, statement, now_ns)
         except ShardUnavailable as error:
@@ -141,13 +170,13 @@ class Deleter:
         await self._observe_versions()
         return await self._clock.next_reserved()
 
-    async def delete_older(self, policy: RetentionPolicy, name: str, version: int) -> None:
-        """Delete a measurement's points whose write version is older than ``version``.
+    async def delete_older(self, policy: RetentionPolicy, deletion: Deletion, version: int) -> None:
+        """Delete the selected points whose write version is older than ``version``.
 
         Raises the same errors as ``delete``.
         """
         work: dict[int, list[Tombstone]] = {}
-        add_tombstones(work, policy, [query.Deletion(name, None, query.MIN_NS, query.MAX_NS)], version)
+        add_tombstones(work, policy, [deletion], version)
         await self._delete_at_owners(work, version)
 
     async def restore(self, policy: RetentionPolicy, tombstones: Sequence[Tombstone]) -> None:
@@ -167,7 +196,10 @@ class Deleter:
 
     async def drop_measurement(self, database: str, name: str) -> None:
         """Execute DROP MEASUREMENT, which removes points and field types. Raises the same errors as ``delete``."""
-        await self._node.metadata.barrier(_BARRIER_TIMEOUT_S)
+        async with self._deleting(database, [ast.Measurement(name)]):
+            await self._drop_measurement(database, name)
+
+    async def _drop_measurement(self, database: str, name: str) -> None:
         state = self._node.metadata.state
         owner = lookups.database(state, database)
         targets = DeleteTargets(self._reader, owner, Cancellation())

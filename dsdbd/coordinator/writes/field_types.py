@@ -30,6 +30,7 @@ from dsdbd.model.field_keys import with_keys
 from dsdbd.model.field_type import FieldType, field_of, key_for, type_conflict
 from dsdbd.model.point_sets import columns_of, count_parts, filter_rows
 from dsdbd.model.samples import SampledField, Samples
+from dsdbd.model.summary_fields import is_summary_field
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -91,11 +92,7 @@ class FieldTypes:
         write has succeeded or failed.
         """
         if is_copy:
-            if self._node.metadata.state.feature_level >= 1:
-                policy = await self._register(database, policy, points, _first_types)
-                points = await run_or_offload(count_parts(points), _copies_with_keys, points, policy)
-            await self._register(database, policy, points, _every_key)
-            return points, []
+            return await self.register_copies(database, policy.name, points), []
         policy = await self._register(database, policy, points, _first_types, finished)
         if await run_or_offload(count_parts(points), have_first_types, points, policy):
             return points, []
@@ -124,6 +121,15 @@ class FieldTypes:
             settled, count = filter_rows(settled, masks)
         await self._register(database, policy, settled, _every_key)
         return settled, [DroppedPoints(first, count)] if count else []
+
+    async def register_copies(self, database: str, policy_name: str, points: Sequence[Points]) -> Sequence[Points]:
+        """Register the fields of rows from another shard or measurement, and return them with their storage keys."""
+        policy = lookups.policy(self._node.metadata.state, database, policy_name)
+        if self._node.metadata.state.feature_level >= 1:
+            policy = await self._register(database, policy, points, _first_types)
+            points = await run_or_offload(count_parts(points), _copies_with_keys, points, policy)
+        await self._register(database, policy, points, _every_key)
+        return points
 
     async def _wait_for_first_writes(self, database: str, points: Sequence[Points], own: asyncio.Future[None]) -> None:
         """Wait for earlier writes that add fields to the same measurements, until the shards know those field types."""
@@ -259,7 +265,12 @@ class FieldTypes:
 def _new_fields(
     policy: RetentionPolicy, requested: dict[str, dict[str, FieldType]]
 ) -> list[dict[str, dict[str, FieldType]]]:
-    return list(split_fields(lookups.unknown_fields(policy, requested)))
+    """Return the fields to register, in one group per command. Downsampling states are never registered."""
+    unknown = {
+        measurement: {key: kind for key, kind in fields.items() if not is_summary_field(key)}
+        for measurement, fields in lookups.unknown_fields(policy, requested).items()
+    }
+    return list(split_fields(unknown))
 
 
 def _first_types(points: Sequence[Points]) -> dict[str, dict[str, FieldType]]:

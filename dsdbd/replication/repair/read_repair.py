@@ -63,13 +63,18 @@ class ReadRepair:
         shards = [place.shard.id for place in places]
         await self._request_repair(owner, shards, wanted, min_ns, max_ns, everyone=False)
 
-    async def repair_from_all(self, owner: int, places: Sequence[ShardPlace]) -> None:
-        """Make an owner pull from all other owners. Raises ShardUnavailable if any of them is unreachable."""
+    async def repair_from_all(
+        self, owner: int, places: Sequence[ShardPlace], measurements: list[str] | None = None
+    ) -> None:
+        """Make an owner pull the given measurements (None for all) from all other owners.
+
+        Raises ShardUnavailable if any owner is unreachable.
+        """
         if owner == self._node.data_id:
-            await self._complete(places, Range(), everyone=True)
+            await self._complete(places, Range(measurements=measurements), everyone=True)
         else:
             shards = [place.shard.id for place in places]
-            await self._request_repair(owner, shards, None, MIN_NS, MAX_NS, everyone=True)
+            await self._request_repair(owner, shards, measurements, MIN_NS, MAX_NS, everyone=True)
 
     async def answer(self, body: bytes) -> bytes:
         """Repair the local replicas that a peer lists in a CompleteRequest. Raises NotOwner or ShardUnavailable."""

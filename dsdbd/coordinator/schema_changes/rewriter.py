@@ -1,0 +1,157 @@
+"""Applies one schema change to the shard groups of a database. Every step can be repeated, even concurrently."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import TYPE_CHECKING, NamedTuple
+
+from msgspec.structs import replace
+
+from dsdbd import query
+from dsdbd.coordinator.schema_changes.edits import DropField, RenameMeasurement
+from dsdbd.coordinator.writes.delete_targets import DeleteTargets
+from dsdbd.coordinator.writes.field_types import split_fields
+from dsdbd.errors import NotFound, RequestError, Unavailable
+from dsdbd.meta.commands import CreateFields, DropMeasurementSchema
+from dsdbd.meta.state import DroppedKind, lookups
+from dsdbd.model.field_type import field_of
+
+if TYPE_CHECKING:
+    from dsdbd.coordinator.reads.cancellation import Cancellation
+    from dsdbd.coordinator.reads.select_executor import SelectExecutor
+    from dsdbd.coordinator.schema_changes.edits import Edit
+    from dsdbd.coordinator.schema_changes.stored_rows import StoredRows
+    from dsdbd.coordinator.writes.deletes import Deleter
+    from dsdbd.coordinator.writes.field_types import FieldTypes
+    from dsdbd.meta.state import Database, MetaState, RetentionPolicy, ShardGroup
+    from dsdbd.model.columns import Points
+
+
+class Group(NamedTuple):
+    """A shard group and its retention policy."""
+
+    policy: RetentionPolicy
+    group: ShardGroup
+
+
+class Rewriter(NamedTuple):
+    """Replaces the rows below ``version`` with edited copies. Methods raise the errors of reads, writes and deletes."""
+
+    rows: StoredRows
+    reader: SelectExecutor
+    deleter: Deleter
+    field_types: FieldTypes
+    database: str
+    edit: Edit
+    version: int
+    cancelled: Cancellation
+
+    async def check(self) -> list[Group]:
+        """Return the affected shard groups. Raises NotFound or RequestError if the change must be rejected."""
+        groups = await self.affected_groups(check=True)
+        if not groups:
+            raise NotFound(self.edit.not_found)
+        if isinstance(self.edit, RenameMeasurement) and await self._has_points(self.edit.target, self.version):
+            raise RequestError(f'measurement "{self.edit.target}" already has points; nothing was renamed')
+        return groups
+
+    async def affected_groups(self, *, check: bool = False) -> list[Group]:
+        """Return the shard groups that still have rows with the old name."""
+        return [one for one in await self._groups(self.edit.source) if await self._is_affected(one.group, check=check)]
+
+    async def _is_affected(self, group: ShardGroup, *, check: bool) -> bool:
+        found = False
+
+        async def inspect(points: Points) -> None:
+            nonlocal found
+            self.cancelled.check()
+            if check:
+                await asyncio.to_thread(self.edit.check, points)
+            found = found or await asyncio.to_thread(self.edit.affects, points)
+
+        self.cancelled.check()
+        await self.rows.read(group, self.edit.source, self.version, inspect)
+        return found
+
+    async def copy(self, one: Group) -> None:
+        """Store the edited copies of a shard group's rows on all owners."""
+
+        async def store(points: Points) -> None:
+            self.cancelled.check()
+            copies = [part for part in await asyncio.to_thread(self.edit.apply, points) if len(part)]
+            if not isinstance(self.edit, DropField):
+                copies = list(await self.field_types.register_copies(self.database, one.policy.name, copies))
+            await self.rows.write(one.group, copies, self.version)
+
+        # Include the copies of another attempt: they overwrite their originals, but may be missing on some owners.
+        await self.rows.read(one.group, self.edit.source, self.version + 1, store)
+
+    async def delete_originals(self, one: Group) -> None:
+        """Delete the rows that ``copy`` has copied."""
+        deletion = query.Deletion(self.edit.source, self.edit.predicate, one.group.start_ns, one.group.end_ns - 1)
+        await self.deleter.delete_older(replace(one.policy, shard_groups=(one.group,)), deletion, self.version)
+
+    async def delete_renamed_measurement(self) -> None:
+        """Delete the copies of a renamed measurement, but not the newer points that clients wrote to the new name."""
+        assert self.edit.target != self.edit.source, "copies in the same measurement may have replaced their originals"
+        for policy in await self._policies(self.edit.target):
+            await self._delete_measurement(policy, self.edit.target, self.version + 1)
+
+    async def finish(self) -> None:
+        """Move the field types of a renamed measurement to the new name, after all of its rows have been copied."""
+        if not isinstance(self.edit, RenameMeasurement):
+            return
+        metadata, old = self.rows.node.metadata, self.edit.source
+        policies = await self._policies(old)
+        if await self._has_points(old, self.version):
+            raise Unavailable(f'older points of measurement "{old}" arrived during the rename')
+        for policy in policies:
+            # Include fields without values, because DELETE would otherwise treat their names as tags.
+            fields = {key: kind for key, kind in (policy.schema.get(old) or {}).items() if field_of(key) == key}
+            for unknown in split_fields(lookups.unknown_fields(policy, {self.edit.target: fields})):
+                await metadata.propose(CreateFields(self.database, policy.name, unknown))
+            # A shard forgets field types only if the whole measurement is deleted.
+            await self._delete_measurement(policy, old, self.version)
+        # Keep the field types if clients are still writing to the old name, or if UNDROP can restore points under it.
+        is_restorable = any(lookups.restorable_policies(metadata.state, self.database))
+        if not is_restorable and not await self._has_points(old, query.MAX_NS):
+            self.cancelled.check()
+            await metadata.propose(DropMeasurementSchema(self.database, old))
+
+    async def _delete_measurement(self, policy: RetentionPolicy, name: str, version: int) -> None:
+        await self.deleter.delete_older(policy, query.Deletion(name, None, query.MIN_NS, query.MAX_NS), version)
+
+    async def _has_points(self, name: str, below: int) -> bool:
+        rows = 0
+
+        async def count(points: Points) -> None:
+            nonlocal rows
+            rows += len(points)
+
+        for one in await self._groups(name):
+            await self.rows.read(one.group, name, below, count)
+            if rows:
+                return True
+        return False
+
+    async def _groups(self, name: str) -> list[Group]:
+        return [Group(policy, group) for policy in await self._policies(name) for group in policy.shard_groups]
+
+    async def _policies(self, name: str) -> list[RetentionPolicy]:
+        state = self.rows.node.metadata.state
+        owner = lookups.database(state, self.database)
+        # Like DELETE, DROP FIELD also applies to the shards that UNDROP can restore.
+        is_drop = isinstance(self.edit, DropField)
+        policies = lookups.policies_with_dropped(state, owner) if is_drop else _with_raw_points(state, owner)
+        return await DeleteTargets(self.reader, owner, self.cancelled).policies_with(name, policies)
+
+
+def _with_raw_points(state: MetaState, owner: Database) -> list[RetentionPolicy]:
+    """Return the live retention policies and their replaced raw points, so that undoing downsampling keeps a rename."""
+    return [*owner.policies.values()] + [
+        replace(part, shard_groups=tuple(one for one in part.shard_groups if all(shard.owners for shard in one.shards)))
+        for entry in state.dropped
+        if entry.kind is DroppedKind.RAW_POINTS and entry.content.name == owner.name
+        for part in entry.content.policies.values()
+        if part.name in owner.policies
+    ]

@@ -1,0 +1,114 @@
+"""Reads and writes the rows of one shard group as they are stored, with all markers and all types of each field."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from typing import TYPE_CHECKING, NamedTuple
+
+import numpy as np
+from msgspec.structs import replace
+
+from dsdbd.cluster.rpc.message_codec import encode
+from dsdbd.cluster.shard_map import key_of
+from dsdbd.coordinator.writes.consistency import Consistency
+from dsdbd.coordinator.writes.replica_writer import ShardWrite
+from dsdbd.coordinator.writes.shard_mapper import split_by_shard
+from dsdbd.errors import NotOwner, OutcomeUnknown, ShardUnavailable, Unavailable
+from dsdbd.meta.state import lookups
+from dsdbd.model.digest import CELLS
+from dsdbd.model.encoding.batch_codec import decode_batch, encode_batch
+from dsdbd.model.point_sets import batch_of
+from dsdbd.replication.repair.messages import EXPORT_PATH, ExportRequest
+from dsdbd.replication.repair.puller import frames
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+
+    from dsdbd.cluster.local_node import LocalNode
+    from dsdbd.coordinator.writes.replica_writer import ReplicaWriter
+    from dsdbd.meta.state import Shard, ShardGroup
+    from dsdbd.meta.state.lookups import ShardPlace
+    from dsdbd.model.columns import Points
+    from dsdbd.replication.repair.service import AntiEntropy
+
+_ALL_CELLS = np.arange(CELLS, dtype="<u2").tobytes()
+_TIMEOUT_S = 10.0
+_CHUNK_BYTES = 1 << 20
+_RETRY_DELAYS_S = (0.1, 0.5, 2.0)
+"""The delays before a failed write is retried. An owner rejects writes while it flushes to release memory."""
+
+
+class StoredRows(NamedTuple):
+    """Addresses shards by ID, so that rows never reach a shard that has replaced a dropped shard."""
+
+    node: LocalNode
+    repair: AntiEntropy
+    replicas: ReplicaWriter
+
+    async def read(
+        self, group: ShardGroup, measurement: str, below: int, consume: Callable[[Points], Awaitable[None]]
+    ) -> None:
+        """Pass every row that any owner has with a version lower than ``below`` to ``consume``, in batches.
+
+        Raises ShardUnavailable, or more specifically NotOwner if a shard has moved or was removed.
+        """
+        sources = []
+        for shard in group.shards:
+            place = self._place(shard)
+            owners = place.shard.owners
+            if not owners:
+                raise ShardUnavailable(f"shard {shard.id} has no owner; add a data node")
+            # Repair every replica, because an interrupted change may have sent its tombstones to only some owners.
+            for owner in owners:
+                await self.repair.read_repair.repair_from_all(owner, [place], [measurement])
+            source = next((owner for owner in owners if owner == self.node.data_id), owners[0])
+            request = ExportRequest(self.node.metadata.state.index, shard.id, measurement, _ALL_CELLS, below=below)
+            async with self._export(source, encode(request)) as chunks:
+                async for body in frames(chunks, f"data node {source}"):
+                    for points in (await asyncio.to_thread(decode_batch, body)).points:
+                        await consume(points)
+            sources.append(source)
+        # A node that has given up its replica exports nothing, which must not be mistaken for an empty shard.
+        await self.node.metadata.barrier(_TIMEOUT_S)
+        for shard, source in zip(group.shards, sources, strict=True):
+            if source not in self._place(shard).shard.owners:
+                raise NotOwner(f"shard {shard.id} moved while it was being read")
+
+    def _export(self, owner: int, body: bytes) -> contextlib.AbstractAsyncContextManager[AsyncIterator[bytes]]:
+        if owner == self.node.data_id:
+            return contextlib.aclosing(self.repair.digest_server.export(body))
+        peer = lookups.data_node(self.node.metadata.state, owner)
+        if peer is None:
+            raise NotOwner(f"data node {owner} has left the cluster")
+        return self.node.peers.stream(
+            peer.tcp_addr, "POST", EXPORT_PATH, body, timeout_s=_TIMEOUT_S, piece_bytes=_CHUNK_BYTES, last_resort=True
+        )
+
+    async def write(self, group: ShardGroup, points: Sequence[Points], version: int) -> None:
+        """Store rows on all owners with the given version. Raises the errors of a write."""
+
+        async def store() -> None:
+            parts = await asyncio.to_thread(self._split, group, points, version)
+            await self.replicas.store(parts, Consistency.ALL, is_new=False)
+
+        for delay_s in _RETRY_DELAYS_S:
+            with contextlib.suppress(Unavailable, OutcomeUnknown):
+                await store()
+                return
+            await asyncio.sleep(delay_s)
+        await store()
+
+    def _split(self, group: ShardGroup, points: Sequence[Points], version: int) -> list[ShardWrite]:
+        dated = [replace(part, versions=np.full(len(part), version, dtype=np.int64)) for part in points]
+        parts = []
+        for shard, own in split_by_shard(dated, [group]):
+            place, batch = self._place(shard), batch_of(version, own)
+            parts.append(ShardWrite(key_of(place), place.shard, batch, encode_batch(batch)))
+        return parts
+
+    def _place(self, shard: Shard) -> ShardPlace:
+        place = self.node.shards.get(shard.id)
+        if place is None:
+            raise NotOwner(f"shard {shard.id} was removed")
+        return place
