@@ -59,10 +59,10 @@ def show_retention_policies(state: MetaState, database_name: str) -> Table:
     """Return a database's retention policies, in order of creation. Raises NotFound.
 
     The consistency and downsampling columns are included only if a retention policy sets them, because clients address
-    columns by position.
+    columns by position. The consistency column always precedes the downsampling columns for the same reason.
     """
     owner = lookups.database(state, database_name)
-    levels = any(policy.consistency for policy in owner.policies.values())
+    levels = any(policy.consistency or policy.downsampling for policy in owner.policies.values())
     has_rules = any(policy.downsampling for policy in owner.policies.values())
     optional = [*(["consistency"] if levels else []), *(["downsampleTo", "downsampleAfter"] if has_rules else [])]
     return Table(

@@ -138,7 +138,11 @@ class LocalWriter:
         return error
 
     def _is_closed(self, one: LocalBatch) -> bool:
-        return one.key.shard_id in self._node.shards.closed() and not one.is_hint
+        if one.is_hint or one.key.shard_id not in self._node.shards.closed():
+            return False
+        # ALTER MEASUREMENT also rewrites the raw points that UNDROP can restore.
+        databases = self._node.metadata.state.databases.values()
+        return all(change.version != one.batch.version for owner in databases for change in owner.schema_changes)
 
     def _suspect(self, *shard_ids: int) -> None:
         """Mark local replicas as possibly stale, except for shards that have no other replica."""
