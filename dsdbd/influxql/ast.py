@@ -69,6 +69,12 @@ class DurationLiteral(msgspec.Struct, frozen=True):
     value_ns: int
 
 
+class MonthsLiteral(msgspec.Struct, frozen=True):
+    """A number of calendar months, such as ``3mo`` or ``1y``. It occurs only as an argument of ``time()``."""
+
+    months: int
+
+
 class TimeLiteral(msgspec.Struct, frozen=True):
     """A timestamp in nanoseconds since the epoch, produced by constant folding and formatted as RFC 3339."""
 
@@ -127,6 +133,7 @@ Literal: TypeAlias = (
     | StringLiteral
     | BooleanLiteral
     | DurationLiteral
+    | MonthsLiteral
     | TimeLiteral
     | RegexLiteral
     | ListLiteral

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 
-from dsdbd.influxql.durations import format_duration
+from dsdbd.influxql.durations import format_duration, format_months
 from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS, format_rfc3339nano
 from dsdbd.query.logical_plan import CallPlan, MeasurementPlan, SelectPlan, SourcePlan
 from dsdbd.query.paging.pager import paginate
@@ -72,7 +72,8 @@ def _call_text(call: CallPlan) -> str:
 def _group_lines(plan: SelectPlan) -> Iterator[str]:
     parts = []
     if plan.interval_ns and plan.calls:
-        parts.append(f"time({format_duration(plan.interval_ns)}) fill({plan.fill})")
+        interval = format_months(plan.months) if plan.months else format_duration(plan.interval_ns)
+        parts.append(f"time({interval}) fill({plan.fill})")
     parts += plan.dimensions
     if parts:
         yield f"group by: {', '.join(parts)}"

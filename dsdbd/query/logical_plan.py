@@ -19,6 +19,7 @@ from dsdbd.model.columns import Int64s
 from dsdbd.model.field_type import FieldType
 from dsdbd.model.predicate import AllOf, AnyOf, TagEquals, TagMatches, TagPredicate
 from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
+from dsdbd.query.calendar_buckets import CalendarBuckets
 from dsdbd.query.time_zones import SECOND_NS, bucket_bounds, uniform_offset, zone_offsets
 
 
@@ -193,7 +194,7 @@ class SelectPlan(msgspec.Struct, frozen=True):
         min_ns: The inclusive lower bound of the time range.
         max_ns: The inclusive upper bound of the time range.
         calls: The function calls. Empty for a raw query.
-        interval_ns: The GROUP BY time interval, or 0 if there is none.
+        interval_ns: The GROUP BY time interval, or 0 if there is none. If ``months`` is set, it is only an estimate.
         selector: True if the only call is a selector whose point keeps its timestamp.
         fill_value: The value that replaces missing values, or None for null.
         timezone: The ``tz()`` time zone, or "" for UTC.
@@ -201,6 +202,9 @@ class SelectPlan(msgspec.Struct, frozen=True):
             first row.
         parts: The time ranges in ascending order, if WHERE joins several with OR. Each range is requested from the
             shard owners separately (see ``by_time``).
+        months: The length of a calendar bucket in months, or 0 for a fixed interval. Nodes below feature level 3 ignore
+            it, so they must not receive a plan that sets it.
+        offset_months: The number of months by which calendar buckets are shifted.
     """
 
     min_ns: int
@@ -224,10 +228,19 @@ class SelectPlan(msgspec.Struct, frozen=True):
     timezone: str = ""
     read_from_ns: int = MIN_TIME_NS
     parts: list[PlanPart] = []
+    months: int = 0
+    offset_months: int = 0
+
+    @property
+    def calendar(self) -> CalendarBuckets:
+        """The calendar buckets of a plan in which ``months`` is set."""
+        return CalendarBuckets(self.months, self.offset_months, self.offset_ns, self.timezone)
 
     @property
     def grid_ns(self) -> int:
         """A common divisor of the gaps between time bucket starts, or 0 if there is no GROUP BY time."""
+        if self.months:
+            return SECOND_NS if self.timezone else 86_400 * SECOND_NS
         if not self.timezone or not self.interval_ns:
             return self.interval_ns
         return SECOND_NS if self.interval_ns % SECOND_NS == 0 else 1
@@ -256,7 +269,13 @@ class SelectPlan(msgspec.Struct, frozen=True):
         return max(low_ns, self.read_from_ns), self.max_ns
 
     def _shift_by_buckets(self, time_ns: int, by_ns: int) -> int:
-        """Shift a timestamp by whole buckets, accounting for UTC offset changes in the plan's time zone."""
+        """Shift a timestamp by whole buckets, accounting for UTC offset changes in the plan's time zone.
+
+        Months differ in length, so a shift by calendar buckets extends to the far edge of the bucket that it reaches.
+        """
+        if self.months and by_ns:
+            count = by_ns // self.interval_ns
+            return self.bucket_start(time_ns, count) if count < 0 else self.bucket_start(time_ns, count + 1) - 1
         moved_ns = time_ns + by_ns
         if not self.timezone or not by_ns:
             return moved_ns
@@ -267,7 +286,12 @@ class SelectPlan(msgspec.Struct, frozen=True):
         """Split the plan into one plan per time range. Their partial results merge into this plan's partial result."""
         if not self.parts:
             return [self]
-        gaps = [later.min_ns - part.max_ns - 1 for part, later in pairwise(self.parts)]
+        gaps = [
+            (self.bucket_count(part.max_ns, later.min_ns) - 2) * self.interval_ns
+            if self.months
+            else later.min_ns - part.max_ns - 1
+            for part, later in pairwise(self.parts)
+        ]
         gaps = [MAX_TIME_NS, *gaps] if self.ascending else [*gaps, MAX_TIME_NS]
         return [
             msgspec.structs.replace(
@@ -305,15 +329,25 @@ class SelectPlan(msgspec.Struct, frozen=True):
         calls = [msgspec.structs.replace(call, transforms=[lead] * call.lead_buckets) for call in self.calls]
         return msgspec.structs.replace(self, calls=calls)
 
-    def bucket_start(self, time_ns: int) -> int:
-        """Return the start of the GROUP BY time bucket that contains a timestamp."""
+    def bucket_start(self, time_ns: int, shift: int = 0) -> int:
+        """Return the start of the GROUP BY time bucket that contains a timestamp, plus ``shift`` intervals."""
+        if self.months:
+            return self.calendar.start(self.calendar.number(time_ns) + shift)
         offset_ns = uniform_offset(time_ns, time_ns, self.interval_ns, self.offset_ns, self.timezone)
         if offset_ns is None:
-            return int(self.bucket_bounds(np.array([time_ns]))[0][0])
-        return (time_ns - offset_ns) // self.interval_ns * self.interval_ns + offset_ns
+            return int(self.bucket_bounds(np.array([time_ns]))[0][0]) + shift * self.interval_ns
+        return ((time_ns - offset_ns) // self.interval_ns + shift) * self.interval_ns + offset_ns
+
+    def bucket_count(self, first_ns: int, last_ns: int) -> int:
+        """Return the number of intervals from the bucket of ``first_ns`` through the bucket of ``last_ns``."""
+        if self.months:
+            return self.calendar.number(last_ns) - self.calendar.number(first_ns) + 1
+        return (self.bucket_start(last_ns) - self.bucket_start(first_ns)) // self.interval_ns + 1
 
     def bucket_bounds(self, times_ns: Int64s) -> tuple[Int64s, Int64s]:
         """Return the start and the exclusive end of the GROUP BY time bucket of each timestamp."""
+        if self.months:
+            return self.calendar.locate(times_ns)[1:]
         return bucket_bounds(times_ns, self.interval_ns, self.offset_ns, self.timezone, ascending=self.ascending)
 
 

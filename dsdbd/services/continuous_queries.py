@@ -15,6 +15,7 @@ from dsdbd.cluster.clocks.agreed_time import CLOCK_SETTLE_S, StableClock
 from dsdbd.cluster.load.backoff import Backoff
 from dsdbd.cluster.statistics import StatisticsRow
 from dsdbd.coordinator.reads.cancellation import Cancellation
+from dsdbd.coordinator.statements.calendar_support import check_calendar_support
 from dsdbd.coordinator.statements.select_into import SelectInto
 from dsdbd.errors import DSDBError, RequestError
 from dsdbd.influxql.privileges import referenced_databases
@@ -204,6 +205,7 @@ class ContinuousQueries(LeaderJob):
         node, queries, cancelled = self._node, self._running, Cancellation()
         now_ns = node.clock.now_ns()
         select = select_for_run(due.statement.source, due.run, now_ns)
+        check_calendar_support(node.metadata.state, select)
         running = queries.begin(
             lambda: due.text,
             due.database,

@@ -20,6 +20,7 @@ from dsdbd.influxql import ast, parse
 from dsdbd.influxql.constant_folding import join_conditions
 from dsdbd.influxql.where import split_condition
 from dsdbd.limits import MAX_CONTINUOUS_QUERY_WINDOWS
+from dsdbd.query.calendar_buckets import CalendarBuckets
 from dsdbd.query.plan.validation import group_by_time
 from dsdbd.query.time_zones import zone_offsets
 
@@ -30,7 +31,8 @@ Zone = Callable[[int], int]
 class Schedule(msgspec.Struct, frozen=True):
     """The GROUP BY time and RESAMPLE settings of a continuous query, in nanoseconds.
 
-    ``every_ns`` and ``for_ns`` are 0 if omitted. ``zone`` is the argument of ``tz()``, or empty for UTC.
+    ``every_ns`` and ``for_ns`` are 0 if omitted. ``zone`` is the argument of ``tz()``, or empty for UTC. If
+    ``calendar`` is set, it defines the windows, and ``interval_ns`` is only an estimate.
     """
 
     interval_ns: int
@@ -38,6 +40,7 @@ class Schedule(msgspec.Struct, frozen=True):
     every_ns: int = 0
     for_ns: int = 0
     zone: str = ""
+    calendar: CalendarBuckets | None = None
 
     @property
     def run_interval_ns(self) -> int:
@@ -80,11 +83,13 @@ def due_run(schedule: Schedule, last_run_ns: int | None, now_ns: int) -> Run | N
     if last_run_ns is None:
         next_ns = now_ns
     else:
-        next_ns = _following(last_run_ns, run_interval_ns, zone)
+        next_ns = _following(schedule, last_run_ns)
         if next_ns > now_ns:
             return None
         now_ns = min(now_ns, last_run_ns + max(run_interval_ns, interval_ns * MAX_CONTINUOUS_QUERY_WINDOWS))
         now_ns = max(now_ns, next_ns)
+    if schedule.calendar is not None:
+        return _calendar_run(schedule, schedule.calendar, last_run_ns, next_ns, now_ns)
     start_ns = _window(next_ns + interval_ns - schedule.lookback_ns - 1, interval_ns, offset_ns, zone)
     if last_run_ns is not None:
         start_ns = min(start_ns, _window(last_run_ns, interval_ns, offset_ns, zone))
@@ -93,9 +98,25 @@ def due_run(schedule: Schedule, last_run_ns: int | None, now_ns: int) -> Run | N
     return Run(start_ns, end_ns, _window(now_ns, run_interval_ns, offset_ns, zone))
 
 
+def _calendar_run(
+    schedule: Schedule, calendar: CalendarBuckets, last_run_ns: int | None, due_ns: int, now_ns: int
+) -> Run:
+    """Return the run that became due at ``due_ns``, for a query that groups by months."""
+    first, end = calendar.number(due_ns - 1 if last_run_ns is None else last_run_ns), calendar.number(now_ns)
+    if lookback_ns := schedule.for_ns or schedule.every_ns:
+        first = min(first, calendar.number(due_ns - lookback_ns - 1) + 1)
+    if not schedule.every_ns:
+        return Run(calendar.start(first), calendar.start(end), calendar.start(end))
+    end = max(end, calendar.number(now_ns - schedule.every_ns) + 1)
+    run_ns = _window(now_ns, schedule.every_ns, schedule.offset_ns, _zone(schedule.zone))
+    return Run(calendar.start(first), calendar.start(end), run_ns)
+
+
 def is_far_from_last_run(schedule: Schedule, last_run_ns: int | None, now_ns: int) -> bool:
     """Return True if now is far from a continuous query's last run, which indicates an outage or a wrong clock."""
-    return last_run_ns is not None and abs(now_ns - last_run_ns) > schedule.run_interval_ns + _CLOCK_JUMP_THRESHOLD_NS
+    if last_run_ns is None:
+        return False
+    return abs(now_ns - last_run_ns) > _following(schedule, last_run_ns) - last_run_ns + _CLOCK_JUMP_THRESHOLD_NS
 
 
 def schedule_of(statement: ast.CreateContinuousQuery, now_ns: int) -> Schedule | None:
@@ -104,12 +125,12 @@ def schedule_of(statement: ast.CreateContinuousQuery, now_ns: int) -> Schedule |
     ``now_ns`` is the value of ``now()`` in the GROUP BY time offset. Raises RequestError.
     """
     select = statement.source
-    interval_ns, offset_ns = group_by_time(select.dimensions, now_ns)
+    interval_ns, offset_ns, months, offset_months = group_by_time(select.dimensions, now_ns)
     if not interval_ns:
         return None
-    return Schedule(
-        interval_ns, offset_ns, statement.resample_every_ns, statement.resample_for_ns, select.timezone or ""
-    )
+    zone = select.timezone or ""
+    calendar = CalendarBuckets(months, offset_months, offset_ns, zone) if months else None
+    return Schedule(interval_ns, offset_ns, statement.resample_every_ns, statement.resample_for_ns, zone, calendar)
 
 
 def parse_query(text: str) -> ast.CreateContinuousQuery:
@@ -137,8 +158,11 @@ def select_for_run(select: ast.Select, run: Run, now_ns: int) -> ast.Select:
     return replace(select, condition=times)
 
 
-def _following(last_ns: int, run_interval_ns: int, zone: Zone) -> int:
+def _following(schedule: Schedule, last_ns: int) -> int:
     """Return the time of a continuous query's next run, adjusted for any change in the time zone's UTC offset."""
+    if schedule.calendar is not None and not schedule.every_ns:
+        return schedule.calendar.start(schedule.calendar.number(last_ns) + 1)
+    run_interval_ns, zone = schedule.run_interval_ns, _zone(schedule.zone)
     next_ns = last_ns + run_interval_ns
     moved = zone(last_ns - 1) - zone(next_ns - 1)
     return next_ns + moved if abs(moved) < run_interval_ns else next_ns

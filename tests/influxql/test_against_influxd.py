@@ -24,6 +24,8 @@ OWN_WORDS = (
 # Documented syntax that 1.x rejects: DSDB statements, `!= /regex/`, a quoted key, and options in any order.
 OWN_STATEMENTS = (
     "ALTER MEASUREMENT",
+    "DOWNSAMPLE",
+    "time(1y",
     "SERVER",
     "SHOW REPAIRS",
     "DROPPED",

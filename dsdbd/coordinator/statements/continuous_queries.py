@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 from msgspec.structs import replace
 
 from dsdbd import query
+from dsdbd.coordinator.statements.calendar_support import check_calendar_support
 from dsdbd.errors import NotFound
 from dsdbd.influxql import ast
 from dsdbd.influxql.format.expressions import to_text
@@ -33,6 +34,7 @@ def command_of(statement: ast.Statement, context: StatementContext) -> commands.
     """
     match statement:
         case ast.CreateContinuousQuery(name, database):
+            check_calendar_support(context.node.metadata.state, statement.source)
             named = with_full_names(statement, context)
             return commands.CreateContinuousQuery(database, name, to_text(named))
         case ast.DropContinuousQuery(name, database):

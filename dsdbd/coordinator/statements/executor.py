@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, TypeAlias
 
 from dsdbd.coordinator.reads.explain import explain
 from dsdbd.coordinator.statements.alter_measurement import alter_measurement
+from dsdbd.coordinator.statements.calendar_support import check_calendar_support
 from dsdbd.coordinator.statements.context import StatementContext, rows_of
 from dsdbd.coordinator.statements.continuous_queries import with_full_names
 from dsdbd.coordinator.statements.ddl import CHANGES, change
@@ -41,6 +42,7 @@ async def execute(statement: ast.Statement, context: StatementContext) -> Series
     RequestError for an unsupported statement.
     """
     if isinstance(statement, ast.Select):
+        check_calendar_support(context.node.metadata.state, statement)
         if statement.target is not None:
             return iter([written_rows(await _select_into(statement, context))])
         return await context.services.reader.select(_qualified(statement, context), context.now_ns, context.cancelled)
@@ -91,6 +93,7 @@ def _qualified(statement: ast.Select, context: StatementContext) -> ast.Select:
 
 
 async def _explain(statement: ast.Explain, context: StatementContext) -> SeriesRows:
+    check_calendar_support(context.node.metadata.state, statement.statement)
     return await explain(
         context.node,
         context.services.reader,

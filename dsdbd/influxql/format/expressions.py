@@ -13,7 +13,7 @@ from functools import singledispatch
 from typing import Final
 
 from dsdbd.influxql import ast
-from dsdbd.influxql.durations import format_duration
+from dsdbd.influxql.durations import format_duration, format_months
 from dsdbd.influxql.parser.expressions import PRECEDENCE
 from dsdbd.influxql.parser.lexer import is_bare_identifier
 from dsdbd.model.timestamps import format_rfc3339nano
@@ -82,6 +82,11 @@ def _(node: ast.StringLiteral) -> str:
 @to_text.register
 def _(node: ast.BooleanLiteral) -> str:
     return "true" if node.value else "false"
+
+
+@to_text.register
+def _(node: ast.MonthsLiteral) -> str:
+    return format_months(node.months)
 
 
 @to_text.register

@@ -14,6 +14,7 @@ from dsdbd.influxql.ast import (
     DurationLiteral,
     Expr,
     IntegerLiteral,
+    MonthsLiteral,
     NumberLiteral,
     ParenExpr,
     RegexLiteral,
@@ -23,7 +24,7 @@ from dsdbd.influxql.ast import (
     Wildcard,
     WildcardKind,
 )
-from dsdbd.influxql.durations import parse_duration
+from dsdbd.influxql.durations import MISPLACED_MONTHS, parse_duration, parse_months
 from dsdbd.influxql.parser.cursor import Cursor
 from dsdbd.influxql.parser.lexer import is_bare_identifier
 from dsdbd.limits import MAX_EXPRESSION_DEPTH
@@ -289,16 +290,31 @@ def _call(cursor: Cursor, name: str) -> Call:
     cursor.enter_nesting()
     cursor.operators += 1
     args: list[Expr] = []
+    argument = _time_argument if name.lower() == "time" else _disjunction
     first = parse_regex(cursor)
     if first is None and cursor.accept(")"):
         cursor.nesting -= 1
         return Call(name.lower())
-    args.append(first if first is not None else _disjunction(cursor))
+    args.append(first if first is not None else argument(cursor))
     while cursor.accept(","):
-        args.append(parse_regex(cursor) or _disjunction(cursor))
+        args.append(parse_regex(cursor) or argument(cursor))
     cursor.nesting -= 1
     cursor.expect(")")
     return Call(name.lower(), tuple(args))
+
+
+def _time_argument(cursor: Cursor) -> Expr:
+    """Parse an argument of ``time()``, which may be a number of months or years."""
+    try:
+        months = parse_months(cursor.text) if cursor.kind == "DURATIONVAL" else None
+    except ValueError as error:
+        raise cursor.error(str(error)) from None
+    if months is None:
+        return _disjunction(cursor)
+    cursor.advance()
+    if cursor.kind in PRECEDENCE:
+        raise cursor.error(MISPLACED_MONTHS)
+    return MonthsLiteral(months)
 
 
 def _distinct(cursor: Cursor) -> Expr:

@@ -14,6 +14,7 @@ from dsdbd.influxql.ast import (
     FillKind,
     IntegerLiteral,
     Measurement,
+    MonthsLiteral,
     NumberLiteral,
     ParenExpr,
     Select,
@@ -23,6 +24,7 @@ from dsdbd.influxql.ast import (
     SubQuery,
     VarRef,
 )
+from dsdbd.influxql.durations import NOMINAL_MONTH_NS
 from dsdbd.influxql.parser.cursor import Cursor
 from dsdbd.influxql.parser.expressions import PRECEDENCE, parse_expr, parse_regex, parse_segments
 from dsdbd.limits import MAX_SELECT_FIELDS
@@ -71,7 +73,7 @@ def parse_select(cursor: Cursor, into: IntoClause = IntoClause.OPTIONAL) -> Sele
 
 
 def group_by_interval_ns(select: Select) -> int:
-    """Return the GROUP BY time(…) interval in nanoseconds, or 0 if the statement does not group by time.
+    """Return the nominal GROUP BY time(…) interval in nanoseconds, or 0 if the statement does not group by time.
 
     Raises:
         ValueError: The arguments of ``time()`` are invalid.
@@ -81,6 +83,8 @@ def group_by_interval_ns(select: Select) -> int:
             if not 1 <= len(dimension.args) <= 2:
                 raise ValueError("time dimension expected 1 or 2 arguments")
             interval = dimension.args[0]
+            if isinstance(interval, MonthsLiteral):
+                return interval.months * NOMINAL_MONTH_NS
             if not isinstance(interval, DurationLiteral):
                 raise ValueError("time dimension must have duration argument")
             return interval.value_ns

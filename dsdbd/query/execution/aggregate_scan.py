@@ -11,7 +11,7 @@ import numpy as np
 from dsdbd.model.columns import Bools, Column, Int32s, Int64s
 from dsdbd.model.field_type import FieldType
 from dsdbd.query.execution.aggregate_state import AggregateStates, edge_rows, fold_states, segment_states
-from dsdbd.query.execution.bucket_starts import split_into_buckets
+from dsdbd.query.execution.bucket_starts import split_into_buckets, split_into_months
 from dsdbd.query.execution.kernel import IS_COMPILED, compiled_buckets
 from dsdbd.query.execution.scan import ScannedRows
 from dsdbd.query.functions import selectors
@@ -99,7 +99,7 @@ def _aggregate_compiled(
     plan: SelectPlan, rows: ScannedRows, scanned: TimeRange
 ) -> tuple[AggregateStates | None, list[Table | None]] | None:
     """Compute ``aggregate_rows`` with the compiled kernel, or return None if the kernel does not support the plan."""
-    if not IS_COMPILED or plan.refs or rows.derived or (plan.timezone and plan.interval_ns):
+    if not IS_COMPILED or plan.refs or rows.derived or plan.months or (plan.timezone and plan.interval_ns):
         return None
     calls, is_point = plan.calls, returns_point(plan)
     if len(rows.time_ns) > _MAX_COMPILED_SEGMENT_ROWS * len(rows.run_starts) and not plan.interval_ns:
@@ -154,9 +154,12 @@ def _segments(plan: SelectPlan, rows: ScannedRows) -> _Segments:
     if not plan.interval_ns:
         bucket = np.zeros(len(rows.run_starts), dtype=np.int64)
         return _Segments(rows.run_starts, rows.run_series, rows.run_group, bucket)
-    starts, run, bucket = split_into_buckets(
-        rows.time_ns, rows.run_starts, plan.interval_ns, plan.offset_ns, plan.timezone, ascending=plan.ascending
-    )
+    if plan.months:
+        starts, run, bucket = split_into_months(rows.time_ns, rows.run_starts, plan.calendar)
+    else:
+        starts, run, bucket = split_into_buckets(
+            rows.time_ns, rows.run_starts, plan.interval_ns, plan.offset_ns, plan.timezone, ascending=plan.ascending
+        )
     return _Segments(starts, rows.run_series[run], rows.run_group[run], bucket)
 
 

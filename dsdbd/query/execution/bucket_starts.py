@@ -5,6 +5,7 @@ from __future__ import annotations
 import numpy as np
 
 from dsdbd.model.columns import Int64s
+from dsdbd.query.calendar_buckets import CalendarBuckets
 from dsdbd.query.time_zones import bucket_boundaries, bucket_bounds, uniform_offset
 
 _MIN_ROWS_PER_BUCKET = 16
@@ -64,6 +65,16 @@ def split_into_buckets(
         return found
     starts, run, number = _split_at_changes((times - offset_ns) // interval_ns, run_starts)
     return starts, run, number * interval_ns + offset_ns
+
+
+def split_into_months(times: Int64s, run_starts: Int64s, calendar: CalendarBuckets) -> BucketStarts:
+    """Split the rows of each series like ``split_into_buckets``, but at the boundaries of calendar buckets."""
+    if len(times) == 0:
+        return times, times, times
+    first, last = times[run_starts], times[np.append(run_starts[1:], len(times)) - 1]
+    edges = calendar.edges(int(first.min()), int(last.max()))[:-1]
+    starts, run, index = _split_at_edges(times, run_starts, edges)
+    return starts, run, edges[index]
 
 
 def _split_at_changes(numbers: Int64s, run_starts: Int64s) -> BucketStarts:

@@ -71,7 +71,10 @@ def _expected_buckets(plan: SelectPlan, ranges: Sequence[tuple[int, int]], table
         bounded = plan.bounded_below or bool(found)
         first, last = plan.bucket_start(low_ns) if bounded else int(table.bucket.min()), plan.bucket_start(high_ns)
         check_filled_rows(plan, (last - first) // plan.interval_ns)
-        found.append(list_bucket_starts(first, last, plan.interval_ns, plan.timezone))
+        if plan.months:
+            found.append(plan.calendar.edges(first, last)[:-1])
+        else:
+            found.append(list_bucket_starts(first, last, plan.interval_ns, plan.timezone))
     return found[0] if len(found) == 1 else np.unique(np.concatenate(found))
 
 
@@ -178,7 +181,7 @@ def _lay_out_rows(plan: SelectPlan, ranges: Sequence[tuple[int, int]], table: Ta
     If ``most`` is 0, all buckets are included.
     """
     (low_ns, _), (_, high_ns) = ranges[0], ranges[-1]
-    if plan.timezone or plan.parts:
+    if plan.timezone or plan.parts or plan.months:
         source, of_group, bucket = lay_out_local_rows(plan, ranges, table)
         return _FilledRows(source, table.group[of_group], bucket)
     last = plan.bucket_start(high_ns)
@@ -268,7 +271,10 @@ def _interpolate(
     gaps = np.flatnonzero((source < 0) & (before >= 0) & (after >= 0))
     if value.type not in (FieldType.FLOAT, FieldType.INTEGER) or len(gaps) == 0:
         return column
-    steps = np.where(bucket < 0, -(-bucket // plan.interval_ns), bucket // plan.interval_ns)
+    if plan.months:
+        steps, _, _ = plan.calendar.locate(bucket)
+    else:
+        steps = np.where(bucket < 0, -(-bucket // plan.interval_ns), bucket // plan.interval_ns)
     known_steps = steps[np.flatnonzero(source >= 0)]
     left, right = before[gaps], after[gaps]
     if not plan.ascending:

@@ -82,7 +82,10 @@ def row_ranges(outer: SelectPlan, inner: SelectPlan) -> list[tuple[int, int] | N
     ranges: list[tuple[int, int] | None] = []
     free_from = MIN_TIME_NS
     for low, high in map(read_range, outer.by_time()):
-        ranges.append((max(low - inner.interval_ns + 1 if inner.calls and inner.interval_ns else low, free_from), high))
+        first = low
+        if inner.calls and inner.interval_ns:
+            first = inner.bucket_start(low) if inner.months else low - inner.interval_ns + 1
+        ranges.append((max(first, free_from), high))
         free_from = high + 1
     return ranges
 

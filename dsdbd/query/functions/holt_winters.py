@@ -19,6 +19,7 @@ from dsdbd.errors import RequestError
 from dsdbd.limits import MAX_FORECAST_VALUES
 from dsdbd.model.columns import Column
 from dsdbd.model.field_type import FieldType
+from dsdbd.model.timestamps import MAX_TIME_NS
 from dsdbd.query.cancel import QueryCancelled, never_cancelled
 from dsdbd.query.functions.math_functions import ieee_divide
 from dsdbd.query.functions.nelder_mead import MAX_STEPS, minimise
@@ -53,9 +54,11 @@ def forecasts(
     """
     starts = run_starts(table.group)
     lengths = run_lengths(starts, len(table))
-    interval_ns, ahead, season = plan.interval_ns, transform.arg, transform.second
+    ahead, season = transform.arg, transform.second
+    # The model needs evenly spaced values, so calendar buckets are represented by their numbers.
+    axis, step = (plan.calendar.locate(table.time)[0], 1) if plan.months else (table.time, plan.interval_ns)
     with_fit = transform.name.endswith("with_fit")
-    spans = (table.time[starts + lengths - 1] - table.time[starts]) // interval_ns + 1
+    spans = (axis[starts + lengths - 1] - axis[starts]) // step + 1
     size = int(np.maximum(spans, 0).sum()) + ahead * len(starts)
     if size > MAX_FORECAST_VALUES:
         raise RequestError(
@@ -66,20 +69,21 @@ def forecasts(
     times: list[int] = []
     forecast_values: list[float] = []
     for start, length in zip(starts.tolist(), lengths.tolist(), strict=True):
-        time = table.time[start : start + length].tolist()
+        time = axis[start : start + length].tolist()
         values = table.columns["value"].values[start : start + length].astype(np.float64).tolist()
         if length < 2 or (season >= 2 and length < season):
             continue
-        series = _resample(time, values, interval_ns)
+        series = _resample(time, values, step)
         if len(series) < max(2, season):
             continue
         fit = _best_fit(series, season, ahead, cancelled)
         shown = fit if with_fit else fit[len(series) :]
-        first = time[0] if with_fit else time[-1] + interval_ns
+        first = time[0] if with_fit else time[-1] + step
         for place, value in enumerate(shown):
-            if not math.isnan(value):
+            at_ns = plan.calendar.start(first + place) if plan.months else first + place * step
+            if not math.isnan(value) and at_ns <= MAX_TIME_NS:
                 sources.append(start)
-                times.append(first + place * interval_ns)
+                times.append(at_ns)
                 forecast_values.append(value)
     rows = table.take(np.array(sources, dtype=np.int64))
     time_ns = np.array(times, dtype=np.int64)

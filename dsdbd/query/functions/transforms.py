@@ -83,12 +83,15 @@ def _differences(plan: SelectPlan, transform: Transform, table: Table) -> Table:
     elif "difference" in transform.name:
         column = Column(table.columns["value"].type, values[1:] - values[:-1])
     else:
-        unit = transform.arg or plan.interval_ns or _SECOND_NS
+        if plan.months and not transform.arg:
+            units = plan.calendar.distances(table.time)
+        else:
+            units = elapsed_ns / (transform.arg or plan.interval_ns or _SECOND_NS)
         change = values[1:] - values[:-1]
         if table.columns["value"].type is FieldType.INTEGER:
             change = wide_sums.as_floats(change, values[1:].astype(np.float64) - values[:-1])
         with np.errstate(all="ignore"):
-            column = Column(FieldType.FLOAT, change / (np.abs(elapsed_ns) / unit))
+            column = Column(FieldType.FLOAT, change / np.abs(units))
     if transform.name.startswith("non_negative"):
         keep = keep & ~(column.values < 0)  # NaN is kept, as in InfluxDB 1.x
     return rows.with_columns({"value": column}).where(keep)

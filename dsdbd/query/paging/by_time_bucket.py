@@ -34,16 +34,15 @@ def can_stop_early(plan: SelectPlan) -> bool:
 def bucket_slices(plan: SelectPlan, estimate: RowEstimate, *, final: bool = True) -> Steps:
     """Read one measurement in slices of whole time buckets until every call has enough rows for LIMIT and OFFSET."""
     needed = plan.limit + plan.offset
-    width_ns = needed * plan.interval_ns
+    width = needed
     at = estimate.min_ns if plan.ascending else estimate.max_ns
     partial: PartialResult | None = None
     while True:
-        start_ns = plan.bucket_start(at)
         if plan.ascending:
-            first, last = at, min(start_ns + width_ns - 1, estimate.max_ns)
+            first, last = at, min(plan.bucket_start(at, width) - 1, estimate.max_ns)
             ended = last >= estimate.max_ns
         else:
-            first, last = max(start_ns + plan.interval_ns - width_ns, estimate.min_ns), at
+            first, last = max(plan.bucket_start(at, 1 - width), estimate.min_ns), at
             ended = first <= estimate.min_ns
         partial = yield Fetch(msgspec.structs.replace(plan, min_ns=first, max_ns=last), onto=partial)
         assert partial is not None
@@ -59,7 +58,7 @@ def bucket_slices(plan: SelectPlan, estimate: RowEstimate, *, final: bool = True
             yield Emit(shown, partial, last=final)
             return
         at = last + 1 if plan.ascending else first - 1
-        width_ns *= _GROWTH
+        width *= _GROWTH
 
 
 def _rows(plan: SelectPlan, partial: PartialResult, position: int) -> int:
@@ -67,8 +66,7 @@ def _rows(plan: SelectPlan, partial: PartialResult, position: int) -> int:
     buckets = _buckets(plan, partial, position)
     if buckets is None or len(buckets) == 0 or plan.fill == "none":
         return 0 if buckets is None else len(buckets)
-    first = plan.bucket_start(plan.min_ns) if plan.bounded_below else int(buckets.min())
-    return int((plan.bucket_start(plan.max_ns) - first) // plan.interval_ns) + 1
+    return plan.bucket_count(plan.min_ns if plan.bounded_below else int(buckets.min()), plan.max_ns)
 
 
 def _buckets(plan: SelectPlan, partial: PartialResult, position: int) -> Any:

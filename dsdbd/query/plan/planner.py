@@ -42,7 +42,7 @@ from dsdbd.query.plan.calls import add_top_bottom_columns, call_type, check_inpu
 from dsdbd.query.plan.conditions import check_condition, constant, split_row_condition, without_absent_fields
 from dsdbd.query.plan.select_list import column_names, expand_dimensions, expand_fields, is_time_column, simplify_select
 from dsdbd.query.plan.subquery_scope import OuterScope, condition_schema, subquery_source
-from dsdbd.query.plan.validation import check_select, group_by_time
+from dsdbd.query.plan.validation import TimeGrouping, check_select, group_by_time
 from dsdbd.query.schema import (
     MeasurementSchema,
     Schemas,
@@ -188,14 +188,14 @@ class Planner:
             check_condition(select.condition)
             _, with_offset, self.dimensions, self.fields, self._listed_fields, plan = cached
             if with_offset:
-                plan = replace(plan, offset_ns=group_by_time(with_offset, self._now_ns)[1])
+                plan = replace(plan, offset_ns=group_by_time(with_offset, self._now_ns).offset_ns)
             self._refs, self._calls = plan.refs, plan.calls
             return _check_bucket_limit(self._with_sources(plan, self._time_ranges(select, plan.interval_ns, times)))
         simple = simplify_select(select)
-        interval_and_offset = group_by_time(simple.dimensions, self._now_ns)
-        check_select(simple, has_interval=interval_and_offset[0] > 0)
+        grouping = group_by_time(simple.dimensions, self._now_ns)
+        check_select(simple, has_interval=grouping.interval_ns > 0)
         self._expand_names(simple)
-        plan = self.build(simple, interval_and_offset=interval_and_offset)
+        plan = self.build(simple, grouping=grouping)
         # Do not cache sample(), because its seed is the current time.
         if key is not None and all(call.function != "sample" for call in plan.calls):
             bare, bare_plan = replace(select, sources=(), condition=None), replace(plan, sources=[], parts=[])
@@ -253,14 +253,14 @@ class Planner:
         return other
 
     def build(
-        self, select: ast.Select, outer: OuterScope | None = None, interval_and_offset: tuple[int, int] | None = None
+        self, select: ast.Select, outer: OuterScope | None = None, grouping: TimeGrouping | None = None
     ) -> SelectPlan:
         """Build the plan. ``resolve_names`` must have been called first.
 
-        ``outer`` is the scope that a subquery inherits. ``interval_and_offset`` holds the GROUP BY time interval and
+        ``outer`` is the scope that a subquery inherits. ``grouping`` holds the GROUP BY time interval and
         offset, if the caller has already computed them.
         """
-        interval_ns, offset_ns = interval_and_offset or group_by_time(select.dimensions, self._now_ns)
+        interval_ns, offset_ns, months, offset_months = grouping or group_by_time(select.dimensions, self._now_ns)
         parts = self._time_ranges(select, interval_ns)
         if outer is not None:
             parts = outer.cut(parts)
@@ -281,6 +281,8 @@ class Planner:
             time_name=next((f.alias or "time" for f in select.fields if is_time_column(f.expr)), "time"),
             interval_ns=interval_ns,
             offset_ns=offset_ns,
+            months=months,
+            offset_months=offset_months,
             selector=len(self._calls) == 1 and self._calls[0].function in SELECTORS and not self._calls[0].transforms,
             ascending=select.ascending,
             fill=select.fill.value,

@@ -80,7 +80,7 @@ class ResolvedSelect(msgspec.Struct, frozen=True):
 def _check(select: ast.Select, now_ns: int, *, interval: bool) -> None:
     """Validate a statement and its subqueries. ``interval`` is True if the outer statement has GROUP BY time."""
     reject_unsupported(select)
-    own = group_by_time(select.dimensions, now_ns)[0] > 0
+    own = group_by_time(select.dimensions, now_ns).interval_ns > 0
     check_select(select, has_interval=own or interval, inherited=interval and not own)
     for source in select.sources:
         if not isinstance(source, ast.SubQuery):
@@ -88,7 +88,7 @@ def _check(select: ast.Select, now_ns: int, *, interval: bool) -> None:
         inner = source.statement
         if inner.sort and inner.ascending != select.ascending:
             raise RequestError("subqueries must be ordered in the same direction as the query itself")
-        if inner.fill is ast.FillKind.NULL and group_by_time(inner.dimensions, now_ns)[0]:
+        if inner.fill is ast.FillKind.NULL and group_by_time(inner.dimensions, now_ns).interval_ns:
             inner = replace(inner, fill=ast.FillKind.NONE)
         _check(inner, now_ns, interval=own or interval)
 

@@ -11,6 +11,7 @@ from msgspec.structs import replace
 from dsdbd.influxql import ast
 from dsdbd.model.field_type import FieldType
 from dsdbd.query.logical_plan import SelectPlan
+from dsdbd.query.plan.validation import TimeGrouping
 from dsdbd.query.schema import MeasurementSchema
 
 _SUBQUERY_DATABASE = ""
@@ -42,8 +43,7 @@ class OuterScope(msgspec.Struct, frozen=True):
     """The inclusive time ranges, time buckets, GROUP BY tags and sort order that a subquery inherits."""
 
     ranges: tuple[tuple[int, int], ...]
-    interval_ns: int
-    offset_ns: int
+    grouping: TimeGrouping
     dimensions: tuple[str, ...]
     ascending: bool
 
@@ -55,7 +55,8 @@ class OuterScope(msgspec.Struct, frozen=True):
         """
         ranges = tuple(map(read_range, plan.by_time()))
         tags = {*plan.dimensions, *(tag for call in plan.calls for tag in call.apart if tag)}
-        return OuterScope(ranges, plan.interval_ns, plan.offset_ns, tuple(sorted(tags)), plan.ascending)
+        grouping = TimeGrouping(plan.interval_ns, plan.offset_ns, plan.months, plan.offset_months)
+        return OuterScope(ranges, grouping, tuple(sorted(tags)), plan.ascending)
 
     def cut(self, parts: Sequence[ConditionInTime]) -> list[ConditionInTime]:
         """Intersect a subquery's time ranges with the inherited ranges. If none overlap, return one empty range."""
@@ -76,11 +77,10 @@ class OuterScope(msgspec.Struct, frozen=True):
         The plan's GROUP BY tags must already have been set with ``merge_dimensions``. Empty buckets would become rows
         without values, so they are omitted unless fill() assigns them a value.
         """
-        own = plan.interval_ns > 0
+        if not plan.interval_ns:
+            plan = replace(plan, **self.grouping._asdict())
         return replace(
             plan,
-            interval_ns=plan.interval_ns if own else self.interval_ns,
-            offset_ns=plan.offset_ns if own else self.offset_ns,
             ascending=self.ascending,
             fill="none" if plan.calls and plan.fill == "null" else plan.fill,
         )

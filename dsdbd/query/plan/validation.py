@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+from typing import NamedTuple
+
 from dsdbd.errors import RequestError
 from dsdbd.influxql import ast
-from dsdbd.influxql.durations import format_duration
+from dsdbd.influxql.durations import NOMINAL_MONTH_NS, format_duration
 from dsdbd.influxql.format.expressions import to_text
 from dsdbd.model.timestamps import looks_like_time
 from dsdbd.query.functions import math_functions
@@ -38,9 +40,18 @@ _SINCE_YEAR_ONE_NS = 62_135_596_800 * 1_000_000_000
 """The number of nanoseconds from year 1 to the Unix epoch. Go's Time.Truncate counts intervals from year 1."""
 
 
-def group_by_time(dimensions: tuple[ast.Expr, ...], now_ns: int) -> tuple[int, int]:
-    """Return the GROUP BY time interval and offset in nanoseconds, or (0, 0). Raises RequestError if invalid."""
-    interval_ns = offset_ns = 0
+class TimeGrouping(NamedTuple):
+    """The arguments of GROUP BY time. The fields have the same names and meanings as in ``SelectPlan``."""
+
+    interval_ns: int = 0
+    offset_ns: int = 0
+    months: int = 0
+    offset_months: int = 0
+
+
+def group_by_time(dimensions: tuple[ast.Expr, ...], now_ns: int) -> TimeGrouping:
+    """Return the GROUP BY time interval and offset, which are 0 if absent. Raises RequestError if they are invalid."""
+    grouping = TimeGrouping()
     for expr in map(simplify_dimension, dimensions):
         if isinstance(expr, ast.VarRef) and expr.name.lower() == "time":
             raise RequestError("time() is a function and expects at least one argument")
@@ -53,20 +64,38 @@ def group_by_time(dimensions: tuple[ast.Expr, ...], now_ns: int) -> tuple[int, i
         if not 1 <= len(expr.args) <= 2:
             raise RequestError("time dimension expected 1 or 2 arguments")
         first = expr.args[0]
-        if not isinstance(first, ast.DurationLiteral):
+        if not isinstance(first, ast.DurationLiteral | ast.MonthsLiteral):
             raise RequestError("time dimension must have duration argument")
-        if interval_ns:
+        if grouping.interval_ns:
             raise RequestError("multiple time dimensions not allowed")
-        interval_ns = max(first.value_ns, 0)
-        if interval_ns and len(expr.args) == 2:
-            offset_ns = _bucket_offset(expr.args[1], interval_ns, now_ns)
-    return interval_ns, offset_ns
+        offset = expr.args[1] if len(expr.args) == 2 else ast.DurationLiteral(0)
+        if isinstance(first, ast.MonthsLiteral):
+            grouping = _calendar_grouping(first.months, offset)
+        elif first.value_ns > 0:
+            grouping = TimeGrouping(first.value_ns, _bucket_offset(offset, first.value_ns, now_ns))
+    return grouping
+
+
+def _calendar_grouping(months: int, offset: ast.Expr) -> TimeGrouping:
+    if not months:
+        raise RequestError("a calendar interval must be at least 1mo")
+    interval_ns = months * NOMINAL_MONTH_NS
+    if isinstance(offset, ast.MonthsLiteral):
+        return TimeGrouping(interval_ns, 0, months, offset.months % months)
+    if isinstance(offset, ast.DurationLiteral) and abs(offset.value_ns) < interval_ns:
+        return TimeGrouping(interval_ns, offset.value_ns, months)
+    raise RequestError(
+        f"the offset of a calendar interval must be a number of months or a duration of less than "
+        f"{format_duration(interval_ns)}, got {to_text(offset)}; for example, use time(1y, 3mo) or time(1mo, 14d)"
+    )
 
 
 def _bucket_offset(expr: ast.Expr, interval_ns: int, now_ns: int) -> int:
     match expr:
         case ast.DurationLiteral(value_ns):
             offset = value_ns
+        case ast.MonthsLiteral():
+            raise RequestError("an offset in months or years requires a calendar interval, as in time(1y, 3mo)")
         case ast.TimeLiteral(value_ns):
             return (value_ns + _SINCE_YEAR_ONE_NS) % interval_ns
         case ast.Call("now", ()):

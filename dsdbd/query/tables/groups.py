@@ -180,7 +180,7 @@ def group_order(groups: GroupSet, group: Int32s, bucket: Int64s, interval_ns: in
     if interval_ns:
         first = int(bucket.min())
         buckets = (int(bucket.max()) - first) // interval_ns + 1
-        if bound * buckets >= 1 << 62:
+        if bound * buckets >= 1 << 62 or buckets * interval_ns >= 1 << 63:
             order: Int64s = np.lexsort((bucket, group))
             return order
         key, bound = key * buckets + (bucket - first) // interval_ns, bound * buckets

@@ -64,7 +64,7 @@ def test_the_database_of_a_policy_is_created(cluster: Daemon, client: Client) ->
 
 
 def test_rejected_statement_is_reported(client: Client) -> None:
-    assert define(client, "CREATE RETENTION POLICY p ON nope DURATION 1y REPLICATION 1") == InputProblem(
-        "CREATE RETENTION POLICY p ON nope DURATION 1y REPLICATION 1",
+    assert define(client, "CREATE RETENTION POLICY p ON nope DURATION 1x REPLICATION 1") == InputProblem(
+        "CREATE RETENTION POLICY p ON nope DURATION 1x REPLICATION 1",
         "error parsing query: invalid duration at line 1, char 44",
     )

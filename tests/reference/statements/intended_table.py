@@ -333,6 +333,11 @@ INTENDED: tuple[Intended, ...] = (
         "select f from cpu where (time) < 100s",
         both_answer,
     ),
+    Intended(
+        "The duration units `mo` and `y`",
+        r"\d(mo|y)\b",
+        "select count(f) from cpu where time >= 0 and time < 5m group by time(1mo)",
+    ),
     Intended("A comment after `::`", r"::\s*(--|/\*)", "select f::-- x"),
     Intended(
         "`GROUP BY time(100m, 1m)` without a lower time bound",
