@@ -34,6 +34,7 @@ from dsdbd.cluster.secrets.cluster_file import stale_file_advice
 from dsdbd.cluster.secrets.invitations import Invitations
 from dsdbd.cluster.secrets.keyring import Keyring
 from dsdbd.coordinator.cluster_status import ClusterStatus
+from dsdbd.coordinator.continuous.late_writes import LateWrites
 from dsdbd.coordinator.health_checks import HealthChecks
 from dsdbd.coordinator.metrics.activity import Activity
 from dsdbd.coordinator.metrics.node_metrics import NodeMetrics
@@ -148,6 +149,7 @@ def create_services(node: LocalNode, marks: DiskMarks, forward: Forward | None =
         invitations=Invitations(node),
         keyring=keyring,
         writer=writer,
+        late_writes=LateWrites(node),
         deleter=deleter,
         reader=reader,
         queries=queries,
@@ -173,7 +175,7 @@ def leader_jobs(services: Services) -> list[LeaderJob]:
     if config.shard_precreation.enabled:
         jobs.append(Precreation(node, detector))
     if config.continuous_queries.enabled:
-        jobs.append(ContinuousQueries(node, detector, services.reader, services.writer, services.queries))
+        jobs.append(ContinuousQueries(services))
     return jobs
 
 
@@ -274,6 +276,7 @@ async def _run_member(services: Services, network: Network, applications: Applic
         for work in (
             services.membership.sweep(),
             services.cluster_files.run(),
+            services.late_writes.run(),
             RemovalWatch(node, services.detector, services.own_vote).run(),
             ShardCleanup(node, services.storage, services.detector).run(),
             OlderCopies(node, services.storage, services.detector, services.transfer.wake).run(),
@@ -362,6 +365,7 @@ async def _stop(
         await node.metadata.backend.stop()
     if store is not None:
         await asyncio.to_thread(store.close, _SHUTDOWN_FLUSH_TIMEOUT_S)
+        await asyncio.to_thread(services.late_writes.checkpoint, is_final=True)
     await node.peers.close()
 
 

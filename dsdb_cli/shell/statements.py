@@ -13,6 +13,7 @@ from dsdbd.text.typed_text import encoding_of, trimmed
 
 STATEMENT_WORDS = (
     "ALTER",
+    "BACKFILL",
     "CREATE",
     "DELETE",
     "DROP",

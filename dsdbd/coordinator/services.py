@@ -19,6 +19,7 @@ if TYPE_CHECKING:
     from dsdbd.cluster.secrets.invitations import Invitations
     from dsdbd.cluster.secrets.keyring import Keyring
     from dsdbd.coordinator.cluster_status import ClusterStatus
+    from dsdbd.coordinator.continuous.late_writes import LateWrites
     from dsdbd.coordinator.health_checks import HealthChecks
     from dsdbd.coordinator.metrics.activity import Activity
     from dsdbd.coordinator.metrics.node_metrics import NodeMetrics
@@ -51,6 +52,7 @@ class Services(msgspec.Struct, frozen=True):
     invitations: Invitations
     keyring: Keyring
     writer: PointsWriter
+    late_writes: LateWrites
     deleter: Deleter
     reader: SelectExecutor
     queries: RunningQueries

@@ -506,6 +506,15 @@ class CreateContinuousQuery(Statement, frozen=True):
     resample_for_ns: int = 0
 
 
+class BackfillContinuousQuery(Statement, frozen=True):
+    """BACKFILL CONTINUOUS QUERY name ON database FROM start [TO end]."""
+
+    name: str
+    database: str
+    start: Expr
+    end: Expr | None = None
+
+
 class DropContinuousQuery(Statement, frozen=True):
     """DROP CONTINUOUS QUERY name ON database."""
 

@@ -43,7 +43,8 @@ def required_privileges(statement: ast.Statement) -> tuple[RequiredPrivilege, ..
     """Return all the privileges that a user must hold to run a statement.
 
     SHOW DATABASES requires none because its result is filtered, and KILL QUERY requires none because users can only
-    kill their own queries. Any statement without an explicit rule requires an administrator.
+    kill their own queries. Any statement without an explicit rule requires an administrator. BACKFILL also checks the
+    privileges of the stored query when it runs.
     """
     match statement:
         case ast.Select():
@@ -54,7 +55,7 @@ def required_privileges(statement: ast.Statement) -> tuple[RequiredPrivilege, ..
             return _continuous_query(statement)
         case ast.Delete() | ast.DropSeries():
             return (_ALL_REQUEST_DATABASE,)
-        case ast.DropContinuousQuery(_, database):
+        case ast.DropContinuousQuery(_, database) | ast.BackfillContinuousQuery(_, database):
             return (RequiredPrivilege(ast.Privilege.ALL, database),)
         case ast_show.ShowDatabases() | ast.KillQuery():
             return ()

@@ -155,7 +155,7 @@ def _split_expr(expr: Expr, now_ns: int | None, zone: tzinfo | None) -> tuple[Ex
                 return (right if left is None else left), times
             return join_conditions(op, left, right), times
         if _is_time(lhs):
-            return None, _time_range(op, _time_value(rhs, now_ns, zone))
+            return None, _time_range(op, time_value(rhs, now_ns, zone))
         if type(lhs) is VarRef and type(rhs) in _CONSTANTS:
             return expr, ALL_TIMES  # nothing to fold
     elif type(expr) is ParenExpr:
@@ -165,7 +165,7 @@ def _split_expr(expr: Expr, now_ns: int | None, zone: tzinfo | None) -> tuple[Ex
         return (ParenExpr(remaining) if type(remaining) is BinaryExpr else remaining), times
     match expr:
         case BinaryExpr(op, lhs, rhs) if _is_time(rhs):
-            return None, _time_range(mirrored(op), _time_value(lhs, now_ns, zone))
+            return None, _time_range(mirrored(op), time_value(lhs, now_ns, zone))
         case BinaryExpr():
             reduced = fold_constants(expr, now_ns, zone)
             if not isinstance(reduced, BinaryExpr | BooleanLiteral):
@@ -325,7 +325,8 @@ def _parse_time_string(text: str, zone: tzinfo | None) -> int:
     return time_ns
 
 
-def _time_value(value: Expr, now_ns: int | None, zone: tzinfo | None) -> int:
+def time_value(value: Expr, now_ns: int | None, zone: tzinfo | None) -> int:
+    """Evaluate a time expression, such as a date or ``now() - 1h``. Raises RequestError."""
     if type(value) is DurationLiteral:
         return value.value_ns
     if isinstance(value, StringLiteral) and looks_like_time(value.value):

@@ -1,6 +1,6 @@
 """Runs continuous queries on the Raft leader, so that each run happens once per cluster.
 
-``continuous_query_schedule.due_run`` decides whether a query is due, and for which time range.
+``continuous.schedule.due_run`` decides whether a query is due, and for which time range.
 """
 
 from __future__ import annotations
@@ -14,20 +14,25 @@ import structlog
 from dsdbd.cluster.clocks.agreed_time import CLOCK_SETTLE_S, StableClock
 from dsdbd.cluster.load.backoff import Backoff
 from dsdbd.cluster.statistics import StatisticsRow
-from dsdbd.coordinator.reads.cancellation import Cancellation
-from dsdbd.coordinator.statements.calendar_support import check_calendar_support
-from dsdbd.coordinator.statements.select_into import SelectInto
-from dsdbd.errors import DSDBError, RequestError
-from dsdbd.influxql.privileges import referenced_databases
-from dsdbd.meta.commands import ContinuousQueryRun, RecordContinuousQueryRuns
-from dsdbd.meta.show_tables import time_text
-from dsdbd.services.continuous_query_schedule import (
+from dsdbd.coordinator.continuous.definition import definitions
+from dsdbd.coordinator.continuous.recomputation import unsafe_windows
+from dsdbd.coordinator.continuous.schedule import (
+    Run,
     due_run,
     is_far_from_last_run,
     parse_query,
     schedule_of,
-    select_for_run,
+    select_for_range,
 )
+from dsdbd.coordinator.continuous.time_ranges import intersect, union
+from dsdbd.coordinator.reads.cancellation import Cancellation
+from dsdbd.coordinator.statements.calendar_support import check_calendar_support
+from dsdbd.coordinator.statements.select_into import SelectInto
+from dsdbd.errors import DSDBError, NotFound, RequestError
+from dsdbd.influxql.privileges import referenced_databases
+from dsdbd.meta.commands import ContinuousQueryRun, RecordContinuousQueryRuns
+from dsdbd.meta.show_tables import time_text
+from dsdbd.services.continuous_query_corrections import Correction, Corrections
 from dsdbd.services.leader_job import LeaderJob
 from dsdbd.services.monitor_database import MonitorDatabase
 from dsdbd.system.clock import elapsed_s
@@ -35,19 +40,16 @@ from dsdbd.system.clock import elapsed_s
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from dsdbd.cluster.local_node import LocalNode
-    from dsdbd.cluster.membership.failure_detector import FailureDetector
-    from dsdbd.coordinator.reads.running_queries import RunningQueries
-    from dsdbd.coordinator.reads.select_executor import SelectExecutor
-    from dsdbd.coordinator.writes.points_writer import PointsWriter
+    from dsdbd.coordinator.services import Services
     from dsdbd.influxql import ast
     from dsdbd.meta.state import ContinuousQuery
-    from dsdbd.services.continuous_query_schedule import Run
 
 log = structlog.get_logger("continuous-queries")
 _RECORD_INTERVAL_S = 1.0
 _MAX_RECORDED_RUNS = 200
 """The maximum number of continuous query runs recorded in one metadata command, which keeps the command small."""
+_CHECKS_PER_POLL = 5
+"""While no query is due, the data nodes are polled for late writes once in this many run intervals."""
 _BACKOFF = Backoff(1.0, 60.0)
 
 
@@ -77,29 +79,43 @@ class ContinuousQueries(LeaderJob):
     in the metadata afterwards, so a crash in between repeats the run, which rewrites the same points. A run is also
     retried if nodes are unreachable. Any other failure is logged and counted, and the query continues with its next
     run.
+
+    Corrections for late points run between the scheduled runs, so that an older result never overwrites a newer result.
     """
 
     name = "cq"
-    _counters = ("queryFail", "queryOk")
+    _counters = ("queryFail", "queryOk", "corrections")
 
-    def __init__(
-        self,
-        node: LocalNode,
-        detector: FailureDetector,
-        reads: SelectExecutor,
-        writes: PointsWriter,
-        queries: RunningQueries,
-    ) -> None:
-        self._running = queries
-        super().__init__(node, detector, node.config.continuous_queries.run_interval_s)
-        self._monitor = MonitorDatabase(node, writes)
-        self._into = SelectInto(node, reads, writes)
+    def __init__(self, services: Services) -> None:
+        node = services.node
+        super().__init__(node, services.detector, node.config.continuous_queries.run_interval_s)
+        self._running = services.queries
+        self._monitor = MonitorDatabase(node, services.writer)
+        self._into = SelectInto(node, services.reader, services.writer)
+        self._corrections = Corrections(node, services.late_writes)
+        self._next_poll_s = 0.0
         self._failures: dict[tuple[str, str], _Failures] = {}
         self._stable_clock = StableClock()
         self._waits = False
 
+    async def _pause(self, pause_s: float) -> None:
+        """Wait for the next check, and then poll for late writes, which needs no Raft barrier.
+
+        Polling just before a run prevents corrections for the points that the run includes.
+        """
+        await asyncio.sleep(pause_s)
+        raft, now_s = self._node.metadata.raft, self._node.clock.monotonic_s()
+        if raft is None or raft.status().role != "leader" or not any(self._queries()):
+            return
+        if now_s >= self._next_poll_s or self._is_any_due():
+            self._next_poll_s = now_s + _CHECKS_PER_POLL * self._interval_s
+            await self._corrections.poll()
+
     def has_work(self) -> bool:
-        """Return True if a continuous query is due according to the local metadata and clock."""
+        """Return True if a run or a correction is due according to the local metadata and clock."""
+        return self._corrections.has_work() or self._is_any_due()
+
+    def _is_any_due(self) -> bool:
         return next(self._due(self._node.clock.now_ns()), None) is not None
 
     async def run_once(self) -> None:
@@ -110,13 +126,14 @@ class ContinuousQueries(LeaderJob):
         for a while first.
         """
         now_ns = self.agreed_now_ns(certain=True)
+        self._corrections.plan(now_ns)
         finished: list[ContinuousQueryRun] = []
         clock = self._node.clock
         recorded_s = clock.monotonic_s()
         found = self._without_clock_jumps(list(self._due(now_ns)), now_ns)
         try:
             for due in found:
-                if await self._run_query(due):
+                if await self._run_query(self._without_expired_windows(due, now_ns)):
                     finished.append(ContinuousQueryRun(due.database, due.name, due.run.last_run_ns))
                 if len(finished) >= _MAX_RECORDED_RUNS or clock.monotonic_s() > recorded_s + _RECORD_INTERVAL_S:
                     await self._record(finished)
@@ -126,6 +143,73 @@ class ContinuousQueries(LeaderJob):
                 await self._record(finished)
         existing = {(database, query.name) for database, query in self._queries()}
         self._failures = {key: failure for key, failure in self._failures.items() if key in existing}
+        deadline_s = clock.monotonic_s() + self._interval_s
+        while clock.monotonic_s() < deadline_s and (correction := self._corrections.next()) is not None:
+            await self._correct(correction)
+            await asyncio.sleep(0)  # A step without points may never yield to the event loop.
+
+    async def _correct(self, correction: Correction) -> None:
+        """Run the next step of a correction, or finish the correction if no step remains."""
+        (database, name), work, clock = correction.query, correction.work, self._node.clock
+        try:
+            step = work.next_step(self._node.metadata.state, self.agreed_now_ns())
+        except NotFound:
+            step = None  # A retention policy was dropped, which the scheduled runs report.
+        if step is None:
+            self._corrections.finish(correction)
+            for start_ns, end_ns in work.skipped:
+                log.warning(
+                    "continuous query not corrected: data has expired or has been downsampled",
+                    database=database,
+                    name=name,
+                    start=time_text(start_ns),
+                    end=time_text(end_ns),
+                )
+            return
+        due = DueQuery(database, name, work.definition.text, work.definition.statement, Run(*step, 0), False)
+        started_s = clock.monotonic_s()
+        try:
+            written = await self._select_into(due)
+        except DSDBError as error:
+            self._note_failed_correction(correction, due, error)
+        except Exception:  # a failed query must not stop the daemon or the other queries
+            log.exception("internal error in a continuous query", **_log_fields(due))
+            self._corrections.finish(correction)
+        else:
+            work.complete(step, written)
+            correction.failures = 0
+            correction.took_s += clock.monotonic_s() - started_s
+            self.counters["corrections"] += 1
+            if self._node.config.continuous_queries.log_enabled:
+                log.info("continuous query corrected", **_log_fields(due), written=written)
+
+    def _note_failed_correction(self, correction: Correction, due: DueQuery, error: DSDBError) -> None:
+        """Retry a step of a correction with fewer windows or after a delay, or skip it like a failed run."""
+        if correction.work.retry_smaller(error):
+            return
+        again = error.http_status >= 500
+        self.counters["queryFail"] += 1
+        log.warning("continuous query failed", **_log_fields(due), reason=error.message, again=again)
+        correction.failures += 1
+        correction.not_before_s = self._node.clock.monotonic_s() + _BACKOFF.pause_s(correction.failures)
+        if not again:
+            correction.work.complete((due.run.start_ns, due.run.end_ns), 0)
+
+    def _without_expired_windows(self, due: DueQuery, now_ns: int) -> DueQuery:
+        """Shorten a run, so that RESAMPLE FOR does not recompute windows whose data has partly expired."""
+        state = self._node.metadata.state
+        definition = definitions(state).get((due.database, due.name)) if due.statement.resample_for_ns else None
+        if definition is None or definition.problem:
+            return due
+        last_run_ns = state.databases[due.database].continuous_queries[due.name].last_run_ns
+        if last_run_ns is None:
+            return due
+        repeated = due.run.start_ns, definition.schedule.window_start(min(last_run_ns, now_ns))
+        try:
+            unsafe = intersect(union([repeated]), unsafe_windows(definition, state, now_ns))
+        except NotFound:
+            return due  # The run reports the error.
+        return due._replace(run=due.run._replace(start_ns=unsafe[-1][1])) if unsafe else due
 
     def _without_clock_jumps(self, found: list[DueQuery], now_ns: int) -> list[DueQuery]:
         """Skip continuous queries whose last run is far from now, until the clock has been stable for ten minutes."""
@@ -204,7 +288,7 @@ class ContinuousQueries(LeaderJob):
         """Execute a continuous query's SELECT INTO, and return the number of points written. Raises DSDBError."""
         node, queries, cancelled = self._node, self._running, Cancellation()
         now_ns = node.clock.now_ns()
-        select = select_for_run(due.statement.source, due.run, now_ns)
+        select = select_for_range(due.statement.source, due.run.start_ns, due.run.end_ns, now_ns)
         check_calendar_support(node.metadata.state, select)
         running = queries.begin(
             lambda: due.text,

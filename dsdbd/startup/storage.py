@@ -77,6 +77,7 @@ async def open_store(services: Services) -> None:
         on_fatal=fatal,
         on_problem=lambda problem: log.warning("storage problem", problem=problem),
         on_damaged=damaged,
+        on_stored=services.late_writes.note,
         disks=node.disks,
         memory=node.memory,
         late_ns=services.grace.machine_grace_ns,
@@ -89,6 +90,7 @@ async def open_store(services: Services) -> None:
         log.info("opening the storage", progress=message)
         storage.progress = message
 
+    await asyncio.to_thread(services.late_writes.load)
     await asyncio.to_thread(store.open, tell)
     if services.marks.refill:
         await _finish_accepting_loss(services, store)

@@ -26,6 +26,7 @@ OWN_STATEMENTS = (
     "ALTER MEASUREMENT",
     "DOWNSAMPLE",
     "time(1y",
+    "BACKFILL",
     "SERVER",
     "SHOW REPAIRS",
     "DROPPED",

@@ -590,6 +590,16 @@ class ContinuousQueriesConfig(msgspec.Struct, frozen=True, kw_only=True):
     run_interval_s: Annotated[
         float, duration("run-interval", "1s", "Interval between checks for queries that are due.", least="100ms")
     ]
+    correction_horizon_s: Annotated[
+        float,
+        duration(
+            "correction-horizon",
+            "24h",
+            "Recompute a window if it receives points within this time after its end. 0 disables corrections. Use the "
+            "same value on every data node.",
+            least="0s",
+        ),
+    ]
     query_stats_enabled: Annotated[
         bool,
         boolean("query-stats-enabled", False, "Write a cq_query point for every run to [monitor] store-database."),

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, TypeAlias
 
 from dsdbd.coordinator.reads.explain import explain
 from dsdbd.coordinator.statements.alter_measurement import alter_measurement
+from dsdbd.coordinator.statements.backfill import backfill
 from dsdbd.coordinator.statements.calendar_support import check_calendar_support
 from dsdbd.coordinator.statements.context import StatementContext, rows_of
 from dsdbd.coordinator.statements.continuous_queries import with_full_names
@@ -29,7 +30,7 @@ if TYPE_CHECKING:
     from dsdbd.meta.state import MetaState
 
 
-POST_ONLY = (*CHANGES, *UNDROPS, ast.DropSeries, ast.DropMeasurement, ast.AlterMeasurement)
+POST_ONLY = (*CHANGES, *UNDROPS, ast.BackfillContinuousQuery, ast.DropSeries, ast.DropMeasurement, ast.AlterMeasurement)
 """Statements that trigger a "use POST" warning when sent with GET. As in InfluxDB 1.x, DELETE is not included."""
 Series: TypeAlias = Iterator[SeriesRows | SeriesBlock] | AsyncGenerator[ResultPart, None]
 
@@ -73,6 +74,8 @@ async def execute(statement: ast.Statement, context: StatementContext) -> Series
     if isinstance(statement, ast.KillQuery):
         await kill_query(context.node, context.services.queries, statement.query_id, statement.host, context.user)
         return iter(())
+    if isinstance(statement, ast.BackfillContinuousQuery):
+        return iter([written_rows(await backfill(statement, context))])
     if isinstance(statement, ast_show.ShowContinuousQueries):
         return _continuous_queries(context.node.metadata.state, context.user)
     return iter(_show_metadata(statement, context))

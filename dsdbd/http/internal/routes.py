@@ -13,11 +13,13 @@ from dsdbd.cluster.membership.admission import removed_reason
 from dsdbd.cluster.membership.renaming import announcement
 from dsdbd.cluster.rpc import signing
 from dsdbd.cluster.secrets import invitations, keyring
+from dsdbd.coordinator.continuous import late_writes
 from dsdbd.coordinator.reads.scatter_gather import WhenBehind
 from dsdbd.coordinator.writes import series_admission
 from dsdbd.coordinator.writes.remote_writer import BATCHES_PATH
 from dsdbd.errors import ForeignCluster, NodeRemoved
 from dsdbd.http.internal.backup import BackupHandlers
+from dsdbd.http.internal.late_writes import serve_reports
 from dsdbd.http.internal.losses import LossHandlers
 from dsdbd.http.internal.membership import MembershipHandlers
 from dsdbd.http.internal.metadata import MetadataHandlers
@@ -63,6 +65,7 @@ class NodeApi:
         self._transfer = TransferHandlers(services)
         self._repair = RepairHandlers(services)
         self._backup = BackupHandlers(services)
+        self._late_writes = functools.partial(serve_reports, services.late_writes)
         self._losses = LossHandlers(services)
 
     def node_routes(self) -> list[web.RouteDef]:
@@ -90,6 +93,7 @@ class NodeApi:
             web.post(series_admission.PATH, signed(points.check_series)),
             web.get("/internal/queries", signed(points.queries)),
             web.post("/internal/queries/{qid:[0-9]+}/kill", signed(points.kill_query)),
+            web.post(late_writes.PATH, signed(self._late_writes)),
             web.post("/internal/files", signed(transfer.list_files)),
             web.get(_FILES + "/{index:[0-9]{1,9}}", signed(transfer.read_file), allow_head=False),
             web.delete(_FILES, signed(transfer.close_files)),

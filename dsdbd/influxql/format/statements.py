@@ -229,6 +229,12 @@ def _(node: ast.CreateContinuousQuery) -> str:
 
 
 @to_text.register
+def _(node: ast.BackfillContinuousQuery) -> str:
+    times = f"FROM {to_text(node.start)}" + ("" if node.end is None else f" TO {to_text(node.end)}")
+    return f"BACKFILL CONTINUOUS QUERY {quote_identifier(node.name)} ON {quote_identifier(node.database)} {times}"
+
+
+@to_text.register
 def _(node: ast.DropContinuousQuery) -> str:
     return f"DROP CONTINUOUS QUERY {quote_identifier(node.name)} ON {quote_identifier(node.database)}"
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 from dsdbd.influxql.ast import (
     AlterMeasurement,
     AlterRetentionPolicy,
+    BackfillContinuousQuery,
     CreateContinuousQuery,
     CreateDatabase,
     CreateRetentionPolicy,
@@ -49,6 +50,7 @@ from dsdbd.influxql.ast import (
 )
 from dsdbd.influxql.durations import format_duration
 from dsdbd.influxql.parser.cursor import Cursor
+from dsdbd.influxql.parser.expressions import parse_expr
 from dsdbd.influxql.parser.lexer import Token
 from dsdbd.influxql.parser.select import (
     IntoClause,
@@ -405,6 +407,16 @@ def _resample(cursor: Cursor) -> tuple[int, int]:
     if not every_ns and not for_ns:
         raise cursor.expected(cursor.peek(), "EVERY", "FOR")
     return every_ns, for_ns
+
+
+def parse_backfill(cursor: Cursor) -> BackfillContinuousQuery:
+    """Parse a BACKFILL CONTINUOUS QUERY statement."""
+    name = cursor.identifier()
+    cursor.expect("ON")
+    database = cursor.identifier()
+    cursor.expect("FROM")
+    start = parse_expr(cursor)
+    return BackfillContinuousQuery(name, database, start, parse_expr(cursor) if cursor.accept("TO") else None)
 
 
 def parse_drop_continuous_query(cursor: Cursor) -> DropContinuousQuery:

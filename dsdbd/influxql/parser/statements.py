@@ -152,8 +152,9 @@ _STATEMENTS: Final[_KeywordTable] = {
     "SET": {"PASSWORD": {"FOR": ddl.parse_set_password}},
     "KILL": {"QUERY": ddl.parse_kill_query},
     "UNDROP": ddl.parse_undrop,
+    "BACKFILL": {"CONTINUOUS": {"QUERY": ddl.parse_backfill}},
 }
-_NOT_LISTED: Final = frozenset({"DROPPED", "UNDROP"})
+_NOT_LISTED: Final = frozenset({"BACKFILL", "DROPPED", "UNDROP"})
 """The statement keywords added after DSDB 0.1.0.
 
 Syntax errors omit them from the list of expected keywords, because clients compare error messages.

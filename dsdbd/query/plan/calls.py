@@ -40,7 +40,7 @@ def plan_aggregate(
     As in InfluxDB 1.x, only the tag arguments of ``top`` and ``bottom`` partition the points; field arguments do not.
     """
     last = call.args[-1] if len(call.args) > 1 else None
-    lead = sum(map(_lead_of, transforms))
+    lead = sum(map(lead_of, transforms))
     if name in TOP_BOTTOM:
         assert isinstance(last, ast.IntegerLiteral)
         refs = [ref_of(arg) for arg in call.args[1:-1] if isinstance(arg, ast.VarRef)]
@@ -57,7 +57,7 @@ def plan_aggregate(
     return check_input_type(CallPlan(name, ref, arg, transforms, seed=seed, lead=lead))
 
 
-def _lead_of(transform: Transform) -> int:
+def lead_of(transform: Transform) -> int:
     """Return how many values before the time range a transformation needs to produce its first result."""
     if transform.name in FORECASTS or transform.name == "cumulative_sum":
         return 0

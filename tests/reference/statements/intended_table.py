@@ -279,9 +279,10 @@ INTENDED: tuple[Intended, ...] = (
     Intended("`CREATE SUBSCRIPTION` with a port above 65535", proof=_SHOW),
     Intended("`CREATE CONTINUOUS QUERY … ON e` in a request for another database", proof=_CQ),
     Intended("Continuous queries after a restart", proof=_CQ),
+    Intended("Continuous queries and late points", proof="tests/live/services/test_continuous_query_corrections.py"),
     Intended(
         "`RESAMPLE EVERY` that is neither a divisor nor a multiple of the interval",
-        proof="tests/services/test_continuous_query_schedule.py",
+        proof="tests/coordinator/continuous/test_schedule.py",
     ),
     Intended(
         "`LIMIT` or `OFFSET` in a subquery with tags",

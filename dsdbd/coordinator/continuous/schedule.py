@@ -20,9 +20,10 @@ from dsdbd.influxql import ast, parse
 from dsdbd.influxql.constant_folding import join_conditions
 from dsdbd.influxql.where import split_condition
 from dsdbd.limits import MAX_CONTINUOUS_QUERY_WINDOWS
+from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
 from dsdbd.query.calendar_buckets import CalendarBuckets
 from dsdbd.query.plan.validation import group_by_time
-from dsdbd.query.time_zones import zone_offsets
+from dsdbd.query.time_zones import bucket_bounds, zone_offsets
 
 Zone = Callable[[int], int]
 """A function that returns a time zone's UTC offset at a given UTC time, both in nanoseconds."""
@@ -52,7 +53,26 @@ class Schedule(msgspec.Struct, frozen=True):
         """The length of the time range that each run of the continuous query selects."""
         return self.for_ns or max(self.interval_ns, self.run_interval_ns)
 
+    def window_start(self, time_ns: int, shift: int = 0) -> int:
+        """Return the start of the window that is ``shift`` windows after the window that contains a timestamp."""
+        if self.calendar is not None:
+            return self.calendar.start(self.calendar.number(time_ns) + shift)
+        found_ns = start_ns = self._floor(time_ns)
+        # Aim at the middle of the window, because daylight saving time changes the length of windows.
+        target_ns = start_ns + shift * self.interval_ns + self.interval_ns // 2
+        while shift and (found_ns - start_ns) * shift <= 0:
+            found_ns = self._floor(target_ns)
+            target_ns += self.interval_ns if shift > 0 else -self.interval_ns
+        return min(max(found_ns, MIN_TIME_NS), MAX_TIME_NS)
 
+    def _floor(self, time_ns: int) -> int:
+        if not self.zone or abs(time_ns) + 3 * self.interval_ns > _MAX_LOCAL_TIME_NS:
+            return time_ns - (time_ns - self.offset_ns) % self.interval_ns
+        return int(bucket_bounds(np.array([time_ns]), self.interval_ns, self.offset_ns, self.zone)[0][0])
+
+
+_MAX_LOCAL_TIME_NS = MAX_TIME_NS - 86_400 * 10**9
+"""Beyond this timestamp, the conversion to local time could overflow."""
 _CLOCK_JUMP_THRESHOLD_NS = 600 * 10**9
 _MAX_CATCH_UP_NS = 366 * 24 * 3600 * 10**9
 
@@ -141,7 +161,7 @@ def parse_query(text: str) -> ast.CreateContinuousQuery:
     return statements[0]
 
 
-def select_for_run(select: ast.Select, run: Run, now_ns: int) -> ast.Select:
+def select_for_range(select: ast.Select, start_ns: int, end_ns: int, now_ns: int) -> ast.Select:
     """Return a continuous query's SELECT with its time conditions replaced by the time range of one run.
 
     Raises RequestError.
@@ -150,8 +170,8 @@ def select_for_run(select: ast.Select, run: Run, now_ns: int) -> ast.Select:
     time = ast.VarRef("time")
     times: ast.Expr = ast.BinaryExpr(
         "AND",
-        ast.BinaryExpr(">=", time, ast.TimeLiteral(run.start_ns)),
-        ast.BinaryExpr("<", time, ast.TimeLiteral(run.end_ns)),
+        ast.BinaryExpr(">=", time, ast.TimeLiteral(start_ns)),
+        ast.BinaryExpr("<", time, ast.TimeLiteral(end_ns)),
     )
     if condition is not None:
         times = join_conditions("AND", ast.ParenExpr(condition), times)

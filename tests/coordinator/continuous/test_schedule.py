@@ -9,11 +9,19 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from dsdbd.coordinator.continuous.schedule import (
+    Run,
+    Schedule,
+    due_run,
+    is_far_from_last_run,
+    parse_query,
+    schedule_of,
+    select_for_range,
+)
 from dsdbd.errors import RequestError
 from dsdbd.influxql import parse, to_text
 from dsdbd.influxql.where import split_condition
 from dsdbd.limits import MAX_CONTINUOUS_QUERY_WINDOWS
-from dsdbd.services.continuous_query_schedule import Run, Schedule, due_run, parse_query, schedule_of, select_for_run
 
 SECOND_NS = 10**9
 MINUTE_NS = 60 * SECOND_NS
@@ -219,7 +227,36 @@ def test_non_continuous_query_is_rejected() -> None:
 )
 def test_run_time_range_replaces_where_time_range(where: str, left: str | None) -> None:
     (select,) = parse(f"SELECT mean(v) INTO m2 FROM m {where} GROUP BY time(1m)")
-    limited = select_for_run(select, Run(BEGIN_NS, BEGIN_NS + MINUTE_NS, 0), 0)
+    limited = select_for_range(select, BEGIN_NS, BEGIN_NS + MINUTE_NS, 0)
     condition, times = split_condition(limited.condition, 0)
     assert (None if condition is None else to_text(condition).strip("()")) == left
     assert (times.min_ns, times.max_ns) == (BEGIN_NS, BEGIN_NS + MINUTE_NS - 1)
+
+
+@pytest.mark.parametrize("resample", ["", "EVERY 1d", "EVERY 1w", "EVERY 45d", "FOR 63d"])
+def test_every_calendar_month_is_computed_after_it_ends(resample: str) -> None:
+    select = "SELECT sum(v) INTO n FROM m GROUP BY time(1mo) tz('Europe/Berlin')"
+    text = f"CREATE CONTINUOUS QUERY q ON d {resample and 'RESAMPLE ' + resample} BEGIN {select} END"
+    schedule = schedule_of(parse_query(text), 0)
+    edges = [at(f"2024-{month:02}-01T00:00:00+0{2 if 4 <= month <= 10 else 1}:00") for month in range(1, 13)]
+    runs = looks(schedule, list(range(edges[0] + HOUR_NS, edges[-1] + 1200 * HOUR_NS, HOUR_NS)))
+    for start_ns, end_ns in pairwise(edges):
+        assert any(run.start_ns <= start_ns and end_ns <= min(run.end_ns, now_ns) for now_ns, run in runs)
+    assert {edge for run in selected(runs) for edge in run if edges[0] <= edge <= edges[-1]} <= set(edges)
+    assert not any(is_far_from_last_run(schedule, last.last_run_ns, now) for (_, last), (now, _) in pairwise(runs))
+    if not resample:
+        assert selected(runs)[:11] == list(pairwise(edges))
+    if resample == "FOR 63d":
+        assert (edges[6], edges[8]) in selected(runs)
+    if resample == "EVERY 1d":
+        assert selected(runs).count((edges[1], edges[2])) == 29
+
+
+@pytest.mark.parametrize("zone", ["Europe/Berlin", "America/Asuncion", "America/Havana", "Australia/Lord_Howe"])
+def test_window_start_visits_every_local_day(zone: str) -> None:
+    schedule = Schedule(24 * HOUR_NS, zone=zone)
+    noon_ns = at("2023-01-01T09:00:00+00:00")
+    days = [schedule.window_start(noon_ns + day * 24 * HOUR_NS) for day in range(365)]
+    assert [schedule.window_start(days[0], shift) for shift in range(365)] == days
+    assert [schedule.window_start(day, 1) for day in days[:-1]] == days[1:]
+    assert [schedule.window_start(day, -1) for day in days[1:]] == days[:-1]

@@ -1,0 +1,187 @@
+"""Analyzes what stored continuous queries read and write, and whether their windows can be computed again."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from functools import lru_cache
+from typing import TYPE_CHECKING, TypeAlias
+
+import msgspec
+from msgspec.structs import astuple, replace
+
+from dsdbd.coordinator.continuous.schedule import Schedule, parse_query, schedule_of
+from dsdbd.errors import RequestError
+from dsdbd.influxql import ast
+from dsdbd.query import select_measurements
+from dsdbd.query.functions.transforms import FORECASTS, INDICATORS, TRANSFORMS
+from dsdbd.query.plan.calls import lead_of, plan_transform
+from dsdbd.query.plan.select_list import column_names, simplify_select
+from dsdbd.query.plan.validation import group_by_time
+
+if TYPE_CHECKING:
+    from dsdbd.meta.state import MetaState
+
+QueryKey: TypeAlias = tuple[str, str]
+"""The database and the name of a continuous query."""
+_RANGE_DEPENDENT_CALLS = FORECASTS | INDICATORS | {"cumulative_sum", "integral"}
+_POINT_TIME_CALLS = frozenset({"top", "bottom", "sample"})
+
+
+class Definition(msgspec.Struct, frozen=True):
+    """A continuous query that has GROUP BY time.
+
+    Attributes:
+        sources: The measurements that the query and its subqueries read.
+        read_fields: The names that the query refers to, or None if it selects fields with a wildcard or a regex.
+        written_fields: The fields that the query writes, or None if they depend on the schema.
+        earlier_windows: The number of preceding windows that the result of a window depends on.
+        later_windows: The number of following windows that the result depends on, with ORDER BY time DESC.
+        is_range_dependent: True if the result of a window changes when it is computed together with other windows.
+        keeps_point_times: True if results have the timestamps of selected points, so that a different result would be
+            stored next to the previous result instead of replacing it.
+        problem: The reason why past windows cannot be computed, or "" if they can.
+    """
+
+    text: str
+    statement: ast.CreateContinuousQuery
+    schedule: Schedule
+    sources: tuple[ast.Measurement, ...]
+    target: ast.Measurement
+    read_fields: frozenset[str] | None
+    written_fields: frozenset[str] | None
+    earlier_windows: int
+    later_windows: int
+    is_range_dependent: bool
+    keeps_point_times: bool
+    problem: str
+
+    @property
+    def is_correctable(self) -> bool:
+        """True if windows that receive late points are recomputed automatically."""
+        return not self.problem and not self.keeps_point_times
+
+
+def definitions(state: MetaState) -> Mapping[QueryKey, Definition]:
+    """Return the runnable continuous queries in execution order. The same object is returned until they change."""
+    return _analyze_all(
+        tuple(
+            (database.name, query.name, query.query)
+            for database in state.databases.values()
+            for query in database.continuous_queries.values()
+        )
+    )
+
+
+def policy_key(measurement: ast.Measurement) -> tuple[str, str]:
+    """Return the database and the retention policy of a fully qualified measurement."""
+    return measurement.database or "", measurement.retention_policy or ""
+
+
+@lru_cache(maxsize=2)
+def _analyze_all(queries: tuple[tuple[str, str, str], ...]) -> Mapping[QueryKey, Definition]:
+    found = {(database, name): one for database, name, text in queries if (one := _analyze(text)) is not None}
+    by_source: dict[tuple[str, str], list[QueryKey]] = {}
+    for key, one in found.items():
+        for place in set(map(policy_key, one.sources)):
+            by_source.setdefault(place, []).append(key)
+    readers = {
+        key: [other for other in by_source.get(policy_key(one.target), ()) if _feeds(one, found[other])]
+        for key, one in found.items()
+    }
+    problem = "it reads its own results, directly or through other continuous queries"
+    return {key: replace(one, problem=problem) if _is_in_cycle(key, readers) else one for key, one in found.items()}
+
+
+@lru_cache(maxsize=1024)
+def _analyze(text: str) -> Definition | None:
+    try:
+        statement = parse_query(text)
+        schedule = schedule_of(statement, 0)
+    except RequestError:
+        return None
+    select = simplify_select(statement.source)
+    if schedule is None or select.target is None:
+        return None
+    nodes = list(_walk(select))
+    selects = [node for node in nodes if isinstance(node, ast.Select)]
+    calls = {node.name for node in nodes if isinstance(node, ast.Call)}
+    has_wildcard = any(
+        isinstance(node, ast.Wildcard | ast.RegexLiteral) for one in selects for node in _walk(one.fields)
+    )
+    names = frozenset(node.name for node in nodes if isinstance(node, ast.VarRef | ast.Distinct))
+    # Each run replaces the time conditions of the outermost statement.
+    uses_now = any(node in (ast.Call("now"), ast.Call("today")) for node in _walk(replace(select, condition=None)))
+    lead = _lead_windows(select, schedule.interval_ns)
+    return Definition(
+        text,
+        statement,
+        schedule,
+        sources=tuple(source for one in selects for source in one.sources if isinstance(source, ast.Measurement)),
+        target=select.target,
+        read_fields=None if has_wildcard else names,
+        written_fields=None if has_wildcard else frozenset(column_names(select.fields)),
+        earlier_windows=lead if select.ascending else 0,
+        later_windows=0 if select.ascending else lead,
+        is_range_dependent=bool(calls & _RANGE_DEPENDENT_CALLS)
+        or any(one.limit or one.offset or one.slimit or one.soffset for one in selects),
+        keeps_point_times=any(
+            type(node) is ast.Call and node.name in _POINT_TIME_CALLS for node in _walk(select.fields)
+        ),
+        problem="it uses now() or today() in a subquery or in GROUP BY time" if uses_now else "",
+    )
+
+
+def _children(node: object) -> Sequence[object]:
+    if isinstance(node, msgspec.Struct):
+        return astuple(node)
+    return node if isinstance(node, tuple) else ()
+
+
+def _walk(root: object) -> Iterator[object]:
+    """Yield every node of a syntax tree."""
+    stack = [root]
+    while stack:
+        node = stack.pop()
+        yield node
+        stack += _children(node)
+
+
+def _lead_windows(select: ast.Select, window_ns: int, inherited_ns: int = 0) -> int:
+    """Return the number of extra windows that the transformations of a statement and its subqueries read."""
+    try:
+        interval_ns = group_by_time(select.dimensions, 0).interval_ns or inherited_ns
+    except RequestError:
+        return 0  # The query fails when it runs.
+    own = -(-_lead_buckets(select.fields) * interval_ns // window_ns)
+    inner = [source.statement for source in select.sources if isinstance(source, ast.SubQuery)]
+    return own + max((_lead_windows(one, window_ns, interval_ns) for one in inner), default=0)
+
+
+def _lead_buckets(node: object) -> int:
+    own = lead_of(plan_transform(node)) if isinstance(node, ast.Call) and node.name in TRANSFORMS else 0
+    return max(own, 0) + max(map(_lead_buckets, _children(node)), default=0)
+
+
+def _feeds(writer: Definition, reader: Definition) -> bool:
+    """Return True if one query may read the results of another query."""
+    if writer.written_fields and reader.read_fields and writer.written_fields.isdisjoint(reader.read_fields):
+        return False
+    written = writer.sources if writer.target.is_back_reference else (writer.target,)
+    read = [source for source in reader.sources if policy_key(source) == policy_key(writer.target)]
+    return any(_may_overlap(one, other) for one in written for other in read)
+
+
+def _may_overlap(one: ast.Measurement, other: ast.Measurement) -> bool:
+    if one.regex is None and other.regex is None:
+        return one.name == other.name
+    pattern, named = (other, one) if one.regex is None else (one, other)
+    return named.regex is not None or bool(select_measurements([pattern], [named.name]))
+
+
+def _is_in_cycle(key: QueryKey, readers: Mapping[QueryKey, Sequence[QueryKey]]) -> bool:
+    reached: set[QueryKey] = set()
+    frontier = {key}
+    while frontier and key not in reached:
+        frontier = {reader for one in frontier for reader in readers[one]} - reached
+        reached |= frontier
+    return key in reached

@@ -1,0 +1,139 @@
+"""Finds the points of a write that belong to windows that a continuous query may already have computed."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from functools import cache, lru_cache
+from typing import TYPE_CHECKING, NamedTuple
+
+import msgspec
+import numpy as np
+import re2
+
+from dsdbd.coordinator.continuous.definition import Definition, QueryKey, definitions, policy_key
+from dsdbd.coordinator.continuous.schedule import Schedule
+from dsdbd.errors import NotFound
+from dsdbd.meta.state import lookups
+from dsdbd.model.field_type import field_of
+from dsdbd.model.point_sets import times_of
+from dsdbd.model.samples import Samples
+
+if TYPE_CHECKING:
+    from dsdbd.influxql import ast
+    from dsdbd.meta.state import MetaState
+    from dsdbd.model.columns import Int64s, Points
+
+_REFRESH_NS = 10**9
+_CLOCK_MARGIN_NS = 3 * 10**9
+"""A window is treated as computed this long before its end, because the leader's clock may be ahead."""
+_MAX_CACHED_MATCHES = 16_384
+
+
+class LatePoints(NamedTuple):
+    """The timestamps of the points that are late for one query, and the query's GROUP BY time interval."""
+
+    query: QueryKey
+    interval_ns: int
+    times_ns: Int64s
+
+
+class _Watch(msgspec.Struct, frozen=True, eq=False):
+    """A query for which source points with ``start_ns`` <= time < ``end_ns`` are late."""
+
+    query: QueryKey
+    definition: Definition
+    start_ns: int
+    end_ns: int
+
+
+class _WatchedPolicy(msgspec.Struct):
+    """The queries that read one retention policy, by measurement name and by regex, and their latest ``end_ns``."""
+
+    end_ns: int = 0
+    by_name: dict[str, list[_Watch]] = {}
+    by_pattern: dict[str, list[_Watch]] = {}
+
+    def readers(self, measurement: str) -> list[_Watch]:
+        found = self.by_name.get(measurement, [])
+        for pattern, watches in self.by_pattern.items():
+            if _matches(pattern, measurement):
+                found = found + watches
+        return found
+
+
+class LatenessDetector:
+    """Checks writes against all continuous queries. A punctual write costs one pass over its timestamps.
+
+    The class is not thread-safe.
+    """
+
+    def __init__(self, horizon_ns: int) -> None:
+        self._horizon_ns = horizon_ns
+        self._policies: dict[tuple[str, str], _WatchedPolicy] = {}
+        self._databases: object = None
+        self._refreshed_ns = 0
+
+    def find(
+        self, state: MetaState, now_ns: int, stored_as: tuple[str, str], points: Sequence[Points]
+    ) -> list[LatePoints]:
+        """Return the late points of a batch. ``stored_as`` is the database and retention policy of its shard key."""
+        if state.databases is not self._databases or not 0 <= now_ns - self._refreshed_ns < _REFRESH_NS:
+            self._refresh(state, now_ns)
+        policy = self._policies.get(stored_as)
+        if policy is None or not len(times := times_of(points)) or times.item(times.argmin()) >= policy.end_ns:
+            return []
+        found = []
+        for watch, read in _read_times(policy, points).items():
+            late = read[(read >= watch.start_ns) & (read < watch.end_ns)]
+            if len(late):
+                found.append(LatePoints(watch.query, watch.definition.schedule.interval_ns, late))
+        return found
+
+    def _refresh(self, state: MetaState, now_ns: int) -> None:
+        self._policies, self._databases, self._refreshed_ns = {}, state.databases, now_ns
+        window_start = cache(Schedule.window_start)  # Most queries share a few schedules.
+        for (database, name), definition in definitions(state).items():
+            if not definition.is_correctable:
+                continue
+            last_run_ns = state.databases[database].continuous_queries[name].last_run_ns or 0
+            computed_ns = max(now_ns + _REFRESH_NS + _CLOCK_MARGIN_NS, last_run_ns)
+            start_ns = window_start(definition.schedule, now_ns - self._horizon_ns)
+            watch = _Watch((database, name), definition, start_ns, window_start(definition.schedule, computed_ns))
+            for source in definition.sources:
+                self._add(state, source, watch)
+
+    def _add(self, state: MetaState, source: ast.Measurement, watch: _Watch) -> None:
+        try:
+            stored_as = lookups.policy(state, *policy_key(source)).stored_as or policy_key(source)
+        except NotFound:
+            return
+        policy = self._policies.setdefault(stored_as, _WatchedPolicy())
+        policy.end_ns = max(policy.end_ns, watch.end_ns)
+        if source.regex is None:
+            policy.by_name.setdefault(source.name, []).append(watch)
+        else:
+            policy.by_pattern.setdefault(source.regex.pattern, []).append(watch)
+
+
+def _read_times(policy: _WatchedPolicy, points: Sequence[Points]) -> dict[_Watch, Int64s]:
+    """Return the timestamps of the points that each query reads."""
+    indexes: dict[_Watch, list[int]] = {}
+    if type(points) is Samples:
+        for index, (measurement, key, _) in enumerate(points.fields):
+            for watch in policy.readers(measurement):
+                if (fields := watch.definition.read_fields) is None or field_of(key) in fields:
+                    indexes.setdefault(watch, []).append(index)
+        return {
+            watch: points.time_ns[np.bincount(read, minlength=len(points.fields))[points.field_of] > 0]
+            for watch, read in indexes.items()
+        }
+    for index, part in enumerate(points):
+        for watch in policy.readers(part.measurement):
+            if (fields := watch.definition.read_fields) is None or not fields.isdisjoint(map(field_of, part.fields)):
+                indexes.setdefault(watch, []).append(index)
+    return {watch: times_of([points[index] for index in read]) for watch, read in indexes.items()}
+
+
+@lru_cache(maxsize=_MAX_CACHED_MATCHES)
+def _matches(pattern: str, measurement: str) -> bool:
+    return re2.search(pattern, measurement) is not None

@@ -1,0 +1,91 @@
+"""BACKFILL CONTINUOUS QUERY: runs a stored continuous query over past windows, in steps of bounded size."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import TYPE_CHECKING
+from zoneinfo import ZoneInfo
+
+from dsdbd.coordinator.continuous.definition import Definition, definitions
+from dsdbd.coordinator.continuous.recomputation import Recomputation
+from dsdbd.coordinator.continuous.schedule import select_for_range
+from dsdbd.coordinator.statements.calendar_support import check_calendar_support
+from dsdbd.coordinator.statements.select_into import SelectInto
+from dsdbd.errors import DSDBError, Forbidden, NotFound, RequestError
+from dsdbd.influxql.privileges import required_privileges
+from dsdbd.influxql.where import time_value
+from dsdbd.meta.show_tables import time_text
+from dsdbd.meta.state import Privilege, lookups
+from dsdbd.query.select_limits import PointBudget
+
+if TYPE_CHECKING:
+    from dsdbd.coordinator.continuous.time_ranges import Range
+    from dsdbd.coordinator.statements.context import StatementContext
+    from dsdbd.influxql import ast
+
+
+async def backfill(statement: ast.BackfillContinuousQuery, context: StatementContext) -> int:
+    """Compute the finished windows that overlap the statement's time range, and return the number of points written.
+
+    Raises Forbidden, or the errors of ``SelectInto.run``. The results of completed steps remain stored.
+    """
+    node, cancelled, options = context.node, context.cancelled, context.cancelled.options
+    definition = _definition(statement, context)
+    work = Recomputation(definition, [_windows(statement, definition, context.now_ns)])
+    into = SelectInto(node, context.services.reader, context.services.writer)
+    options.stores_result, total = True, 0
+    while (step := work.next_step(node.metadata.state, node.clock.now_ns())) is not None:
+        await asyncio.sleep(0)  # A step without points may never yield to the event loop.
+        cancelled.check()
+        cancelled.points, options.repaired = PointBudget(), {}
+        select = select_for_range(definition.statement.source, *step, context.now_ns)
+        try:
+            written = await into.run(select, database=statement.database, now_ns=context.now_ns, cancelled=cancelled)
+        except DSDBError as error:
+            if not work.retry_smaller(error):
+                raise
+        else:
+            work.complete(step, written)
+            total += written
+    if work.skipped:
+        warning = (
+            f"windows between {time_text(work.skipped[0][0])} and {time_text(work.skipped[-1][1])} were skipped, "
+            "because the source or the target has expired or has been downsampled there; existing results are unchanged"
+        )
+        options.warning = "; ".join(filter(None, (options.warning, warning)))
+    return total
+
+
+def _definition(statement: ast.BackfillContinuousQuery, context: StatementContext) -> Definition:
+    """Return the query to backfill, after checking that it can run and that the user could have created it."""
+    state, name = context.node.metadata.state, statement.name
+    if name not in lookups.database(state, statement.database).continuous_queries:
+        raise NotFound(f"continuous query not found: {name}; list the queries with SHOW CONTINUOUS QUERIES")
+    definition = definitions(state).get((statement.database, name))
+    if definition is None:
+        raise RequestError(f"continuous query {name} cannot be backfilled, because it has no valid GROUP BY time")
+    if context.user is not None and not all(
+        lookups.has_privilege(state, context.user, one.database or statement.database, Privilege[one.privilege.name])
+        for one in required_privileges(definition.statement)
+    ):
+        raise Forbidden(
+            f"{context.user} not authorized to backfill continuous query {name}, requires READ on the databases that "
+            "it reads and WRITE on the database that it writes"
+        )
+    if definition.problem:
+        raise RequestError(
+            f"continuous query {name} cannot be backfilled, because {definition.problem}, so past windows would get "
+            "incorrect results"
+        )
+    check_calendar_support(state, definition.statement.source)
+    return definition
+
+
+def _windows(statement: ast.BackfillContinuousQuery, definition: Definition, now_ns: int) -> Range:
+    schedule = definition.schedule
+    zone = ZoneInfo(schedule.zone) if schedule.zone else None
+    start_ns = time_value(statement.start, now_ns, zone)
+    end_ns = now_ns if statement.end is None else time_value(statement.end, now_ns, zone)
+    if start_ns >= end_ns:
+        raise RequestError("the time range of the backfill is empty: FROM must be before TO, which defaults to now()")
+    return schedule.window_start(start_ns), min(schedule.window_start(end_ns - 1, 1), schedule.window_start(now_ns))
