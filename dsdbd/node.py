@@ -41,6 +41,7 @@ from dsdbd.coordinator.metrics.node_metrics import NodeMetrics
 from dsdbd.coordinator.reads.replica_health import ReplicaHealth
 from dsdbd.coordinator.reads.running_queries import RunningQueries
 from dsdbd.coordinator.reads.select_executor import SelectExecutor
+from dsdbd.coordinator.schema_changes.service import SchemaChanges
 from dsdbd.coordinator.services import Services
 from dsdbd.coordinator.writes.deletes import Deleter
 from dsdbd.coordinator.writes.field_types import FieldTypes
@@ -64,6 +65,7 @@ from dsdbd.replication.transfer.shard_cleanup import ShardCleanup
 from dsdbd.services.auth_requirement import watch_authentication
 from dsdbd.services.backups import Backups
 from dsdbd.services.continuous_queries import ContinuousQueries
+from dsdbd.services.downsampling import Downsampling
 from dsdbd.services.dropped_cleanup import DroppedCleanup
 from dsdbd.services.leader_job import transfer_leadership_on_shutdown
 from dsdbd.services.monitor import Monitor
@@ -151,6 +153,7 @@ def create_services(node: LocalNode, marks: DiskMarks, forward: Forward | None =
         writer=writer,
         late_writes=LateWrites(node),
         deleter=deleter,
+        schema_changes=SchemaChanges(node, detector, handoff, repair, reader, replicas, writer, deleter, field_types),
         reader=reader,
         queries=queries,
         health=health,
@@ -167,6 +170,7 @@ def leader_jobs(services: Services) -> list[LeaderJob]:
     jobs: list[LeaderJob] = [
         ReplicationFactor(node, storage, detector, services.repair),
         DroppedCleanup(node, storage, detector),
+        Downsampling(node, detector),
         Votes(node, detector, services.voters),
         Removals(node, detector, services.membership),
     ]
@@ -277,6 +281,7 @@ async def _run_member(services: Services, network: Network, applications: Applic
             services.membership.sweep(),
             services.cluster_files.run(),
             services.late_writes.run(),
+            services.schema_changes.run(),
             RemovalWatch(node, services.detector, services.own_vote).run(),
             ShardCleanup(node, services.storage, services.detector).run(),
             OlderCopies(node, services.storage, services.detector, services.transfer.wake).run(),

@@ -25,6 +25,7 @@ if TYPE_CHECKING:
     from dsdbd.coordinator.metrics.node_metrics import NodeMetrics
     from dsdbd.coordinator.reads.running_queries import RunningQueries
     from dsdbd.coordinator.reads.select_executor import SelectExecutor
+    from dsdbd.coordinator.schema_changes.service import SchemaChanges
     from dsdbd.coordinator.writes.deletes import Deleter
     from dsdbd.coordinator.writes.points_writer import PointsWriter
     from dsdbd.replication.handoff.service import HintedHandoff
@@ -54,6 +55,7 @@ class Services(msgspec.Struct, frozen=True):
     writer: PointsWriter
     late_writes: LateWrites
     deleter: Deleter
+    schema_changes: SchemaChanges
     reader: SelectExecutor
     queries: RunningQueries
     health: HealthChecks

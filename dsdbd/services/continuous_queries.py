@@ -14,7 +14,7 @@ import structlog
 from dsdbd.cluster.clocks.agreed_time import CLOCK_SETTLE_S, StableClock
 from dsdbd.cluster.load.backoff import Backoff
 from dsdbd.cluster.statistics import StatisticsRow
-from dsdbd.coordinator.continuous.definition import definitions
+from dsdbd.coordinator.continuous.definition import check_no_schema_change, definitions
 from dsdbd.coordinator.continuous.recomputation import unsafe_windows
 from dsdbd.coordinator.continuous.schedule import (
     Run,
@@ -290,6 +290,7 @@ class ContinuousQueries(LeaderJob):
         now_ns = node.clock.now_ns()
         select = select_for_range(due.statement.source, due.run.start_ns, due.run.end_ns, now_ns)
         check_calendar_support(node.metadata.state, select)
+        check_no_schema_change(node.metadata.state, select)
         running = queries.begin(
             lambda: due.text,
             due.database,
@@ -305,6 +306,7 @@ class ContinuousQueries(LeaderJob):
             if timer is not None:
                 timer.cancel()
             queries.end(running, node.clock.monotonic_s(), node.clock.now_ns())
+        check_no_schema_change(node.metadata.state, select)  # It may have started during the run.
         if reason := cancelled.options.unverified:
             log.warning("continuous query result may be out of date", **_log_fields(due), reason=reason)
         return written

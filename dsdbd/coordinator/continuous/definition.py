@@ -10,7 +10,7 @@ import msgspec
 from msgspec.structs import astuple, replace
 
 from dsdbd.coordinator.continuous.schedule import Schedule, parse_query, schedule_of
-from dsdbd.errors import RequestError
+from dsdbd.errors import RequestError, Unavailable
 from dsdbd.influxql import ast
 from dsdbd.query import select_measurements
 from dsdbd.query.functions.transforms import FORECASTS, INDICATORS, TRANSFORMS
@@ -75,6 +75,17 @@ def definitions(state: MetaState) -> Mapping[QueryKey, Definition]:
 def policy_key(measurement: ast.Measurement) -> tuple[str, str]:
     """Return the database and the retention policy of a fully qualified measurement."""
     return measurement.database or "", measurement.retention_policy or ""
+
+
+def check_no_schema_change(state: MetaState, select: ast.Select) -> None:
+    """Raise Unavailable while ALTER MEASUREMENT rewrites a source, because a query could count its points twice."""
+    for source in select.sources:
+        if isinstance(source, ast.SubQuery):
+            check_no_schema_change(state, source.statement)
+        elif (database := state.databases.get(source.database or "")) is not None:
+            changing = [name for change in database.schema_changes for name in change.measurements]
+            if changing and (names := select_measurements([source], changing)):
+                raise Unavailable(f'ALTER MEASUREMENT is changing "{names[0]}"; retry when it has finished')
 
 
 @lru_cache(maxsize=2)

@@ -50,6 +50,8 @@ class _WatchedPolicy(msgspec.Struct):
     """The queries that read one retention policy, by measurement name and by regex, and their latest ``end_ns``."""
 
     end_ns: int = 0
+    rewrite_versions: list[int] = []
+    """The write versions of the running ALTER MEASUREMENT statements."""
     by_name: dict[str, list[_Watch]] = {}
     by_pattern: dict[str, list[_Watch]] = {}
 
@@ -82,6 +84,13 @@ class LatenessDetector:
         policy = self._policies.get(stored_as)
         if policy is None or not len(times := times_of(points)) or times.item(times.argmin()) >= policy.end_ns:
             return []
+        if policy.rewrite_versions and type(points) is not Samples:
+            # ALTER MEASUREMENT adds no data, and a correction would store results under both the old and the new tags.
+            points = [
+                part
+                for part in points
+                if part.versions is None or not np.isin(part.versions, policy.rewrite_versions).all()
+            ]
         found = []
         for watch, read in _read_times(policy, points).items():
             late = read[(read >= watch.start_ns) & (read < watch.end_ns)]
@@ -108,6 +117,7 @@ class LatenessDetector:
         except NotFound:
             return
         policy = self._policies.setdefault(stored_as, _WatchedPolicy())
+        policy.rewrite_versions += [change.version for change in state.databases[source.database or ""].schema_changes]
         policy.end_ns = max(policy.end_ns, watch.end_ns)
         if source.regex is None:
             policy.by_name.setdefault(source.name, []).append(watch)

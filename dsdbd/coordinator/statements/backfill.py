@@ -6,7 +6,7 @@ import asyncio
 from typing import TYPE_CHECKING
 from zoneinfo import ZoneInfo
 
-from dsdbd.coordinator.continuous.definition import Definition, definitions
+from dsdbd.coordinator.continuous.definition import Definition, check_no_schema_change, definitions
 from dsdbd.coordinator.continuous.recomputation import Recomputation
 from dsdbd.coordinator.continuous.schedule import select_for_range
 from dsdbd.coordinator.statements.calendar_support import check_calendar_support
@@ -39,12 +39,14 @@ async def backfill(statement: ast.BackfillContinuousQuery, context: StatementCon
         cancelled.check()
         cancelled.points, options.repaired = PointBudget(), {}
         select = select_for_range(definition.statement.source, *step, context.now_ns)
+        check_no_schema_change(node.metadata.state, select)
         try:
             written = await into.run(select, database=statement.database, now_ns=context.now_ns, cancelled=cancelled)
         except DSDBError as error:
             if not work.retry_smaller(error):
                 raise
         else:
+            check_no_schema_change(node.metadata.state, select)
             work.complete(step, written)
             total += written
     if work.skipped:

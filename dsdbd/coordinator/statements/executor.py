@@ -6,12 +6,13 @@ from collections.abc import AsyncGenerator, Iterator
 from typing import TYPE_CHECKING, TypeAlias
 
 from dsdbd.coordinator.reads.explain import explain
-from dsdbd.coordinator.statements.alter_measurement import alter_measurement
+from dsdbd.coordinator.schema_changes.edits import Alteration
 from dsdbd.coordinator.statements.backfill import backfill
 from dsdbd.coordinator.statements.calendar_support import check_calendar_support
 from dsdbd.coordinator.statements.context import StatementContext, rows_of
 from dsdbd.coordinator.statements.continuous_queries import with_full_names
 from dsdbd.coordinator.statements.ddl import CHANGES, change
+from dsdbd.coordinator.statements.explain_downsampling import explain_downsampling
 from dsdbd.coordinator.statements.select_into import SelectInto, default_policy, qualified_select, written_rows
 from dsdbd.coordinator.statements.show_queries import kill_query, show_queries
 from dsdbd.coordinator.statements.show_repairs import show_repairs
@@ -30,7 +31,7 @@ if TYPE_CHECKING:
     from dsdbd.meta.state import MetaState
 
 
-POST_ONLY = (*CHANGES, *UNDROPS, ast.BackfillContinuousQuery, ast.DropSeries, ast.DropMeasurement, ast.AlterMeasurement)
+POST_ONLY = (*CHANGES, *UNDROPS, ast.BackfillContinuousQuery, ast.DropSeries, ast.DropMeasurement, Alteration)
 """Statements that trigger a "use POST" warning when sent with GET. As in InfluxDB 1.x, DELETE is not included."""
 Series: TypeAlias = Iterator[SeriesRows | SeriesBlock] | AsyncGenerator[ResultPart, None]
 
@@ -53,18 +54,21 @@ async def execute(statement: ast.Statement, context: StatementContext) -> Series
         await change(statement, context)
         return iter(())
     if isinstance(statement, UNDROPS):
-        return iter(await undrop(statement, context))
+        with context.services.deleter.in_flight.track():
+            return iter(await undrop(statement, context))
     if isinstance(statement, ast.Delete | ast.DropSeries):
         await context.services.deleter.delete(context.database, statement, context.now_ns, cancelled=context.cancelled)
         return iter(())
     if isinstance(statement, ast.DropMeasurement):
         await context.services.deleter.drop_measurement(context.database, statement.name)
         return iter(())
-    if isinstance(statement, ast.AlterMeasurement):
-        await alter_measurement(statement, context)
+    if isinstance(statement, Alteration):
+        await context.services.schema_changes.alter(context.database_or(None), statement, context.cancelled)
         return iter(())
     if isinstance(statement, ast.Explain):
         return iter([await _explain(statement, context)])
+    if isinstance(statement, ast.ExplainDownsampling):
+        return iter(await explain_downsampling(statement, context))
     if isinstance(statement, ast_show.ShowQueries):
         return iter([await show_queries(context.node, context.services.queries, context.user)])
     if isinstance(statement, ast_show.ShowRepairs):

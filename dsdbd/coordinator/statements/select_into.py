@@ -19,7 +19,6 @@ from dsdbd.limits import INTO_ROWS, MAX_KEY_BYTES
 from dsdbd.meta.state import lookups
 from dsdbd.model.columns import Bools, Column, Int32s, Points
 from dsdbd.model.field_type import FieldType, has_changed_types
-from dsdbd.model.metric_storage import NAME_LABEL
 from dsdbd.model.series import Series
 from dsdbd.query import SeriesBlock, SeriesRows
 from dsdbd.query.functions.selectors import TOP_BOTTOM
@@ -42,9 +41,7 @@ class SelectInto(msgspec.Struct, frozen=True):
     """Executes SELECT INTO statements.
 
     ``consistency`` is the consistency level of the writes. If ``refused`` is set, it collects the points that cannot be
-    stored; otherwise such points fail the statement. If ``as_of`` is set, the points are written with that version, as
-    if they had been written earlier, and the statement fails unless every point is stored. If ``renames_metric`` is
-    set, a ``__name__`` tag that holds the name of the source measurement gets the name of the target measurement.
+    stored; otherwise such points fail the statement.
     """
 
     node: LocalNode
@@ -52,8 +49,6 @@ class SelectInto(msgspec.Struct, frozen=True):
     writes: PointsWriter
     consistency: Consistency | None = None
     refused: list[DroppedPoints] | None = None
-    as_of: int | None = None
-    renames_metric: bool = False
 
     async def run(
         self,
@@ -125,22 +120,14 @@ class SelectInto(msgspec.Struct, frozen=True):
             async for part in parts:
                 for block in part.series:
                     assert isinstance(block, SeriesBlock)
-                    pieces = points_of(block, target.name, tags, renames_metric=self.renames_metric)
-                    before = written
+                    pieces = points_of(block, target.name, tags)
                     while points := await cancelled.guard(self.reads.work(next, pieces, None)):
                         await self._store(target, points)
                         written += sum(map(len, points))
-                    if self.as_of is not None and written - before < len(block):
-                        raise RequestError(
-                            f"{before + len(block) - written} of the points cannot be stored in the target measurement"
-                        )
         return written
 
     async def _store(self, target: ast.Measurement, points: list[Points]) -> None:
         database, policy = target.database or "", target.retention_policy or ""
-        if self.as_of is not None:
-            await self.writes.rewrite(database=database, policy=policy, points=points, version=self.as_of)
-            return
         dropped = await self.writes.write(database=database, policy=policy, points=points, consistency=self.consistency)
         if self.refused is not None:
             self.refused.extend(dropped)
@@ -232,14 +219,14 @@ def selector_tags(statement: ast.Select) -> tuple[str, ...]:
 
 
 def points_of(
-    block: SeriesBlock, name: str, tags: Sequence[str] = (), most_rows: int = INTO_ROWS, *, renames_metric: bool = False
+    block: SeriesBlock, name: str, tags: Sequence[str] = (), most_rows: int = INTO_ROWS
 ) -> Iterator[list[Points]]:
     """Convert a result block to points, yielding at most ``most_rows`` rows at a time.
 
     ``name`` is the target measurement, or empty to keep each series' measurement. GROUP BY tags and the columns listed
     in ``tags`` become tags, and all other columns become fields. As in InfluxDB 1.x, a row is skipped if it has no
     value, has an infinite value, or has a series key that is too long. Raises RequestError if the time column was
-    renamed. See ``SelectInto`` for ``renames_metric``.
+    renamed.
     """
     if block.columns[0] != TIME:
         raise RequestError("error finding time index in result")
@@ -251,7 +238,7 @@ def points_of(
             np.arange(last - first + 1, dtype=np.int32),
             np.diff(np.clip(np.append(block.starts[first : last + 1], ends[last]), start, stop)),
         )
-        series = [_series(block, number, name, renames_metric) for number in range(first, last + 1)]
+        series = [_series(block, number, name) for number in range(first, last + 1)]
         times, *values = slice_columns(block.data, start, stop)
         columns = dict(zip(block.columns[1:], values, strict=True))
         for tag in tags:
@@ -264,10 +251,8 @@ def points_of(
             yield found
 
 
-def _series(block: SeriesBlock, number: int, name: str, renames_metric: bool) -> Series:
+def _series(block: SeriesBlock, number: int, name: str) -> Series:
     measurement, tags = block.name_and_tags(number)
-    if renames_metric and tags and tags.get(NAME_LABEL) == measurement:
-        tags = {**tags, NAME_LABEL: name}
     return Series(name or measurement, tuple(sorted((key, text) for key, text in (tags or {}).items() if text)))
 
 

@@ -14,11 +14,14 @@ from dsdbd.cluster.membership.renaming import announcement
 from dsdbd.cluster.rpc import signing
 from dsdbd.cluster.secrets import invitations, keyring
 from dsdbd.coordinator.continuous import late_writes
+from dsdbd.coordinator.downsampling.requests import PATH as DOWNSAMPLE_PATH
 from dsdbd.coordinator.reads.scatter_gather import WhenBehind
+from dsdbd.coordinator.schema_changes.fence import FENCE_PATH
 from dsdbd.coordinator.writes import series_admission
 from dsdbd.coordinator.writes.remote_writer import BATCHES_PATH
 from dsdbd.errors import ForeignCluster, NodeRemoved
 from dsdbd.http.internal.backup import BackupHandlers
+from dsdbd.http.internal.fence import serve_fence
 from dsdbd.http.internal.late_writes import serve_reports
 from dsdbd.http.internal.losses import LossHandlers
 from dsdbd.http.internal.membership import MembershipHandlers
@@ -67,6 +70,7 @@ class NodeApi:
         self._backup = BackupHandlers(services)
         self._late_writes = functools.partial(serve_reports, services.late_writes)
         self._losses = LossHandlers(services)
+        self._fence = functools.partial(serve_fence, services.schema_changes.fence)
 
     def node_routes(self) -> list[web.RouteDef]:
         """Return the routes of the node-to-node address. They include joining, so a new node can use either port."""
@@ -85,9 +89,11 @@ class NodeApi:
             web.post(keyring.PATH, signed(membership.take_secret)),
             web.post("/execute", signed(metadata.execute)),
             web.post("/cluster/barrier", signed(metadata.barrier)),
+            web.post(FENCE_PATH, signed(self._fence)),
             web.post("/internal/shards/{shard_id:[0-9]+}", self._write_shard),
             web.post(BATCHES_PATH, signed(self._write_batches)),
             web.post("/internal/delete", signed(points.delete)),
+            web.post(DOWNSAMPLE_PATH, signed(points.downsample)),
             web.post("/internal/read", signed(points.read)),
             web.post("/internal/read/small", signed(points.read_small)),
             web.post(series_admission.PATH, signed(points.check_series)),

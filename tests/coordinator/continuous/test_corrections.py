@@ -10,12 +10,13 @@ from pathlib import Path
 import numpy as np
 import pytest
 
-from dsdbd.coordinator.continuous.definition import definitions
+from dsdbd.coordinator.continuous.definition import check_no_schema_change, definitions
 from dsdbd.coordinator.continuous.late_writes import LATE_WRITES_FILE, LateWrites, ReportsRequest
 from dsdbd.coordinator.continuous.lateness import LatenessDetector
 from dsdbd.coordinator.continuous.recomputation import Recomputation, affected_windows
 from dsdbd.coordinator.continuous.time_ranges import cover, intersect, subtract, union
-from dsdbd.meta.state import ContinuousQuery, Database, MetaState, RetentionPolicy, ShardGroup
+from dsdbd.errors import Unavailable
+from dsdbd.meta.state import ContinuousQuery, Database, MetaState, RetentionPolicy, SchemaChange, ShardGroup
 from dsdbd.model.columns import Column, Points
 from dsdbd.model.field_type import FieldType
 from dsdbd.model.samples import Samples
@@ -99,6 +100,16 @@ def test_late_points_match_by_measurement_field_and_horizon(encode) -> None:
 def test_transformations_affect_following_windows() -> None:
     (definition,) = definitions(state_of(SUM.replace("sum(v)", "moving_average(difference(sum(v)), 3)"))).values()
     assert affected_windows(definition, [(3 * HOUR, 4 * HOUR)]) == [(2 * HOUR, 10 * HOUR)]
+
+
+def test_queries_wait_only_for_changes_to_their_sources() -> None:
+    changed, unchanged = definitions(
+        state_of("SELECT sum(v) INTO d.long.n FROM (SELECT v FROM d.raw./x/)", SUM)
+    ).values()
+    state = MetaState(databases={"d": Database("d", schema_changes=(SchemaChange("1", "", ("xy",), "node"),))})
+    check_no_schema_change(state, unchanged.statement.source)
+    with pytest.raises(Unavailable, match="xy"):
+        check_no_schema_change(state, changed.statement.source)
 
 
 def steps(state: MetaState, written: int = 1) -> list[tuple[int, int]]:

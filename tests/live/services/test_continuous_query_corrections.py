@@ -17,7 +17,7 @@ OFTEN = {"continuous_queries": ['run-interval = "100ms"']}
 HOUR = 3600
 
 
-def start(cluster: Cluster, **settings: list[str]) -> Daemon:
+def start(cluster: Cluster, /, **settings: list[str]) -> Daemon:
     (node,) = cluster.grow(1, settings=OFTEN | settings)
     node.rows("CREATE DATABASE d")
     return node
@@ -73,6 +73,16 @@ def test_only_windows_with_late_points_are_recomputed(cluster: Cluster) -> None:
             node.stop()
             node.start()
     assert [corrections(node, name) for name in ("minutes", "own", "cycle")] == [3, 3, 0]
+
+
+def test_renamed_points_are_not_late(cluster: Cluster) -> None:
+    node, early, late = start(cluster), hours_ago(5), hours_ago(3)
+    create(node, "q", "SELECT count(v) INTO n FROM m GROUP BY time(1m), *")
+    write(node, f"m,h=a v=1 {early}")
+    wait_for(node, "SELECT count FROM n", {early: 1})
+    node.rows("ALTER MEASUREMENT m RENAME TAG h VALUE 'a' TO 'b'", db="d")
+    write(node, f"m,h=b v=1 {late}")
+    wait_for(node, "SELECT count FROM n WHERE h = 'b'", {late: 1})
 
 
 def test_late_points_survive_a_crash_before_the_correction(cluster: Cluster) -> None:
