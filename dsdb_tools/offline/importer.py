@@ -16,6 +16,7 @@ from dsdbd import limits
 from dsdbd.coordinator.backup.manifest import Contents
 from dsdbd.coordinator.backup.restore_plan import Compared, Preparation, Prepared
 from dsdbd.influxql.durations import format_duration
+from dsdbd.meta.state import lookups
 from dsdbd.model.columns import Batch
 from dsdbd.model.encoding.batch_codec import encode_batch
 from dsdbd.storage.shard.directory import TOMBSTONES_FILE
@@ -190,6 +191,10 @@ class Importer:
         """Write the rows of a shard, and return how many of them the cluster rejected."""
         copy, dropped = self._options.copy, Counter[str]()
         parameters = {**target, "consistency": copy.consistency}
+        place = None if shard.metadata is None else lookups.find_shard(shard.metadata, shard.reader.key.shard_id)
+        group = self._live_shard(shard) if place is None and self._is_own(shard) else place and place.group
+        if group and group.downsampled_ns:
+            parameters["downsampled"] = f"{group.start_ns},{group.end_ns},{group.downsampled_ns}"
         for rows, body in self._requests(shard, policy):
             started_s, self.has_written = time.monotonic(), True
             for drop in self._client.call("POST", "/cluster/restore/points", _WriteResult, parameters, body).dropped:

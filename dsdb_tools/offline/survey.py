@@ -18,6 +18,7 @@ from dsdbd.decoding import decode_json
 from dsdbd.errors import CorruptData, DSDBError
 from dsdbd.meta.recovery import is_given_up
 from dsdbd.meta.state import INTERNAL_DATABASE, lookups
+from dsdbd.model.summary_fields import may_have_summaries
 from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
 from dsdbd.storage import ShardKey
 from dsdbd.storage.path_names import escape_name
@@ -171,7 +172,23 @@ def survey(shards: Sequence[SourceShard], options: ImportOptions, findings: Find
                 found += [shard] if shard.rows else []
         except (DSDBError, OSError) as error:
             findings.problem(f"{shard.label} was not read: {error}")
-    return found
+    return [shard for shard in found if not _duplicates_raw_points(shard, found, findings)]
+
+
+def _duplicates_raw_points(shard: SourceShard, shards: Sequence[SourceShard], findings: Findings) -> bool:
+    """Return True for a downsampled shard whose raw points may also be imported, because there is no metadata."""
+    names = {name for name, types in shard.fields.items() if may_have_summaries(types)}
+    for other in shards if names and shard.metadata is None else ():
+        overlaps = max(shard.min_ns, other.min_ns) <= min(shard.max_ns, other.max_ns)
+        if not overlaps or (other.database, other.policy) != (shard.database, shard.policy):
+            continue
+        if not names.isdisjoint(other.fields) and not any(map(may_have_summaries, other.fields.values())):
+            findings.problem(
+                f"{shard.label} was not imported: it is downsampled, and {other.label} has raw points for its time "
+                "range. If the raw points are incomplete, import the downsampled shard separately with -newdb"
+            )
+            return True
+    return False
 
 
 def _has_intact_tombstones(shard: SourceShard, options: ImportOptions, findings: Findings) -> bool:

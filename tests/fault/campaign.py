@@ -30,6 +30,7 @@ from tests.fault.faults.schedule import CLOCKS, KINDS, schedule
 from tests.fault.machine import sandbox
 from tests.fault.nodes.cluster import FaultCluster, Sampler
 from tests.fault.nodes.observer import Observer
+from tests.fault.workload.archive import Archive
 from tests.fault.workload.history import History, read
 from tests.fault.workload.load import Load
 from tests.fault.workload.points import DAY_NS
@@ -124,7 +125,10 @@ class Campaign:
             points_s=self.arguments.points_s,
         )
         sampler, observer = Sampler(cluster, history), Observer(cluster.nodes, history)
+        archive = Archive(cluster, f"archive{number}", self.arguments.seed + number)
         try:
+            if self.arguments.archive:
+                archive.start()
             load.start()
             sampler.start()
             observer.start()
@@ -137,6 +141,7 @@ class Campaign:
                     break
                 time.sleep(0.2)
         finally:
+            archive.stop()
             load.stop()
             cluster.network.heal()
             sampler.stop()
@@ -146,12 +151,13 @@ class Campaign:
         unsettled = cluster.settle(database, healed_s + self.arguments.settle_s)
         settled_s = time.monotonic() - healed_s
         observer.stop()
+        verdicts = [archive.finish()] if self.arguments.archive else []
         operations = cluster.last_operations(history, database, base_ns)
         owners, databases = cluster.owners(database), cluster.databases()
         cluster.stop(history)
         cluster.record_oom_kills(history)
         history.close()
-        verdicts = self._check(number, list(read(path)), load, owners, databases, operations, nemesis, members)
+        verdicts += self._check(number, list(read(path)), load, owners, databases, operations, nemesis, members)
         self.report["rounds"].append(
             {
                 "round": number,
@@ -257,6 +263,7 @@ def parse(arguments: list[str]) -> argparse.Namespace:
     parser.add_argument("--work", default="", help="directory for histories, logs and the report")
     parser.add_argument("--keep", action="store_true", help="keep the nodes' disks in the work directory")
     parser.add_argument("--settle-s", type=float, default=30.0, help="longest time from the heal to equal replicas")
+    parser.add_argument("--archive", action="store_true", help="also downsample old points and change their schema")
     parser.add_argument("--once", action="store_true", help="one round only")
     parser.add_argument("--go-on", action="store_true", help="continue after a round with a problem")
     return parser.parse_args(arguments)

@@ -22,6 +22,7 @@ from dsdbd.influxql.format.expressions import quote_identifier
 from dsdbd.meta.refusals import shard_list
 from dsdbd.meta.state import AUTOGEN
 from dsdbd.meta.state.lookups import stored_names
+from dsdbd.model.summary_fields import may_have_summaries
 from dsdbd.system.clock import until_next_period_s
 
 if TYPE_CHECKING:
@@ -113,6 +114,9 @@ class UnknownShards:
         await self._deleter.restore(policy, tombstones)
         reasons: list[str] = []
         for measurement in await asyncio.to_thread(replica.measurements):
+            if may_have_summaries((await asyncio.to_thread(shard.schema.summary, measurement)).fields):
+                reasons = ["they are downsampled, and the recovered metadata may still list their raw points"]
+                continue
             pieces = replica.export(measurement)
             while (points := await asyncio.to_thread(next, pieces, None)) is not None:
                 dropped = await self._writer.restore(
