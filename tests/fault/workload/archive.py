@@ -1,0 +1,133 @@
+"""A client that writes old points into a database that is being downsampled, changes its schema, and checks the sums.
+
+Each batch is one series in one shard, so it must be stored completely or not at all, whatever its current names are.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import itertools
+import random
+import threading
+import time
+from collections import Counter
+
+from tests.fault.checks.verdict import Verdict
+from tests.fault.nodes.cluster import FaultCluster
+from tests.fault.nodes.node import FaultNode
+
+_START_S = 1_600_002_000
+_POINTS = 120
+_BATCHES_PER_GROUP = 16
+_SETTLE_S = 180.0
+_CHANGES = (
+    "RENAME FIELD v TO v{n}",
+    "RENAME TAG k VALUE 'x' TO 'x{n}'",
+    "DROP FIELD junk",
+    "RENAME TAG k TO k{n}",
+    "RENAME TO altered{n}",
+)
+
+
+class Archive:
+    """Writes to the measurements ``stable`` and ``altered``. Only ``altered`` has schema changes."""
+
+    def __init__(self, cluster: FaultCluster, database: str, seed: int) -> None:
+        self._cluster, self._database, self._rng = cluster, database, random.Random(seed)
+        self._statuses: dict[int, int] = {}
+        self._problems: list[str] = []
+        self._counts: Counter[str] = Counter()
+        self._stopping = threading.Event()
+        self._threads = [threading.Thread(target=self._repeat, args=one, daemon=True) for one in self._activities()]
+
+    def _activities(self):
+        return (self._write, 0.25), (self._read, 0.5), (self._change, 4.0)
+
+    def start(self) -> None:
+        self._cluster.execute(f"CREATE DATABASE {self._database} WITH REPLICATION 3 SHARD DURATION 1h")
+        for thread in self._threads:
+            thread.start()
+
+    def stop(self) -> None:
+        self._stopping.set()
+
+    def _repeat(self, action, pause_s: float) -> None:
+        for number in itertools.count():
+            if self._stopping.wait(pause_s):
+                return
+            try:
+                action(self._rng.choice(self._cluster.nodes), number)
+            except OSError:
+                self._counts["failed requests"] += 1
+            except Exception as error:
+                self._problems.append(f"the client failed: {error!r}")
+
+    def _write(self, node: FaultNode, batch: int) -> None:
+        start_s = _START_S + 3600 * (batch // _BATCHES_PER_GROUP - self._rng.choice((0, 0, 0, 1, 2)))
+        key = f"{'altered' if batch % 2 else 'stable'},batch={batch},k=x"
+        body = "\n".join(f"{key} v={n}i,junk=1 {start_s + 30 * n}" for n in range(_POINTS)).encode()
+        params = {"db": self._database, "precision": "s", "consistency": "quorum"}
+        self._statuses[batch], _ = node.request("POST", "/write", body, **params)
+
+    def _rule(self, number: int) -> str:
+        """Return a changed rule, which ends the waiting period of the shard groups that were written before."""
+        return f"ALTER RETENTION POLICY autogen ON {self._database} DOWNSAMPLE TO 10m AFTER {number + 1}h"
+
+    def _change(self, node: FaultNode, number: int) -> None:
+        node.query(self._rule(number))
+        if number % 2:
+            change = self._rng.choice(_CHANGES).format(n=number)
+            node.query(f"ALTER MEASUREMENT altered {change}", db=self._database, timeout_s=30)
+            self._counts["schema changes"] += 1
+
+    def _read(self, node: FaultNode, _: int) -> None:
+        self._problems += self._compare(node, "stable", 0)
+        self._counts["checked queries"] += 1
+
+    def _compare(self, node: FaultNode, source: str, parity: int) -> list[str]:
+        acknowledged = {
+            batch for batch, status in dict(self._statuses).items() if status == 204 and batch % 2 == parity
+        }
+        text = f"SELECT count(/^v/), sum(/^v/) FROM {source} GROUP BY batch"
+        (result,) = node.query(text, db=self._database, consistency="quorum", timeout_s=20)
+        totals: dict[int, Counter[str]] = {batch: Counter() for batch in acknowledged}
+        for series in result.get("series", ()):
+            for column, value in zip(series["columns"][1:], series["values"][0][1:], strict=True):
+                totals.setdefault(int(series["tags"]["batch"]), Counter())[column.partition("_")[0]] += value or 0
+        expected = {"count": _POINTS, "sum": sum(range(_POINTS))}
+        # A repair may still be copying a batch that was not acknowledged, so only too many points are wrong there.
+        return [
+            f"node {node.number} returned {dict(found)} for batch {batch} of {source}"
+            for batch, found in totals.items()
+            if found != expected and (batch in acknowledged or found["count"] >= _POINTS)
+        ]
+
+    def finish(self) -> Verdict:
+        """Wait until the healed cluster has completed all work, and check every batch on every node."""
+        for thread in self._threads:
+            thread.join()
+        node, deadline_s = self._cluster.any(), time.monotonic() + _SETTLE_S
+        self._counts["groups downsampled under faults"] = sum(self._groups(node))
+        # Downsampling waits for schema changes, so this new group shows that they have finished too.
+        node.request("POST", "/write", b"end v=1 0", db=self._database)
+        self._cluster.execute(self._rule(10_000))
+        while not all(groups := self._groups(node)) and time.monotonic() < deadline_s:
+            time.sleep(0.5)
+        if not all(groups):
+            self._problems.append(f"{groups.count(False)} shard groups were not downsampled: {node.health()}")
+        for node, (parity, source) in itertools.product(self._cluster.nodes, enumerate(("stable", "/^altered/"))):
+            try:
+                self._problems += self._compare(node, source, parity)
+            except OSError as error:
+                self._problems.append(f"node {node.number} cannot read {source}: {error}")
+        statuses = Counter(self._statuses.values())
+        figures = {**self._counts, "acknowledged points": statuses[204] * _POINTS, "late writes": statuses[400]}
+        self._cluster.execute(f"DROP DATABASE {self._database} NOW")
+        return Verdict("archive", self._problems[:10], figures)
+
+    def _groups(self, node: FaultNode) -> list[bool]:
+        """Return whether each shard group is downsampled."""
+        with contextlib.suppress(OSError):
+            rows = node.query("SHOW SHARD GROUPS")[0]["series"][0]["values"]
+            return [row[-1] == "10m0s" for row in rows if row[1] == self._database]
+        return [False]
