@@ -133,15 +133,20 @@ def _read_times(policy: _WatchedPolicy, points: Sequence[Points]) -> dict[_Watch
             for watch in policy.readers(measurement):
                 if (fields := watch.definition.read_fields) is None or field_of(key) in fields:
                     indexes.setdefault(watch, []).append(index)
-        return {
-            watch: points.time_ns[np.bincount(read, minlength=len(points.fields))[points.field_of] > 0]
-            for watch, read in indexes.items()
-        }
+        return {watch: _field_times(points, read) for watch, read in indexes.items()}
     for index, part in enumerate(points):
         for watch in policy.readers(part.measurement):
             if (fields := watch.definition.read_fields) is None or not fields.isdisjoint(map(field_of, part.fields)):
                 indexes.setdefault(watch, []).append(index)
     return {watch: times_of([points[index] for index in read]) for watch, read in indexes.items()}
+
+
+def _field_times(samples: Samples, indexes: list[int]) -> Int64s:
+    """Return the timestamps of the fields at the given indexes. A comparison is faster for a single field."""
+    if len(indexes) == 1:
+        return samples.time_ns.compress(samples.field_of == indexes[0])
+    is_read = np.bincount(indexes, minlength=len(samples.fields)) > 0
+    return samples.time_ns.compress(is_read.take(samples.field_of))
 
 
 @lru_cache(maxsize=_MAX_CACHED_MATCHES)

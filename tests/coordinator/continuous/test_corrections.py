@@ -90,10 +90,12 @@ def test_only_repeatable_queries_are_corrected(selects: list[str], correctable: 
 def test_late_points_match_by_measurement_field_and_horizon(encode) -> None:
     state = state_of(SUM, "SELECT sum(*) INTO d.long.o FROM d.raw./^x/")
     times = [4 * HOUR - 1, 4 * HOUR, 10 * HOUR - 1, 10 * HOUR]
-    batch = encode([points("m", "v", *times), points("m", "w", 5 * HOUR), points("xy", "v", 6 * HOUR)])
+    batch = encode(
+        [points("m", "v", *times), points("m", "w", 5 * HOUR), *(points(name, "v", 6 * HOUR) for name in ("x", "xy"))]
+    )
     detector = LatenessDetector(6 * HOUR)
     found = detector.find(state, 11 * HOUR, ("d", "raw"), batch)
-    assert {one.query[1]: one.times_ns.tolist() for one in found} == {"q0": times[1:3], "q1": [6 * HOUR]}
+    assert {one.query[1]: one.times_ns.tolist() for one in found} == {"q0": times[1:3], "q1": [6 * HOUR] * 2}
     assert detector.find(state, 11 * HOUR, ("d", "long"), batch) == []
 
 
