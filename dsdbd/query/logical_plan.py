@@ -321,9 +321,9 @@ class SelectPlan(msgspec.Struct, frozen=True):
 
         Owners only need to know how many extra time buckets transformations such as ``derivative`` require. Earlier
         DSDB versions assume one per transformation, so the transformations are replaced with that number of
-        placeholders.
+        placeholders. Transformations of raw points are kept, because they determine how summaries are read.
         """
-        if all(call.lead_buckets == call.counted_lead for call in self.calls):
+        if not self.interval_ns or all(call.lead_buckets == call.counted_lead for call in self.calls):
             return self
         lead = Transform("elapsed")
         calls = [msgspec.structs.replace(call, transforms=[lead] * call.lead_buckets) for call in self.calls]
