@@ -16,8 +16,8 @@ import pyarrow.parquet as pq
 
 from dsdbd.decoding import decode_json
 from dsdbd.storage.segment.column_cache import ColumnCache
+from dsdbd.storage.segment.encodings import COMPRESSION
 from dsdbd.storage.segment.reader import Segment
-from dsdbd.storage.segment.writer import COMPRESSION
 from dsdbd.system import durable_files
 
 LIST_FILE = ".read-cache.json"

@@ -25,6 +25,7 @@ from dsdbd.storage.blocks.rows import Rows
 from dsdbd.storage.blocks.value_table import ValueTable, concat_values, fields_of, series_of, type_codes
 from dsdbd.storage.nonblocking import check_may_read
 from dsdbd.storage.segment.column_cache import CachedColumn, ColumnCache, next_file_id
+from dsdbd.storage.segment.encodings import choose_encoding, time_and_version_encodings, writer_options
 from dsdbd.storage.segment.format import NANOS, TIME, VERSION, RunTableLocation, encode_footer
 from dsdbd.storage.segment.shared_format import (
     SHARED_FORMAT,
@@ -37,7 +38,6 @@ from dsdbd.storage.segment.shared_format import (
     encode_columns,
     find_shared_footer,
 )
-from dsdbd.storage.segment.writer import COMPRESSION
 from dsdbd.system import durable_files
 
 GROUP_ROWS = 131_072
@@ -56,13 +56,6 @@ _SCHEMA = pa.schema(
         pa.field(VERSION, pa.int64(), nullable=False),
     ]
 )
-_ENCODINGS = {
-    TIME: "DELTA_BINARY_PACKED",
-    NANOS: "DELTA_BINARY_PACKED",
-    VERSION: "DELTA_BINARY_PACKED",
-    FieldType.INTEGER.value: "DELTA_BINARY_PACKED",
-    FieldType.FLOAT.value: "BYTE_STREAM_SPLIT",
-}
 _STRING_COLUMNS = ["measurement", "series", "field", FieldType.STRING.value]
 _CACHED_ARRAY_NAMES = (TIME, VERSION, "words", "texts")
 """The names under which the arrays of a ``ValueTable`` are stored in the column cache."""
@@ -77,20 +70,30 @@ def write_shared_segment(path: Path, portions: Iterable[ValueTable], name: Calla
     """
     columns, bounds, count = [np.empty(0, np.int64)], [ColumnBounds(*np.empty((4, 0), np.int64))], 0
     with durable_files.replacing(path) as temporary, pa.OSFile(str(temporary), "wb") as sink:
-        options = {"use_dictionary": _STRING_COLUMNS, "column_encoding": _ENCODINGS}
-        with pq.ParquetWriter(sink, _SCHEMA, **options, **COMPRESSION) as writer:
-            for values in portions:
-                if len(values):
-                    starts = values.starts()
-                    columns.append(values.column[starts])
-                    bounds.append(_write_portion(writer, name(columns[-1]), values, starts))
-                    count += len(values)
+        remaining = filter(len, portions)
+        values = next(remaining, ValueTable.empty())
+        with pq.ParquetWriter(sink, _SCHEMA, **_options(values)) as writer:
+            while len(values):
+                starts = values.starts()
+                columns.append(values.column[starts])
+                bounds.append(_write_portion(writer, name(columns[-1]), values, starts))
+                count += len(values)
+                values = next(remaining, ValueTable.empty())
             # Parquet readers follow the offsets in the footer, so they ignore data between the pages and the footer.
             all_bounds = ColumnBounds(*map(np.concatenate, zip(*bounds, strict=True)))
             encoded = encode_columns(name(np.concatenate(columns)), all_bounds)
             at = RunTableLocation(sink.tell(), len(encoded), zlib.crc32(encoded))
             sink.write(encoded)
             writer.add_key_value_metadata({SHARED_KEY: encode_footer(SharedFooter(SHARED_FORMAT, count, at))})
+
+
+def _options(values: ValueTable) -> dict[str, Any]:
+    """Return the Parquet options for a file that starts with ``values``. They apply to all row groups."""
+    encodings = time_and_version_encodings(values.time_ns, values.version)
+    kinds = type_codes(values.fields)
+    for kind, dtype in ((FieldType.FLOAT, np.float64), (FieldType.INTEGER, np.int64)):
+        encodings[kind.value] = choose_encoding(values.words[kinds == TYPES.index(kind)].view(dtype))
+    return writer_options(encodings, _STRING_COLUMNS)
 
 
 def _write_portion(writer: Any, names: ColumnNames, values: ValueTable, starts: Int64s) -> ColumnBounds:

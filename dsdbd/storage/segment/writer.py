@@ -17,6 +17,7 @@ from dsdbd.model.field_type import FieldType
 from dsdbd.model.scan import SeriesSet, TagColumn
 from dsdbd.model.string_dictionary import StringDictionary
 from dsdbd.storage.blocks.rows import Rows, concat_rows, series_starts
+from dsdbd.storage.segment.encodings import choose_encoding, time_and_version_encodings, writer_options
 from dsdbd.storage.segment.format import (
     DEFAULT_LAYOUT,
     FIRST_FORMAT,
@@ -37,19 +38,6 @@ from dsdbd.system import durable_files
 _TIME_TYPE = pa.timestamp("us", tz="UTC")
 _FIRST_TIME_TYPE = pa.timestamp("ns", tz="UTC")
 _TAG_TYPE = pa.dictionary(pa.int32(), pa.string())
-_DICTIONARY = "dictionary"
-_ENCODINGS = {
-    FieldType.FLOAT: ("BYTE_STREAM_SPLIT", "PLAIN", _DICTIONARY),
-    FieldType.INTEGER: ("DELTA_BINARY_PACKED", _DICTIONARY),
-    FieldType.BOOLEAN: ("PLAIN",),
-    FieldType.STRING: (_DICTIONARY,),
-}
-"""The candidate Parquet encodings for each field type.
-
-The first encoding is the fast default. The most compact encoding depends on the data.
-"""
-_ENCODING_SAMPLE_ROWS = 16_384
-COMPRESSION: dict[str, Any] = {"version": "2.6", "compression": "zstd", "write_page_checksum": True}
 
 
 def write_segment(path: Path, series: SeriesSet, rows: Rows, layout: SegmentLayout = DEFAULT_LAYOUT) -> Int64s:
@@ -82,7 +70,7 @@ class SegmentWriter:
         series: The series of the file, in key order.
         types: The fields of the file and their types.
         nullable: The fields that may be null in some rows.
-        thorough: Whether to test encodings on the first rows and choose the most compact.
+        thorough: Whether to choose encodings from larger samples, and to write statistics for tags and fields.
         rest: Called with the decoded size of each row group; may sleep to limit the write rate.
     """
 
@@ -219,6 +207,8 @@ class SegmentWriter:
             end = self._bounded_by_bytes(rows, at, len(rows) if full_end is None else full_end)
             if full_end is None and end == len(rows):
                 break
+            if self._writer is None:
+                self._writer = pq.ParquetWriter(self._sink, self._schema, **self._options(rows))
             self._write_group(rows.slice(at, end))
             at = end
         self._pending = rows.slice(at, len(rows)) if at < len(rows) else None
@@ -242,8 +232,6 @@ class SegmentWriter:
             arrays.append((Column.missing(field_type, len(rows)) if column is None else column).to_arrow())
         arrays.append(pa.array(rows.version))
         table = pa.Table.from_arrays(arrays, schema=self._schema)
-        if self._writer is None:
-            self._writer = pq.ParquetWriter(self._sink, self._schema, **self._choose_encodings(table), **COMPRESSION)
         self._writer.write_table(table, row_group_size=len(rows))
         size_bytes = rows.time_ns.nbytes + sum(array.nbytes for array in arrays[first_value:])
         self._groups.append((int(rows.time_ns.min()), int(rows.time_ns.max()), size_bytes))
@@ -260,41 +248,20 @@ class SegmentWriter:
         self._nanos = self._nanos or bool(rest.any())
         return [pa.Array.from_buffers(_TIME_TYPE, len(time_ns), [None, pa.py_buffer(time_ns // 1000)]), pa.array(rest)]
 
-    def _choose_encodings(self, table: Any) -> dict[str, Any]:
-        chosen = {self._field_columns[key]: _ENCODINGS[field_type][0] for key, field_type in self._types.items()}
-        if self._thorough:
-            chosen.update(_smallest_encodings(table, self._types, self._field_columns))
-        dictionary = [*self._tag_columns.values(), *(name for name, one in chosen.items() if one == _DICTIONARY)]
-        encodings = {name: one for name, one in chosen.items() if one != _DICTIONARY}
-        encodings |= {name: "DELTA_BINARY_PACKED" for name in (TIME, NANOS, VERSION) if name in table.column_names}
-        # Min/max statistics for tags help only external readers and cost a tenth of the flush time. Skip them in
-        # flushed files, which are compacted soon anyway.
-        measured = self._thorough or [name for name in table.column_names if name not in self._tag_columns.values()]
-        return {"use_dictionary": dictionary or False, "column_encoding": encodings, "write_statistics": measured}
-
-
-def _smallest_encodings(table: Any, types: Mapping[str, FieldType], names: Mapping[str, str]) -> dict[str, str]:
-    """Return the most compact encoding for each column that has alternatives, by test-encoding its first rows."""
-    best: dict[str, tuple[int, str]] = {}
-    for turn in range(max(map(len, _ENCODINGS.values()))):
-        tried = {names[key]: _ENCODINGS[one][turn] for key, one in types.items() if turn < len(_ENCODINGS[one]) > 1}
-        if not tried:
-            continue
-        dictionary = [name for name, one in tried.items() if one == _DICTIONARY]
-        encodings = {name: one for name, one in tried.items() if one != _DICTIONARY}
-        sink = pa.BufferOutputStream()
-        pq.write_table(
-            table.select(list(tried)).slice(0, _ENCODING_SAMPLE_ROWS),
-            sink,
-            use_dictionary=dictionary or False,
-            column_encoding=encodings or None,
-            **COMPRESSION,
-        )
-        group = pq.read_metadata(pa.BufferReader(sink.getvalue())).row_group(0)
-        for at, name in enumerate(tried):
-            size = group.column(at).total_compressed_size
-            best[name] = min(best.get(name, (size, tried[name])), (size, tried[name]), key=lambda pair: pair[0])
-    return {name: encoding for name, (_, encoding) in best.items()}
+    def _options(self, rows: Rows) -> dict[str, Any]:
+        """Return the Parquet options for a file that starts with ``rows``. They apply to all row groups."""
+        encodings = time_and_version_encodings(rows.time_ns, rows.version)
+        strings = list(self._tag_columns.values())
+        for key, name in self._field_columns.items():
+            if self._types[key] is FieldType.STRING:
+                strings.append(name)
+            elif self._types[key] is not FieldType.BOOLEAN:
+                column = rows.fields[key] if key in rows.fields else Column.missing(self._types[key], 0)
+                values = column.values if column.valid is None else column.values[column.valid]
+                encodings[name] = choose_encoding(values, thorough=self._thorough)
+        # Min/max statistics for tags and fields help only external readers. They slow down a flush, and take a large
+        # share of a file with few rows.
+        return writer_options(encodings, strings) | {"write_statistics": self._thorough or [TIME, VERSION]}
 
 
 class _TagDictionary:

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from tests.docs.readme import REPOSITORY, blocks
+from tests.storage.segment.encoded_files import check_reader
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -40,21 +41,26 @@ NEW_YEAR_S = 1_767_193_200
 HOUR_S, HOURS = 3600, 24 * 14
 
 
-@pytest.fixture
-def spark(monkeypatch: pytest.MonkeyPatch, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Any]:
+@pytest.fixture(scope="module")
+def spark(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Any]:
     sql = pytest.importorskip("pyspark.sql", reason="pyspark is not installed; .ci/run shows how")
     # Spark's six kinds of Python workers would each compile PySpark from the archive in SPARK_HOME/python. Without that
     # directory, they import the installed package, which has bytecode.
     home = tmp_path_factory.mktemp("spark")
     for name in ("bin", "jars"):
         (home / name).symlink_to(Path(sql.__file__).parents[1] / name)
-    monkeypatch.setenv("SPARK_HOME", str(home))
-    monkeypatch.setenv("PYTHONPATH", str(REPOSITORY / "client"))
-    monkeypatch.setenv("PYSPARK_PYTHON", sys.executable)
-    monkeypatch.setenv("SPARK_LOCAL_IP", "127.0.0.1")
-    session = sql.SparkSession.builder.master("local[2]").config(map=SETTINGS).getOrCreate()
-    yield session
-    session.stop()
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("SPARK_HOME", str(home))
+        patch.setenv("PYTHONPATH", str(REPOSITORY / "client"))
+        patch.setenv("PYSPARK_PYTHON", sys.executable)
+        patch.setenv("SPARK_LOCAL_IP", "127.0.0.1")
+        session = sql.SparkSession.builder.master("local[2]").config(map=SETTINGS).getOrCreate()
+        yield session
+        session.stop()
+
+
+def test_spark_reads_every_segment_encoding_exactly(spark: Any, tmp_path: Path) -> None:
+    check_reader(tmp_path, lambda path: spark.read.parquet(str(path)).toArrow())
 
 
 def test_documented_job_runs_with_one_node_down(spark: Any, cluster: Cluster) -> None:

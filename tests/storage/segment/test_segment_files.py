@@ -295,40 +295,6 @@ def test_duplicate_timestamps_are_detected_across_appends(tmp_path: Path, split:
     assert not segment.unique and segment.runs().lengths.tolist() == [3, 1]
 
 
-def test_thorough_encoding_shrinks_low_precision_values(tmp_path: Path) -> None:
-    chance = np.random.default_rng(1)
-    count = 40_000
-    fields = {
-        "full": chance.normal(size=count).cumsum(),
-        "thousandths": np.round(chance.normal(size=count).cumsum(), 3),
-        "whole": np.floor(chance.normal(size=count).cumsum()),
-        "tenths": np.round(np.abs(chance.normal(size=count).cumsum()) % 100, 1),
-    }
-    columns = {key: Column(FieldType.FLOAT, values) for key, values in fields.items()}
-    columns["status"] = Column(FieldType.INTEGER, chance.choice(np.array([200, 404, 70_000_000]), count))
-    columns["counter"] = Column(FieldType.INTEGER, chance.integers(0, 1000, count).cumsum())
-    rows = Rows(np.zeros(count, dtype=np.int64), np.arange(count), np.ones(count, dtype=np.int64), columns)
-    types = {key: column.type for key, column in columns.items()}
-    sizes = []
-    for thorough in (False, True):
-        path = tmp_path / f"{thorough}.parquet"
-        with SegmentWriter(path, sample_series(1), types, set(), thorough=thorough) as writer:
-            writer.append(rows)
-            writer.finish()
-        segment = open_sample(path)
-        for key, column in columns.items():
-            assert_equal_columns(segment.column(key, *ranges((0, count))), column)
-        groups = pq.read_metadata(path).row_group(0)
-        sizes.append({
-            groups.column(at).path_in_schema: groups.column(at).total_compressed_size
-            for at in range(groups.num_columns)
-        })  # fmt: skip
-    quick, small = sizes
-    assert all(small[key] <= quick[key] for key in fields)
-    assert small["thousandths"] < 0.7 * quick["thousandths"] and small["status"] < 0.7 * quick["status"]
-    assert small["counter"] == quick["counter"]
-
-
 def test_long_strings_produce_small_row_groups(tmp_path: Path) -> None:
     texts = Column(FieldType.STRING, pa.array(["x" * 3_000] * 20 + ["y" * 30_000] + ["z"] * 20))
     rows = Rows(np.zeros(41, dtype=np.int64), np.arange(41), np.ones(41, dtype=np.int64), {"s": texts})
