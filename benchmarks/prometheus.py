@@ -6,7 +6,8 @@ Each target has 1,020 series in 300 metrics with five to seven labels, similar t
 scrape order, --samples per request, over several connections, as Prometheus does when one connection is too slow. The
 first scrape creates the series and is measured separately.
 
-Prints the samples per second and each server's CPU time per sample.
+Prints the samples per second and each server's CPU time per sample. With --disk, also prints the disk space per sample,
+including the series names and excluding the WAL.
 """
 
 from __future__ import annotations
@@ -47,6 +48,7 @@ def options() -> argparse.Namespace:
     parser.add_argument("--samples", default="500,2000", help="samples per request; one run for each number")
     parser.add_argument("--connections", type=int, default=8)
     parser.add_argument("--systems", default=",".join(SYSTEMS))
+    parser.add_argument("--disk", action="store_true", help="also measure the disk space per sample")
     parser.add_argument("--work", type=Path, default=None, help="directory for the servers' files")
     return parser.parse_args()
 
@@ -97,6 +99,21 @@ def measure(system: System, series: Sequence[bytes], scrapes: int, samples: int,
         print(f"{samples:>8} {system.name:18} {name:14} {count / took_s:>10,.0f} {cpu_s / count * 1e6:>8.2f}")
 
 
+def measure_disk(system: System, count: int, samples: int) -> None:
+    """Print the disk space per sample for ``count`` samples, after a shutdown and again after compaction."""
+    system.stop()
+    flushed_bytes = system.data_bytes()
+    if isinstance(system, Dsdb):
+        # Storing statistics would keep changing the data directory.
+        system.daemon.monitored = False
+    system.start()
+    system.settle()
+    print(
+        f"{samples:>8} {system.name:18} bytes per sample: {flushed_bytes / count:.2f} after shutdown, "
+        f"{system.data_bytes() / count:.2f} after compaction"
+    )
+
+
 def send(system: System, requests: Sequence[bytes]) -> None:
     """Send requests sequentially over one connection, waiting for each response."""
     with system.connect() as connection:
@@ -109,6 +126,8 @@ def send(system: System, requests: Sequence[bytes]) -> None:
 class _Dsdb(Dsdb):
     flush_after = "10m"
     """The default flush interval. Prometheus writes continuously, so flushes are triggered by size instead."""
+    quiet_s = 65.0
+    """DSDB looks for idle shards to compact once a minute."""
 
 
 def main() -> int:
@@ -129,6 +148,8 @@ def main() -> int:
                 continue
             with tempfile.TemporaryDirectory(dir=chosen.work) as root, kind(Path(root) / name) as system:
                 measure(system, series, chosen.scrapes, samples, chosen.connections)
+                if chosen.disk:
+                    measure_disk(system, chosen.scrapes * len(series), samples)
     return 0
 
 
