@@ -115,7 +115,7 @@ def _policies(client: Client, database: str) -> list[Policy]:
             f"DURATION {'INF' if duration == '0s' else _literal(duration)} REPLICATION {replicas} "
             f"SHARD DURATION {_literal(shard_duration)}"
         )
-        if any(consistency):
+        if any(consistency[:1]):
             options += f" CONSISTENCY {consistency[0]}"
         found.append(Policy(database, name, options, not found, _nanoseconds(shard_duration)))
     return found

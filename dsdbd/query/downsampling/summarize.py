@@ -74,7 +74,7 @@ class Summarizer:
         self._registered = registered
         self._interval_ns = interval_ns
         self._check = check
-        self._fields, _, self._extents, _ = reader.summary(measurement)
+        self._fields, _, self._extents, self._retyped = reader.summary(measurement)
         self.value_count = sum(one.rows for one in self._extents) * len(self._fields)
         """An upper bound on the number of raw values."""
 
@@ -106,16 +106,16 @@ class Summarizer:
         return map(self._copy, self._scan(window, 0)), self._tables(window, 0)
 
     def _tables(self, window: Window, number: int) -> Iterable[Points]:
-        tables = None if self._keeps_all_points else self._summarize(self._scan(window, number))
+        tables = None if self._keeps_all_points else self._summarize(window, number)
         return map(self._copy, self._scan(window, number)) if tables is None else tables
 
-    def _scan(self, window: Window, number: int) -> Iterator[ScanChunk]:
+    def _scan(self, window: Window, number: int, fields: Iterable[str] = ()) -> Iterator[ScanChunk]:
         request = ScanRequest(
             measurement=self._measurement,
             predicate=EVERY_SERIES,
             min_ns=window.min_ns,
             max_ns=window.max_ns,
-            fields=list(self._fields),
+            fields=list(fields or self._fields),
         )
         for chunk in self._reader.scan(request):
             self._check()
@@ -135,25 +135,20 @@ class Summarizer:
         keys = SeriesSet(self._measurement, known.all_keys, numbers, {}).series_keys()
         return Points(self._measurement, keys, index.astype(np.int32), time_ns, fields)
 
-    def _summarize(self, chunks: Iterable[ScanChunk]) -> list[Points] | None:
-        """Return the rows that summarize some chunks, or None if the states cannot represent the points."""
+    def _summarize(self, window: Window, number: int) -> list[Points] | None:
+        """Return the rows that summarize one pass over a window, or None if the states cannot represent the points."""
         parts: dict[_Field, list[_Summaries]] = {}
         row_counts: list[tuple[Int64s, Int64s, Int64s]] = []
         known = None
-        for chunk in chunks:
-            known, series, interval = chunk.series, _series_of(chunk), chunk.time_ns // self._interval_ns
-            run, is_visible = np.repeat(chunk.run_starts, chunk.run_lengths()), np.zeros(len(chunk), np.bool_)
-            for name, column in chunk.fields.items():
-                valid = np.arange(len(chunk)) if column.valid is None else np.flatnonzero(column.valid)
-                is_visible[valid] |= not is_marker(name)
-                for at in range(0, len(valid), _MAX_MERGED_POINTS):
-                    rows = valid[at : at + _MAX_MERGED_POINTS]
-                    starts = run_starts(run[rows], interval[rows])
-                    states = states_of_points(decode_dictionary(column.take(rows)), chunk.time_ns[rows])
-                    found = _Summaries(series[rows[starts]], merge_states(states, starts))
-                    parts.setdefault((name, column.type), []).append(found)
-            starts = run_starts(run, interval)
-            row_counts.append((series[starts], interval[starts], np.add.reduceat(is_visible, starts, dtype=np.int64)))
+        for chunk in self._scan(window, number):
+            known = chunk.series
+            row_counts.append(self._count_rows(chunk))
+            if not self._retyped:
+                self._add(chunk, parts)
+        # A scan separates rows by the types of their fields, which would interleave the points of the other fields.
+        for field in self._fields if self._retyped else ():
+            for chunk in self._scan(window, number, [field]):
+                self._add(chunk, parts)
         merged = {field: one for field in parts if (one := self._merge(parts[field])) is not None}
         if len(merged) < len(parts):
             return None
@@ -162,6 +157,27 @@ class Summarizer:
         series, interval, counts = map(np.concatenate, zip(*row_counts, strict=True))
         order = np.lexsort((interval, series))
         return [self._join(known, merged, np.add.reduceat(counts[order], run_starts(series[order], interval[order])))]
+
+    def _count_rows(self, chunk: ScanChunk) -> tuple[Int64s, Int64s, Int64s]:
+        """Return the series, the interval and the number of rows with an ordinary field, for each part of a chunk."""
+        series, interval = _series_of(chunk), chunk.time_ns // self._interval_ns
+        starts, is_visible = run_starts(series, interval), np.zeros(len(chunk), np.bool_)
+        for column in (column for name, column in chunk.fields.items() if not is_marker(name)):
+            is_visible |= True if column.valid is None else column.valid
+        return series[starts], interval[starts], np.add.reduceat(is_visible, starts, dtype=np.int64)
+
+    def _add(self, chunk: ScanChunk, parts: dict[_Field, list[_Summaries]]) -> None:
+        """Summarize each field of a chunk, and append the summaries to ``parts``."""
+        series, interval = _series_of(chunk), chunk.time_ns // self._interval_ns
+        run = np.repeat(chunk.run_starts, chunk.run_lengths())
+        for name, column in chunk.fields.items():
+            valid = np.arange(len(chunk)) if column.valid is None else np.flatnonzero(column.valid)
+            for at in range(0, len(valid), _MAX_MERGED_POINTS):
+                rows = valid[at : at + _MAX_MERGED_POINTS]
+                starts = run_starts(run[rows], interval[rows])
+                states = states_of_points(decode_dictionary(column.take(rows)), chunk.time_ns[rows])
+                found = _Summaries(series[rows[starts]], merge_states(states, starts))
+                parts.setdefault((name, column.type), []).append(found)
 
     def _merge(self, parts: list[_Summaries]) -> _Summaries | None:
         """Merge the summaries of one field from several chunks. Return None if they overlap or a state overflows."""

@@ -21,6 +21,7 @@ from dsdbd.promql.reading.listing import ListRequest, list_labels
 from dsdbd.promql.reading.runs import FoundSamples
 from dsdbd.promql.reading.scan import SampleScan, TooManySamples
 from dsdbd.promql.reading.selection import Selection
+from dsdbd.query.execution.summary_scan import NeedsRawPoints
 from dsdbd.query.logical_plan import predicate_from_wire
 from dsdbd.query.select_limits import CountingReader, check_series
 from dsdbd.storage import CatalogReader, ShardSet
@@ -87,7 +88,10 @@ class LocalExecutor:
         if request.kind == "query":
             argument, plan = decode_request(request.argument, SchemaAndSelect), plan or requested_plan(request)
             schema = query.shard_schema(_between(readers, argument.min_ns, argument.max_ns), request.names)
-            result = self._run_plan(request, plan, _between(readers, *query.read_range(plan)), cancelled)
+            try:
+                result = self._run_plan(request, plan, _between(readers, *query.read_range(plan)), cancelled)
+            except NeedsRawPoints:
+                result = b""  # The plan is a guess, and the plan for the actual field types may succeed.
             return query.SchemaAndPartial(schema, result if isinstance(result, query.PartialResult) else None)
         if request.kind in ("select", "groups", "rows", "aggregates"):
             return self._run_plan(request, plan or requested_plan(request), readers, cancelled)

@@ -1,0 +1,66 @@
+"""The rules for deletes in time ranges that are downsampled, or are being downsampled."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from dsdbd.errors import RequestError
+from dsdbd.influxql.durations import format_duration
+from dsdbd.meta.commands import FreeDropped
+from dsdbd.meta.show_tables import time_text
+from dsdbd.meta.state import lookups
+from dsdbd.meta.state.downsampling import attempts
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable, Collection, Iterator
+
+    from dsdbd.meta.metadata import Metadata
+    from dsdbd.meta.state import RetentionPolicy
+
+
+def cut_intervals(policy: RetentionPolicy, min_ns: int, max_ns: int) -> Iterator[tuple[int, int]]:
+    """Yield the start and the length of each downsampled interval that an inclusive time range covers only in part."""
+    for boundary_ns in (min_ns, max_ns + 1):
+        group = lookups.group_for_time(policy, boundary_ns)
+        interval_ns = 0 if group is None or boundary_ns == group.start_ns else group.downsampled_ns
+        if interval_ns and boundary_ns % interval_ns:
+            yield boundary_ns - boundary_ns % interval_ns, interval_ns
+
+
+def partial_interval_error(measurement: str, start_ns: int, interval_ns: int) -> RequestError:
+    """Return the error for a delete that covers part of a downsampled interval."""
+    interval = format_duration(interval_ns)
+    return RequestError(
+        f'cannot delete part of the interval that starts at {time_text(start_ns)}, because measurement "{measurement}" '
+        f"is downsampled to {interval} there; bounds in time >= START AND time < END must be multiples of {interval}"
+    )
+
+
+def by_value_error(measurement: str) -> RequestError:
+    """Return the error for a delete with a condition on fields in a downsampled time range."""
+    return RequestError(
+        f'cannot delete by field value, because measurement "{measurement}" is downsampled in part of the time range; '
+        "restrict the statement to a more recent time range"
+    )
+
+
+async def delete_despite_downsampling(metadata: Metadata, delete: Callable[[], Awaitable[Collection[int]]]) -> None:
+    """Run a delete, and make sure that summaries that were computed before it do not bring the points back.
+
+    ``delete`` returns the IDs of the shards that it has changed, and leaves this node's metadata up to date.
+    """
+    shards = await delete()
+    outdated = [one.id for one in attempts(metadata.state) if any(shard.id in shards for shard in one.source.shards)]
+    if outdated:
+        await metadata.propose(FreeDropped(tuple(outdated)))
+    places = list(lookups.stored_shards(metadata.state))
+    groups = {place.group.id for place in places if place.shard.id in shards}
+    missed = (one for one in lookups.all_shards(metadata.state) if one.shard.id not in shards)
+    if any(place.group.source_id in groups for place in missed):
+        # Any later attempt starts from the remaining points, so one repetition is enough.
+        try:
+            await delete()
+        except RequestError as error:
+            raise RequestError(
+                f"the delete may be incomplete, because a shard group was downsampled while it ran: {error.message}"
+            ) from error

@@ -1,0 +1,196 @@
+"""The DOWNSAMPLE clause and its job, together with writes, deletes, schema changes, UNDROP and failures."""
+
+import contextlib
+import itertools
+import random
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+from tests.live.daemons import wait_until
+from tests.live.downsampling import history
+from tests.live.downsampling.history import DAY, HOUR, OLD_DAYS, RAW_FROM, START, is_close, result
+from tests.live.preloaded import run_cli
+from tests.live.released import released_environ
+
+TOTALS = "SELECT count(*), sum(*), stddev(*), first(*) FROM /.*/ GROUP BY *"
+
+
+def loaded(cluster, size=1, settings=history.SETTINGS, databases=("d", "raw")):
+    nodes = cluster.grow(size, settings=settings)
+    for database in databases:
+        history.create(nodes[0], min(size, 2), database)
+        history.write_regular(nodes[0], database)
+    return nodes
+
+
+def assert_equal_to_raw(node, text=TOTALS):
+    found, raw = result(node, text), result(node, text, "raw")
+    assert is_close(found["series"], raw["series"]), (found, raw)
+
+
+def test_invalid_rules_change_nothing(cluster):
+    (node,) = cluster.grow(1)
+    node.rows("CREATE DATABASE d")
+    create = "CREATE RETENTION POLICY p ON d DURATION 90d REPLICATION 1 SHARD DURATION 1d DOWNSAMPLE TO 2h AFTER 30d"
+    node.rows(create)
+    node.rows(create)
+    before = node.rows("SHOW RETENTION POLICIES ON d")
+    assert [row[-2:] for row in before] == [["", ""], ["2h0m0s", "720h0m0s"]]
+    assert "already exists" in result(node, create.replace("2h", "1h"))["error"]
+    for options, reason in {
+        "REPLICATION 2 DOWNSAMPLE TO 7h AFTER 30d": "does not divide the shard duration",
+        "SHARD DURATION 3h": "does not divide the shard duration",
+        "DOWNSAMPLE TO 1h AFTER 90d": "not shorter than the retention period",
+        "DURATION 7d": "not shorter than the retention period",
+        "DOWNSAMPLE TO 500ms AFTER 1d": "whole number of seconds",
+    }.items():
+        assert reason in result(node, f"ALTER RETENTION POLICY p ON d {options}")["error"]
+    assert "divide" in result(node, "EXPLAIN ALTER RETENTION POLICY p ON d DOWNSAMPLE TO 7h AFTER 1d")["error"]
+    assert node.rows("SHOW RETENTION POLICIES ON d") == before
+    node.rows("ALTER RETENTION POLICY p ON d DOWNSAMPLE OFF")
+    assert node.rows("SHOW RETENTION POLICIES ON d") == [row[:-3] for row in before]
+
+
+def test_explain_status_late_writes_and_undrop(cluster):
+    (node,) = loaded(cluster, settings={})
+    *groups, (count, before, after, saved) = node.rows(
+        f"EXPLAIN ALTER RETENTION POLICY autogen ON d {history.clause()}"
+    )
+    assert len(groups) == count == OLD_DAYS
+    assert 0 < after == before - saved < before / 2
+    assert node.status()["downsampling"] == []
+
+    history.downsample(node)
+    assert (
+        "downsample d.autogen: 4 of 4 old shard groups, up to date" in run_cli("status", "-host", node.address).stdout
+    )
+    late = node.write(f"m v=1 {START}\nm v=1 {RAW_FROM}", db="d", precision="s")
+    assert late.status == 400
+    assert "downsampled" in late.json["error"]
+    assert "dropped=1" in late.json["error"]
+    history.write(node, [f"m v=1 {RAW_FROM}"], "raw")
+    assert_equal_to_raw(node)
+
+    assert [row[1:3] for row in node.rows("SHOW DROPPED")] == [["raw points", "d.autogen"]]
+    assert "downsampling is now off" in node.rows("UNDROP RETENTION POLICY autogen ON d")[0][0]
+    assert node.rows("SHOW DROPPED") == node.status()["downsampling"] == []
+    for database in ("d", "raw"):
+        history.write(node, [f"m v=1 {START}"], database)
+    assert_equal_to_raw(node, "SELECT * FROM m")
+
+
+def test_deletes_must_cover_whole_intervals(cluster):
+    (node,) = loaded(cluster)
+    history.downsample(node)
+    assert "part of the interval" in result(node, f"DELETE FROM m WHERE time > {START + 600}s")["error"]
+    assert "cannot delete by field value" in result(node, "DELETE FROM m WHERE v > 20")["error"]
+    for database, condition in itertools.product(
+        ("d", "raw"), (f"host = 'a' AND time < {START + DAY + HOUR}s", f"v > 20 AND time >= {RAW_FROM}s")
+    ):
+        node.rows(f"DELETE FROM m WHERE {condition}", db=database)
+    assert_equal_to_raw(node)
+    node.rows("UNDROP RETENTION POLICY autogen ON d")
+    assert_equal_to_raw(node, "SELECT * FROM m")
+
+
+def test_schema_changes_keep_the_summaries(cluster):
+    nodes = loaded(cluster, 3)
+    history.downsample(*nodes)
+    changes = ("RENAME FIELD v TO w", 'DROP FIELD "on"', "RENAME TAG host TO h", "RENAME TAG h VALUE 'a' TO 'z'")
+    for change in (*changes, "RENAME TO n"):
+        for database in ("d", "raw"):
+            nodes[0].rows(f"ALTER MEASUREMENT m {change}", db=database, timeout_s=60)
+        assert_equal_to_raw(nodes[1])
+    nodes[0].rows("UNDROP RETENTION POLICY autogen ON d")
+    assert_equal_to_raw(nodes[1], "SELECT * FROM /.*/")
+
+
+def test_job_waits_for_a_replica_that_missed_writes(cluster):
+    first, second, third = loaded(cluster, 3)
+    third.kill()
+    first.wait_down(third)
+    for database in ("d", "raw"):
+        lines = "\n".join(f"m,host=h{number} v=1 {START + number}" for number in range(20))
+        assert first.write(lines, db=database, precision="s", consistency="one").status == 204
+    history.enable(first)
+    wait_until(lambda: any("is down" in one for one in first.status()["notices"]), "the status has the reason")
+    assert first.status()["downsampling"][0]["downsampled"] == 0
+    third.start()
+    history.wait_finished(first, second, third)
+    assert_equal_to_raw(third)
+
+
+@pytest.mark.parametrize("size", [1, 3])
+def test_crashes_during_an_attempt_lose_nothing(cluster, size):
+    nodes, rng = loaded(cluster, size), random.Random(size)
+    history.enable(nodes[0])
+    for _ in range(2):
+        leader = cluster.leader()
+        wait_until(
+            lambda: [one for one in nodes[0].status()["downsampling"] if one["is_running"] or not one["pending"]],
+            "an attempt is running",
+            60,
+            0.002,
+        )
+        victim = rng.choice([leader, *nodes])
+        victim.kill()
+        victim.start()
+    history.wait_finished(*nodes)
+    for node in nodes:
+        assert_equal_to_raw(node)
+
+
+def test_concurrent_writes_deletes_and_queries(cluster):
+    nodes = loaded(cluster, 3, databases=["d"])
+    history.write(
+        nodes[0],
+        [f"gone,n={n} v=1 {START + day * DAY + s}" for n in range(200) for day in range(OLD_DAYS) for s in (1, 2)],
+    )
+    text = "SELECT count(v), sum(total) FROM m"
+    expected = nodes[0].rows(text, db="d")
+
+    def while_running(action, limit=3000):
+        return [action(n) for n in itertools.takewhile(lambda _: not history.is_finished(nodes[0]), range(limit))]
+
+    def running_day():
+        """Wait briefly for an attempt, and return the day that it most likely covers."""
+        with contextlib.suppress(AssertionError):
+            wait_until(lambda: nodes[0].status()["downsampling"][0]["is_running"], "an attempt is running", 1.2, 0.002)
+        return nodes[0].status()["downsampling"][0]["downsampled"]
+
+    def write(n):
+        line = f"late,n={n} v=1 {START + (running_day() + n % 2) * DAY}"
+        return nodes[n % 3].write(line, db="d", precision="s").status
+
+    def delete(n):
+        running_day()
+        return nodes[n % 3].rows(f"DELETE FROM gone WHERE n = '{n}'", db="d")
+
+    history.enable(nodes[0])
+    with ThreadPoolExecutor() as pool:
+        writes, deletes = pool.submit(while_running, write, 40), pool.submit(while_running, delete, 4)
+        assert all(while_running(lambda n: nodes[n % 3].rows(text, db="d") == expected))
+    history.wait_finished(*nodes)
+    stored = {int(row[1]) for row in nodes[1].rows("SELECT n, v FROM late", db="d")}
+    assert {n for n, status in enumerate(writes.result()) if status == 204} <= stored
+    assert not {n for n, status in enumerate(writes.result()) if status == 400} & stored
+    assert nodes[2].rows("SELECT count(v) FROM gone", db="d")[0][1] == (200 - len(deletes.result())) * OLD_DAYS * 2
+
+
+def test_clause_waits_until_every_node_is_upgraded(cluster):
+    nodes = cluster.grow(2, environ=released_environ("0.2.0"), settings=history.SETTINGS)
+    for database in ("d", "raw"):
+        history.create(nodes[0], 2, database)
+        history.write_regular(nodes[0], database)
+    statement = f"ALTER RETENTION POLICY autogen ON d {history.clause()}"
+    for node, is_rejected in zip(nodes, (True, False), strict=True):
+        node.stop()
+        node.environ = {}
+        node.start()
+        cluster.leader()
+        if is_rejected:
+            assert "upgrade the remaining nodes" in result(node, statement)["error"]
+    wait_until(lambda: "error" not in str(nodes[0].query(statement)), "the clause is accepted", 60, 0.2)
+    history.wait_finished(*nodes)
+    assert_equal_to_raw(nodes[1])

@@ -1,0 +1,234 @@
+"""InfluxQL, SQL, PromQL, exports and backups of downsampled data, compared with a database of the raw points."""
+
+import json
+
+import pytest
+
+from tests.live.backup.programs import must_run
+from tests.live.daemons import Cluster, request
+from tests.live.downsampling import history
+from tests.live.downsampling.history import DAY, END, HOUR, RAW_FROM, START, is_close, result
+from tests.live.preloaded import run_cli
+
+ALL = f"time >= {START}s AND time < {END}s"
+DAILY = f"SELECT count(*), mean(*), stddev(v), min(v), first(*) FROM m WHERE {ALL} GROUP BY time(1d), *"
+
+
+@pytest.fixture(scope="module")
+def node(tmp_path_factory):
+    cluster = Cluster(tmp_path_factory.mktemp("downsampled"))
+    try:
+        nodes = cluster.grow(2, settings=history.SETTINGS)
+        for database in ("d", "raw"):
+            history.create(nodes[0], database=database)
+            history.write_regular(nodes[0], database)
+        history.downsample(*nodes)
+        yield nodes[0]
+    finally:
+        cluster.close()
+
+
+def warning(found):
+    return " ".join(one["text"] for one in found.pop("messages", []))
+
+
+def test_raw_query_returns_the_last_point_of_each_interval(node):
+    found, raw = (result(node, "SELECT * FROM m WHERE host = 'a'", database) for database in ("d", "raw"))
+    assert "one point per 1h" in warning(found)
+    (series,) = raw["series"]
+    series["values"] = [row for row in series["values"] if row[0] >= RAW_FROM or row[0] % HOUR == HOUR - 60]
+    assert found == raw
+
+
+def test_finer_buckets_have_one_aggregate_per_interval(node):
+    text = f"SELECT mean(v), count(v) FROM m WHERE time >= {START}s AND time < {RAW_FROM}s GROUP BY time(%s) fill(none)"
+    found, hourly = result(node, text % "5m"), node.rows(text % "1h", db="raw")
+    assert "one point per 1h" in warning(found)
+    assert is_close([row[1:] for row in found["series"][0]["values"]], [row[1:] for row in hourly])
+
+
+@pytest.mark.parametrize(
+    "rest",
+    [
+        f"time >= {START + 600}s",
+        f"time <= {START + DAY}s",
+        f"{ALL} GROUP BY time(90m)",
+        f"{ALL} GROUP BY time(1d, 10m)",
+        f"{ALL} GROUP BY time(1d) tz('Asia/Kolkata')",
+    ],
+)
+def test_boundary_inside_an_interval_has_a_warning(node, rest):
+    assert "not a multiple of 1h" in warning(result(node, f"SELECT mean(v) FROM m WHERE {rest}"))
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "SELECT percentile(v, 95) FROM m WHERE %s",
+        "SELECT mean(v), median(v) FROM m WHERE %s",
+        "SELECT top(v, 3) FROM m WHERE %s",
+        "SELECT count(distinct(total)) FROM m WHERE %s",
+        "SELECT elapsed(v) FROM m WHERE %s",
+        "SELECT max(v), total FROM m WHERE %s",
+        "SELECT count(v) FROM m WHERE v > 29.99 AND %s",
+        "SELECT sum(v::integer) FROM m WHERE %s",
+        "SELECT count(v) FROM (SELECT v FROM m) WHERE %s",
+        "SELECT percentile(x, 95) FROM (SELECT mean(v) AS x FROM m GROUP BY time(5m)) WHERE %s",
+    ],
+)
+def test_misleading_query_fails_only_on_downsampled_data(node, text):
+    assert "needs raw points" in result(node, text % ALL)["error"]
+    recent = text % f"time >= {RAW_FROM}s AND time < {END}s"
+    assert is_close(result(node, recent), result(node, recent, "raw"))
+
+
+@pytest.mark.parametrize("function", ["non_negative_difference", "difference"])
+@pytest.mark.parametrize("field", ["total", "v"])
+def test_counter_increases_are_unchanged(node, function, field):
+    text = f"SELECT sum(x) FROM (SELECT {function}({field}) AS x FROM m GROUP BY *) WHERE {ALL} GROUP BY time(1h), *"
+    assert is_close(result(node, text)["series"], result(node, text, "raw")["series"])
+
+
+def test_cumulative_sum_includes_the_removed_points(node):
+    found, raw = (node.rows("SELECT cumulative_sum(total) FROM m WHERE host = 'a'", db=name) for name in ("d", "raw"))
+    assert len(found) > 100
+    assert dict(found).items() < dict(raw).items()
+
+
+# --- SQL
+
+
+def sql(node, text, database="d", dialect="duckdb"):
+    response = request("POST", node.url("/sql", db=database, dialect=dialect), text.encode())
+    return response.json, " ".join(value for name, value in response.headers.items() if "warning" in name.lower())
+
+
+@pytest.mark.parametrize("dialect", ["duckdb", "postgresql"])
+@pytest.mark.parametrize(
+    "text",
+    [
+        "SELECT count(*) FROM m",
+        (
+            "SELECT date_trunc('day', time), host, count(*), count(v), sum(total), avg(v), min(v), max(total) FROM m "
+            "GROUP BY 1, 2 ORDER BY 1, 2"
+        ),
+        "SELECT date_trunc('month', time), avg(v) FROM m WHERE host = 'a' GROUP BY 1 ORDER BY 1",
+        "SELECT stddev(v) FROM m WHERE time >= '2024-04-02'",
+    ],
+)
+def test_sql_aggregates_are_unchanged(node, text, dialect):
+    (found, warned), (raw, _) = (sql(node, text, database, dialect) for database in ("d", "raw"))
+    assert "error" not in found
+    assert is_close(found, raw)
+    assert not warned
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "SELECT * FROM m",
+        "SELECT max(time), last(v), count(DISTINCT host) FROM m",
+        "SELECT lag(v) OVER (ORDER BY time) FROM m",
+    ],
+)
+def test_sql_rows_have_a_warning(node, text):
+    found, warned = sql(node, text)
+    assert "one point per 1h" in warned, found
+    assert "__summary" not in json.dumps(found)
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "SELECT median(v) FROM m",
+        "SELECT sum(v * 2) FROM m",
+        "SELECT wavg(v, total) FROM m",
+        "SELECT count(*) FROM m WHERE total > 5",
+        "SELECT count(*) FROM m a JOIN m b USING (time)",
+        "SELECT sum(v) OVER (ORDER BY time) FROM m",
+    ],
+)
+def test_sql_aggregate_of_rows_fails(node, text):
+    assert "needs raw points" in sql(node, text)[0]["error"]
+
+
+# --- PromQL
+
+
+def promql(node, text, database="d", step=HOUR):
+    times = {"start": str(START + HOUR), "end": str(END), "step": str(step)}
+    found = node.get(f"/prometheus/{database}/api/v1/query_range", query=text, **times).json
+    for series in found.get("data", {}).get("result", []):
+        series["values"] = [[second, float(value)] for second, value in series["values"]]
+    return found
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "m_v",
+        "m_on",
+        "timestamp(m_v)",
+        *(f"{name}(m_total[1h1s])" for name in ("increase", "rate")),
+        "sum(increase(m_total[1d] offset 1s))",
+        "delta(m_v[2h1s])",
+        "avg_over_time(m_on[1h])",
+        *(f"{name}_over_time(m_v[3h])" for name in ("avg", "sum", "count", "last")),
+        *(f"{name}_over_time(m_v[3h] offset 1s)" for name in ("min", "max", "first")),
+    ],
+)
+def test_promql_over_whole_intervals_is_unchanged(node, text):
+    found, raw = promql(node, text), promql(node, text, "raw")
+    assert "downsampled to 1h" in found["warnings"][0]
+    assert raw["data"]["result"]
+    assert is_close(found["data"], raw["data"])
+
+
+def test_short_promql_windows_have_no_gaps(node):
+    found, raw = (
+        promql(node, "sum(rate(m_total[5m]))", name, 300)["data"]["result"][0]["values"] for name in ("d", "raw")
+    )
+    assert dict(found).keys() == dict(raw).keys()
+    assert sum(dict(found).values()) == pytest.approx(sum(dict(raw).values()), rel=0.02)
+
+
+def test_promql_quantile_fails(node):
+    assert "needs raw samples" in promql(node, "quantile_over_time(0.9, m_v[1d])")["error"]
+
+
+# --- copies
+
+
+def test_select_into_copies_whole_summaries_or_fails(node):
+    history.create(node, database="copied")
+    assert "only the last point" in result(node, "SELECT v INTO copied..m FROM m GROUP BY *")["error"]
+    assert not warning(result(node, "SELECT * INTO copied..m FROM m GROUP BY *"))
+    assert is_close(result(node, DAILY, "copied"), result(node, DAILY, "raw"))
+    assert "one point per 1h" in warning(result(node, "SELECT v FROM m", "copied"))
+    node.rows("SELECT * INTO copied..m FROM m GROUP BY *", db="raw")
+    assert "both raw and downsampled points" in result(node, DAILY, "copied")["error"]
+
+
+@pytest.mark.parametrize("form", ["parquet", "csv", "lines"])
+def test_export_and_import_keep_the_aggregates(node, cluster, tmp_path, form):
+    (target,) = cluster.grow(1)
+    host, path = ("-host", node.address), tmp_path / "export"
+    for words in (
+        ("export", *host, "-database", "d", "-format", form, path),
+        ("import", "-host", target.address, path),
+    ):
+        done = run_cli(*words)
+        assert done.returncode == 0, done.stdout + done.stderr
+    assert is_close(result(target, DAILY), result(node, DAILY, "raw"))
+
+
+def test_restore_keeps_downsampled_ranges_apart_from_raw_points(node, tmp_path):
+    must_run("backup", "-host", node.address, "-database", "d", tmp_path)
+    restore = ("restore", "-host", node.address, "-database", "d", "-newdb")
+    assert "DOWNSAMPLE TO 1h" in must_run(*restore, "restored", tmp_path)
+    assert node.write(f"m v=1 {START}", db="restored", precision="s").status == 400
+    history.create(node, database="occupied")
+    history.write_regular(node, "occupied")
+    assert "another resolution" in must_run(*restore, "occupied", tmp_path)
+    for database in ("restored", "occupied"):
+        assert is_close(result(node, DAILY, database), result(node, DAILY, "raw"))
