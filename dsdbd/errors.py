@@ -8,6 +8,7 @@
     │   ├── UnparsablePoints      400 unparsable_points     no line of the body could be parsed
     │   ├── PartialWrite          400 partial_write         valid points are stored, invalid points are listed
     │   ├── FieldTypeConflict     400 field_type_conflict
+    │   ├── NeedsRawPoints        400 needs_raw_points      the time range is downsampled
     │   ├── NotFound              404 not_found             database, retention policy, shard, node …
     │   ├── BodyTooLarge          413 body_too_large
     │   ├── UnsupportedFormat     415 unsupported_format
@@ -91,6 +92,12 @@ class FieldTypeConflict(RequestError):
     """A written field's type differs from the type recorded in the metadata."""
 
     code = "field_type_conflict"
+
+
+class NeedsRawPoints(RequestError):
+    """A query cannot be computed from downsampled data."""
+
+    code = "needs_raw_points"
 
 
 class NotFound(RequestError):

@@ -11,7 +11,7 @@ from dsdbd.errors import RequestError
 from dsdbd.influxql.durations import format_duration
 from dsdbd.model.summary_fields import is_summary_field
 from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
-from dsdbd.query.execution.summary_scan import EXACT_FUNCTIONS, NeedsRawPoints
+from dsdbd.query.execution.summary_scan import EXACT_FUNCTIONS, needs_raw_points
 from dsdbd.query.logical_plan import SelectPlan
 from dsdbd.query.plan.subqueries import NestedPlan
 
@@ -123,7 +123,7 @@ def _nested_loss(nested: NestedPlan, ranges_of: Callable[[SelectPlan], Sequence[
                 else EXACT_FUNCTIONS.keys() - {"count"}
             )
             for name in (call.function for call in plan.calls if call.function not in (*allowed, "raw")):
-                raise NeedsRawPoints(f"{name.removeprefix('count_')}() of this subquery", loss.where.measurement)
+                raise needs_raw_points(f"{name.removeprefix('count_')}() of this subquery", loss.where.measurement)
             loss = Loss(loss.where, True, loss.omits_points and plan.calls[0].function == "raw")
         losses.append(loss)
     return max(filter(None, losses), key=lambda one: (one.omits_points, one.omits_rows), default=None)

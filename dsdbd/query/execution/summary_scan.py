@@ -10,7 +10,7 @@ from collections.abc import Iterator, Mapping
 import numpy as np
 from msgspec.structs import replace
 
-from dsdbd.errors import RequestError
+from dsdbd.errors import NeedsRawPoints
 from dsdbd.model.columns import Column, Int64s, non_empty_columns
 from dsdbd.model.field_type import FieldType
 from dsdbd.model.scan import ScanChunk
@@ -42,14 +42,12 @@ _CHANGES = frozenset({"difference", "non_negative_difference", "derivative", "no
 Reduced = tuple[AggregateStates | None, list[Table | None]]
 
 
-class NeedsRawPoints(RequestError):
-    """The result of a part of a query would be misleading on downsampled data."""
-
-    def __init__(self, subject: str, measurement: str) -> None:
-        super().__init__(
-            f'{subject} needs raw points, but measurement "{measurement}" is downsampled in part of the time range; '
-            "query a more recent time range, or use an aggregate such as mean, min or max directly on the field"
-        )
+def needs_raw_points(subject: str, measurement: str) -> NeedsRawPoints:
+    """Return the error for a part of a query whose result on downsampled data would be misleading."""
+    return NeedsRawPoints(
+        f'{subject} needs raw points, but measurement "{measurement}" is downsampled in part of the time range; '
+        "query a more recent time range, or use an aggregate such as mean, min or max directly on the field"
+    )
 
 
 def _summary_fields(plan: SelectPlan, measurement: MeasurementPlan, stored: Mapping[str, FieldType]) -> list[str]:
@@ -100,18 +98,18 @@ def reduce_summaries(
 
 def _check_supported(plan: SelectPlan, measurement: MeasurementPlan, chunk: ScanChunk, summarized: set[str]) -> None:
     if measurement.filter_fields:
-        raise NeedsRawPoints("a function with a condition on field values", measurement.name)
+        raise needs_raw_points("a function with a condition on field values", measurement.name)
     for call in plan.calls:
         name = call.transforms[0].name if call.function == "raw" else call.function.removeprefix("count_")
         if name == "elapsed" or (call.function != "raw" and name not in EXACT_FUNCTIONS):
-            raise NeedsRawPoints(f"{name}()", measurement.name)
+            raise needs_raw_points(f"{name}()", measurement.name)
         if (call.function == "raw") != (plan.calls[0].function == "raw"):
-            raise NeedsRawPoints("a transformation together with an aggregate", measurement.name)
+            raise needs_raw_points("a transformation together with an aggregate", measurement.name)
         if name != "last" and any(ref.type not in ("tag", "unknown") and ref != call.ref for ref in plan.refs):
-            raise NeedsRawPoints(f"{name}() together with other fields of the selected point", measurement.name)
+            raise needs_raw_points(f"{name}() together with other fields of the selected point", measurement.name)
         is_float = call.ref.name in summarized and chunk.fields[call.ref.name].type is FieldType.FLOAT
         if is_float and call.ref.field_type is FieldType.INTEGER and name not in ("count", "first", "last"):
-            raise NeedsRawPoints(f"{name}() of floats that are cast to integers", measurement.name)
+            raise needs_raw_points(f"{name}() of floats that are cast to integers", measurement.name)
 
 
 def _columns(rows: ScannedRows) -> Mapping[str, Column]:

@@ -14,14 +14,13 @@ from dsdbd import query
 from dsdbd.cluster.rpc.message_codec import decode_request, encode
 from dsdbd.coordinator.reads.local.shards import FoundShards, shard_sets
 from dsdbd.coordinator.reads.queried_shards import WITH_MIXED_FIELDS, SchemaAndResult, SchemaAndSelect
-from dsdbd.errors import RequestError, ShardUnavailable
+from dsdbd.errors import NeedsRawPoints, RequestError, ShardUnavailable
 from dsdbd.influxql import parse
 from dsdbd.meta.state import lookups
 from dsdbd.promql.reading.listing import ListRequest, list_labels
 from dsdbd.promql.reading.runs import FoundSamples
 from dsdbd.promql.reading.scan import SampleScan, TooManySamples
 from dsdbd.promql.reading.selection import Selection
-from dsdbd.query.execution.summary_scan import NeedsRawPoints
 from dsdbd.query.logical_plan import predicate_from_wire
 from dsdbd.query.select_limits import CountingReader, check_series
 from dsdbd.storage import CatalogReader, ShardSet
