@@ -42,7 +42,10 @@ nav:
           - guides/slow-queries.md
       - Run a cluster:
           - guides/sizing.md
-          - guides/retention-and-downsampling.md
+          - guides/retention.md
+          - guides/downsampling.md
+          - guides/continuous-queries.md
+          - guides/change-the-schema.md
           - guides/high-availability.md
           - guides/add-and-replace-nodes.md
           - guides/nodes-per-host.md
@@ -93,3 +96,4 @@ nav:
           - adr/0014-wide-and-narrow-layouts.md
           - adr/0015-duckdb-in-worker-processes.md
           - adr/0016-native-extensions.md
+          - adr/0017-summaries-as-marker-fields.md

@@ -228,7 +228,7 @@ class ContinuousQuery(msgspec.Struct, frozen=True, array_like=True, gc=False):
     last_run_ns: int | None = None
     """The end of the last time interval that the continuous query has computed, or None before its first run.
 
-    See ``dsdbd.services.continuous_query_schedule``.
+    See ``dsdbd.coordinator.continuous.schedule``.
     """
 
 
