@@ -334,7 +334,8 @@ class ScatterGather:
             return await self._read_locally(part, places, cancelled, refuse_behind=refuse_behind)
         argument = part.request.argument
         if part.plan is not None and not argument:
-            argument = query.encode_plan(part.plan.for_owners())
+            is_upgraded = self._node.metadata.state.feature_level >= 3
+            argument = query.encode_plan(part.plan if is_upgraded else part.plan.for_owners())
         shards = [place.shard.id for place in places]
         request = msgspec.structs.replace(part.request, shards=shards, argument=argument)
         return await self.call(owner, request, refuse_behind=refuse_behind)

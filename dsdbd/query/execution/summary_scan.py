@@ -100,6 +100,8 @@ def _check_supported(plan: SelectPlan, measurement: MeasurementPlan, chunk: Scan
     if measurement.filter_fields:
         raise needs_raw_points("a function with a condition on field values", measurement.name)
     for call in plan.calls:
+        if call.function == "raw" and not call.transforms:  # see ``SelectPlan.by_time``
+            raise needs_raw_points("a transformation over several time ranges", measurement.name)
         name = call.transforms[0].name if call.function == "raw" else call.function.removeprefix("count_")
         if name == "elapsed" or (call.function != "raw" and name not in EXACT_FUNCTIONS):
             raise needs_raw_points(f"{name}()", measurement.name)

@@ -13,6 +13,7 @@ from tests.live.downsampling.history import DAY, HOUR, OLD_DAYS, RAW_FROM, START
 from tests.live.preloaded import run_cli
 from tests.live.released import released_environ
 
+pytestmark = pytest.mark.slow
 TOTALS = "SELECT count(*), sum(*), stddev(*), first(*) FROM /.*/ GROUP BY *"
 
 
@@ -194,3 +195,15 @@ def test_clause_waits_until_every_node_is_upgraded(cluster):
     wait_until(lambda: "error" not in str(nodes[0].query(statement)), "the clause is accepted", 60, 0.2)
     history.wait_finished(*nodes)
     assert_equal_to_raw(nodes[1])
+
+
+@pytest.mark.parametrize("has_metadata", [True, False])
+def test_offline_import_reads_either_the_raw_points_or_the_summaries(cluster, has_metadata):
+    (node,) = loaded(cluster)
+    history.downsample(node)
+    node.stop()
+    target = cluster.add().start()
+    done = run_cli("import", "-host", target.address, *(() if has_metadata else ("-meta-dir", "none")), node.root)
+    assert ("it is downsampled" in done.stdout + done.stderr) != has_metadata, done
+    assert_equal_to_raw(target)
+    assert target.write(f"m v=1 {START}", db="d", precision="s").status == (400 if has_metadata else 204)

@@ -10,6 +10,7 @@ from tests.live.downsampling import history
 from tests.live.downsampling.history import DAY, END, HOUR, RAW_FROM, START, is_close, result
 from tests.live.preloaded import run_cli
 
+pytestmark = pytest.mark.slow
 ALL = f"time >= {START}s AND time < {END}s"
 DAILY = f"SELECT count(*), mean(*), stddev(v), min(v), first(*) FROM m WHERE {ALL} GROUP BY time(1d), *"
 
@@ -232,3 +233,10 @@ def test_restore_keeps_downsampled_ranges_apart_from_raw_points(node, tmp_path):
     assert "another resolution" in must_run(*restore, "occupied", tmp_path)
     for database in ("restored", "occupied"):
         assert is_close(result(node, DAILY, database), result(node, DAILY, "raw"))
+
+
+def test_import_from_a_running_node_keeps_the_aggregates(node, cluster):
+    (target,) = cluster.grow(1)
+    done = run_cli("import", "-host", target.address, "-database", "d", f"http://{node.address}")
+    assert done.returncode == 0, done.stdout + done.stderr
+    assert is_close(result(target, DAILY), result(node, DAILY, "raw"))

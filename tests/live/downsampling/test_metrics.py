@@ -1,0 +1,35 @@
+"""Downsampling of Prometheus and OpenTelemetry data that has marker fields."""
+
+import math
+import random
+
+import pytest
+
+from tests.inputs.prometheus.requests import series
+from tests.live.downsampling import history
+from tests.live.downsampling.history import HOUR, START
+from tests.live.promql.test_metrics import write_exponential, write_native
+from tests.reference.promql.api import STALE
+from tests.reference.promql.servers import database_api
+
+pytestmark = pytest.mark.slow
+
+
+@pytest.mark.parametrize("write", [write_native, write_exponential])
+def test_histograms_and_stale_markers_are_unchanged(cluster, write):
+    nodes, rng, observed = cluster.grow(3, settings=history.SETTINGS), random.Random(1), []
+    history.create(nodes[0])
+    api = database_api(f"http://{nodes[0].address}", "d")
+    times_ms = range(START * 1000, (START + 2 * HOUR) * 1000, 240_000)
+    for number, time_ms in enumerate(times_ms):
+        observed = [*(observed if number % 11 else []), rng.lognormvariate(0, 2)]
+        write(nodes[0], api, "a", time_ms, observed, 2 - number // 10)
+    values = [*[1.0] * 20, math.inf, STALE]
+    api.write_encoded(series({"__name__": "up"}, *zip(times_ms, values, strict=False)))
+    queries = [(text, at) for text in ("histogram_quantile(0.9, rate(rpc_bucket[10m]))", "up") for at in times_ms]
+    before = [api.instant(*query).series for query in queries]
+    assert sum(map(bool, before)) == 50
+
+    history.downsample(*nodes)
+    assert len(nodes[0].rows("SELECT value FROM up", db="d")) == 2
+    assert repr([api.instant(*query).series for query in queries]) == repr(before)
