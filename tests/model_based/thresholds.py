@@ -248,6 +248,7 @@ NOT_LOWERED: dict[str, tuple[str, ...]] = {
         "scan.scan._TIMESTAMPS_PER_VALUE_COST",
         "segment.column_cache._PROBATION_SIZE_DIVISOR",
         "segment.encodings._FLUSH_SAMPLE_DIVISOR",
+        "segment.encodings._MIN_REPEATED_FRACTION",
         "segment.encodings._MIN_SAVING_BYTES_PER_VALUE",
         "segment.encodings._MIN_SAVING_FRACTION",
         "segment.encodings._MIN_VALUES_PER_DICTIONARY_ENTRY",

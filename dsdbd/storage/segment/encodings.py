@@ -32,6 +32,8 @@ _MIN_WINDOW_VALUES = 512
 _MAX_WINDOWS = 8
 _MIN_VALUES_PER_DICTIONARY_ENTRY = 3
 """With fewer repetitions, a dictionary is slow to write and to read, and saves little or no space."""
+_MIN_REPEATED_FRACTION = 0.04
+"""About half the repetitions that the smallest sample of random values has if a dictionary is worth testing."""
 _MIN_SAVING_FRACTION = 0.03
 _MIN_SAVING_BYTES_PER_VALUE = 0.06
 """An alternative encoding must save the sum of both amounts, because a smaller difference may be a sampling error."""
@@ -54,7 +56,7 @@ def choose_encoding(values: npt.NDArray[Any], *, thorough: bool = False) -> str:
     if limit > 0 and (size := _bytes_per_value(small, PLAIN)) < limit:
         best, limit = PLAIN, _size_to_beat(size)
     # A dictionary is stored once per row group, so a small sample would overestimate its cost.
-    if limit > 0 and _is_repetitive(large) and _bytes_per_value(large, DICTIONARY) < limit:
+    if limit > 0 and _is_repetitive(small, large) and _bytes_per_value(large, DICTIONARY) < limit:
         return DICTIONARY
     return best
 
@@ -93,10 +95,16 @@ def _size_to_beat(bytes_per_value: float) -> float:
     return bytes_per_value * (1 - _MIN_SAVING_FRACTION) - _MIN_SAVING_BYTES_PER_VALUE
 
 
-def _is_repetitive(values: npt.NDArray[Any]) -> bool:
+def _is_repetitive(small: npt.NDArray[Any], large: npt.NDArray[Any]) -> bool:
+    """Return True if the large sample suits a dictionary. The small sample rules out most other columns cheaply."""
+    if small is not large and _count_distinct(small) > (1 - _MIN_REPEATED_FRACTION) * len(small):
+        return False
+    return _count_distinct(large) * _MIN_VALUES_PER_DICTIONARY_ENTRY <= len(large)
+
+
+def _count_distinct(values: npt.NDArray[Any]) -> int:
     ordered = np.sort(values)
-    distinct = 1 + int(np.count_nonzero(ordered[1:] != ordered[:-1]))
-    return distinct * _MIN_VALUES_PER_DICTIONARY_ENTRY <= len(values)
+    return 1 + int(np.count_nonzero(ordered[1:] != ordered[:-1]))
 
 
 def _bytes_per_value(values: npt.NDArray[Any], encoding: str) -> float:
