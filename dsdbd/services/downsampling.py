@@ -82,7 +82,7 @@ class Downsampling(LeaderJob):
                 status = WARN if self._retries.get(group.id, (0, 0))[0] >= _FAILURES_BEFORE_WARNING else NOTICE
                 name = f"{database.name}.{policy.name}"
                 message = f"downsampling of shard group {group.id} of {name} is postponed: {reason}"
-                found.setdefault((name, status), Check(self.name, status, message))
+                found.setdefault((name, status), Check("downsampling", status, message))
         return list(found.values())
 
     async def run_once(self) -> None:
