@@ -63,6 +63,8 @@ _FOLLOW_UPS = {
     "drop_policy": ("delete_by_value undrop", "delete_point write undrop", "rename undrop delete_by_time"),
 }
 """Sequences that often follow an operation and apply to the same points; independent choices rarely produce them."""
+_SCHEMA_CHANGES = ("drop_field", "rename_field", "rename_tag_key", "rename_tag_value")
+"""Operations that can follow any other operation, also in the middle of a sequence of ``_FOLLOW_UPS``."""
 _MAX_POINTS = 30_000
 _MAX_DELETED_BY_VALUE = 2_000
 """Each point that is deleted by value leaves a tombstone, and thousands of these make every later step slow."""
@@ -74,7 +76,10 @@ class Operations:
     Random choices depend only on the seed and the reference, never on the system, so a seed replays the same steps.
     """
 
-    def __init__(self, source: random.Random, reference: Reference, system: System, *, real_sizes: bool) -> None:
+    def __init__(
+        self, source: random.Random, reference: Reference, system: System, *, real_sizes: bool, alters: bool
+    ) -> None:
+        self._alters = alters
         self._random, self._reference, self._system = source, reference, system
         self._workload = Workload(source, real_sizes=real_sizes)
         self._weights = {name: weight * source.choice((0.3, 1, 1, 2)) for name, weight in _WEIGHTS.items()}
@@ -89,7 +94,9 @@ class Operations:
         """Apply one operation; return its name and the measurement that it changed."""
         while True:
             self._is_follow_up = bool(self._follow_ups)
-            if self._is_follow_up:
+            if self._alters and self._random.random() < 0.25:
+                name = self._random.choice(_SCHEMA_CHANGES)
+            elif self._is_follow_up:
                 name = self._follow_ups.pop(0)
             else:
                 (name,) = self._random.choices(list(self._weights), list(self._weights.values()))
@@ -284,6 +291,43 @@ class Operations:
         renamed = self._reference.rename(key.measurement, new)
         self._system.execute(self._node(), f"ALTER MEASUREMENT {key.measurement} RENAME TO {new}", rejected=not renamed)
         return new
+
+    # --- changes to fields and tags
+
+    def _alter(self, key: Key, change: str, *, accepted: bool) -> str:
+        self._system.execute(self._node(), f"ALTER MEASUREMENT {key.measurement} {change}", rejected=not accepted)
+        return key.measurement
+
+    def drop_field(self) -> str | None:
+        if (point := self._some_point(or_dropped=True)) is None:
+            return None
+        key, name = point[0], self._random.choice(list(point[1]))
+        self._reference.drop_field(key.measurement, name)
+        self._alter(key, f"DROP FIELD {name}", accepted=True)
+        if key.policy in self._reference.policies and self._random.random() < 0.3:
+            self._write(self._workload.other_type(key, name, point[1][name]))
+        return key.measurement
+
+    def rename_field(self) -> str | None:
+        if (point := self._some_point()) is None:
+            return None
+        key, old, new = point[0], self._random.choice(list(point[1])), self._random.choice(("value", "f0", "f1", "f2"))
+        accepted = self._reference.rename_field(key.measurement, old, new)
+        return self._alter(key, f"RENAME FIELD {old} TO {new}", accepted=accepted)
+
+    def rename_tag_key(self) -> str | None:
+        if (key := self._some_key()) is None or not key.tags:
+            return None
+        (old, _), new = self._random.choice(key.tags), self._random.choice(("host", "id", "state", "t0", "t1"))
+        accepted = self._reference.rename_tag_key(key.measurement, old, new)
+        return self._alter(key, f"RENAME TAG {old} TO {new}", accepted=accepted)
+
+    def rename_tag_value(self) -> str | None:
+        if (key := self._some_key()) is None or not key.tags:
+            return None
+        (name, old), new = self._random.choice(key.tags), self._random.choice(("a", "b", "c", "d", "ok"))
+        accepted = self._reference.rename_tag_value(key.measurement, name, old, new)
+        return self._alter(key, f"RENAME TAG {name} VALUE '{old}' TO '{new}'", accepted=accepted)
 
     # --- drops that can be undone
 

@@ -175,6 +175,49 @@ class Reference:
         }
         return True
 
+    def _table(self, measurement: str) -> Points:
+        return {key: fields for key, fields in self.points.items() if key.measurement == measurement}
+
+    def drop_field(self, measurement: str, name: str) -> None:
+        """Remove a field from live and dropped points. A point without another field disappears."""
+        for points in self.deletable():
+            for key in [key for key in points if key.measurement == measurement]:
+                points[key] = {other: value for other, value in points[key].items() if other != name}
+                if not points[key]:
+                    del points[key]
+
+    def rename_field(self, measurement: str, old: str, new: str) -> bool:
+        """Rename a field of the live points, unless the statement must be rejected."""
+        table = self._table(measurement)
+        if old not in field_keys(table) or new in field_keys(table) | tag_keys(table):
+            return False
+        self.written_fields.add((measurement, new))
+        for key, fields in table.items():
+            self.points[key] = {new if name == old else name: value for name, value in fields.items()}
+        return True
+
+    def rename_tag_key(self, measurement: str, old: str, new: str) -> bool:
+        """Rename a tag key of the live points, unless the statement must be rejected."""
+        table = self._table(measurement)
+        if old not in tag_keys(table) or new in field_keys(table) | tag_keys(table):
+            return False
+        self._replace_tags(table, {tag: (new, tag[1]) for key in table for tag in key.tags if tag[0] == old})
+        return True
+
+    def rename_tag_value(self, measurement: str, name: str, old: str, new: str) -> bool:
+        """Change a tag value of the live points, unless the statement must be rejected."""
+        table = self._table(measurement)
+        tags = {tag for key in table for tag in key.tags}
+        if (name, old) not in tags or (name, new) in tags:
+            return False
+        self._replace_tags(table, {(name, old): (name, new)})
+        return True
+
+    def _replace_tags(self, table: Points, changes: dict[tuple[str, str], tuple[str, str]]) -> None:
+        for key in table:
+            tags = tuple(sorted(changes.get(tag, tag) for tag in key.tags))
+            self.points[key._replace(tags=tags)] = self.points.pop(key)
+
     def drop(self, kind: str, keys: Iterable[Key], policies: Sequence[str]) -> Dropped:
         self.written_fields.clear()
         points = {key: self.points.pop(key) for key in list(keys)}

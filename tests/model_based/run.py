@@ -29,6 +29,11 @@ class Scenario(NamedTuple):
     thresholds: str
     steps: int
 
+    @property
+    def alters(self) -> bool:
+        """Whether the run changes fields and tags. Not every run does, because a rewrite removes older row versions."""
+        return self.seed % 5 in (0, 2)
+
     def arguments(self) -> list[str]:
         return [word for name, value in self._asdict().items() for word in (f"--{name}", str(value))]
 
@@ -42,7 +47,11 @@ def run(scenario: Scenario, root: Path, deadline_s: float = math.inf) -> Counter
     try:
         with running_system(root, scenario.nodes, thresholds, scenario.seed, trace) as system:
             operations = Operations(
-                random.Random(scenario.seed), reference, system, real_sizes=scenario.thresholds == "real"
+                random.Random(scenario.seed),
+                reference,
+                system,
+                real_sizes=scenario.thresholds == "real",
+                alters=scenario.alters,
             )
             while step < scenario.steps and time.monotonic() < deadline_s:
                 step += 1

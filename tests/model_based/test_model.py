@@ -21,6 +21,8 @@ SCENARIOS = (
     Scenario(seed=911, nodes=1, thresholds="extreme", steps=15),
     Scenario(seed=24, nodes=1, thresholds="real", steps=12),
     Scenario(seed=1164, nodes=3, thresholds="mixed", steps=18),
+    Scenario(seed=300, nodes=1, thresholds="low", steps=20),
+    Scenario(seed=810, nodes=3, thresholds="mixed", steps=12),
 )
 
 
