@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from dsdbd.http.internal.keepalive import KEEPALIVE_S, keep_alive, respond_when_done
+from dsdbd.http.internal.keepalive import respond_when_done
 
 if TYPE_CHECKING:
     from aiohttp import web

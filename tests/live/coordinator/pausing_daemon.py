@@ -37,7 +37,7 @@ def _add_pause(owner: type, method: str, flag: Path) -> None:
 
     async def pausing(*args: Any, **options: Any) -> Any:
         await asyncio.to_thread(_count_arrival, flag)
-        while await asyncio.to_thread(flag.exists):  # noqa: ASYNC110 - another process removes the file
+        while await asyncio.to_thread(flag.exists):
             await asyncio.sleep(0.01)
         return await original(*args, **options)
 
