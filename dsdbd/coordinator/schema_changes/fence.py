@@ -90,5 +90,5 @@ class WriteFence:
                         self._handoff.wake(owner)
                     await asyncio.sleep(_HINT_POLL_S)
         except TimeoutError:
-            raise Unavailable("earlier writes, deletes or hints are still pending; retry later") from None
+            raise Unavailable("earlier writes, deletes or hints are still pending") from None
         return encode(clock.last)

@@ -16,7 +16,7 @@ from dsdbd.coordinator.schema_changes.edits import Alteration, RenameMeasurement
 from dsdbd.coordinator.schema_changes.fence import WriteFence
 from dsdbd.coordinator.schema_changes.rewriter import Rewriter
 from dsdbd.coordinator.schema_changes.stored_rows import StoredRows
-from dsdbd.errors import DSDBError, MetaRejected, OutcomeUnknown, RequestError
+from dsdbd.errors import DSDBError, MetaRejected, OutcomeUnknown, RequestError, Unavailable
 from dsdbd.influxql import parse, to_text
 from dsdbd.meta.commands import RecordSchemaChange
 from dsdbd.meta.state import SchemaChange, lookups
@@ -104,9 +104,11 @@ class SchemaChanges:
         try:
             committed = replace(change, version=await self.fence.choose_version())
             groups = await self._rewriter(database, edit, committed.version, cancelled).check()
-        except DSDBError:
+        except DSDBError as error:
             with contextlib.suppress(DSDBError):  # ``run`` retries
                 await propose(RecordSchemaChange(database, change, None))
+            if isinstance(error, Unavailable):
+                raise Unavailable(f"nothing was changed: {error.message}; retry the statement later") from error
             raise
         await propose(RecordSchemaChange(database, change, committed))
         return committed, groups
