@@ -216,8 +216,8 @@ def _in_points_with(points: Points, is_wanted: Callable[[str], object]) -> Bools
     found: Bools = np.logical_or.reduceat(
         _rows_with(points, filter(is_wanted, points.fields)), np.flatnonzero(is_first)
     )
-    found = found[np.cumsum(is_first) - 1]
-    return found
+    rows: Bools = found[np.cumsum(is_first) - 1]
+    return rows
 
 
 # --- new names
