@@ -88,6 +88,7 @@ bench: setup     ## run the benchmarks against InfluxDB and VictoriaMetrics; nee
 	$(BIN)/python -m benchmarks.replication
 	$(BIN)/python -m benchmarks.tsbs
 	$(BIN)/python -m benchmarks.household
+	$(BIN)/python -m benchmarks.downsampling
 	$(BIN)/python -m benchmarks.moving
 	$(BIN)/python -m benchmarks.inputs
 	$(BIN)/python -m benchmarks.prometheus

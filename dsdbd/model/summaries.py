@@ -31,7 +31,7 @@ from dsdbd.errors import RequestError
 from dsdbd.model.columns import Bools, Column, Int64s
 from dsdbd.model.field_type import FieldType
 from dsdbd.model.scan import ScanChunk
-from dsdbd.model.summary_fields import state_field
+from dsdbd.model.summary_fields import PREFIX, interval_of, state_field
 
 States = dict[str, Column]
 """A column for each state, and ``last`` and ``time`` for the last point. No value is missing."""
@@ -164,6 +164,19 @@ def marker_columns(field: str, states: States) -> dict[str, Column]:
         if is_stored.any():
             columns[state_field(state, field, last.type)] = Column(column.type, column.values, is_stored)
     return columns
+
+
+def with_checked_row_counts(fields: Mapping[str, Column]) -> dict[str, Column]:
+    """Mark the numbers of raw rows as unknown after a field was dropped, unless a remaining field was in every row."""
+    counts = [column for name, column in fields.items() if name.startswith(f"{PREFIX}count_")]
+    checked = dict(fields)
+    for name in filter(interval_of, fields):
+        rows = fields[name]
+        is_known = rows.values == 1
+        for column in counts:
+            is_known |= (column.values == rows.values) & (True if column.valid is None else column.valid)
+        checked[name] = Column(rows.type, np.where(is_known, rows.values, -1), rows.valid)
+    return checked
 
 
 def _differ(first: Column, second: Column) -> Bools:

@@ -14,7 +14,7 @@ from dsdbd.model.field_type import FieldType
 
 PREFIX = "__summary_"
 _STATE = re.compile(rf"{PREFIX}[a-z0-9]+_(?:float|integer|string|boolean)__")
-_REMOVED_ROWS = re.compile(rf"{PREFIX}rows_([1-9][0-9]{{0,8}})s__")
+_ROW_COUNT = re.compile(rf"{PREFIX}rows_([1-9][0-9]{{0,8}})s__")
 
 
 def state_field(state: str, field: str, kind: FieldType) -> str:
@@ -28,20 +28,24 @@ def field_of_state(marker: str) -> str | None:
     return None if found is None else marker[found.end() :]
 
 
-def removed_rows_field(interval_ns: int) -> str:
-    """Return the marker field that counts the rows that were removed from an interval of a series."""
+def row_count_field(interval_ns: int) -> str:
+    """Return the marker field for the number of raw rows that a row stands for.
+
+    The last row of an interval has the number for the whole interval, and its other rows have 0. The value is -1 if
+    the number is unknown because a field was dropped.
+    """
     return f"{PREFIX}rows_{interval_ns // 10**9}s__"
 
 
 def interval_of(marker: str) -> int:
-    """Return the interval in the name of a ``removed_rows_field`` in nanoseconds, or 0 for any other field."""
-    found = _REMOVED_ROWS.fullmatch(marker)
+    """Return the interval in the name of a ``row_count_field`` in nanoseconds, or 0 for any other field."""
+    found = _ROW_COUNT.fullmatch(marker)
     return 0 if found is None else int(found[1]) * 10**9
 
 
 def is_summary_field(field: str) -> bool:
     """Return True for a marker field that downsampling writes."""
-    return field.startswith(PREFIX) and bool(_STATE.match(field) or _REMOVED_ROWS.fullmatch(field))
+    return field.startswith(PREFIX) and bool(_STATE.match(field) or _ROW_COUNT.fullmatch(field))
 
 
 def may_have_summaries(fields: Iterable[str]) -> bool:

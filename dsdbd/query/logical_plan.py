@@ -202,6 +202,7 @@ class SelectPlan(msgspec.Struct, frozen=True):
             first row.
         parts: The time ranges in ascending order, if WHERE joins several with OR. Each range is requested from the
             shard owners separately (see ``by_time``).
+        counts_rows: True if an SQL statement needs the number of rows in each group.
         months: The length of a calendar bucket in months, or 0 for a fixed interval. Nodes below feature level 3 ignore
             it, so they must not receive a plan that sets it.
         offset_months: The number of months by which calendar buckets are shifted.
@@ -228,6 +229,7 @@ class SelectPlan(msgspec.Struct, frozen=True):
     timezone: str = ""
     read_from_ns: int = MIN_TIME_NS
     parts: list[PlanPart] = []
+    counts_rows: bool = False
     months: int = 0
     offset_months: int = 0
 

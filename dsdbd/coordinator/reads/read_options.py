@@ -24,8 +24,6 @@ class ReadLevel(enum.Enum):
     """Read one replica. The replica is repaired first only if no replica is known to be up to date."""
     QUORUM = "quorum"
     """Read one replica after repairing it from a quorum of the owners."""
-    ALL = "all"
-    """Read one replica after repairing it from all owners. Used only by statements that rewrite points."""
 
 
 _LEVELS = {

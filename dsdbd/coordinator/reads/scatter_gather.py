@@ -395,7 +395,7 @@ class ScatterGather:
     async def _repair(
         self, owner: int, part: ShardsRequest, places: Sequence[ShardPlace], options: ReadOptions
     ) -> None:
-        """Perform read repair: make an owner fetch the requested rows from a majority or from all owners.
+        """Perform read repair: make an owner fetch the requested rows from a majority of the owners.
 
         The same rows are repaired at most once per statement.
         """
@@ -403,10 +403,6 @@ class ScatterGather:
         incomplete = [place for place in places if options.needs_repair(owner, place.shard.id, wanted)]
         if not incomplete:
             return
-        if options.level is ReadLevel.ALL:
-            await self._read_repair.repair_from_all(owner, incomplete)
-            wanted = ReadRange()
-        else:
-            names = None if wanted.measurements is None else sorted(wanted.measurements)
-            await self._read_repair.repair_from_majority(owner, incomplete, names, part.min_ns, part.max_ns)
+        names = None if wanted.measurements is None else sorted(wanted.measurements)
+        await self._read_repair.repair_from_majority(owner, incomplete, names, part.min_ns, part.max_ns)
         options.note_repaired(owner, [place.shard.id for place in incomplete], wanted)

@@ -17,6 +17,7 @@ from dsdbd.model.line_protocol.grammar import LineProblem, scan_point
 from dsdbd.model.metric_storage import NAME_LABEL, field_of_nonfinite, is_marker
 from dsdbd.model.predicate import TagEquals, matches
 from dsdbd.model.series import Series, parse_key
+from dsdbd.model.summaries import with_checked_row_counts
 from dsdbd.model.summary_fields import field_of_state
 
 if TYPE_CHECKING:
@@ -172,6 +173,7 @@ class DropField(_FieldEdit):
     def apply(self, points: Points) -> list[Points]:
         """Return the rows without the field."""
         kept = replace(points, fields={key: one for key, one in points.fields.items() if not self._is_changed(key)})
+        kept = replace(kept, fields=with_checked_row_counts(kept.fields))
         is_emptied = _in_points_with(points, self._is_changed) & ~_in_points_with(kept, _owner)
         return [kept.select(np.flatnonzero(_rows_with(kept, kept.fields) & ~is_emptied))]
 

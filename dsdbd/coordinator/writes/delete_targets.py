@@ -7,17 +7,19 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from dsdbd import query
 from dsdbd.coordinator.reads.read_options import ReadLevel, ReadOptions
+from dsdbd.coordinator.writes.downsampled_deletes import by_value_error, cut_intervals, partial_interval_error
 from dsdbd.coordinator.writes.matching_points import MatchingPoints
 from dsdbd.influxql import ast
 from dsdbd.influxql.where import split_condition
 from dsdbd.meta.state import lookups
 from dsdbd.model.field_type import field_of
 from dsdbd.model.metric_storage import is_marker
+from dsdbd.model.summary_fields import may_have_summaries
 from dsdbd.query.logical_plan import MeasurementPlan, Ref, SelectPlan, SourcePlan, predicate_to_wire
 from dsdbd.query.plan.conditions import RowCondition
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
+    from collections.abc import Callable, Mapping, Sequence
 
     from dsdbd.coordinator.reads.cancellation import Cancellation
     from dsdbd.coordinator.reads.select_executor import SelectExecutor
@@ -63,6 +65,7 @@ class DeleteTargets(NamedTuple):
             plans = [query.plan_deletions(statement, found, field_names, now_ns) for found in schemas]
             targets = []
             for policy, found, plan in zip(policies, schemas, plans, strict=True):
+                await self._check_summaries(policy, found, plan)
                 deletions = []
                 for one in plan:
                     if isinstance(one, query.ValueDeletion):
@@ -71,6 +74,24 @@ class DeleteTargets(NamedTuple):
                         deletions.append(one)
                 targets.append((policy, deletions))
         return targets
+
+    async def _check_summaries(
+        self,
+        policy: RetentionPolicy,
+        schemas: Mapping[str, MeasurementSchema],
+        plan: Sequence[Deletion | ValueDeletion],
+    ) -> None:
+        """Raise RequestError if a delete could apply to only some of the points that a downsampled row stands for."""
+        cut: dict[tuple[int, int], set[str]] = {}
+        for one in plan:
+            if isinstance(one, query.ValueDeletion) and may_have_summaries(schemas[one.measurement].fields):
+                raise by_value_error(one.measurement)
+            for interval in cut_intervals(policy, one.min_ns, one.max_ns):
+                cut.setdefault(interval, set()).add(one.measurement)
+        for (start_ns, interval_ns), names in cut.items():
+            found = await self._schemas(policy, sorted(names), start_ns, start_ns + interval_ns - 1)
+            for name in (name for name in found if may_have_summaries(found[name].fields)):
+                raise partial_interval_error(name, start_ns, interval_ns)
 
     async def policies_with(self, measurement: str, policies: Sequence[RetentionPolicy]) -> list[RetentionPolicy]:
         """Return the retention policies that may hold points of a measurement."""

@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+from functools import partial
 from typing import TYPE_CHECKING
 
 import msgspec
@@ -25,6 +26,7 @@ from dsdbd.cluster.shard_map import key_of
 from dsdbd.coordinator.clock_agreement import clock_problem
 from dsdbd.coordinator.reads.cancellation import Cancellation
 from dsdbd.coordinator.writes.delete_targets import DeleteTargets
+from dsdbd.coordinator.writes.downsampled_deletes import delete_despite_downsampling
 from dsdbd.coordinator.writes.in_flight import InFlight
 from dsdbd.decoding import decode_json
 from dsdbd.errors import DSDBError, NoLeader, NotOwner, OutcomeUnknown, RequestError, ShardUnavailable, Unavailable
@@ -46,7 +48,7 @@ if TYPE_CHECKING:
     from dsdbd.cluster.membership.failure_detector import FailureDetector
     from dsdbd.coordinator.reads.select_executor import SelectExecutor
     from dsdbd.coordinator.writes.field_types import FieldTypes
-    from dsdbd.meta.state.meta_state import Database, RetentionPolicy
+    from dsdbd.meta.state.meta_state import RetentionPolicy
     from dsdbd.query import Deletion
     from dsdbd.replication.handoff.service import HintedHandoff
     from dsdbd.replication.repair.service import AntiEntropy
@@ -114,7 +116,8 @@ class Deleter:
         have applied the delete, in which case the statement is safe to retry.
         """
         async with self._deleting(database, statement.sources):
-            await self._delete(database, statement, now_ns, policy, cancelled or Cancellation())
+            delete = partial(self._delete, database, statement, now_ns, policy, cancelled or Cancellation())
+            await delete_despite_downsampling(self._node.metadata, delete)
 
     @contextlib.asynccontextmanager
     async def _deleting(self, database: str, sources: Sequence[ast.Source]) -> AsyncIterator[None]:
@@ -138,7 +141,7 @@ class Deleter:
         now_ns: int,
         policy: str | None,
         cancelled: Cancellation,
-    ) -> None:
+    ) -> Collection[int]:
         split = [split_by_time(statement.condition, time_ns) for time_ns in (now_ns, now_ns + 1)]
         if split[0] != split[1] and (reason := clock_problem(self._node, self._detector, self._clock)):
             raise Unavailable(f"cannot delete relative to now(): {reason}. Use an absolute timestamp instead")
@@ -160,6 +163,7 @@ class Deleter:
         for one, found in deletions:
             add_tombstones(work, one, found, version)
         await self._delete_at_owners(work, version)
+        return work
 
     async def choose_version(self) -> int:
         """Return a write version for a delete, higher than that of any point acknowledged by a majority of its owners.
@@ -205,14 +209,13 @@ class Deleter:
         targets = DeleteTargets(self._reader, owner, Cancellation())
         if not await targets.policies_with(name, lookups.policies_with_dropped(state, owner)):
             return
-        await self._observe_versions()
-        await self._delete_measurement(owner, name, await self._clock.next_reserved())
+        await delete_despite_downsampling(self._node.metadata, partial(self._delete_measurement, database, name))
         # Delete again, so that concurrently written points do not outlive their field types. Points written with new
         # types have higher versions and survive.
         await self._observe_versions()
         version = await self._clock.next_reserved()
         await self._node.metadata.propose(DropMeasurementSchema(database, name))
-        await self._delete_measurement(lookups.database(self._node.metadata.state, database), name, version)
+        await self._delete_measurement(database, name, version)
 
     async def _observe_versions(self) -> None:
         """Advance the version clock past the newest version that any reachable data node has seen.
@@ -239,11 +242,17 @@ class Deleter:
             except (DSDBError, msgspec.MsgspecError) as error:
                 log.info("newest version of a data node unknown", address=peer.tcp_addr, reason=str(error))
 
-    async def _delete_measurement(self, owner: Database, name: str, version: int) -> None:
+    async def _delete_measurement(self, database: str, name: str, version: int | None = None) -> Collection[int]:
+        """Delete a measurement's points below a version, by default a new one. Return the IDs of the shards."""
+        state = self._node.metadata.state
+        if version is None:
+            await self._observe_versions()
+            version = await self._clock.next_reserved()
         work: dict[int, list[Tombstone]] = {}
-        for policy in lookups.policies_with_dropped(self._node.metadata.state, owner):
+        for policy in lookups.policies_with_dropped(state, lookups.database(state, database)):
             add_tombstones(work, policy, [query.Deletion(name, None, query.MIN_NS, query.MAX_NS)], version)
         await self._delete_at_owners(work, version)
+        return work
 
     async def receive(self, body: bytes) -> None:
         """Durably apply a delete sent by another coordinator. Raises RequestError or Unavailable."""

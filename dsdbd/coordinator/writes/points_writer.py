@@ -12,9 +12,7 @@ import time
 from collections.abc import Callable
 from typing import TYPE_CHECKING, cast
 
-import numpy as np
 import structlog
-from msgspec import structs
 
 from dsdbd import limits
 from dsdbd.cluster.membership.closed_nodes import closed_nodes
@@ -32,7 +30,7 @@ from dsdbd.coordinator.writes.remote_writer import ShardBatch
 from dsdbd.coordinator.writes.replica_writer import ShardWrite
 from dsdbd.coordinator.writes.series_admission import SeriesAdmission
 from dsdbd.coordinator.writes.shard_mapper import have_first_types, is_covered, split_by_shard, uncovered_times
-from dsdbd.errors import DSDBError, NotFound, OutcomeUnknown, PartialWrite, RequestError, Unavailable, VersionBehind
+from dsdbd.errors import DSDBError, NotFound, OutcomeUnknown, RequestError, Unavailable, VersionBehind
 from dsdbd.meta.commands import CreateShardGroups
 from dsdbd.meta.state import lookups
 from dsdbd.model.columns import Points
@@ -156,19 +154,6 @@ class PointsWriter:
             database, policy, points, consistency, newest, has_keys=True, into_downsampled=is_downsampled
         )
 
-    async def rewrite(self, *, database: str, policy: str, points: Sequence[Points], version: int) -> None:
-        """Store points on all owners with an earlier write version, so that later client writes take precedence.
-
-        The points must have been read from all owners. They are not forwarded to subscriptions. Raises PartialWrite if
-        any point cannot be stored, and the same errors as ``write``.
-        """
-        dated = [structs.replace(part, versions=np.full(len(part), version, dtype=np.int64)) for part in points]
-        dropped = await self._write(
-            database, policy, dated, Consistency.ALL, version, keep_expired=True, into_downsampled=True
-        )
-        if dropped:
-            raise PartialWrite(f"partial write: {dropped[0].reason} dropped={sum(drop.count for drop in dropped)}")
-
     def idle_s(self, shard_id: int) -> float:
         """Return the seconds since the last write to a local shard, or since startup if there has been none."""
         return time.monotonic() - self._local.written_s.get(shard_id, self._started_s)
@@ -232,16 +217,15 @@ class PointsWriter:
         newest_version: int | None = None,
         *,
         has_keys: bool = False,
-        keep_expired: bool = False,
         is_all_or_nothing: bool = False,
         into_downsampled: bool = False,
     ) -> list[DroppedPoints]:
         """Run all steps of a write, and return the points that were dropped.
 
         ``newest_version`` is the highest row version if the rows already have versions, or None to assign a new
-        version. ``has_keys`` means that the fields already have their storage keys, as in a backup. ``keep_expired``
-        also stores points that are beyond the retention policy. ``is_all_or_nothing`` stores nothing if any point is
-        dropped. ``into_downsampled`` also stores points in downsampled shard groups.
+        version. ``has_keys`` means that the fields already have their storage keys, as in a backup.
+        ``is_all_or_nothing`` stores nothing if any point is dropped. ``into_downsampled`` also stores points in
+        downsampled shard groups.
         """
         policy = self._policy(database, policy_name)
         if consistency is None and policy.consistency is not None:
@@ -257,7 +241,6 @@ class PointsWriter:
                 finished,
                 is_new=newest_version is None,
                 is_copy=has_keys,
-                keep_expired=keep_expired,
                 is_all_or_nothing=is_all_or_nothing,
             )
             if not into_downsampled:
@@ -296,7 +279,6 @@ class PointsWriter:
         *,
         is_new: bool,
         is_copy: bool,
-        keep_expired: bool,
         is_all_or_nothing: bool,
     ) -> tuple[RetentionPolicy, Sequence[Points], list[DroppedPoints]]:
         """Create shard groups and fields. Return the updated policy, the points to store, and the dropped points."""
@@ -308,8 +290,7 @@ class PointsWriter:
                 # Reject the write before registering anything: a field's first type must be registered by the write
                 # that stores it, because other writes wait for that write.
                 return policy, [], [DroppedPoints("a field has conflicting types", count_rows(points))]
-            if not keep_expired:
-                points, dropped = self._drop_expired(policy, points)
+            points, dropped = self._drop_expired(policy, points)
             policy = await self._ensure_shard_groups(database, policy, points)
         if is_new:
             # Check this before registering new fields, so that rejected points leave nothing in the metadata.

@@ -59,8 +59,8 @@ class Loss(NamedTuple):
         )
 
 
-def loss_of(plan: SelectPlan, ranges: Sequence[DownsampledRange], *, counts_rows: bool = False) -> Loss | None:
-    """Return how downsampling changes the result of a plan, or None. ``counts_rows`` is true for SQL aggregates."""
+def loss_of(plan: SelectPlan, ranges: Sequence[DownsampledRange], *, is_sql_aggregate: bool = False) -> Loss | None:
+    """Return how downsampling changes the result of a plan, or None."""
     is_filtered = any(one.filter_fields for source in plan.sources for one in source.measurements)
     if not (plan.calls or is_filtered) and any(is_summary_field(ref.name) for ref in plan.refs):
         return None  # The query copies the summaries.
@@ -69,7 +69,7 @@ def loss_of(plan: SelectPlan, ranges: Sequence[DownsampledRange], *, counts_rows
         read = [(low, high) for low, high in plan.ranges if max(low, one.min_ns) <= min(high, one.max_ns)]
         if not read:
             continue
-        if not (plan.calls or counts_rows) or any(call.function not in EXACT_FUNCTIONS for call in plan.calls):
+        if not (plan.calls or is_sql_aggregate) or any(call.function not in EXACT_FUNCTIONS for call in plan.calls):
             names = [[step.name for step in call.transforms] for call in plan.calls if call.function == "raw"]
             keeps_sums = bool(names) and all(each in (["difference"], ["non_negative_difference"]) for each in names)
             return Loss(one, omits_rows=True, omits_points=True, keeps_sums=keeps_sums)

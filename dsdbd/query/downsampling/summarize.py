@@ -14,7 +14,7 @@ from dsdbd.model.metric_storage import HISTOGRAM, is_marker
 from dsdbd.model.predicate import EVERY_SERIES
 from dsdbd.model.scan import ScanChunk, ScanRequest, SeriesSet
 from dsdbd.model.summaries import States, marker_columns, merge_states, states_of_points
-from dsdbd.model.summary_fields import is_summary_field, removed_rows_field
+from dsdbd.model.summary_fields import is_summary_field, row_count_field
 from dsdbd.query.shard_reader import ShardReader
 from dsdbd.query.tables.column_ops import decode_dictionary, take_or_missing
 from dsdbd.query.tables.sorting import run_lengths, run_starts
@@ -213,11 +213,10 @@ class Summarizer:
             fields |= {key: take_or_missing(column, source) for key, column in columns.items()}
         if any(map(is_summary_field, fields)):
             starts = run_starts(series, time_ns // self._interval_ns)
-            removed = raw_rows - np.add.reduceat(is_visible, starts, dtype=np.int64)
             last = np.maximum.reduceat(np.where(is_visible, np.arange(len(series)), -1), starts)
-            source = np.full(len(series), -1)
-            source[last[last >= 0]] = np.flatnonzero(last >= 0)
-            fields[removed_rows_field(self._interval_ns)] = take_or_missing(Column(FieldType.INTEGER, removed), source)
+            counts = np.zeros(len(series), np.int64)
+            counts[last[last >= 0]] = raw_rows[last >= 0]
+            fields[row_count_field(self._interval_ns)] = Column(FieldType.INTEGER, counts, is_visible)
         return self._table(known, series, time_ns, fields)
 
 

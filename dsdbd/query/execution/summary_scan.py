@@ -82,13 +82,13 @@ def reduce_summaries(
     for rows in ScannedRows.read(plan, wider, reader, *scanned, every_row=every_row, is_filtered=False):
         chunk = rows.points
         summarized = {name for name in (*fields, *measurement.filter_fields) if has_summaries(chunk, name)}
-        has_removed_rows = bool(non_empty_columns({key: chunk.fields[key] for key in chunk.fields.keys() & counters}))
-        if summarized or (measurement.filter_fields and has_removed_rows):
+        has_row_counts = bool(non_empty_columns({key: chunk.fields[key] for key in chunk.fields.keys() & counters}))
+        if summarized or (measurement.filter_fields and has_row_counts):
             _check_supported(plan, measurement, chunk, summarized)
         passed = rows.filtered(measurement)
         if not len(passed):
             continue
-        if not summarized and not has_removed_rows:
+        if not summarized and not has_row_counts:
             yield (aggregate_every_row(plan, passed), []) if every_row else aggregate_rows(plan, passed, scanned)
         elif plan.calls and (returns_point(plan) or plan.calls[0].function == "raw"):
             yield None, [_points(plan, call, passed, scanned) for call in plan.calls]
@@ -128,8 +128,10 @@ def _integers(values: Int64s) -> Column:
 
 def _states(plan: SelectPlan, rows: ScannedRows, *, every_row: bool) -> AggregateStates:
     fields, row_counts = _columns(rows), np.ones(len(rows), np.int64)
-    for removed in (fields[name] for name in fields if interval_of(name) and fields[name].type is FieldType.INTEGER):
-        row_counts += removed.values if removed.valid is None else removed.values * removed.valid
+    for counts in (fields[name] for name in fields if interval_of(name) and fields[name].type is FieldType.INTEGER):
+        row_counts = counts.values if counts.valid is None else np.where(counts.valid, counts.values, row_counts)
+    if plan.counts_rows and (row_counts < 0).any():
+        raise needs_raw_points("after DROP FIELD, count(*)", rows.points.series.measurement)
     columns, is_kept = {"n": _integers(row_counts)}, np.full(len(rows), every_row)
     for position, call in enumerate(plan.calls):
         states = _call_states(plan, call, rows, fields)

@@ -137,7 +137,7 @@ class Reads:
             return
         schemas = self.wait(self._rows.schemas(*source, [name], (), self._cancellation(), (plan.min_ns, plan.max_ns)))
         ranges = downsampled_ranges(self._first_state, self._rows.metadata.state, {source: schemas}, plan)
-        if (loss := loss_of(plan, ranges, counts_rows=is_aggregate)) is None:
+        if (loss := loss_of(plan, ranges, is_sql_aggregate=is_aggregate)) is None:
             return
         if needs_every_point:
             raise SqlError(

@@ -85,7 +85,7 @@ class AggregateTable(ScannedDataset):
         keys = [column.source for column in columns if not column.state]
         result = None
         if found.is_exact and all(key.role.role == "tag" for key in keys):
-            result = self._read(self._plan(found, keys))
+            result = self._read(self._plan(found, keys, counts_rows=any(column.name == ROWS for column in columns)))
         if result is None or not (result.states is None or self._is_exact(result.states)):
             for batch in self._points.batches(names, expression):
                 arrays = [_of_points(column, batch[name]) for column, name in zip(columns, names, strict=True)]
@@ -93,12 +93,13 @@ class AggregateTable(ScannedDataset):
         elif result.states is not None:
             yield pa.RecordBatch.from_arrays([_of_states(column, keys, result.states) for column in columns], names)
 
-    def _plan(self, found: ScanFilter, tags: Sequence[Column]) -> SelectPlan:
+    def _plan(self, found: ScanFilter, tags: Sequence[Column], *, counts_rows: bool) -> SelectPlan:
         return msgspec.structs.replace(
             scan_plan(self._measurement, found),
             calls=[CallPlan(call.function, call.column.ref) for call in self._parts.calls if call.column.ref],
             dimensions=[tag.role.key for tag in tags],
             interval_ns=self._parts.interval_ns,
+            counts_rows=counts_rows,
         )
 
     def _is_exact(self, states: AggregateStates) -> bool:

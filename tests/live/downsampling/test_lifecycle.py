@@ -7,7 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from tests.live.daemons import wait_until
+from tests.live.daemons import request, wait_until
 from tests.live.downsampling import history
 from tests.live.downsampling.history import DAY, HOUR, OLD_DAYS, RAW_FROM, START, is_close, result
 from tests.live.preloaded import run_cli
@@ -207,3 +207,19 @@ def test_offline_import_reads_either_the_raw_points_or_the_summaries(cluster, ha
     assert ("it is downsampled" in done.stdout + done.stderr) != has_metadata, done
     assert_equal_to_raw(target)
     assert target.write(f"m v=1 {START}", db="d", precision="s").status == (400 if has_metadata else 204)
+
+
+def test_row_count_after_dropping_a_field_is_exact_or_an_error(cluster):
+    (node,) = loaded(cluster, databases=["d"])
+    history.write(node, [f"sparse {'ab'[n % 2]}=1 {START + n}" for n in range(10)])
+    history.downsample(node)
+
+    def count(argument, table):
+        return request("POST", node.url("/sql", db="d"), f"SELECT count({argument}) FROM {table}".encode()).json
+
+    assert count("*", "sparse")["rows"] == [[10]]
+    node.rows("ALTER MEASUREMENT m DROP FIELD v", db="d")
+    node.rows("ALTER MEASUREMENT sparse DROP FIELD b", db="d")
+    assert count("*", "m")["rows"] == count("total", "m")["rows"] == [[2 * history.DAYS * 1440]]
+    assert count("a", "sparse")["rows"] == [[5]]
+    assert "after DROP FIELD" in count("*", "sparse")["error"]
