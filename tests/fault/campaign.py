@@ -84,13 +84,15 @@ class Campaign:
             # Only in rounds without clock faults is a later write guaranteed to supersede an earlier write.
             chosen = [kind for kind in kinds if kind not in CLOCKS or number % 3 == arguments.clock_round]
             faults = schedule(arguments.seed + number, chosen)
+            archive = Archive(self.cluster, f"archive{number}", arguments.seed + number) if arguments.archive else None
+            faults = faults if archive is None else archive.aimed(faults)
             left_s = end_s - time.monotonic()
             length_s = min(arguments.round_s, left_s)
 
             def inject(nemesis: Nemesis, faults: Any = faults, length_s: float = length_s) -> None:
                 nemesis.run(faults, time.monotonic() + length_s, arguments.most, self._is_ending)
 
-            verdicts = self.round(number, inject)
+            verdicts = self.round(number, inject, archive)
             number += 1
             self.write_report()
             if any(not verdict.ok for verdict in verdicts) and not arguments.go_on:
@@ -104,7 +106,7 @@ class Campaign:
         """Return True if a signal requested an early stop, with checks and a report."""
         return (self.work / sandbox.END_FILE).exists()
 
-    def round(self, number: int, inject: Callable[[Nemesis], None]) -> list[Verdict]:
+    def round(self, number: int, inject: Callable[[Nemesis], None], archive: Archive | None = None) -> list[Verdict]:
         """Run one round: apply load and call ``inject`` to inject faults, then heal, stop the nodes and check."""
         cluster, database = self.cluster, f"f{number}"
         base_ns = (time.time_ns() // DAY_NS - 4) * DAY_NS
@@ -125,9 +127,8 @@ class Campaign:
             points_s=self.arguments.points_s,
         )
         sampler, observer = Sampler(cluster, history), Observer(cluster.nodes, history)
-        archive = Archive(cluster, f"archive{number}", self.arguments.seed + number)
         try:
-            if self.arguments.archive:
+            if archive is not None:
                 archive.start()
             load.start()
             sampler.start()
@@ -141,7 +142,8 @@ class Campaign:
                     break
                 time.sleep(0.2)
         finally:
-            archive.stop()
+            if archive is not None:
+                archive.stop()
             load.stop()
             cluster.network.heal()
             sampler.stop()
@@ -151,7 +153,7 @@ class Campaign:
         unsettled = cluster.settle(database, healed_s + self.arguments.settle_s)
         settled_s = time.monotonic() - healed_s
         observer.stop()
-        verdicts = [archive.finish()] if self.arguments.archive else []
+        verdicts = [] if archive is None else [archive.finish()]
         operations = cluster.last_operations(history, database, base_ns)
         owners, databases = cluster.owners(database), cluster.databases()
         cluster.stop(history)

@@ -6,13 +6,17 @@ Each batch is one series in one shard, so it must be stored completely or not at
 from __future__ import annotations
 
 import contextlib
+import dataclasses
 import itertools
+import json
 import random
 import threading
 import time
 from collections import Counter
+from collections.abc import Iterator
 
 from tests.fault.checks.verdict import Verdict
+from tests.fault.faults.schedule import Fault
 from tests.fault.nodes.cluster import FaultCluster
 from tests.fault.nodes.node import FaultNode
 
@@ -20,6 +24,7 @@ _START_S = 1_600_002_000
 _POINTS = 120
 _BATCHES_PER_GROUP = 16
 _SETTLE_S = 180.0
+_AIM_S = 12.0
 _CHANGES = (
     "RENAME FIELD v TO v{n}",
     "RENAME TAG k VALUE 'x' TO 'x{n}'",
@@ -37,7 +42,7 @@ class Archive:
         self._statuses: dict[int, int] = {}
         self._problems: list[str] = []
         self._counts: Counter[str] = Counter()
-        self._stopping = threading.Event()
+        self._stopping, self._altering = threading.Event(), threading.Event()
         self._threads = [threading.Thread(target=self._repeat, args=one, daemon=True) for one in self._activities()]
 
     def _activities(self):
@@ -50,6 +55,24 @@ class Archive:
 
     def stop(self) -> None:
         self._stopping.set()
+
+    def aimed(self, faults: Iterator[Fault]) -> Iterator[Fault]:
+        """Delay each fault until downsampling or a schema change is running. Neither starts while a node is down."""
+        for fault in faults:
+            deadline_s, target = time.monotonic() + _AIM_S, self._rng.choice(("downsampling", "schema changes"))
+            self._altering.clear()
+            while not (is_running := self._is_running(target)) and time.monotonic() < deadline_s:
+                time.sleep(0.01)
+            self._counts[f"faults aimed at {target}"] += is_running
+            yield dataclasses.replace(fault, pause_s=self._rng.uniform(0, 0.3), with_next=False)
+
+    def _is_running(self, target: str) -> bool:
+        if target != "downsampling":
+            return self._altering.is_set()
+        with contextlib.suppress(OSError, KeyError):
+            status = json.loads(self._cluster.any().request("GET", "/cluster/status")[1])
+            return any(one["is_running"] for one in status["downsampling"])
+        return False
 
     def _repeat(self, action, pause_s: float) -> None:
         for number in itertools.count():
@@ -75,10 +98,10 @@ class Archive:
 
     def _change(self, node: FaultNode, number: int) -> None:
         node.query(self._rule(number))
-        if number % 2:
-            change = self._rng.choice(_CHANGES).format(n=number)
-            node.query(f"ALTER MEASUREMENT altered {change}", db=self._database, timeout_s=30)
-            self._counts["schema changes"] += 1
+        change = self._rng.choice(_CHANGES).format(n=number)
+        self._altering.set()
+        node.query(f"ALTER MEASUREMENT altered {change}", db=self._database, timeout_s=10)
+        self._counts["schema changes"] += 1
 
     def _read(self, node: FaultNode, _: int) -> None:
         self._problems += self._compare(node, "stable", 0)
@@ -89,7 +112,7 @@ class Archive:
             batch for batch, status in dict(self._statuses).items() if status == 204 and batch % 2 == parity
         }
         text = f"SELECT count(/^v/), sum(/^v/) FROM {source} GROUP BY batch"
-        (result,) = node.query(text, db=self._database, consistency="quorum", timeout_s=20)
+        (result,) = node.query(text, db=self._database, consistency="quorum", timeout_s=10)
         totals: dict[int, Counter[str]] = {batch: Counter() for batch in acknowledged}
         for series in result.get("series", ()):
             for column, value in zip(series["columns"][1:], series["values"][0][1:], strict=True):
