@@ -94,16 +94,42 @@ def parts_at(moment: RestorePoint, scope: Scope, at_ns: int | None) -> list[Shar
     if at_ns is None:
         return [ShardPart(record) for record in earlier]
     known = {record.id: record for record in earlier}
-    shards = () if moment.later is None else moment.later.shards
-    later = {record.id: record for record in shards if _covers(scope, _scope_of(record))}
+    later = {record.id: record for record in _later_shards(moment, scope)}
+    new = [record for record in later.values() if record.id not in known]
+    parts = [ShardPart(record, at_ns, _tombstones_until(later.get(record.id), at_ns)) for record in earlier]
+    omitted = {record.id for record in new if any(_replaces(record, one) for one in earlier)}
+    omitted |= {number for number in later.keys() & known.keys() if known[number].files == later[number].files}
+    return [*parts, *(ShardPart(record, at_ns) for record in later.values() if record.id not in omitted)]
+
+
+def resolution_changes(moment: RestorePoint, scope: Scope, at_ns: int | None) -> list[ShardRecord]:
+    """Return the shards of the later backup that a restore may omit, because of downsampling or its reversal.
+
+    Summaries cannot be combined with raw points, and do not record when their points were written.
+    """
+    if at_ns is None:
+        return []
+    known = {record.id for record in moment.earlier.shards}
     return [
-        *(ShardPart(record, at_ns, _tombstones_until(later.get(record.id), at_ns)) for record in earlier),
-        *(
-            ShardPart(record, at_ns)
-            for number, record in later.items()
-            if number not in known or known[number].files != record.files
-        ),
+        record
+        for record in _later_shards(moment, scope)
+        if record.id not in known
+        and (
+            any(_replaces(record, one) for one in moment.earlier.shards)
+            or (record.downsampled_ns and any(file.modified_ns > at_ns for file in record.files))
+        )
     ]
+
+
+def _later_shards(moment: RestorePoint, scope: Scope) -> list[ShardRecord]:
+    return [] if moment.later is None else [one for one in moment.later.shards if _covers(scope, _scope_of(one))]
+
+
+def _replaces(later: ShardRecord, earlier: ShardRecord) -> bool:
+    """Return True if two different shards overlap in time and at least one of them is downsampled."""
+    overlap = later.start_ns < earlier.end_ns and earlier.start_ns < later.end_ns
+    is_same_policy = (later.database, later.policy) == (earlier.database, earlier.policy)
+    return overlap and is_same_policy and bool(later.downsampled_ns or earlier.downsampled_ns)
 
 
 def databases_at(moment: RestorePoint) -> list[DatabaseEntry]:

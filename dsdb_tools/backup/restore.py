@@ -9,12 +9,13 @@ from typing import TYPE_CHECKING, NamedTuple
 import msgspec
 
 from dsdb_cli.errors import ShellError
-from dsdb_tools.backup.point_in_time import databases_at, parts_at
+from dsdb_tools.backup.point_in_time import databases_at, parts_at, resolution_changes
 from dsdb_tools.backup.shard import open_stored, paths_of
 from dsdb_tools.backup.verify import checked_digests, open_backup, open_directory
 from dsdbd.coordinator.backup.manifest import DatabaseEntry, add_digests, differing
-from dsdbd.coordinator.backup.restore_plan import Compared, Preparation, Prepared
+from dsdbd.coordinator.backup.restore_plan import OTHER_RESOLUTION, Compared, Preparation, Prepared
 from dsdbd.errors import CorruptData
+from dsdbd.meta.show_tables import time_text
 from dsdbd.model.columns import Batch
 from dsdbd.model.encoding.batch_codec import encode_batch
 from dsdbd.text.counts import quantity
@@ -76,6 +77,7 @@ class Restore:
         options = self._options
         parts = parts_at(moment, options.scope, options.at_ns)
         shards = [part.record for part in parts]
+        self._warn_of_downsampling(moment)
         if not any(file.rows for shard in shards for file in shard.files if file.path):
             raise ShellError(
                 f"{self._directory.shown(moment.number)} holds no points in the selected scope; nothing was restored"
@@ -104,6 +106,8 @@ class Restore:
         dropped = sum(self._dropped.values())
         if dropped == self._rows:
             raise ShellError("no rows were stored")
+        if OTHER_RESOLUTION in self._dropped:
+            raise ShellError("the restore is incomplete, because raw and downsampled points cannot be combined")
         missing = sum(policy.missing for policy in compared) - dropped
         deleted = sum(policy.deleted for policy in compared)
         if missing > 0:
@@ -119,6 +123,17 @@ class Restore:
         self._report("restore complete")
 
     # --- preparation
+
+    def _warn_of_downsampling(self, moment: RestorePoint) -> None:
+        changed = resolution_changes(moment, self._options.scope, self._options.at_ns)
+        for database, policy in sorted({(one.database, one.policy) for one in changed}):
+            own = [one for one in changed if (one.database, one.policy) == (database, policy)]
+            self._report(
+                f"warning: downsampling of {database}.{policy} changed between the two backups. For timestamps from "
+                f"{time_text(min(one.start_ns for one in own))} to {time_text(max(one.end_ns for one in own))}, "
+                f"changes after {self._directory.shown(moment.number)} may be missing. To get them, restore the "
+                "following backup to another database"
+            )
 
     def _check_files(self, shards: list[ShardRecord]) -> None:
         """Checksum every file. Raises CorruptData, which lists all missing and corrupt files."""

@@ -8,7 +8,7 @@ alone, so a raw point needs no marker fields. The states are:
 ``first``, ``min``, ``max``
     The values of the first point and of the earliest points with the minimum and the maximum.
 ``firstage``, ``minage``, ``maxage``
-    The nanoseconds from each of these points to the last point.
+    The nanoseconds from each of these points to the last point. ``lastage`` is always 0.
 ``sum``, ``wraps``
     The sum (of booleans, the number of true values), and the multiples of 2**64 by which an integer sum has overflowed.
 ``m2``

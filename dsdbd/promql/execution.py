@@ -18,7 +18,7 @@ from dsdbd.promql.evaluation.steps import Query, Steps
 from dsdbd.promql.evaluation.vector import Vector
 from dsdbd.promql.reading.runs import SAMPLE_BYTES, FoundSamples, Runs
 from dsdbd.promql.reading.samples import Samples, SeriesRuns
-from dsdbd.promql.reading.selection import Selection
+from dsdbd.promql.reading.selection import NS_PER_MS, Selection
 from dsdbd.promql.reading.sparse_buckets import selected_samples
 from dsdbd.storage.nonblocking import check_may_scan
 from dsdbd.system import query_memory
@@ -46,17 +46,13 @@ def evaluate(
     notes: set[str] = set()
     used = sum([runs.cost() for runs in found.values()])
     _charge(limit, 0, used)
+    if any(runs.downsampled_ns for runs in found.values()):
+        notes.add(_downsampling_note(query, steps, found))
     scopes = bucket_scopes(query, steps) if any(runs.histograms for runs in found.values()) else {}
     samples = selected_samples(found, scopes, partial(_charge, limit, used), notes)
     evaluator = Evaluator(query, samples, Budget(cancelled))
     value = evaluator.run(steps)
     for selection, runs in found.items():
-        if runs.downsampled_ns:
-            interval = format_duration(runs.downsampled_ns)
-            notes.add(
-                f"PromQL warning: part of the time range is downsampled to {interval}, so the result does not show "
-                f"changes within {interval}"
-            )
         for name in () if samples[selection].labels else runs.native_histograms:
             notes.add(
                 f'PromQL warning: the histogram "{name}" is stored as a classic histogram; query {name}_bucket, '
@@ -69,6 +65,21 @@ def evaluate(
             vector = vector.take(np.array(sorted(range(len(vector.labels)), key=vector.labels.__getitem__)))
         value = vector.samples(steps.times_ms())
     return Result(value, notes | evaluator.notes)
+
+
+def _downsampling_note(query: Query, steps: Steps, found: Mapping[Selection, FoundSamples]) -> str:
+    """Return the warning about downsampled data. Raises EvaluationError for a subquery with a finer resolution."""
+    interval = format_duration(max(runs.downsampled_ns for runs in found.values()))
+    for selection, step_ms in query.subquery_selections(query.expression, steps):
+        if step_ms * NS_PER_MS < found[selection].downsampled_ns:
+            raise EvaluationError(
+                f"the subquery needs raw samples, but part of the time range is downsampled to {interval}; query a "
+                f"more recent time range, or use a resolution of at least {interval}"
+            )
+    return (
+        f"PromQL warning: part of the time range is downsampled to {interval}, so the result does not show changes "
+        f"within {interval}"
+    )
 
 
 def _charge(limit: int, others: int, samples: int) -> None:

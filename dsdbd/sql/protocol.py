@@ -173,6 +173,9 @@ class ReadAggregates(_Message, frozen=True):
     """A SQL worker's request for the partial aggregates of an encoded query plan. The response is ``Aggregates``."""
 
     plan: bytes
+    bucket_ns: int = 0
+    zones: tuple[str, ...] = ()
+    """The time zones in which the statement combines the plan's buckets into multiples of ``bucket_ns``."""
 
 
 class Aggregates(_Message, frozen=True):

@@ -16,6 +16,7 @@ import numpy as np
 from dsdbd.cluster.shard_map import key_of
 from dsdbd.coordinator.backup.manifest import add_digests
 from dsdbd.coordinator.backup.restore_plan import (
+    OTHER_RESOLUTION,
     Compared,
     Prepared,
     differs,
@@ -27,6 +28,7 @@ from dsdbd.coordinator.backup.restore_plan import (
     user_commands,
 )
 from dsdbd.coordinator.writes.field_types import DroppedPoints, split_fields
+from dsdbd.coordinator.writes.late_points import DOWNSAMPLED_REASON
 from dsdbd.coordinator.writes.shard_mapper import covered_rows, split_by_shard
 from dsdbd.decoding import json_decoder
 from dsdbd.errors import DSDBError, FieldTypeConflict, RequestError, ShardUnavailable, Unavailable
@@ -63,10 +65,6 @@ Subsequent writes must have higher versions than the restored rows, so the limit
 that were written while a clock was several years ahead.
 """
 _MAX_REPORTED_CONFLICTS = 20
-_OTHER_RESOLUTION = (
-    "the rows are downsampled, but their time range already has data at another resolution; restore them under a new "
-    "name with -newdb"
-)
 _compared_decoder = json_decoder(Compared)
 
 
@@ -113,14 +111,17 @@ class Restore:
         """
         batch = await self._decode(body)
         if downsampled and not await self._ensure_downsampled_group(database, policy, downsampled):
-            return [DroppedPoints(_OTHER_RESOLUTION, count_rows(batch.points))]
-        return await self._writes.restore(
+            return [DroppedPoints(OTHER_RESOLUTION, count_rows(batch.points))]
+        dropped = await self._writes.restore(
             database=database,
             policy=policy,
             points=batch.points,
             consistency=consistency,
             is_downsampled=bool(downsampled),
         )
+        return [
+            DroppedPoints(OTHER_RESOLUTION, one.count) if one.reason == DOWNSAMPLED_REASON else one for one in dropped
+        ]
 
     async def _ensure_downsampled_group(self, database: str, policy: str, downsampled: str) -> bool:
         """Create the shard group for downsampled rows. Return False if a different group covers their time range."""

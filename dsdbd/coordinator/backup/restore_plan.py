@@ -22,6 +22,9 @@ if TYPE_CHECKING:
     from dsdbd.coordinator.backup.manifest import Policy
     from dsdbd.meta.state import MetaState, RetentionPolicy
 
+OTHER_RESOLUTION = "their time range already has data at another resolution; restore them to a new database with -newdb"
+"""The reason for rejecting raw rows in a downsampled time range, or downsampled rows in a range with raw points."""
+
 
 class Preparation(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """The body of ``POST /cluster/restore``: the metadata that must exist before points are sent.

@@ -210,8 +210,8 @@ def _chosen(statement: ast.Statement, state: MetaState) -> DroppedObject:
         raise NotFound(
             f"nothing to restore for {to_text(statement)}: SHOW DROPPED lists the objects that can be restored"
         )
-    # A dropped retention policy must be restored before the raw points that it had.
-    if any(entry.kind is DroppedKind.POLICY for entry in found):
+    # Downsampling drops raw points routinely, so any other match is more likely to be meant.
+    if any(entry.kind is not DroppedKind.RAW_POINTS for entry in found):
         found = [entry for entry in found if entry.kind is not DroppedKind.RAW_POINTS]
     if len(found) > 1:
         ids = ", ".join(f"UNDROP {entry.id} (dropped {show_tables.time_text(entry.dropped_ns)})" for entry in found)

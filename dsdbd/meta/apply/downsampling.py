@@ -130,6 +130,8 @@ def make_room_for_raw_points(
     problem = f"{named_shards(lost)} had replicas only on nodes that have left the cluster" if lost else ""
     if not {one.source_id for one in summaries} <= {one.id for one in raw.shard_groups}:
         problem = "their time range now holds summaries of other points"
+    if live.duration_ns and raw.shard_groups[-1].end_ns < context.now_ns - live.duration_ns:
+        problem = "they are older than the retention period"
     if problem:
         raise Refusal(
             "raw_points_incomplete",

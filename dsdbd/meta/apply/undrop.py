@@ -23,7 +23,7 @@ from dsdbd.meta.state.changes import with_database, with_policy
 from dsdbd.meta.state.lookups import stored_names
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Iterable, Sequence
 
     from dsdbd.meta.apply.handler import Applied, Context
     from dsdbd.meta.commands import Undrop
@@ -96,6 +96,7 @@ def _restore_database(
             raise name_taken("database", restored.name)
         check_name(command.beside)
         restored, newer = _merge_databases(restored, live)
+        _require_raw(group for policy in newer.policies.values() for group in policy.shard_groups)
         if newer.policies:
             beside = command.beside
             state = with_database(state, _renamed_database(newer, beside))
@@ -141,6 +142,7 @@ def _restore_policy(
         if command.name:
             raise name_taken("retention policy", restored.name)
         if live.shard_groups:
+            _require_raw(live.shard_groups)
             beside = _free_policy_name(database, command, restored.name)
             newer = replace(_renamed_policy(database.name, live, beside), subscriptions=())
             database = with_policy(database, newer)
@@ -178,6 +180,7 @@ def _restore_groups(
         groups, newer = _with_shard_restored(live.shard_groups, group, first.shards[0], position, free_id)
     else:
         groups, newer = _with_groups_restored(live.shard_groups, policy.shard_groups)
+        _require_raw((*newer, *(one for one in policy.shard_groups if overlaps(one, newer))))
     beside = ""
     if newer:
         beside = _free_policy_name(database, command, policy.name)
@@ -193,6 +196,16 @@ def _restore_groups(
         duration_ns=0 if 0 in (former_ns, live.duration_ns) else max(former_ns, live.duration_ns),
     )
     return with_database(state, with_policy(database, live)), Undropped(database.name, (policy.name,), beside)
+
+
+def _require_raw(groups: Iterable[ShardGroup]) -> None:
+    """Raise Refusal if a shard group that UNDROP would merge with another one is downsampled."""
+    if any(group.downsampled_ns for group in groups):
+        raise Refusal(
+            "cannot_merge_downsampled",
+            "the dropped data would have to be merged with existing data, which is impossible because some of it is "
+            "downsampled; restore it under another name with AS",
+        )
 
 
 def _free_policy_name(database: Database, command: Undrop, name: str) -> str:

@@ -19,7 +19,6 @@ from dsdbd.promql.reading.runs import Floats
 
 _COUNTERS = ("increase", "irate", "rate")
 _TRENDS = ("delta", "deriv", "idelta", "predict_linear")
-_SUMS = ("avg_over_time", "sum_over_time")
 _EXTREMES = {"min_over_time": "min", "max_over_time": "max"}
 _NEED_RAW_SAMPLES = ("changes", "quantile_over_time", "resets", "stddev_over_time", "stdvar_over_time")
 
@@ -28,7 +27,7 @@ def needed_states(function: str) -> tuple[str, ...]:
     """Return the states that ``expand`` reads for a function."""
     if function in _COUNTERS:
         return "first", "reset"
-    return ("first", "sum", "wraps", "min", "max") if function in _SUMS else ("first", _EXTREMES.get(function, "first"))
+    return ("first", _EXTREMES[function]) if function in _EXTREMES else ("first", "sum", "wraps", "min", "max")
 
 
 def expand(
@@ -74,8 +73,8 @@ def _floats(fields: Mapping[str, Column], field: str, state: str) -> Floats:
 
 def _inner_values(fields: Mapping[str, Column], field: str, function: str, counts: Int64s) -> Floats:
     """Return one value per interval for the samples between its first and its last sample."""
-    if function not in _SUMS:
-        return _floats(fields, field, _EXTREMES.get(function, "first"))
+    if function in _EXTREMES:
+        return _floats(fields, field, _EXTREMES[function])
     first, last, low, high = (_floats(fields, field, state) for state in ("first", "last", "min", "max"))
     means: Floats = (read_float_sums(fields, field) - first - last) / np.maximum(counts - 2, 1)
     return np.clip(means, low, high)

@@ -13,6 +13,9 @@ from dsdbd.query.downsampling.summarize import Summarizer
 
 _SAMPLED_MEASUREMENTS = 16
 _SAMPLED_VALUES = 2_000_000
+_COLUMN_BYTES = 500
+"""The approximate size of a column's metadata and page headers, which dominates in a file with few series."""
+_KEY_COLUMNS = 4
 
 
 def size_ratio(measurements: Sequence[Summarizer]) -> float | None:
@@ -27,19 +30,21 @@ def size_ratio(measurements: Sequence[Summarizer]) -> float | None:
     before = after = 0.0
     for number, weight in zip(*np.unique(picks, return_counts=True), strict=True):
         raw, summaries = measurements[number].sample(_SAMPLED_VALUES)
-        (raw_bytes, values), (summary_bytes, _) = _size(raw), _size(summaries)
-        before += weight * raw_bytes / max(values, 1)
-        after += weight * summary_bytes / max(values, 1)
+        (raw_bytes, values, raw_columns), (summary_bytes, _, columns) = _size(raw), _size(summaries)
+        overhead = _COLUMN_BYTES / measurements[number].value_count
+        before += weight * (raw_bytes / max(values, 1) + raw_columns * overhead)
+        after += weight * (summary_bytes / max(values, 1) + columns * overhead)
     return float(after / before) if before else None
 
 
-def _size(tables: Iterable[Points]) -> tuple[int, int]:
-    """Return the compressed size in bytes and the number of values."""
-    size_bytes = values = 0
+def _size(tables: Iterable[Points]) -> tuple[int, int, int]:
+    """Return the compressed size in bytes, the number of values and the number of columns."""
+    size_bytes = values = columns = 0
     for table in tables:
         size_bytes += sum(map(_column_bytes, (Column(FieldType.INTEGER, table.time_ns), *table.fields.values())))
         values += len(table) * len(table.fields)
-    return size_bytes, values
+        columns = max(columns, len(table.fields) + _KEY_COLUMNS)
+    return size_bytes, values, columns
 
 
 def _column_bytes(column: Column) -> int:

@@ -1,6 +1,7 @@
 """Computes partial results from rows that have downsampling summaries (see ``model.summaries``).
 
-A summary counts as a whole, in the time range and the bucket of its interval's last point.
+A summary counts as a whole, in the time range and the bucket of its interval's last point. If the buckets are
+shorter than the interval, it counts at the start of the interval.
 """
 
 from __future__ import annotations
@@ -16,6 +17,7 @@ from dsdbd.model.field_type import FieldType
 from dsdbd.model.scan import ScanChunk
 from dsdbd.model.summaries import has_summaries, read_float_sums, read_state, stored_states
 from dsdbd.model.summary_fields import interval_of
+from dsdbd.model.timestamps import MAX_TIME_NS
 from dsdbd.query.execution.aggregate_scan import TimeRange, aggregate_every_row, aggregate_rows
 from dsdbd.query.execution.aggregate_state import AggregateStates, fold_states, segment_states
 from dsdbd.query.execution.scan import ScannedRows
@@ -42,11 +44,13 @@ _CHANGES = frozenset({"difference", "non_negative_difference", "derivative", "no
 Reduced = tuple[AggregateStates | None, list[Table | None]]
 
 
-def needs_raw_points(subject: str, measurement: str) -> NeedsRawPoints:
+def needs_raw_points(
+    subject: str, measurement: str, advice: str = "use an aggregate such as mean, min or max directly on the field"
+) -> NeedsRawPoints:
     """Return the error for a part of a query whose result on downsampled data would be misleading."""
     return NeedsRawPoints(
         f'{subject} needs raw points, but measurement "{measurement}" is downsampled in part of the time range; '
-        "query a more recent time range, or use an aggregate such as mean, min or max directly on the field"
+        f"query a more recent time range, or {advice}"
     )
 
 
@@ -73,32 +77,52 @@ def reduce_summaries(
 
     ``stored`` holds the fields of the measurement. ``every_row`` selects SQL semantics, where ``n`` counts all rows.
     """
-    scanned = read_range(plan)
-    markers = _summary_fields(plan, measurement, stored)
+    low, high = scanned = read_range(plan)
+    needs_points = bool(plan.calls) and (returns_point(plan) or plan.calls[0].function == "raw")
+    longer = (
+        [] if needs_points or not plan.interval_ns else [key for key in stored if interval_of(key) > plan.interval_ns]
+    )
     counters = list(filter(interval_of, stored)) if every_row else []
-    wider = replace(measurement, filter_fields=[*measurement.filter_fields, *markers, *counters])
+    markers = [*_summary_fields(plan, measurement, stored), *counters, *longer]
+    wider = replace(measurement, filter_fields=[*measurement.filter_fields, *markers])
     fields = {ref.name for ref in (*plan.refs, *(call.ref for call in plan.calls)) if not ref.is_tag}
+    high = min(high + max(map(interval_of, longer), default=0), MAX_TIME_NS)
     # The plan is checked before its filter can remove any summaries.
-    for rows in ScannedRows.read(plan, wider, reader, *scanned, every_row=every_row, is_filtered=False):
+    for rows in ScannedRows.read(plan, wider, reader, low, high, every_row=every_row, is_filtered=False):
         chunk = rows.points
         summarized = {name for name in (*fields, *measurement.filter_fields) if has_summaries(chunk, name)}
         has_row_counts = bool(non_empty_columns({key: chunk.fields[key] for key in chunk.fields.keys() & counters}))
         if summarized or (measurement.filter_fields and has_row_counts):
             _check_supported(plan, measurement, chunk, summarized)
         passed = rows.filtered(measurement)
+        passed = _at_interval_starts(passed, longer, scanned) if longer and len(passed) else passed
         if not len(passed):
             continue
         if not summarized and not has_row_counts:
             yield (aggregate_every_row(plan, passed), []) if every_row else aggregate_rows(plan, passed, scanned)
-        elif plan.calls and (returns_point(plan) or plan.calls[0].function == "raw"):
+        elif needs_points:
             yield None, [_points(plan, call, passed, scanned) for call in plan.calls]
         else:
             yield _states(plan, passed, every_row=every_row), []
 
 
+def _at_interval_starts(rows: ScannedRows, markers: list[str], scanned: TimeRange) -> ScannedRows:
+    """Move the rows that have one of the row count ``markers`` to the start of their interval.
+
+    This puts all series of an interval in the same short bucket. ``points`` keeps the original timestamps.
+    """
+    fields, time_ns = _columns(rows), rows.time_ns
+    for name in fields.keys() & markers:
+        valid = fields[name].valid
+        time_ns = time_ns - time_ns % interval_of(name) * (True if valid is None else valid)
+    points = ScanChunk(rows.points.series, rows.run_series, rows.run_starts, rows.time_ns, fields)
+    moved = replace(rows, points=points, row_numbers=None, time_ns=time_ns)
+    return moved.where((time_ns >= scanned[0]) & (time_ns <= scanned[1]))
+
+
 def _check_supported(plan: SelectPlan, measurement: MeasurementPlan, chunk: ScanChunk, summarized: set[str]) -> None:
     if measurement.filter_fields:
-        raise needs_raw_points("a function with a condition on field values", measurement.name)
+        raise needs_raw_points("a function with a condition on field values", measurement.name, "remove the condition")
     for call in plan.calls:
         if call.function == "raw" and not call.transforms:  # see ``SelectPlan.by_time``
             raise needs_raw_points("a transformation over several time ranges", measurement.name)
@@ -131,7 +155,7 @@ def _states(plan: SelectPlan, rows: ScannedRows, *, every_row: bool) -> Aggregat
     for counts in (fields[name] for name in fields if interval_of(name) and fields[name].type is FieldType.INTEGER):
         row_counts = counts.values if counts.valid is None else np.where(counts.valid, counts.values, row_counts)
     if plan.counts_rows and (row_counts < 0).any():
-        raise needs_raw_points("after DROP FIELD, count(*)", rows.points.series.measurement)
+        raise needs_raw_points("after DROP FIELD, count(*)", rows.points.series.measurement, "use count(field)")
     columns, is_kept = {"n": _integers(row_counts)}, np.full(len(rows), every_row)
     for position, call in enumerate(plan.calls):
         states = _call_states(plan, call, rows, fields)
@@ -160,9 +184,10 @@ def _call_states(
         found["sum"] = read_float_sums(fields, name)
     elif call.function == "mean":
         states["wraps"] = _integers(read_state(fields, name, "wraps").values * mask)
-    if call.function == "first":
-        found["time"] = rows.time_ns - read_state(fields, name, "firstage").values
-        states["value"] = cast_column(read_state(fields, name, "first"), kind)
+    if "time" in states:
+        time_ns = rows.points.time_ns if rows.row_numbers is None else rows.points.time_ns[rows.row_numbers]
+        found["time"] = time_ns - read_state(fields, name, f"{call.function}age").values
+        states["value"] = cast_column(read_state(fields, name, call.function), kind)
     for state, values in found.items():
         states[state] = Column(states[state].type, np.where(mask, values, states[state].values))
     return states

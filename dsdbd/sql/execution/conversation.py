@@ -82,8 +82,8 @@ class Conversation:
                 return self._next_chunk(scan, self._open_scan(decode_plan(plan), needs_every_point))
             case protocol.ContinueScan(scan):
                 return self._next_chunk(scan, self._scans.pop(scan))
-            case protocol.ReadAggregates(plan):
-                partial = self.reads.aggregate(decode_plan(plan))
+            case protocol.ReadAggregates(plan, bucket_ns, zones):
+                partial = self.reads.aggregate(decode_plan(plan), bucket_ns, zones)
                 return protocol.Aggregates(), b"" if partial is None else encode_partial(partial)
         raise ValueError(f"unexpected {type(request).__name__} message from an SQL worker")
 

@@ -7,6 +7,8 @@ import threading
 import weakref
 from typing import TYPE_CHECKING, Any, TypeVar
 
+from msgspec.structs import replace
+
 from dsdbd.coordinator.reads.cancellation import Cancellation
 from dsdbd.coordinator.reads.downsampled_ranges import downsampled_ranges, is_downsampling
 from dsdbd.coordinator.reads.read_options import ReadOptions
@@ -111,13 +113,14 @@ class Reads:
         )
         yield from self._checked(self._from_slices(slices), plan, needs_every_point)
 
-    def aggregate(self, plan: SelectPlan) -> PartialResult | None:
+    def aggregate(self, plan: SelectPlan, bucket_ns: int = 0, zones: Sequence[str] = ()) -> PartialResult | None:
         """Return the partial aggregates for a query plan, or None if the shard owners cannot compute them."""
         self._check_allowed(plan)
         cancelled = self._cancellation()
         found = self._rows.aggregate_locally(plan, cancelled, self._shards)
         found = self.wait(self._rows.aggregate(plan, cancelled, self._shards)) if found is None else found
-        self._check_resolution(plan, is_aggregate=True)
+        for grouped in [replace(plan, interval_ns=bucket_ns, timezone=zone) for zone in zones] or [plan]:
+            self._check_resolution(grouped, is_aggregate=True)
         return found
 
     def _checked(self, batches: Iterator[Any], plan: SelectPlan, needs_every_point: bool) -> Iterator[Any]:

@@ -73,6 +73,8 @@ class PartialAggregates(msgspec.Struct, frozen=True):
     calls: tuple[PushedCall, ...]
     interval_ns: int
     zones: frozenset[str]
+    local_interval_ns: int = 0
+    """A divisor of the statement's own buckets in local time, each of which may combine several partial aggregates."""
 
 
 class AggregatePushdown(msgspec.Struct, frozen=True):
@@ -173,7 +175,7 @@ class _Rewriter:
         self._columns: dict[Column, None] = {}
         self._calls: dict[PushedCall, int] = {}
         self._has_aggregate = False
-        self._interval_s = 0
+        self._interval_s = self._local_interval_s = 0
         self._zones: set[str] = set()
         self._edits: dict[int, Edit] = {}
 
@@ -194,7 +196,11 @@ class _Rewriter:
         if not self._has_aggregate:
             raise _Unsupported
         parts = PartialAggregates(
-            tuple(self._columns), tuple(self._calls), self._interval_s * SECOND_NS, frozenset(self._zones)
+            tuple(self._columns),
+            tuple(self._calls),
+            self._interval_s * SECOND_NS,
+            frozenset(self._zones),
+            self._local_interval_s * SECOND_NS,
         )
         return AggregatePushdown(table["query_location"], parts, tuple(self._edits.values()))
 
@@ -288,6 +294,7 @@ class _Rewriter:
             raise _Unsupported
         self._columns[column] = None  # a duplicate GROUP BY expression that was not edited still needs the column
         self._interval_s = math.gcd(self._interval_s, step.seconds)
+        self._local_interval_s = math.gcd(self._local_interval_s, step.local_seconds)
         self._zones |= step.zones
         self._replace(step.column, quoted(BUCKET))
         return True

@@ -13,13 +13,14 @@ import pyarrow.compute as pc
 from dsdbd.query import PartialResult
 from dsdbd.query.execution.aggregate_state import AggregateStates
 from dsdbd.query.logical_plan import CallPlan, SelectPlan
+from dsdbd.query.time_zones import is_aligned
 from dsdbd.sql.pushdown.aggregate_pushdown import BUCKET, ROWS, STATES, PartialAggregates, state_column
 from dsdbd.sql.pushdown.time_steps import steps_are_exact
 from dsdbd.sql.tables.dataset import TIMESTAMP, Measurement, ScannedDataset, scan_plan
 from dsdbd.sql.tables.filter_pushdown import MICROSECOND_NS, ScanFilter, TableColumn, scan_filter
 from dsdbd.sql.tables.table import Column, MeasurementTable, ReadRows
 
-ReadAggregates: TypeAlias = Callable[[SelectPlan], PartialResult | None]
+ReadAggregates: TypeAlias = Callable[[SelectPlan, int, Sequence[str]], PartialResult | None]
 _TIME = Column(BUCKET, TableColumn("time"), TIMESTAMP, None)
 
 
@@ -84,8 +85,10 @@ class AggregateTable(ScannedDataset):
         columns = [self._columns[name] for name in names]
         keys = [column.source for column in columns if not column.state]
         result = None
-        if found.is_exact and all(key.role.role == "tag" for key in keys):
-            result = self._read(self._plan(found, keys, counts_rows=any(column.name == ROWS for column in columns)))
+        are_zones_known = all(is_aligned(zone, 0, 0, 1) for zone in self._parts.zones)
+        if found.is_exact and are_zones_known and all(key.role.role == "tag" for key in keys):
+            plan = self._plan(found, keys, counts_rows=any(column.name == ROWS for column in columns))
+            result = self._read(plan, self._parts.local_interval_ns, sorted(self._parts.zones))
         if result is None or not (result.states is None or self._is_exact(result.states)):
             for batch in self._points.batches(names, expression):
                 arrays = [_of_points(column, batch[name]) for column, name in zip(columns, names, strict=True)]

@@ -68,6 +68,8 @@ class TimeStep(msgspec.Struct, frozen=True):
     seconds: int
     column: Node
     zones: frozenset[str] = frozenset()
+    local_seconds: int = 0
+    """The corresponding step in local time, which can be longer."""
 
 
 def time_step(node: Node, session_zone: str) -> TimeStep | None:
@@ -76,7 +78,9 @@ def time_step(node: Node, session_zone: str) -> TimeStep | None:
     if step is None:
         return None
     zones = (step.zones | {session_zone}) - _UTC
-    return TimeStep(math.gcd(step.seconds, _ZONE_STEP_S if zones else _DAY_S), step.column, zones)
+    return TimeStep(
+        math.gcd(step.seconds, _ZONE_STEP_S if zones else _DAY_S), step.column, zones, math.gcd(step.seconds, _DAY_S)
+    )
 
 
 def steps_are_exact(zones: Collection[str], first_ns: int, last_ns: int) -> bool:

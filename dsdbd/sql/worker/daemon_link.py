@@ -89,9 +89,11 @@ class DaemonLink:
                 return
             request = protocol.ContinueScan(scan)
 
-    def read_aggregates(self, plan: SelectPlan) -> PartialResult | None:
+    def read_aggregates(self, plan: SelectPlan, bucket_ns: int, zones: Sequence[str]) -> PartialResult | None:
         """Return the partial aggregates for a query plan, or None if the shard owners cannot compute them."""
-        payload = self._request(protocol.ReadAggregates(encode_plan(plan)), protocol.Aggregates)[1]
+        payload = self._request(
+            protocol.ReadAggregates(encode_plan(plan), bucket_ns, tuple(zones)), protocol.Aggregates
+        )[1]
         return decode_partial(plan, bytes(payload)) if len(payload) else None
 
     def note_failure(self, error: Exception) -> None:

@@ -2,11 +2,14 @@
 
 import contextlib
 import itertools
+import math
 import random
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
+from tests.live.backup.programs import must_run
+from tests.live.backup.test_point_in_time import now
 from tests.live.daemons import request, wait_until
 from tests.live.downsampling import history
 from tests.live.downsampling.history import DAY, HOUR, OLD_DAYS, RAW_FROM, START, is_close, result
@@ -55,6 +58,8 @@ def test_invalid_rules_change_nothing(cluster):
 
 def test_explain_status_late_writes_and_undrop(cluster):
     (node,) = loaded(cluster, settings={})
+    for database in ("d", "raw"):
+        history.write(node, [f"dense v={math.sin(second)} {START + second}" for second in range(50_000)], database)
     *groups, (count, before, after, saved) = node.rows(
         f"EXPLAIN ALTER RETENTION POLICY autogen ON d {history.clause()}"
     )
@@ -223,3 +228,36 @@ def test_row_count_after_dropping_a_field_is_exact_or_an_error(cluster):
     assert count("*", "m")["rows"] == count("total", "m")["rows"] == [[2 * history.DAYS * 1440]]
     assert count("a", "sparse")["rows"] == [[5]]
     assert "after DROP FIELD" in count("*", "sparse")["error"]
+
+
+def test_point_in_time_restore_across_downsampling_uses_the_earlier_backup(cluster, tmp_path):
+    (node,) = loaded(cluster)
+    scope = ("-host", node.address, "-database", "d")
+    must_run("backup", *scope, tmp_path / "backups")
+    history.write(node, [f"m,host=a v=1 {START + 1}"])
+    before = now()
+    history.downsample(node)
+    moments = {"before": before, "after": now()}
+    must_run("backup", *scope, tmp_path / "backups")
+    for name, moment in moments.items():
+        output = must_run("restore", *scope, "-at", moment, "-newdb", name, tmp_path / "backups")
+        assert "warning: downsampling of d.autogen changed between the two backups" in output
+        assert is_close(result(node, TOTALS, name), result(node, TOTALS, "raw"))
+
+
+def test_undrop_never_merges_summaries_with_raw_points(cluster):
+    (node,) = loaded(cluster)
+    shard = next(row[0] for row in node.rows("SHOW SHARDS") if row[1] == "d")
+    node.rows(f"DROP SHARD {shard}")
+    history.write_regular(node)
+    history.downsample(node)
+    assert "another name with AS" in result(node, f"UNDROP SHARD {shard}")["error"]
+
+    node.rows("ALTER RETENTION POLICY autogen ON d DURATION 60d DOWNSAMPLE OFF")
+    wait_until(lambda: all(row[1] != "d" for row in node.rows("SHOW SHARDS")), "the shard groups have expired")
+    (raw,) = (row[0] for row in node.rows("SHOW DROPPED") if row[1] == "raw points")
+    assert "older than the retention period" in result(node, f"UNDROP {raw}")["error"]
+    node.rows("UNDROP RETENTION POLICY autogen ON d")
+    assert_equal_to_raw(node)
+    node.rows(f"UNDROP {raw}")
+    assert_equal_to_raw(node, "SELECT * FROM m")

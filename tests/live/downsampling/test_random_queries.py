@@ -30,6 +30,9 @@ def test_aggregates_are_unchanged(cluster, size):
 
     history.downsample(*nodes)
     assert len(nodes[0].rows(f"SELECT f FROM n WHERE time < {history.RAW_FROM}s", db="d")) <= 24 * history.OLD_DAYS
+    old = f"time >= {history.START + history.HOUR}s AND time < {history.RAW_FROM}s"
+    text = f"SELECT count(f), first(f), last(i), max(sparse) FROM m WHERE {old} GROUP BY time(%s) fill(none)"
+    assert history.is_close(nodes[0].rows(text % "1m", db="d"), nodes[0].rows(text % "1h", db="d"))
     for step in (1, 5):
         for text, before in list(zip(queries, expected, strict=True))[::step]:
             after = history.result(rng.choice(nodes), text)

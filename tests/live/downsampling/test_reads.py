@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from tests.live.backup.programs import must_run
+from tests.live.backup.programs import must_run, run
 from tests.live.daemons import Cluster, request
 from tests.live.downsampling import history
 from tests.live.downsampling.history import DAY, END, HOUR, RAW_FROM, START, is_close, result
@@ -43,9 +43,9 @@ def test_raw_query_returns_the_last_point_of_each_interval(node):
 
 def test_finer_buckets_have_one_aggregate_per_interval(node):
     text = f"SELECT mean(v), count(v) FROM m WHERE time >= {START}s AND time < {RAW_FROM}s GROUP BY time(%s) fill(none)"
-    found, hourly = result(node, text % "5m"), node.rows(text % "1h", db="raw")
+    found, hourly = result(node, text % "5m"), result(node, text % "1h", "raw")
     assert "one point per 1h" in warning(found)
-    assert is_close([row[1:] for row in found["series"][0]["values"]], [row[1:] for row in hourly])
+    assert is_close(found, hourly)
 
 
 @pytest.mark.parametrize(
@@ -73,6 +73,11 @@ def test_boundary_inside_an_interval_has_a_warning(node, rest):
         "SELECT max(v), total FROM m WHERE %s",
         "SELECT count(v) FROM m WHERE v > 29.99 AND %s",
         "SELECT sum(v::integer) FROM m WHERE %s",
+        "SELECT sum(x) FROM (SELECT difference(total) AS x FROM m GROUP BY *) WHERE x > 0 AND %s",
+        "SELECT sum(x) FROM (SELECT abs(difference(v)) AS x FROM m GROUP BY *) WHERE %s",
+        "SELECT sum(x) FROM (SELECT mean(v) AS x FROM m GROUP BY time(5m)) WHERE %s",
+        "SELECT max(x) FROM (SELECT sum(v) AS x FROM m GROUP BY time(5m)) WHERE %s",
+        "SELECT mean(x) FROM (SELECT mean(v) AS x FROM m GROUP BY time(5m) fill(0)) WHERE %s",
         "SELECT count(v) FROM (SELECT v FROM m) WHERE %s",
         "SELECT percentile(x, 95) FROM (SELECT mean(v) AS x FROM m GROUP BY time(5m)) WHERE %s",
     ],
@@ -114,6 +119,7 @@ def sql(node, text, database="d", dialect="duckdb"):
             "GROUP BY 1, 2 ORDER BY 1, 2"
         ),
         "SELECT date_trunc('month', time), avg(v) FROM m WHERE host = 'a' GROUP BY 1 ORDER BY 1",
+        "SELECT date_trunc('day', time AT TIME ZONE 'Europe/Berlin'), avg(v) FROM m GROUP BY 1 ORDER BY 1",
         "SELECT stddev(v) FROM m WHERE time >= '2024-04-02'",
     ],
 )
@@ -151,6 +157,12 @@ def test_sql_rows_have_a_warning(node, text):
 )
 def test_sql_aggregate_of_rows_fails(node, text):
     assert "needs raw points" in sql(node, text)[0]["error"]
+
+
+@pytest.mark.parametrize("zone", ["Asia/Kolkata", "asia/kolkata"])
+def test_sql_days_with_a_fractional_offset_are_not_silently_wrong(node, zone):
+    found, warned = sql(node, f"SELECT date_trunc('day', time AT TIME ZONE '{zone}'), avg(v) FROM m GROUP BY 1")
+    assert "is downsampled" in (warned or found["error"])
 
 
 # --- PromQL
@@ -193,8 +205,9 @@ def test_short_promql_windows_have_no_gaps(node):
     assert sum(dict(found).values()) == pytest.approx(sum(dict(raw).values()), rel=0.02)
 
 
-def test_promql_quantile_fails(node):
-    assert "needs raw samples" in promql(node, "quantile_over_time(0.9, m_v[1d])")["error"]
+@pytest.mark.parametrize("text", ["quantile_over_time(0.9, m_v[1d])", "avg_over_time((m_v > bool 1)[3h:1m])"])
+def test_misleading_promql_fails(node, text):
+    assert "needs raw samples" in promql(node, text)["error"]
 
 
 # --- copies
@@ -203,6 +216,7 @@ def test_promql_quantile_fails(node):
 def test_select_into_copies_whole_summaries_or_fails(node):
     history.create(node, database="copied")
     assert "only the last point" in result(node, "SELECT v INTO copied..m FROM m GROUP BY *")["error"]
+    assert warning(result(node, f"SELECT * INTO copied..cut FROM m WHERE time > {START + 600}s GROUP BY *"))
     assert not warning(result(node, "SELECT * INTO copied..m FROM m GROUP BY *"))
     assert is_close(result(node, DAILY, "copied"), result(node, DAILY, "raw"))
     assert "one point per 1h" in warning(result(node, "SELECT v FROM m", "copied"))
@@ -230,7 +244,9 @@ def test_restore_keeps_downsampled_ranges_apart_from_raw_points(node, tmp_path):
     assert node.write(f"m v=1 {START}", db="restored", precision="s").status == 400
     history.create(node, database="occupied")
     history.write_regular(node, "occupied")
-    assert "another resolution" in must_run(*restore, "occupied", tmp_path)
+    rejected = run(*restore, "occupied", tmp_path)
+    assert rejected.code == 1
+    assert "another resolution" in rejected.output
     for database in ("restored", "occupied"):
         assert is_close(result(node, DAILY, database), result(node, DAILY, "raw"))
 
