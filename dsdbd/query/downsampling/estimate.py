@@ -31,7 +31,7 @@ def size_ratio(measurements: Sequence[Summarizer]) -> float | None:
     for number, weight in zip(*np.unique(picks, return_counts=True), strict=True):
         raw, summaries = measurements[number].sample(_SAMPLED_VALUES)
         (raw_bytes, values, raw_columns), (summary_bytes, _, columns) = _size(raw), _size(summaries)
-        overhead = _COLUMN_BYTES / measurements[number].value_count
+        overhead = _COLUMN_BYTES / ends[-1]  # It matters only for small measurements, which share one file.
         before += weight * (raw_bytes / max(values, 1) + raw_columns * overhead)
         after += weight * (summary_bytes / max(values, 1) + columns * overhead)
     return float(after / before) if before else None

@@ -42,7 +42,7 @@ def run(shards: list[ShardSet], text: str, *, owners_can: bool) -> tuple[list[An
     """Return the rows of a rewritten statement, and whether it read raw points."""
     scans: list[SelectPlan] = []
 
-    def read_aggregates(plan: SelectPlan) -> PartialResult | None:
+    def read_aggregates(plan: SelectPlan, *_: object) -> PartialResult | None:
         return run_aggregates(plan, PLACE, shards, bool) if owners_can else None
 
     def read_rows(plan: SelectPlan) -> Iterator[Any]:
