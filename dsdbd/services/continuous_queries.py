@@ -6,7 +6,7 @@
 from __future__ import annotations
 
 import asyncio
-from functools import lru_cache
+from functools import lru_cache, partial
 from typing import TYPE_CHECKING, NamedTuple
 
 import structlog
@@ -15,7 +15,7 @@ from dsdbd.cluster.clocks.agreed_time import CLOCK_SETTLE_S, StableClock
 from dsdbd.cluster.load.backoff import Backoff
 from dsdbd.cluster.statistics import StatisticsRow
 from dsdbd.coordinator.continuous.definition import check_no_schema_change, definitions
-from dsdbd.coordinator.continuous.recomputation import unsafe_windows
+from dsdbd.coordinator.continuous.recomputation import Step, unsafe_windows
 from dsdbd.coordinator.continuous.schedule import (
     Run,
     due_run,
@@ -24,7 +24,7 @@ from dsdbd.coordinator.continuous.schedule import (
     schedule_of,
     select_for_range,
 )
-from dsdbd.coordinator.continuous.time_ranges import intersect, union
+from dsdbd.coordinator.continuous.time_ranges import Range, intersect, union
 from dsdbd.coordinator.reads.cancellation import Cancellation
 from dsdbd.coordinator.statements.calendar_support import check_calendar_support
 from dsdbd.coordinator.statements.select_into import SelectInto
@@ -91,7 +91,7 @@ class ContinuousQueries(LeaderJob):
         super().__init__(node, services.detector, node.config.continuous_queries.run_interval_s)
         self._running = services.queries
         self._monitor = MonitorDatabase(node, services.writer)
-        self._into = SelectInto(node, services.reader, services.writer)
+        self._into = partial(SelectInto, node, services.reader, services.writer)
         self._corrections = Corrections(node, services.late_writes)
         self._next_poll_s = 0.0
         self._failures: dict[tuple[str, str], _Failures] = {}
@@ -166,12 +166,13 @@ class ContinuousQueries(LeaderJob):
                     end=time_text(end_ns),
                 )
             return
-        due = DueQuery(database, name, work.definition.text, work.definition.statement, Run(*step, 0), False)
+        run = Run(step.start_ns, step.end_ns, 0)
+        due = DueQuery(database, name, work.definition.text, work.definition.statement, run, False)
         started_s = clock.monotonic_s()
         try:
-            written = await self._select_into(due)
+            written = await self._select_into(due, step.windows)
         except DSDBError as error:
-            self._note_failed_correction(correction, due, error)
+            self._note_failed_correction(correction, step, due, error)
         except Exception:  # a failed query must not stop the daemon or the other queries
             log.exception("internal error in a continuous query", **_log_fields(due))
             self._corrections.finish(correction)
@@ -183,9 +184,9 @@ class ContinuousQueries(LeaderJob):
             if self._node.config.continuous_queries.log_enabled:
                 log.info("continuous query corrected", **_log_fields(due), written=written)
 
-    def _note_failed_correction(self, correction: Correction, due: DueQuery, error: DSDBError) -> None:
+    def _note_failed_correction(self, correction: Correction, step: Step, due: DueQuery, error: DSDBError) -> None:
         """Retry a step of a correction with fewer windows or after a delay, or skip it like a failed run."""
-        if correction.work.retry_smaller(error):
+        if correction.work.recover(step, error):
             return
         again = error.http_status >= 500
         self.counters["queryFail"] += 1
@@ -193,7 +194,7 @@ class ContinuousQueries(LeaderJob):
         correction.failures += 1
         correction.not_before_s = self._node.clock.monotonic_s() + _BACKOFF.pause_s(correction.failures)
         if not again:
-            correction.work.complete((due.run.start_ns, due.run.end_ns), 0)
+            correction.work.complete(step, 0)
 
     def _without_expired_windows(self, due: DueQuery, now_ns: int) -> DueQuery:
         """Shorten a run, so that RESAMPLE FOR does not recompute windows whose data has partly expired."""
@@ -284,7 +285,7 @@ class ContinuousQueries(LeaderJob):
             self._failures.pop(key, None)
         return not again
 
-    async def _select_into(self, due: DueQuery) -> int:
+    async def _select_into(self, due: DueQuery, recomputed: list[Range] | None = None) -> int:
         """Execute a continuous query's SELECT INTO, and return the number of points written. Raises DSDBError."""
         node, queries, cancelled = self._node, self._running, Cancellation()
         now_ns = node.clock.now_ns()
@@ -301,7 +302,8 @@ class ContinuousQueries(LeaderJob):
         timeout_s = node.config.cluster.query_timeout_s
         timer = asyncio.get_running_loop().call_later(timeout_s, queries.time_out, running) if timeout_s else None
         try:
-            written = await self._into.run(select, database=due.database, now_ns=now_ns, cancelled=cancelled)
+            into = self._into(recomputed=recomputed)
+            written = await into.run(select, database=due.database, now_ns=now_ns, cancelled=cancelled)
         finally:
             if timer is not None:
                 timer.cancel()
@@ -309,6 +311,8 @@ class ContinuousQueries(LeaderJob):
         check_no_schema_change(node.metadata.state, select)  # It may have started during the run.
         if reason := cancelled.options.unverified:
             log.warning("continuous query result may be out of date", **_log_fields(due), reason=reason)
+        if reason := cancelled.options.downsampled:
+            log.warning("continuous query result is approximate", **_log_fields(due), reason=reason)
         return written
 
     async def _write_stats(self, due: DueQuery, written: int, took_s: float) -> None:

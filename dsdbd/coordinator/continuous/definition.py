@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterator, Mapping, Sequence
 from functools import lru_cache
 from typing import TYPE_CHECKING, TypeAlias
@@ -12,8 +13,13 @@ from msgspec.structs import astuple, replace
 from dsdbd.coordinator.continuous.schedule import Schedule, parse_query, schedule_of
 from dsdbd.errors import RequestError, Unavailable
 from dsdbd.influxql import ast
+from dsdbd.influxql.durations import UNIT_NS
 from dsdbd.query import select_measurements
-from dsdbd.query.functions.transforms import FORECASTS, INDICATORS, TRANSFORMS
+from dsdbd.query.calendar_buckets import CalendarBuckets
+from dsdbd.query.functions.aggregates import INPUT_TYPES, KEEP_POINT_TIMES
+from dsdbd.query.functions.math_functions import ARGUMENT_COUNTS
+from dsdbd.query.functions.selectors import MULTI_POINT_SELECTORS
+from dsdbd.query.functions.transforms import FORECASTS, TRANSFORMS
 from dsdbd.query.plan.calls import lead_of, plan_transform
 from dsdbd.query.plan.select_list import column_names, simplify_select
 from dsdbd.query.plan.validation import group_by_time
@@ -23,8 +29,9 @@ if TYPE_CHECKING:
 
 QueryKey: TypeAlias = tuple[str, str]
 """The database and the name of a continuous query."""
-_RANGE_DEPENDENT_CALLS = FORECASTS | INDICATORS | {"cumulative_sum", "integral"}
-_POINT_TIME_CALLS = frozenset({"top", "bottom", "sample"})
+_MAX_BUCKET_STRETCH = 31 / 28
+"""The ratio of the longest to the shortest month, which also leaves a margin for daylight saving time."""
+_SINGLE_WINDOW_CALLS = (INPUT_TYPES.keys() - KEEP_POINT_TIMES) | ARGUMENT_COUNTS.keys()
 
 
 class Definition(msgspec.Struct, frozen=True):
@@ -32,11 +39,12 @@ class Definition(msgspec.Struct, frozen=True):
 
     Attributes:
         sources: The measurements that the query and its subqueries read.
-        read_fields: The names that the query refers to, or None if it selects fields with a wildcard or a regex.
-        written_fields: The fields that the query writes, or None if they depend on the schema.
-        earlier_windows: The number of preceding windows that the result of a window depends on.
-        later_windows: The number of following windows that the result depends on, with ORDER BY time DESC.
-        is_range_dependent: True if the result of a window changes when it is computed together with other windows.
+        names: The fields and tags that the query refers to by name.
+        written_fields: The fields that the query writes, or None if it selects fields with a wildcard or a regex.
+        earlier_windows: The number of windows that transformations read before the time range of a run.
+        overwritten_windows: The number of windows before the time range of a run in which the run may store rows,
+            because a bucket of a subquery starts there.
+        is_batchable: True if the result of a window is known not to depend on the time range of the run.
         keeps_point_times: True if results have the timestamps of selected points, so that a different result would be
             stored next to the previous result instead of replacing it.
         problem: The reason why past windows cannot be computed, or "" if they can.
@@ -47,13 +55,23 @@ class Definition(msgspec.Struct, frozen=True):
     schedule: Schedule
     sources: tuple[ast.Measurement, ...]
     target: ast.Measurement
-    read_fields: frozenset[str] | None
+    names: frozenset[str]
     written_fields: frozenset[str] | None
     earlier_windows: int
-    later_windows: int
-    is_range_dependent: bool
+    overwritten_windows: int
+    is_batchable: bool
     keeps_point_times: bool
     problem: str
+
+    @property
+    def read_fields(self) -> frozenset[str] | None:
+        """The names of the fields that the query may read, or None if it may read any field."""
+        return None if self.written_fields is None else self.names
+
+    @property
+    def written_measurements(self) -> tuple[ast.Measurement, ...]:
+        """The names or patterns of the measurements that the query writes to its target retention policy."""
+        return self.sources if self.target.is_back_reference else (self.target,)
 
     @property
     def is_correctable(self) -> bool:
@@ -115,13 +133,10 @@ def _analyze(text: str) -> Definition | None:
         return None
     nodes = list(_walk(select))
     selects = [node for node in nodes if isinstance(node, ast.Select)]
-    calls = {node.name for node in nodes if isinstance(node, ast.Call)}
     has_wildcard = any(
         isinstance(node, ast.Wildcard | ast.RegexLiteral) for one in selects for node in _walk(one.fields)
     )
     names = frozenset(node.name for node in nodes if isinstance(node, ast.VarRef | ast.Distinct))
-    # Each run replaces the time conditions of the outermost statement.
-    uses_now = any(node in (ast.Call("now"), ast.Call("today")) for node in _walk(replace(select, condition=None)))
     lead = _lead_windows(select, schedule.interval_ns)
     return Definition(
         text,
@@ -129,17 +144,39 @@ def _analyze(text: str) -> Definition | None:
         schedule,
         sources=tuple(source for one in selects for source in one.sources if isinstance(source, ast.Measurement)),
         target=select.target,
-        read_fields=None if has_wildcard else names,
+        names=names,
         written_fields=None if has_wildcard else frozenset(column_names(select.fields)),
-        earlier_windows=lead if select.ascending else 0,
-        later_windows=0 if select.ascending else lead,
-        is_range_dependent=bool(calls & _RANGE_DEPENDENT_CALLS)
-        or any(one.limit or one.offset or one.slimit or one.soffset for one in selects),
-        keeps_point_times=any(
-            type(node) is ast.Call and node.name in _POINT_TIME_CALLS for node in _walk(select.fields)
-        ),
-        problem="it uses now() or today() in a subquery or in GROUP BY time" if uses_now else "",
+        earlier_windows=lead,
+        overwritten_windows=sum(_overhang(one, schedule) for one in selects),
+        is_batchable=_is_batchable(select),
+        keeps_point_times=bool(_calls(select.fields) & MULTI_POINT_SELECTORS),
+        problem=_problem(select, lead),
     )
+
+
+def _is_batchable(select: ast.Select) -> bool:
+    """Return True if each result row is a function of the stored points of its own window."""
+    return (
+        all(isinstance(source, ast.Measurement) for source in select.sources)
+        and _calls(select.fields) <= _SINGLE_WINDOW_CALLS
+        and select.fill in (ast.FillKind.NULL, ast.FillKind.NONE)
+        and not (select.limit or select.offset or select.slimit or select.soffset)
+    )
+
+
+def _problem(select: ast.Select, lead_windows: int) -> str:
+    calls = _calls(replace(select, condition=None))  # Each run replaces the time conditions of the outermost statement.
+    if calls & {"now", "today"}:
+        return "it uses now() or today() in a subquery or in GROUP BY time"
+    if calls & FORECASTS:
+        return "it writes forecasts outside of the windows that it reads"
+    if lead_windows and not select.ascending:
+        return "its transformations read later windows with ORDER BY time DESC"
+    return ""
+
+
+def _calls(root: object) -> set[str]:
+    return {node.name for node in _walk(root) if isinstance(node, ast.Call)}
 
 
 def _children(node: object) -> Sequence[object]:
@@ -168,6 +205,23 @@ def _lead_windows(select: ast.Select, window_ns: int, inherited_ns: int = 0) -> 
     return own + max((_lead_windows(one, window_ns, interval_ns) for one in inner), default=0)
 
 
+def _overhang(select: ast.Select, schedule: Schedule) -> int:
+    """Return an upper bound for the number of windows by which a statement's bucket can start before a window."""
+    try:
+        interval_ns, offset_ns, months, offset_months = group_by_time(select.dimensions, 0)
+    except RequestError:
+        return 0  # The query fails when it runs.
+    if not interval_ns:
+        return 0
+    zone = select.timezone or schedule.zone
+    if months:
+        is_aligned = CalendarBuckets(months, offset_months, offset_ns, zone) == schedule.calendar
+    else:
+        unit_ns = UNIT_NS["d"] if schedule.calendar else schedule.interval_ns
+        is_aligned = zone == schedule.zone and math.gcd(unit_ns, offset_ns - schedule.offset_ns) % interval_ns == 0
+    return 0 if is_aligned else math.ceil(_MAX_BUCKET_STRETCH * interval_ns / schedule.interval_ns)
+
+
 def _lead_buckets(node: object) -> int:
     own = lead_of(plan_transform(node)) if isinstance(node, ast.Call) and node.name in TRANSFORMS else 0
     return max(own, 0) + max(map(_lead_buckets, _children(node)), default=0)
@@ -177,9 +231,8 @@ def _feeds(writer: Definition, reader: Definition) -> bool:
     """Return True if one query may read the results of another query."""
     if writer.written_fields and reader.read_fields and writer.written_fields.isdisjoint(reader.read_fields):
         return False
-    written = writer.sources if writer.target.is_back_reference else (writer.target,)
     read = [source for source in reader.sources if policy_key(source) == policy_key(writer.target)]
-    return any(_may_overlap(one, other) for one in written for other in read)
+    return any(_may_overlap(one, other) for one in writer.written_measurements for other in read)
 
 
 def _may_overlap(one: ast.Measurement, other: ast.Measurement) -> bool:

@@ -8,6 +8,7 @@ interval.
 
 from __future__ import annotations
 
+from bisect import bisect_left
 from collections.abc import Callable
 from typing import NamedTuple
 
@@ -52,6 +53,16 @@ class Schedule(msgspec.Struct, frozen=True):
     def lookback_ns(self) -> int:
         """The length of the time range that each run of the continuous query selects."""
         return self.for_ns or max(self.interval_ns, self.run_interval_ns)
+
+    @property
+    def max_run_windows(self) -> int:
+        """An upper bound for the number of windows that a punctual run selects."""
+        if not (self.every_ns or self.for_ns):
+            return 1
+        shortest_ns = self.interval_ns * 28 // 30 if self.calendar else self.interval_ns
+        shorter_ns, longer_ns = sorted((self.interval_ns, self.run_interval_ns))
+        is_irregular = bool(self.calendar or self.zone or longer_ns % shorter_ns)
+        return -(-max(self.lookback_ns, longer_ns) // shortest_ns) + is_irregular
 
     def window_start(self, time_ns: int, shift: int = 0) -> int:
         """Return the start of the window that is ``shift`` windows after the window that contains a timestamp."""
@@ -116,6 +127,42 @@ def due_run(schedule: Schedule, last_run_ns: int | None, now_ns: int) -> Run | N
     # If the query runs more often than its GROUP BY interval, also select the current, incomplete window.
     end_ns = _window(now_ns + interval_ns - min(run_interval_ns, interval_ns), interval_ns, offset_ns, zone)
     return Run(start_ns, end_ns, _window(now_ns, run_interval_ns, offset_ns, zone))
+
+
+def past_run(schedule: Schedule, after_ns: int, now_ns: int) -> Run | None:
+    """Return the first punctual run after a timestamp, or None if it is not due yet.
+
+    Of consecutive runs that select the same windows, the last run that is due is returned. The time range ends no later
+    than the time of the run, because later points did not exist yet.
+    """
+    first = _run_after(schedule, after_ns)
+    if first.last_run_ns > now_ns:
+        return None
+
+    def is_different(time_ns: int) -> bool:
+        run = _run_after(schedule, time_ns)
+        return run.last_run_ns > now_ns or (run.start_ns, run.end_ns) != (first.start_ns, first.end_ns)
+
+    times = range(first.last_run_ns, first.end_ns, schedule.run_interval_ns // 2 or 1)
+    repeats = bisect_left(times, True, key=is_different)
+    run_ns = _run_after(schedule, times[repeats - 1]).last_run_ns if repeats else first.last_run_ns
+    return Run(first.start_ns, min(first.end_ns, run_ns), run_ns)
+
+
+def _run_after(schedule: Schedule, time_ns: int) -> Run:
+    def progress_at(now_ns: int) -> int:
+        if schedule.calendar is not None and not schedule.every_ns:
+            return schedule.window_start(now_ns)
+        return _window(now_ns, schedule.run_interval_ns, schedule.offset_ns, _zone(schedule.zone))
+
+    last_ns = progress_at(time_ns)
+    due_ns = _following(schedule, last_ns)
+    if due_ns <= time_ns:  # After a change of the UTC offset, a query can remain due until its progress advances.
+        later = range(time_ns, time_ns + schedule.run_interval_ns)
+        due_ns = time_ns + bisect_left(later, True, key=lambda now_ns: progress_at(now_ns) != last_ns)
+    run = due_run(schedule, last_ns, due_ns)
+    assert run is not None
+    return run._replace(last_run_ns=due_ns)
 
 
 def _calendar_run(

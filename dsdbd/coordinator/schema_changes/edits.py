@@ -151,8 +151,8 @@ class _RenameTagValue(_SeriesEdit):
 # --- fields
 
 
-class _FieldEdit(Edit):
-    """Tombstones delete whole rows, so the copies include all other fields."""
+class FieldEdit(Edit):
+    """Changes a field. Tombstones delete whole rows, so the copies include all other fields."""
 
     def __init__(self, statement: ast.DropField | ast.RenameField) -> None:
         super().__init__(statement.name, f'field not found: "{statement.field}" in measurement "{statement.name}"')
@@ -164,10 +164,15 @@ class _FieldEdit(Edit):
         return _owner(key) == self._field
 
     def affects(self, points: Points) -> bool:
+        """Return True if any of the rows has the field."""
         return any(map(self._is_changed, points.fields))
 
+    def is_tag(self, points: Points) -> bool:
+        """Return True if any of the rows has a tag with the field's name."""
+        return _has_tag(points, self._field)
 
-class DropField(_FieldEdit):
+
+class DropField(FieldEdit):
     """Drops a field. A point that has no other field is removed together with its markers."""
 
     def apply(self, points: Points) -> list[Points]:
@@ -178,7 +183,7 @@ class DropField(_FieldEdit):
         return [kept.select(np.flatnonzero(_rows_with(kept, kept.fields) & ~is_emptied))]
 
 
-class _RenameField(_FieldEdit):
+class _RenameField(FieldEdit):
     def __init__(self, statement: ast.RenameField) -> None:
         super().__init__(statement)
         self._new_field = statement.new_field
@@ -229,8 +234,12 @@ def _check_unused(name: str, points: Points) -> None:
     """Reject the name of any field or tag, because a field hides a tag of the same name in queries."""
     if name in map(_owner, points.fields):
         raise RequestError(f'measurement "{points.measurement}" already has a field "{name}"; nothing was renamed')
-    if any(parse_key(key).tag(name) for key in points.series):
+    if _has_tag(points, name):
         raise RequestError(f'measurement "{points.measurement}" already has a tag "{name}"; nothing was renamed')
+
+
+def _has_tag(points: Points, name: str) -> bool:
+    return any(parse_key(key).tag(name) for key in points.series)
 
 
 def _check_key(kind: str, name: str) -> None:

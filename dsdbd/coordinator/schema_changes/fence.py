@@ -69,7 +69,8 @@ class WriteFence:
                     response = await node.peers.call(address, "POST", FENCE_PATH, body, timeout_s=_TIMEOUT_S)
             except DSDBError as error:
                 raise Unavailable(
-                    f"ALTER MEASUREMENT needs every node, but {address} failed: {error.message}"
+                    f"ALTER MEASUREMENT needs every node, but {address} failed: {error.message}; if the node is down, "
+                    'start it, or remove it with "dsdb node remove" if it is permanently lost'
                 ) from error
             return decode_response(response, int, address)
 

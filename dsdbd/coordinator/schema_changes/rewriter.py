@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from msgspec.structs import replace
 
 from dsdbd import query
-from dsdbd.coordinator.schema_changes.edits import DropField, RenameMeasurement
+from dsdbd.coordinator.schema_changes.edits import DropField, FieldEdit, RenameMeasurement
 from dsdbd.coordinator.writes.delete_targets import DeleteTargets
 from dsdbd.coordinator.writes.field_types import split_fields
 from dsdbd.errors import NotFound, RequestError, Unavailable
@@ -17,6 +17,8 @@ from dsdbd.meta.state import DroppedKind, lookups
 from dsdbd.model.field_type import field_of
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from dsdbd.coordinator.reads.cancellation import Cancellation
     from dsdbd.coordinator.reads.select_executor import SelectExecutor
     from dsdbd.coordinator.schema_changes.edits import Edit
@@ -48,29 +50,49 @@ class Rewriter(NamedTuple):
 
     async def check(self) -> list[Group]:
         """Return the affected shard groups. Raises NotFound or RequestError if the change must be rejected."""
-        groups = await self.affected_groups(check=True)
+        try:
+            groups = await self.affected_groups(check=True)
+        except RequestError:
+            # A missing old name takes precedence, because it shows that a repeated statement has already finished.
+            if await self._has_points(self.edit.source, self.version, self.edit.affects):
+                raise
+            groups = []
         if not groups:
-            raise NotFound(self.edit.not_found)
+            raise NotFound(await self._not_found_message())
         if isinstance(self.edit, RenameMeasurement) and await self._has_points(self.edit.target, self.version):
             raise RequestError(f'measurement "{self.edit.target}" already has points; nothing was renamed')
         return groups
 
+    async def _not_found_message(self) -> str:
+        edit = self.edit
+        if not await self._has_points(edit.source, self.version):
+            return f'measurement not found: "{edit.source}"'
+        if isinstance(edit, FieldEdit) and await self._has_points(edit.source, self.version, edit.is_tag):
+            return f"{edit.not_found}; it is a tag, which can be renamed with RENAME TAG but cannot be dropped"
+        return edit.not_found
+
     async def affected_groups(self, *, check: bool = False) -> list[Group]:
         """Return the shard groups that still have rows with the old name."""
-        return [one for one in await self._groups(self.edit.source) if await self._is_affected(one.group, check=check)]
 
-    async def _is_affected(self, group: ShardGroup, *, check: bool) -> bool:
+        def is_affected(points: Points) -> bool:
+            if check:
+                self.edit.check(points)
+            return self.edit.affects(points)
+
+        name = self.edit.source
+        return [one for one in await self._groups(name) if await self._scan(one.group, name, self.version, is_affected)]
+
+    async def _scan(self, group: ShardGroup, name: str, below: int, matches: Callable[[Points], object]) -> bool:
+        """Call ``matches`` with every batch of a measurement's rows, and return True if any batch matches."""
         found = False
 
         async def inspect(points: Points) -> None:
             nonlocal found
             self.cancelled.check()
-            if check:
-                await asyncio.to_thread(self.edit.check, points)
-            found = found or await asyncio.to_thread(self.edit.affects, points)
+            found |= bool(await asyncio.to_thread(matches, points))
 
         self.cancelled.check()
-        await self.rows.read(group, self.edit.source, self.version, inspect)
+        await self.rows.read(group, name, below, inspect)
         return found
 
     async def copy(self, one: Group) -> None:
@@ -121,16 +143,9 @@ class Rewriter(NamedTuple):
     async def _delete_measurement(self, policy: RetentionPolicy, name: str, version: int) -> None:
         await self.deleter.delete_older(policy, query.Deletion(name, None, query.MIN_NS, query.MAX_NS), version)
 
-    async def _has_points(self, name: str, below: int) -> bool:
-        rows = 0
-
-        async def count(points: Points) -> None:
-            nonlocal rows
-            rows += len(points)
-
+    async def _has_points(self, name: str, below: int, matches: Callable[[Points], object] = len) -> bool:
         for one in await self._groups(name):
-            await self.rows.read(one.group, name, below, count)
-            if rows:
+            if await self._scan(one.group, name, below, matches):
                 return True
         return False
 

@@ -11,13 +11,14 @@ from typing import TYPE_CHECKING
 import structlog
 from msgspec.structs import replace
 
+from dsdbd.coordinator.continuous.conflicts import check_column_change, rename_warning
 from dsdbd.coordinator.reads.cancellation import Cancellation
 from dsdbd.coordinator.schema_changes.edits import Alteration, RenameMeasurement, edit_of
 from dsdbd.coordinator.schema_changes.fence import WriteFence
 from dsdbd.coordinator.schema_changes.rewriter import Rewriter
 from dsdbd.coordinator.schema_changes.stored_rows import StoredRows
 from dsdbd.errors import DSDBError, MetaRejected, OutcomeUnknown, RequestError, Unavailable
-from dsdbd.influxql import parse, to_text
+from dsdbd.influxql import ast, parse, to_text
 from dsdbd.meta.commands import RecordSchemaChange
 from dsdbd.meta.state import SchemaChange, lookups
 
@@ -78,6 +79,8 @@ class SchemaChanges:
         edit, text, metadata = edit_of(statement), to_text(statement), self._node.metadata
         await metadata.barrier(_BARRIER_TIMEOUT_S)
         recorded = lookups.database(metadata.state, database).schema_changes
+        if isinstance(statement, ast.AlterMeasurement):  # Released versions accept it despite continuous queries.
+            cancelled.options.warning = rename_warning(metadata.state, database, statement)
         if metadata.state.feature_level < 3:
             await self._rename_during_upgrade(database, edit, cancelled)
             return
@@ -86,7 +89,7 @@ class SchemaChanges:
         with self._working_on(change):
             groups = None
             if not change.version:
-                change, groups = await self._prepare(database, change, edit, cancelled)
+                change, groups = await self._prepare(database, change, statement, cancelled)
             try:
                 await self._complete(change, self._rewriter(database, edit, change.version, cancelled), groups)
             except DSDBError as error:
@@ -96,14 +99,16 @@ class SchemaChanges:
                 ) from error
 
     async def _prepare(
-        self, database: str, change: SchemaChange, edit: Edit, cancelled: Cancellation
+        self, database: str, change: SchemaChange, statement: Alteration, cancelled: Cancellation
     ) -> tuple[SchemaChange, list[Group]]:
         """Record, check and commit a change. Return the committed record and the affected shard groups."""
         propose = self._node.metadata.propose
         await propose(RecordSchemaChange(database, None, change))
         try:
             committed = replace(change, version=await self.fence.choose_version())
-            groups = await self._rewriter(database, edit, committed.version, cancelled).check()
+            groups = await self._rewriter(database, edit_of(statement), committed.version, cancelled).check()
+            if not isinstance(statement, ast.AlterMeasurement):
+                check_column_change(self._node.metadata.state, database, statement)
         except DSDBError as error:
             with contextlib.suppress(DSDBError):  # ``run`` retries
                 await propose(RecordSchemaChange(database, change, None))

@@ -7,8 +7,9 @@ from typing import TYPE_CHECKING
 from zoneinfo import ZoneInfo
 
 from dsdbd.coordinator.continuous.definition import Definition, check_no_schema_change, definitions
-from dsdbd.coordinator.continuous.recomputation import Recomputation
+from dsdbd.coordinator.continuous.recomputation import Recomputation, Step
 from dsdbd.coordinator.continuous.schedule import select_for_range
+from dsdbd.coordinator.reads.cancellation import Cancellation
 from dsdbd.coordinator.statements.calendar_support import check_calendar_support
 from dsdbd.coordinator.statements.select_into import SelectInto
 from dsdbd.errors import DSDBError, Forbidden, NotFound, RequestError
@@ -16,7 +17,6 @@ from dsdbd.influxql.privileges import required_privileges
 from dsdbd.influxql.where import time_value
 from dsdbd.meta.show_tables import time_text
 from dsdbd.meta.state import Privilege, lookups
-from dsdbd.query.select_limits import PointBudget
 
 if TYPE_CHECKING:
     from dsdbd.coordinator.continuous.time_ranges import Range
@@ -32,30 +32,51 @@ async def backfill(statement: ast.BackfillContinuousQuery, context: StatementCon
     node, cancelled, options = context.node, context.cancelled, context.cancelled.options
     definition = _definition(statement, context)
     work = Recomputation(definition, [_windows(statement, definition, context.now_ns)])
-    into = SelectInto(node, context.services.reader, context.services.writer)
     options.stores_result, total = True, 0
     while (step := work.next_step(node.metadata.state, node.clock.now_ns())) is not None:
-        await asyncio.sleep(0)  # A step without points may never yield to the event loop.
-        cancelled.check()
-        cancelled.points, options.repaired = PointBudget(), {}
-        select = select_for_range(definition.statement.source, *step, context.now_ns)
-        check_no_schema_change(node.metadata.state, select)
         try:
-            written = await into.run(select, database=statement.database, now_ns=context.now_ns, cancelled=cancelled)
+            written = await _run_step(definition, step, context)
         except DSDBError as error:
-            if not work.retry_smaller(error):
-                raise
-        else:
-            check_no_schema_change(node.metadata.state, select)
-            work.complete(step, written)
-            total += written
+            if not cancelled() and work.recover(step, error):
+                continue
+            reason = cancelled.reason if cancelled() else error.message
+            message = (
+                f"{reason}; the backfill stopped after writing {total} points; to continue, repeat it with "
+                f"FROM '{time_text(step.windows[0][0])}'"
+            )
+            error.args = (message,)
+            if cancelled():
+                cancelled.reason = message  # The client receives this text for a cancelled statement.
+            raise
+        work.complete(step, written)
+        total += written
     if work.skipped:
         warning = (
             f"windows between {time_text(work.skipped[0][0])} and {time_text(work.skipped[-1][1])} were skipped, "
-            "because the source or the target has expired or has been downsampled there; existing results are unchanged"
+            "because the source or the target has expired, the target is downsampled, or the query is not exact on the "
+            "downsampled source; existing results are unchanged"
         )
         options.warning = "; ".join(filter(None, (options.warning, warning)))
     return total
+
+
+async def _run_step(definition: Definition, step: Step, context: StatementContext) -> int:
+    node, cancelled, now_ns = context.node, context.cancelled, context.now_ns
+    cancelled.check()
+    select = select_for_range(definition.statement.source, step.start_ns, step.end_ns, now_ns)
+    into = SelectInto(node, context.services.reader, context.services.writer, recomputed=step.windows)
+    check_no_schema_change(node.metadata.state, select)
+    # A failed read cancels its query, so each step needs its own cancellation for the backfill to continue.
+    step_cancelled, database = Cancellation(cancelled.options), definition.statement.database
+    running = asyncio.create_task(into.run(select, database=database, now_ns=now_ns, cancelled=step_cancelled))
+    try:
+        written = await cancelled.guard(asyncio.shield(running))
+    finally:
+        step_cancelled.cancel()
+        await asyncio.gather(running, return_exceptions=True)
+        cancelled.options.repaired, cancelled.options.downsampled = {}, ""
+    check_no_schema_change(node.metadata.state, select)
+    return written
 
 
 def _definition(statement: ast.BackfillContinuousQuery, context: StatementContext) -> Definition:

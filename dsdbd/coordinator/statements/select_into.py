@@ -12,8 +12,7 @@ import numpy as np
 from msgspec.structs import replace
 
 from dsdbd import query
-from dsdbd.coordinator.writes.consistency import Consistency
-from dsdbd.errors import PartialWrite, RequestError
+from dsdbd.errors import NeedsRawPoints, PartialWrite, RequestError
 from dsdbd.influxql import ast
 from dsdbd.limits import INTO_ROWS, MAX_KEY_BYTES
 from dsdbd.meta.state import lookups
@@ -40,15 +39,17 @@ TIME = "time"
 class SelectInto(msgspec.Struct, frozen=True):
     """Executes SELECT INTO statements.
 
-    ``consistency`` is the consistency level of the writes. If ``refused`` is set, it collects the points that cannot be
-    stored; otherwise such points fail the statement.
+    If ``refused`` is set, it collects the points that cannot be stored; otherwise such points fail the statement.
+
+    ``recomputed`` holds the time ranges in which a continuous query replaces its results. If it is set, rows outside of
+    these ranges are discarded, and a result that downsampling has changed raises NeedsRawPoints.
     """
 
     node: LocalNode
     reads: SelectExecutor
     writes: PointsWriter
-    consistency: Consistency | None = None
     refused: list[DroppedPoints] | None = None
+    recomputed: Sequence[tuple[int, int]] | None = None
 
     async def run(
         self,
@@ -118,21 +119,38 @@ class SelectInto(msgspec.Struct, frozen=True):
         parts = await self.reads.select(without_empty_windows(named), now_ns, cancelled)
         async with contextlib.aclosing(parts):
             async for part in parts:
+                self._check_exact(cancelled)
                 for block in part.series:
                     assert isinstance(block, SeriesBlock)
                     pieces = points_of(block, target.name, tags)
+                    if self.recomputed is not None:
+                        pieces = _in_ranges(pieces, self.recomputed)
                     while points := await cancelled.guard(self.reads.work(next, pieces, None)):
                         await self._store(target, points)
                         written += sum(map(len, points))
+        self._check_exact(cancelled)
         return written
+
+    def _check_exact(self, cancelled: Cancellation) -> None:
+        if self.recomputed is not None and cancelled.options.downsampled:
+            raise NeedsRawPoints(cancelled.options.downsampled)
 
     async def _store(self, target: ast.Measurement, points: list[Points]) -> None:
         database, policy = target.database or "", target.retention_policy or ""
-        dropped = await self.writes.write(database=database, policy=policy, points=points, consistency=self.consistency)
+        dropped = await self.writes.write(database=database, policy=policy, points=points, consistency=None)
         if self.refused is not None:
             self.refused.extend(dropped)
         elif dropped:
             raise PartialWrite(f"partial write: {dropped[0].reason} dropped={sum(drop.count for drop in dropped)}")
+
+
+def _in_ranges(batches: Iterator[list[Points]], ranges: Sequence[tuple[int, int]]) -> Iterator[list[Points]]:
+    """Yield the points that are in sorted, disjoint time ranges with exclusive ends."""
+    edges = np.ravel(ranges)
+    for batch in batches:
+        parts = (one.select(np.flatnonzero(np.searchsorted(edges, one.time_ns, side="right") % 2)) for one in batch)
+        if kept := [part for part in parts if len(part)]:
+            yield kept
 
 
 def _split_by_field_types(select: ast.Select, schemas: Schemas, now_ns: int) -> list[ast.Select]:

@@ -78,6 +78,7 @@ def test_range_operations_match_sets() -> None:
         (["sum(x) AS v INTO d.raw.m FROM (SELECT v AS x FROM d.raw.m)"], [False]),
         (["sum(v) INTO d.raw.n FROM (SELECT v FROM d.raw.m WHERE time > now() - 3h)"], [False]),
         (["sum(v) INTO d.raw.n FROM d.raw.m WHERE time > now() - 3h"], [True]),
+        (["holt_winters(sum(v), 2, 0) INTO d.raw.n FROM d.raw.m"], [False]),
         (["top(v, 1) INTO d.raw.n FROM d.raw.m"], [False]),
     ],
 )
@@ -131,7 +132,9 @@ def steps(state: MetaState, written: int = 1) -> list[tuple[int, int]]:
         (state_of(SUM.replace("sum(v)", "difference(sum(v))"), raw_hours=9), [(14, 20)]),
         (state_of(SUM, long_hours=5), [(16, 20)]),
         (state_of(SUM, deleted_groups=groups(5)), [(0, 4), (6, 20)]),
-        (state_of(SUM, shard_groups=groups(2, downsampled_ns=HOUR) + groups(3, 4)), [(4, 6)]),
+        (state_of(SUM, shard_groups=groups(2, downsampled_ns=HOUR) + groups(3, 4)), [(2, 6)]),
+        (state_of(SUM, shard_groups=groups(2, 3, downsampled_ns=HOUR), deleted_groups=groups(2, 3)), [(2, 4)]),
+        (state_of(SUM, shard_groups=groups(3, 4), deleted_groups=groups(2, 4, downsampled_ns=HOUR)), [(4, 6)]),
     ],
 )
 def test_windows_with_incomplete_data_are_skipped(state: MetaState, computed: list[tuple[int, int]]) -> None:
@@ -139,9 +142,10 @@ def test_windows_with_incomplete_data_are_skipped(state: MetaState, computed: li
 
 
 def test_step_size_depends_on_the_query_and_its_results() -> None:
-    assert steps(state_of(SUM)) == [(0, 2), (2, 6), (6, 14), (14, 20)]
-    assert len(steps(state_of(SUM), written=10**6)) == 10
-    assert len(steps(state_of(SUM.replace("sum(v)", "cumulative_sum(sum(v))")))) == 10
+    stored = ShardGroup(1, 0, 15 * HOUR, ()), ShardGroup(2, 15 * HOUR, 20 * HOUR, ())
+    assert steps(state_of(SUM, shard_groups=stored)) == [(0, 2), (2, 6), (6, 14), (14, 16), (16, 20)]
+    assert len(steps(state_of(SUM, shard_groups=stored), written=10**6)) == 10
+    assert len(steps(state_of(SUM.replace("sum(v)", "cumulative_sum(sum(v))"), shard_groups=stored))) == 10
 
 
 def test_late_writes_are_reported_until_acknowledged(tmp_path: Path) -> None:

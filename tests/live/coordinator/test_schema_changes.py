@@ -69,6 +69,7 @@ def test_all_query_languages_see_the_change(node: Daemon, change: str, before: l
     assert results(node, database) != expected
     node.rows(f"ALTER MEASUREMENT m {change}", db=database)
     assert results(node, database) == expected
+    assert "not found" in node.query(f"ALTER MEASUREMENT m {change}", db=database)["results"][0]["error"]
     # If a copy were in the wrong shard or column, this write would duplicate it.
     assert node.write("\n".join(after), db=database).status == 204
     assert results(node, database) == expected
@@ -89,6 +90,7 @@ def test_rejected_statement_changes_nothing(node: Daemon) -> None:
         'RENAME FIELD v TO ""': "must not be empty",
         r'RENAME FIELD v TO "a\nb"': "line break",
         "RENAME FIELD k TO x": "field not found",
+        "DROP FIELD k": "it is a tag",
         "DROP FIELD time": "field not found",
         "DROP FIELD __nonfinite__n": "marker field",
         "RENAME TAG k TO j": 'already has a tag "j"',
@@ -101,6 +103,7 @@ def test_rejected_statement_changes_nothing(node: Daemon) -> None:
         r"RENAME TAG k VALUE 'a' TO 'd\\'": "backslash",
     }.items():
         assert reason in node.query(f"ALTER MEASUREMENT m {change}", db=database)["results"][0]["error"]
+    assert "measurement not found" in str(node.query("ALTER MEASUREMENT x DROP FIELD v", db=database))
     assert results(node, database) == before
 
 

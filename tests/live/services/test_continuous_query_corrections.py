@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import random
+import re
 import time
 from concurrent.futures import ThreadPoolExecutor
 
@@ -77,12 +78,36 @@ def test_only_windows_with_late_points_are_recomputed(cluster: Cluster) -> None:
 
 def test_renamed_points_are_not_late(cluster: Cluster) -> None:
     node, early, late = start(cluster), hours_ago(5), hours_ago(3)
-    create(node, "q", "SELECT count(v) INTO n FROM m GROUP BY time(1m), *")
     write(node, f"m,h=a v=1 {early}")
-    wait_for(node, "SELECT count FROM n", {early: 1})
+    create(node, "q", "SELECT count(v) INTO n FROM m GROUP BY time(1m)")
     node.rows("ALTER MEASUREMENT m RENAME TAG h VALUE 'a' TO 'b'", db="d")
     write(node, f"m,h=b v=1 {late}")
-    wait_for(node, "SELECT count FROM n WHERE h = 'b'", {late: 1})
+    wait_for(node, "SELECT count FROM n", {late: 1})
+
+
+def test_rename_does_not_duplicate_results(cluster: Cluster) -> None:
+    node, late = start(cluster), hours_ago(3)
+    select = "SELECT sum(v) INTO n FROM m GROUP BY time(1h), *"
+    renames = [f"ALTER MEASUREMENT {name} RENAME TAG h VALUE 'a' TO 'b'" for name in "mn"]
+    create(node, "q", select)
+    write(node, f"m,h=a v=100 {late}")
+    wait_for(node, "SELECT sum(sum) FROM n", {0: 100})
+    for rename in renames:
+        assert '"q" on "d"' in node.query(rename, db="d")["results"][0]["error"]
+    node.rows(";".join(["DROP CONTINUOUS QUERY q ON d", *renames]), db="d")
+    create(node, "q", select)
+    write(node, f"m,h=c v=1 {late}")
+    wait_for(node, "SELECT sum(sum) FROM n", {0: 101})
+    assert '"q" on "d"' in node.query("ALTER MEASUREMENT m RENAME TO o", db="d")["results"][0]["messages"][0]["text"]
+
+
+def test_correction_repeats_overlapping_runs(cluster: Cluster) -> None:
+    node = start(cluster)
+    hours = range(hours_ago(12), hours_ago(0), HOUR)
+    create(node, "q", "SELECT sum(v) INTO n FROM m GROUP BY time(1h) fill(previous)", "RESAMPLE FOR 3h")
+    for value in (1, 2):
+        write(node, f"m v={value} {hours[0]}")
+        wait_for(node, "SELECT sum FROM n", dict.fromkeys(hours[:3], value))
 
 
 def test_late_points_survive_a_crash_before_the_correction(cluster: Cluster) -> None:
@@ -157,7 +182,7 @@ def test_backfill_computes_whole_windows_within_query_limits(cluster: Cluster) -
         running = pool.submit(node.query, "BACKFILL CONTINUOUS QUERY slow ON d FROM 0")
         (row,) = wait_until(lambda: [row for row in node.rows("SHOW QUERIES") if "BACKFILL" in row[1]], "it is listed")
         node.rows(f"KILL QUERY {row[0]}")
-        assert "interrupted" in running.result()["results"][0]["error"]
+        assert re.search(r"interrupted; .* repeat it with FROM '202", running.result()["results"][0]["error"])
 
 
 def test_backfill_requires_the_privileges_of_the_stored_query(cluster: Cluster) -> None:

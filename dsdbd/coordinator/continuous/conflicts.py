@@ -1,0 +1,101 @@
+"""Finds the continuous queries whose results a schema change or a downsampling rule would make incorrect."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from dsdbd.coordinator.continuous.definition import Definition, QueryKey, definitions, policy_key
+from dsdbd.errors import RequestError
+from dsdbd.influxql import ast
+from dsdbd.query import select_measurements
+
+if TYPE_CHECKING:
+    from dsdbd.meta.state import MetaState
+
+_ColumnChange = ast.DropField | ast.RenameField | ast.RenameTagKey | ast.RenameTagValue
+
+
+def check_column_change(state: MetaState, database: str, change: _ColumnChange) -> None:
+    """Raise RequestError if recomputing a window after the change could duplicate or overwrite correct results."""
+    if found := [key for key, one in definitions(state).items() if _depends_on(one, database, change)]:
+        raise RequestError(
+            "nothing was changed, because these continuous queries could then store duplicate or incorrect results: "
+            f"{_listed(found)}; save their text from SHOW CONTINUOUS QUERIES, drop them, change both their source and "
+            "their target measurements, and create them again"
+        )
+
+
+def rename_warning(state: MetaState, database: str, rename: ast.AlterMeasurement) -> str:
+    """Return a warning if continuous queries use either name of a renamed measurement, or an empty string."""
+    found = [
+        key
+        for key, one in definitions(state).items()
+        if any(_reads(one, database, name) or _writes(one, database, name) for name in (rename.name, rename.new_name))
+    ]
+    if not found:
+        return ""
+    return (
+        f"these continuous queries use the renamed measurement and were not changed: {_listed(found)}; update the "
+        "names in them, and if they write to :MEASUREMENT in another database, rename the measurement there now, or "
+        "recomputed windows will be stored under both names"
+    )
+
+
+def downsampling_warning(state: MetaState, statement: ast.CreateContinuousQuery | ast.AlterRetentionPolicy) -> str:
+    """Return a warning if a statement has left queries whose target is downsampled too early, or an empty string."""
+    is_query = isinstance(statement, ast.CreateContinuousQuery)
+    found = [
+        key
+        for key, one in definitions(state).items()
+        if (key if is_query else policy_key(one.target)) == (statement.database, statement.name)
+        and _is_target_closed_early(state, one)
+    ]
+    if not found:
+        return ""
+    return (
+        "these continuous queries can fail, because their target can be downsampled before a window is computed: "
+        f"{_listed(found)}; write the results to a retention policy without DOWNSAMPLE, or increase AFTER"
+    )
+
+
+def _is_target_closed_early(state: MetaState, query: Definition) -> bool:
+    database, name = policy_key(query.target)
+    policy = state.databases[database].policies.get(name) if database in state.databases else None
+    if policy is None or policy.downsampling is None:
+        return False
+    schedule = query.schedule
+    longest_window_ns = schedule.interval_ns * 31 // 30 if schedule.calendar else schedule.interval_ns
+    return policy.downsampling.after_ns <= max(longest_window_ns, schedule.every_ns)
+
+
+def _depends_on(query: Definition, database: str, change: _ColumnChange) -> bool:
+    reads, writes = _reads(query, database, change.name), _writes(query, database, change.name)
+    if not (reads or writes):
+        return False
+    if isinstance(change, ast.DropField):
+        return reads and change.field in query.names
+    if isinstance(change, ast.RenameField):
+        if query.written_fields is None:
+            return True
+        return (reads and change.field in query.names) or (writes and change.field in query.written_fields)
+    if change.key in query.names or (isinstance(change, ast.RenameTagKey) and change.new_key in query.names):
+        return True
+    dimensions = set(map(type, query.statement.source.dimensions))
+    # ALTER MEASUREMENT applies to all retention policies, so it also changes results that keep their source's name.
+    changes_both = writes and all(
+        source.database == database and (query.target.is_back_reference or source.name == change.name)
+        for source in query.sources
+    )
+    return ast.RegexLiteral in dimensions or (ast.Wildcard in dimensions and not changes_both)
+
+
+def _reads(query: Definition, database: str, name: str) -> bool:
+    return any(source.database == database and select_measurements([source], [name]) for source in query.sources)
+
+
+def _writes(query: Definition, database: str, name: str) -> bool:
+    return query.target.database == database and bool(select_measurements(query.written_measurements, [name]))
+
+
+def _listed(queries: list[QueryKey]) -> str:
+    return ", ".join(f'"{name}" on "{database}"' for database, name in queries)
