@@ -52,11 +52,14 @@ def choose_encoding(values: npt.NDArray[Any], *, thorough: bool = False) -> str:
         return best
     count = max(_MIN_SAMPLE_VALUES, len(values) // _FLUSH_SAMPLE_DIVISOR)
     small = large if thorough or count >= len(large) else _sample(values, count)
+    is_repetitive = _is_repetitive(small, large)
+    if best == DELTA and not (thorough or is_repetitive) and len(values) > _MIN_SAMPLE_VALUES:
+        return best  # Other encodings rarely win for distinct integers, and trying them would slow down a flush.
     limit = _size_to_beat(_bytes_per_value(small, best))
     if limit > 0 and (size := _bytes_per_value(small, PLAIN)) < limit:
         best, limit = PLAIN, _size_to_beat(size)
     # A dictionary is stored once per row group, so a small sample would overestimate its cost.
-    if limit > 0 and _is_repetitive(small, large) and _bytes_per_value(large, DICTIONARY) < limit:
+    if limit > 0 and is_repetitive and _bytes_per_value(large, DICTIONARY) < limit:
         return DICTIONARY
     return best
 

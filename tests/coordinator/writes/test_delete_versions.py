@@ -51,9 +51,7 @@ async def delete(services: Services) -> None:
 
 
 async def drop(services: Services) -> None:
-    await services.deleter._observe_versions()
-    database = services.node.metadata.state.databases["d"]
-    await services.deleter._delete_measurement(database, "m", await services.versions.next_reserved())
+    await services.deleter._delete_measurement("d", "m")
 
 
 @pytest.mark.parametrize("silent", [0, 3])

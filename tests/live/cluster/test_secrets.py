@@ -271,8 +271,8 @@ def test_node_joining_during_renewal_receives_new_secret(cluster: Cluster) -> No
 
 
 def test_renewal_waits_for_the_end_of_a_rolling_upgrade(cluster: Cluster) -> None:
-    (new,) = form(cluster, 1)
     old = add_with_secret(cluster, **released_environ("0.2.0")).start()
+    new = add_with_secret(cluster).start()
     cluster.wait_servers(2)
     assert "runs an earlier version" in renew(new).json["error"]
     assert "only after all nodes are upgraded" in renew(old).json["error"]
