@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 
 from dsdbd.meta.state import lookups
 from dsdbd.model.summary_fields import interval_of, may_have_summaries
+from dsdbd.query import read_range
 from dsdbd.query.downsampling.resolution import DownsampledRange
 
 if TYPE_CHECKING:
@@ -26,7 +27,8 @@ def downsampled_ranges(before: MetaState, now: MetaState, schemas: Schemas, plan
     """Return the ranges in which a plan may read summaries.
 
     ``schemas`` were read after the metadata state ``before``, so they may not reflect groups that were downsampled
-    since then. Summaries outside of downsampled shard groups were copied there, and their time range is unknown.
+    since then, or that only the extra buckets of a transformation reach. Summaries outside of downsampled shard groups
+    were copied there, and their time range is unknown.
     """
     ranges: list[DownsampledRange] = []
     for source in plan.sources:
@@ -34,9 +36,9 @@ def downsampled_ranges(before: MetaState, now: MetaState, schemas: Schemas, plan
         names = [
             one.name for one in source.measurements if one.name in known and may_have_summaries(known[one.name].fields)
         ]
-        groups = _downsampled_groups(now, source, plan)
+        groups = _downsampled_groups(now, source, *read_range(plan))
         if not names:
-            earlier = {group.id for group in _downsampled_groups(before, source, plan)}
+            earlier = {group.id for group in _downsampled_groups(before, source, plan.min_ns, plan.max_ns)}
             groups = [group for group in groups if group.id not in earlier]
         for name in names[:1] or [one.name for one in source.measurements[:1]]:
             ranges += _joined(name, groups)
@@ -47,10 +49,10 @@ def downsampled_ranges(before: MetaState, now: MetaState, schemas: Schemas, plan
     return ranges
 
 
-def _downsampled_groups(state: MetaState, source: SourcePlan, plan: SelectPlan) -> list[ShardGroup]:
+def _downsampled_groups(state: MetaState, source: SourcePlan, min_ns: int, max_ns: int) -> list[ShardGroup]:
     owner = state.databases.get(source.database)
     policy = None if owner is None else lookups.resolve_policy(owner, source.policy or None)
-    groups = () if policy is None else lookups.groups_overlapping(policy, plan.min_ns, plan.max_ns)
+    groups = () if policy is None else lookups.groups_overlapping(policy, min_ns, max_ns)
     return [group for group in groups if group.downsampled_ns]
 
 

@@ -7,13 +7,14 @@ from typing import NamedTuple
 
 import numpy as np
 
-from dsdbd.errors import RequestError
+from dsdbd.errors import NeedsRawPoints
 from dsdbd.influxql.durations import format_duration
 from dsdbd.model.summary_fields import is_summary_field
 from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
 from dsdbd.query.execution.summary_scan import EXACT_FUNCTIONS, needs_raw_points
 from dsdbd.query.logical_plan import Expr, Lit, Op, SelectPlan, Slot
 from dsdbd.query.plan.subqueries import NestedPlan
+from dsdbd.query.plan.subquery_scope import read_range
 
 _SAMPLED_BUCKETS = 64
 """The number of times in a downsampled range at which bucket boundaries are checked, because UTC offsets vary."""
@@ -72,9 +73,9 @@ def loss_of(plan: SelectPlan, ranges: Sequence[DownsampledRange], *, is_sql_aggr
     is_copy = not (plan.calls or is_filtered) and any(is_summary_field(ref.name) for ref in plan.refs)
     is_aggregate = (bool(plan.calls) or is_sql_aggregate) and all(one.function in EXACT_FUNCTIONS for one in plan.calls)
     has_other_fields = any(ref.type not in ("tag", "unknown") for ref in plan.refs)
-    found = None
+    found, ranges_read = None, [*plan.ranges, *map(read_range, plan.by_time())]
     for one in ranges:
-        read = [(low, high) for low, high in plan.ranges if max(low, one.min_ns) <= min(high, one.max_ns)]
+        read = [(low, high) for low, high in ranges_read if max(low, one.min_ns) <= min(high, one.max_ns)]
         if read and not is_copy and (not is_aggregate or has_other_fields or 0 < plan.interval_ns < one.interval_ns):
             return Loss(one, omits_rows=True, omits_points=not is_aggregate, outer_functions=_outer_functions(plan))
         if any(_cuts_intervals(plan, one, low, high) for low, high in read):
@@ -117,9 +118,10 @@ def statement_warning(
     ``is_stored`` is true for SELECT INTO. Raises RequestError if the result would be misleading.
     """
     losses = [loss for nested in plans if (loss := _nested_loss(nested, ranges_of)) is not None]
+    stores_points = is_stored and all(call.function == "raw" for nested in plans for call in nested.plan.calls)
     for loss in losses:
-        if is_stored and loss.omits_points and "sum" not in loss.outer_functions:
-            raise RequestError(
+        if stores_points and loss.omits_points and "sum" not in loss.outer_functions:
+            raise NeedsRawPoints(
                 f'measurement "{loss.where.measurement}" is downsampled in part of the time range, so this statement '
                 "would copy only the last point of each interval; use SELECT * INTO with GROUP BY * and without a "
                 "condition on fields, or use aggregates"

@@ -145,8 +145,8 @@ class Reads:
         if needs_every_point:
             raise SqlError(
                 f'an aggregate in this statement needs raw points, but measurement "{name}" is downsampled in part of '
-                "the time range; compare time with a more recent constant, or use only count, sum, avg, min and max "
-                "of fields, grouped by tags and time buckets",
+                "the time range; add AND time >= with a more recent constant, or apply only count, sum, avg, min and "
+                "max directly to the measurement's numeric fields, grouped by tags and time buckets",
                 "Not implemented",
             )
         self._options.warn_of_downsampling(loss.warning())

@@ -261,3 +261,14 @@ def test_undrop_never_merges_summaries_with_raw_points(cluster):
     assert_equal_to_raw(node)
     node.rows(f"UNDROP {raw}")
     assert_equal_to_raw(node, "SELECT * FROM m")
+
+
+@pytest.mark.parametrize("select", ["median(v) INTO results.o FROM m", "last(v) INTO results.o FROM (SELECT * FROM m)"])
+def test_backfill_passes_downsampled_windows_without_matching_points(cluster, select):
+    (node,) = loaded(cluster, databases=["d"])
+    history.write(node, [f"m,host=new v=3 {RAW_FROM}"])
+    history.downsample(node)
+    node.rows("CREATE RETENTION POLICY results ON d DURATION INF REPLICATION 1")
+    node.rows(f"CREATE CONTINUOUS QUERY c ON d BEGIN SELECT {select} WHERE host = 'new' GROUP BY time(1d) END")
+    node.rows("BACKFILL CONTINUOUS QUERY c ON d FROM '2024-03-29' TO '2024-04-04'")
+    assert node.rows("SELECT * FROM results.o", db="d", epoch="s") == [[RAW_FROM, 3]]

@@ -95,6 +95,13 @@ def test_counter_increases_are_unchanged(node, function, field):
     assert is_close(result(node, text)["series"], result(node, text, "raw")["series"])
 
 
+@pytest.mark.parametrize("start", [START + 2 * DAY, RAW_FROM])
+def test_earlier_bucket_of_a_transformation_has_a_warning(node, start):
+    times = f"time >= {start + 19 * HOUR}s AND time < {start + 21 * HOUR}s"
+    text = f"SELECT moving_average(sum(v), 3) FROM m WHERE {times} GROUP BY time(1d) tz('Asia/Kolkata')"
+    assert "not a multiple of 1h" in warning(result(node, text))
+
+
 def test_cumulative_sum_includes_the_removed_points(node):
     found, raw = (node.rows("SELECT cumulative_sum(total) FROM m WHERE host = 'a'", db=name) for name in ("d", "raw"))
     assert len(found) > 100
