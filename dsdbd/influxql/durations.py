@@ -24,7 +24,6 @@ NOMINAL_MONTH_NS: Final = 30 * UNIT_NS["d"]
 """The length of a month in size estimates and plausibility checks. Bucket boundaries never depend on it."""
 _MONTHS = re.compile(r"(?:([0-9]{1,19})y)?(?:([0-9]{1,19})mo)?")
 _CALENDAR_UNIT = re.compile(r"[0-9](?:mo|y)(?![A-Za-z])")
-_MISSPELLED_CALENDAR_UNIT = re.compile(r"[0-9]+(?:M|Y|M[Oo]|(?i:mon|month|yr|year)s?)")
 _MAX_MONTHS = 1_200
 MISPLACED_MONTHS: Final = (
     "invalid duration: months and years vary in length, so mo and y are valid only in GROUP BY time(), without a sign, "
@@ -42,10 +41,6 @@ def parse_duration(text: str) -> int:
     while offset < len(text):
         part = _PART.match(text, offset)
         if part is None or len(part[1]) > 19 or int(part[1]) > _MAX_NS:
-            if _MISSPELLED_CALENDAR_UNIT.fullmatch(text):
-                raise ValueError(
-                    "invalid duration: use m for minutes; in GROUP BY time(), use mo for months and y for years"
-                )
             raise ValueError(MISPLACED_MONTHS if _CALENDAR_UNIT.search(text) else "invalid duration")
         total_ns += int(part[1]) * UNIT_NS[part[2]]
         if total_ns > _MAX_NS:
