@@ -104,8 +104,8 @@ class ContinuousQueries(LeaderJob):
         Polling just before a run prevents corrections for the points that the run includes.
         """
         await asyncio.sleep(pause_s)
-        raft, now_s = self._node.metadata.raft, self._node.clock.monotonic_s()
-        if raft is None or raft.status().role != "leader" or not any(self._queries()):
+        now_s = self._node.clock.monotonic_s()
+        if not self._is_leader() or not any(self._queries()):
             return
         if now_s >= self._next_poll_s or self._is_any_due():
             self._next_poll_s = now_s + _CHECKS_PER_POLL * self._interval_s

@@ -66,13 +66,11 @@ class Downsampling(LeaderJob):
 
     def _due(self) -> Iterator[tuple[Database, RetentionPolicy, ShardGroup]]:
         now_ns = self._detector.agreed_now_ns()
+        if now_ns is None:
+            return
         for database in self._node.metadata.state.databases.values():
             for policy in database.policies.values():
-                yield from ((database, policy, one) for one in (() if now_ns is None else due_groups(policy, now_ns)))
-
-    def _is_leader(self) -> bool:
-        raft = self._node.metadata.raft
-        return raft is not None and raft.status().role == "leader"
+                yield from ((database, policy, one) for one in due_groups(policy, now_ns))
 
     def _checks(self) -> list[Check]:
         """Return the reason for the first delayed shard group of each retention policy."""

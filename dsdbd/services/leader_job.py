@@ -106,12 +106,13 @@ class LeaderJob:
             return False
         return True
 
+    def _is_leader(self) -> bool:
+        raft = self._node.metadata.raft
+        return raft is not None and raft.status().role == "leader"
+
     async def _run_if_leader(self) -> bool:
         """Run the job once if this node is the leader. Returns False if the run failed and should be retried soon."""
-        raft = self._node.metadata.raft
-        if raft is None or raft.status().role != "leader":
-            return True
-        if not self.has_work():
+        if not self._is_leader() or not self.has_work():
             return True
         self.counters["checks"] += 1
         try:

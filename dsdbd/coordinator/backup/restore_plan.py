@@ -14,7 +14,7 @@ from dsdbd.coordinator.backup.manifest import DatabaseEntry, UserEntry
 from dsdbd.errors import RequestError
 from dsdbd.meta import commands
 from dsdbd.meta.state import AUTOGEN
-from dsdbd.meta.state.lookups import resolve_policy
+from dsdbd.meta.state.lookups import find_policy
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -85,7 +85,7 @@ def needed_policy(
     ``fresh`` means that this restore created the database. In that case the automatically created retention policy gets
     the durations from the backup, and the backup's default retention policy becomes the default.
     """
-    found = _resolve(state, name, policy.name)
+    found = find_policy(state, name, policy.name)
     level = policy.consistency if state.feature_level >= 1 else None
     if found is None:
         return commands.CreateRetentionPolicy(
@@ -111,7 +111,7 @@ def differs(found: RetentionPolicy, policy: Policy) -> bool:
 
 def field_conflicts(state: MetaState, name: str, policy: Policy) -> list[str]:
     """Return a message for each field that cannot be restored because it has a different type in the cluster."""
-    found = _resolve(state, name, policy.name)
+    found = find_policy(state, name, policy.name)
     if found is None:
         return []
     conflicts = []
@@ -140,7 +140,7 @@ def missing_queries_and_subscriptions(
             command = commands.CreateContinuousQuery(database.name, query.name, query.query)
             yield command, f"continuous query {query.name} on {database.name}"
     for policy in database.policies:
-        existing = _resolve(state, database.name, policy.name)
+        existing = find_policy(state, database.name, policy.name)
         names = set() if existing is None else {subscription.name for subscription in existing.subscriptions}
         for subscription in policy.subscriptions:
             if subscription.name not in names:
@@ -171,8 +171,3 @@ def user_commands(state: MetaState, user: UserEntry) -> list[commands.CreateUser
 
 def _is_automatic(policy: Policy) -> bool:
     return policy.name == AUTOGEN and policy.replica_auto
-
-
-def _resolve(state: MetaState, database: str, policy: str) -> RetentionPolicy | None:
-    found = state.databases.get(database)
-    return None if found is None else resolve_policy(found, policy)

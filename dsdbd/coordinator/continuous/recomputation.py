@@ -84,7 +84,7 @@ def _lost_ranges(state: MetaState, database: str, name: str, now_ns: int) -> Ite
     for entry in state.dropped:
         if entry.kind is DroppedKind.GROUPS and entry.content.name == database and name in entry.content.policies:
             deleted += entry.content.policies[name].shard_groups
-    # Downsampling deletes raw groups that it has replaced, and summaries if it is cancelled or undone.
+    # A deleted raw group is not lost if summaries cover it, nor are deleted summaries if a live group covers them.
     yield from subtract(_ranges(one for one in deleted if not one.downsampled_ns), _downsampled_ranges(policy))
     yield from subtract(_ranges(one for one in deleted if one.downsampled_ns), _ranges(policy.shard_groups))
 

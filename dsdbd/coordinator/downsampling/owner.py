@@ -89,9 +89,10 @@ class _LocalStep:
     def _target(self) -> ShardPlace:
         """Return the hidden shard for the summaries. Raises Unavailable if the attempt was cancelled."""
         attempt = find_attempt(self._node.metadata.state, self._request.attempt)
-        for source, target in zip(attempt.source.shards, attempt.target.shards, strict=True) if attempt else ():
-            if attempt is not None and source.id == self._source.shard.id:
-                return self._source._replace(group=attempt.target, shard=target)
+        if attempt is not None:
+            for source, target in zip(attempt.source.shards, attempt.target.shards, strict=True):
+                if source.id == self._source.shard.id:
+                    return self._source._replace(group=attempt.target, shard=target)
         raise Unavailable("a concurrent change cancelled the attempt")
 
     def _check(self) -> bool:

@@ -18,8 +18,7 @@ if TYPE_CHECKING:
 
 def is_downsampling(state: MetaState, database: str, policy_name: str) -> bool:
     """Return True if a retention policy has a downsampling rule."""
-    owner = state.databases.get(database)
-    policy = None if owner is None else lookups.resolve_policy(owner, policy_name or None)
+    policy = lookups.find_policy(state, database, policy_name or None)
     return policy is not None and policy.downsampling is not None
 
 
@@ -50,8 +49,7 @@ def downsampled_ranges(before: MetaState, now: MetaState, schemas: Schemas, plan
 
 
 def _downsampled_groups(state: MetaState, source: SourcePlan, min_ns: int, max_ns: int) -> list[ShardGroup]:
-    owner = state.databases.get(source.database)
-    policy = None if owner is None else lookups.resolve_policy(owner, source.policy or None)
+    policy = lookups.find_policy(state, source.database, source.policy or None)
     groups = () if policy is None else lookups.groups_overlapping(policy, min_ns, max_ns)
     return [group for group in groups if group.downsampled_ns]
 

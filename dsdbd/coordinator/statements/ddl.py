@@ -14,7 +14,7 @@ from dsdbd.meta import commands
 from dsdbd.meta.error_wording import for_display
 from dsdbd.meta.refusals import policy_named_by_alias
 from dsdbd.meta.state import lookups
-from dsdbd.meta.state.lookups import resolve_policy
+from dsdbd.meta.state.lookups import find_policy
 
 if TYPE_CHECKING:
     from dsdbd.cluster.local_node import LocalNode
@@ -103,8 +103,7 @@ def _drop(statement: ast.Statement, node: LocalNode) -> commands.Command | None:
             if name in state.databases or not now:
                 return commands.DropDatabase(name, undrop.undrop_period_ns(node, now=now))
         case ast.DropRetentionPolicy(name, database, now):
-            owner = state.databases.get(database)
-            policy = None if owner is None else resolve_policy(owner, name)
+            policy = find_policy(state, database, name)
             if policy is not None and policy.name != name:
                 raise NotFound(for_display(policy_named_by_alias(name, policy.name).message))
             if policy is not None or not now:

@@ -53,8 +53,7 @@ async def delete_despite_downsampling(metadata: Metadata, delete: Callable[[], A
     outdated = [one.id for one in attempts(metadata.state) if any(shard.id in shards for shard in one.source.shards)]
     if outdated:
         await metadata.propose(FreeDropped(tuple(outdated)))
-    places = list(lookups.stored_shards(metadata.state))
-    groups = {place.group.id for place in places if place.shard.id in shards}
+    groups = {place.group.id for place in lookups.stored_shards(metadata.state) if place.shard.id in shards}
     missed = (one for one in lookups.all_shards(metadata.state) if one.shard.id not in shards)
     if any(place.group.source_id in groups for place in missed):
         # Any later attempt starts from the remaining points, so one repetition is enough.

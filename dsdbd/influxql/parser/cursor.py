@@ -68,6 +68,10 @@ class Cursor:
 
     # --- tokens
 
+    def keyword(self) -> str:
+        """Return the kind of the next token, treating an unquoted identifier as a non-reserved keyword."""
+        return self.text.upper() if self.kind == "IDENT" and not self.quoted else self.kind
+
     def advance(self) -> None:
         """Consume the next token."""
         self._previous = self._next

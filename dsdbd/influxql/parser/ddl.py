@@ -76,7 +76,7 @@ def parse_create_database(cursor: Cursor) -> CreateDatabase:
     name = cursor.identifier()
     if not cursor.accept("WITH"):
         return CreateDatabase(name)
-    if _option_name(cursor) not in (*_DATABASE_OPTIONS, _CONSISTENCY):
+    if cursor.keyword() not in (*_DATABASE_OPTIONS, _CONSISTENCY):
         raise cursor.expected(cursor.peek(), *_DATABASE_OPTIONS)
     given: set[str] = set()
     duration_ns = replication = shard_duration_ns = policy_name = consistency = None
@@ -108,7 +108,7 @@ def parse_create_policy(cursor: Cursor) -> CreateRetentionPolicy:
     shard_duration_ns = consistency = downsample = None
     options: tuple[str, ...] = ("SHARD", "DEFAULT", _CONSISTENCY, _DOWNSAMPLE)
     # As in InfluxDB, SHARD DURATION must precede DEFAULT. DSDB's own options may appear in any position.
-    while (kind := _option_name(cursor)) in options and kind not in given:
+    while (kind := cursor.keyword()) in options and kind not in given:
         cursor.advance()
         given.add(kind)
         if kind == "SHARD":
@@ -165,7 +165,7 @@ def parse_alter_policy(cursor: Cursor) -> AlterRetentionPolicy:
     name = "default" if cursor.accept("DEFAULT") else cursor.identifier()
     cursor.expect("ON")
     database = cursor.identifier()
-    if _option_name(cursor) not in (*_POLICY_OPTIONS, _CONSISTENCY, _DOWNSAMPLE):
+    if cursor.keyword() not in (*_POLICY_OPTIONS, _CONSISTENCY, _DOWNSAMPLE):
         raise cursor.expected(cursor.peek(), *_POLICY_OPTIONS)
     given: set[str] = set()
     duration_ns = replication = shard_duration_ns = consistency = downsample = None
@@ -224,7 +224,7 @@ def _new_name(cursor: Cursor) -> str | None:
 
 def _option(cursor: Cursor, options: tuple[str, ...], given: set[str]) -> str | None:
     token = cursor.peek()
-    kind = _option_name(cursor)
+    kind = cursor.keyword()
     if kind in given:
         raise cursor.error_at(f"found duplicate {kind} option", token.at)
     if kind not in (*options, _CONSISTENCY):
@@ -232,11 +232,6 @@ def _option(cursor: Cursor, options: tuple[str, ...], given: set[str]) -> str | 
     given.add(kind)
     cursor.advance()
     return kind
-
-
-def _option_name(cursor: Cursor) -> str:
-    """Return the next keyword, which may be an unreserved word."""
-    return cursor.text.upper() if cursor.kind == "IDENT" and not cursor.quoted else cursor.kind
 
 
 def _downsample(cursor: Cursor) -> Downsample:

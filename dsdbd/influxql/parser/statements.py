@@ -61,7 +61,7 @@ def _statement(cursor: Cursor) -> Statement:
     """Parse one statement, selecting the parse function by the statement's leading keywords."""
     keywords: _KeywordTable = _STATEMENTS
     while True:
-        word = cursor.kind if cursor.kind != "IDENT" or cursor.quoted else cursor.text.upper()
+        word = cursor.keyword()
         entry = keywords.get(word)
         if entry is None:
             raise cursor.expected(cursor.peek(), *(known for known in keywords if known not in _NOT_LISTED))

@@ -65,6 +65,12 @@ def policy(state: MetaState, database_name: str, policy_name: str | None = None)
     raise NotFound(f"default retention policy not set for: {database_name}")
 
 
+def find_policy(state: MetaState, database_name: str, name: str | None) -> RetentionPolicy | None:
+    """Return the named retention policy (the default for None), or None if it or its database does not exist."""
+    owner = state.databases.get(database_name)
+    return None if owner is None else resolve_policy(owner, name)
+
+
 def resolve_policy(database: Database, name: str | None) -> RetentionPolicy | None:
     """Return the named retention policy (the default for None), or None; ``default`` aliases ``autogen``."""
     wanted = database.default_rp if name is None else name
