@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 from dsdbd.coordinator.continuous.definition import Definition, QueryKey, definitions, policy_key
 from dsdbd.errors import RequestError
 from dsdbd.influxql import ast
+from dsdbd.meta.state import lookups
 from dsdbd.query import select_measurements
 
 if TYPE_CHECKING:
@@ -44,10 +45,12 @@ def rename_warning(state: MetaState, database: str, rename: ast.AlterMeasurement
 def downsampling_warning(state: MetaState, statement: ast.CreateContinuousQuery | ast.AlterRetentionPolicy) -> str:
     """Return a warning if a statement has left queries whose target is downsampled too early, or an empty string."""
     is_query = isinstance(statement, ast.CreateContinuousQuery)
+    altered = None if is_query else lookups.find_policy(state, statement.database, statement.name)
+    name = statement.name if altered is None else altered.name
     found = [
         key
         for key, one in definitions(state).items()
-        if (key if is_query else policy_key(one.target)) == (statement.database, statement.name)
+        if (key if is_query else policy_key(one.target)) == (statement.database, name)
         and _is_target_closed_early(state, one)
     ]
     if not found:
@@ -59,8 +62,7 @@ def downsampling_warning(state: MetaState, statement: ast.CreateContinuousQuery 
 
 
 def _is_target_closed_early(state: MetaState, query: Definition) -> bool:
-    database, name = policy_key(query.target)
-    policy = state.databases[database].policies.get(name) if database in state.databases else None
+    policy = lookups.find_policy(state, *policy_key(query.target))
     if policy is None or policy.downsampling is None:
         return False
     schedule = query.schedule

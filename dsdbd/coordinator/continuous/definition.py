@@ -14,6 +14,7 @@ from dsdbd.coordinator.continuous.schedule import Schedule, parse_query, schedul
 from dsdbd.errors import RequestError, Unavailable
 from dsdbd.influxql import ast
 from dsdbd.influxql.durations import UNIT_NS
+from dsdbd.meta.state import AUTOGEN, AUTOGEN_ALIAS
 from dsdbd.query import select_measurements
 from dsdbd.query.calendar_buckets import CalendarBuckets
 from dsdbd.query.functions.aggregates import INPUT_TYPES, KEEP_POINT_TIMES
@@ -86,7 +87,8 @@ def definitions(state: MetaState) -> Mapping[QueryKey, Definition]:
             (database.name, query.name, query.query)
             for database in state.databases.values()
             for query in database.continuous_queries.values()
-        )
+        ),
+        frozenset(database.name for database in state.databases.values() if AUTOGEN_ALIAS in database.policies),
     )
 
 
@@ -107,8 +109,20 @@ def check_no_schema_change(state: MetaState, select: ast.Select) -> None:
 
 
 @lru_cache(maxsize=2)
-def _analyze_all(queries: tuple[tuple[str, str, str], ...]) -> Mapping[QueryKey, Definition]:
-    found = {(database, name): one for database, name, text in queries if (one := _analyze(text)) is not None}
+def _analyze_all(
+    queries: tuple[tuple[str, str, str], ...], without_alias: frozenset[str]
+) -> Mapping[QueryKey, Definition]:
+    """Analyze the queries. ``without_alias`` lists the databases that have a retention policy named ``default``."""
+
+    def resolved(measurement: ast.Measurement) -> ast.Measurement:
+        is_alias = measurement.retention_policy == AUTOGEN_ALIAS and measurement.database not in without_alias
+        return replace(measurement, retention_policy=AUTOGEN) if is_alias else measurement
+
+    found = {
+        (database, name): replace(one, sources=tuple(map(resolved, one.sources)), target=resolved(one.target))
+        for database, name, text in queries
+        if (one := _analyze(text)) is not None
+    }
     by_source: dict[tuple[str, str], list[QueryKey]] = {}
     for key, one in found.items():
         for place in set(map(policy_key, one.sources)):

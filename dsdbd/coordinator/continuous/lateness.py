@@ -113,7 +113,7 @@ class LatenessDetector:
 
     def _add(self, state: MetaState, source: ast.Measurement, watch: _Watch) -> None:
         try:
-            stored_as = lookups.policy(state, *policy_key(source)).stored_as or policy_key(source)
+            stored_as = lookups.stored_names(source.database or "", lookups.policy(state, *policy_key(source)))
         except NotFound:
             return
         policy = self._policies.setdefault(stored_as, _WatchedPolicy())

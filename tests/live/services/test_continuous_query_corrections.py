@@ -76,6 +76,21 @@ def test_only_windows_with_late_points_are_recomputed(cluster: Cluster) -> None:
     assert [corrections(node, name) for name in ("minutes", "own", "cycle")] == [3, 3, 0]
 
 
+def test_source_named_by_the_default_alias_is_corrected(cluster: Cluster) -> None:
+    node, late = start(cluster), hours_ago(3)
+    create(node, "q", 'SELECT sum(v) INTO n FROM "default".m GROUP BY time(1m)')
+    write(node, f"m v=1 {late}")
+    wait_for(node, "SELECT sum FROM n", {late: 1})
+
+
+def test_cycle_through_the_default_alias_is_detected(cluster: Cluster) -> None:
+    node, backfill = start(cluster), "BACKFILL CONTINUOUS QUERY q ON d FROM now() - 1h"
+    create(node, "q", 'SELECT sum(v) AS v INTO "default".m FROM autogen.m GROUP BY time(1m)')
+    assert "reads its own results" in node.query(backfill)["results"][0]["error"]
+    node.rows('CREATE RETENTION POLICY "default" ON d DURATION INF REPLICATION 1')
+    assert "error" not in node.query(backfill)["results"][0]
+
+
 def test_renamed_points_are_not_late(cluster: Cluster) -> None:
     node, early, late = start(cluster), hours_ago(5), hours_ago(3)
     write(node, f"m,h=a v=1 {early}")
