@@ -4,7 +4,7 @@ VENV := .venv
 BIN := $(VENV)/bin
 STAMP := $(VENV)/.stamp
 
-.PHONY: help setup run test check fast lint types layers reference soak fault bench docs format deb clean
+.PHONY: help setup run test check fast lint types layers reference soak fault containers bench docs format deb clean
 
 help:            ## list the targets
 	@grep -hE '^[a-z]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 16
@@ -78,6 +78,9 @@ soak: setup      ## run the long tests, then search for bugs with new seeds: mak
 # SEED selects the faults. Requires root, iproute2 and iptables. See docs/development/fault-campaign.md.
 fault: setup     ## inject faults into a cluster and verify its data: make fault MINUTES=40 SEED=7
 	$(BIN)/python -m tests.fault --minutes $(or $(MINUTES),40) --seed $(or $(SEED),1) --nodes $(or $(NODES),3)
+
+containers: setup ## build the image and test it, the Compose file and the Helm chart; needs root
+	$(BIN)/pytest tests/containers/manual/*.py
 
 bench: setup     ## run the benchmarks against InfluxDB and VictoriaMetrics; needs an idle host
 	$(PYTHON) -m pip --python $(BIN)/python install --quiet --constraint constraints.txt --editable '.[dev,bench]'

@@ -23,6 +23,9 @@ HEADERS = {
 }
 # Debian's standard switch for a build without optimization. The packaging tests set it to compile faster.
 OPTIMIZATION = "-O0" if "noopt" in os.environ.get("DEB_BUILD_OPTIONS", "").split() else "-O3"
+# Without a compiler or the Python headers, the daemon uses the pure Python fallbacks and reports this.
+# Builds of packages and images set this variable, so that they fail instead.
+REQUIRED = os.environ.get("REQUIRE_COMPILED_MODULES") == "1"
 
 setup(
     ext_modules=[
@@ -32,8 +35,7 @@ setup(
             depends=[f"{module.rpartition('/')[0]}/{header}" for header in headers],
             language="c++",
             extra_compile_args=["-std=c++17", OPTIMIZATION, "-g0", "-ffp-contract=off"],
-            # Without a compiler or the Python headers, the daemon uses the pure Python fallbacks and reports this.
-            optional=True,
+            optional=not REQUIRED,
         )
         for module, headers in HEADERS.items()
     ]
