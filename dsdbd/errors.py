@@ -25,6 +25,7 @@
     │   │   ├── NotOwner          503 not_owner
     │   │   ├── VersionBehind     503 version_behind
     │   │   └── ReplicaBehind        503 copy_behind
+    │   ├── WrongNode             421 wrong_node            a node-to-node request reached another member
     │   ├── DiskFull              503 disk_full
     │   └── Overloaded            503 overloaded
     ├── OutcomeUnknown            504 outcome_unknown       may have been stored; retrying is safe
@@ -200,6 +201,13 @@ class Unavailable(DSDBError):
     http_status = 503
     code = "unavailable"
     retry_after_s: ClassVar[int] = 1
+
+
+class WrongNode(Unavailable):
+    """A node-to-node request reached another member than intended, usually because a DNS record is outdated."""
+
+    http_status = 421
+    code = "wrong_node"
 
 
 class NoLeader(Unavailable):

@@ -33,7 +33,7 @@ from dsdbd.cluster.membership.protections import own_protections, protection_gap
 from dsdbd.cluster.rpc.channel import Lane, PeerUnreachable
 from dsdbd.cluster.rpc.link_quality import DOUBT_S, LinkQuality
 from dsdbd.decoding import decode_json
-from dsdbd.errors import DSDBError, StartError
+from dsdbd.errors import DSDBError, ForeignCluster, StartError
 from dsdbd.meta.state import FEATURE_LEVEL
 from dsdbd.system.clock import elapsed_s, until_next_period_s
 
@@ -560,13 +560,15 @@ class FailureDetector:
             answer = decode_json(raw, ProbeResponse)
         except PeerUnreachable as error:
             state.failed(error.message, refused=error.refused)
+        except ForeignCluster as error:
+            self._note_other_node(watched, error.message)
         except TimeoutError:
             state.failed(f"no response within {time.monotonic() - began_s:.1f}s", refused=False)
         except (DSDBError, msgspec.MsgspecError) as error:
             state.failed(str(error), refused=False)
         else:
             if answer.uuid != watched.uuid:
-                state.failed("a different node responds at its address", refused=False)
+                self._note_other_node(watched, "a different node responds at its address")
                 return
             was_open, watched.serves, watched.settled = watched.serves, answer.serves, answer.settled
             watched.clear_index, watched.kept_for_s = answer.clear_index, answer.kept_for_s
@@ -600,6 +602,11 @@ class FailureDetector:
                 self._notify(self._on_up, watched)
             if answer.serves and (is_up_again or is_another or not was_open):
                 self._notify(self._on_serving, watched)
+
+    def _note_other_node(self, watched: WatchedPeer, reason: str) -> None:
+        """Count a response from another node like a refused connection, because its traffic prevents a timeout."""
+        watched.state.failed(reason, refused=True)
+        self._node.peers.renew(watched.address, Lane.PULSE)
 
     def _remember(self, watched: WatchedPeer, answer: ProbeResponse) -> None:
         """Record the generation number of a peer's directories, which is used to detect outdated copies.

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 from dsdbd import limits
 from dsdbd.cluster.rpc.circuit_breaker import CircuitBreaker
 from dsdbd.cluster.rpc.connection import PeerConnection, connect
-from dsdbd.errors import ShardUnavailable
+from dsdbd.errors import ShardUnavailable, WrongNode
 
 if TYPE_CHECKING:
     import socket
@@ -119,6 +119,8 @@ class Channel:
     async def _send_over(self, connection: PeerConnection, parts: Sequence[bytes], silence_s: float) -> PeerResponse:
         try:
             answer = await connection.request(parts, silence_s)
+            if answer.status == WrongNode.http_status:
+                self._connections.discard(connection)  # the next connection resolves the name again
         finally:
             if connection.is_open and connection in self._connections:
                 self._idle.append(connection)

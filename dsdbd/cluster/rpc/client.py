@@ -75,6 +75,8 @@ def error_from_body(status: int, body: bytes, peer: str) -> DSDBError:
         kind = UnknownRoute if status == 404 else Unavailable
         return kind(f"{peer} returned status {status} without an error message; is it a DSDB node?")
     found = _by_code().get(decoded.code, Unavailable)
+    if issubclass(found, errors.WrongNode):
+        return PeerUnreachable(decoded.error, sent=False, refused=True)
     if issubclass(found, errors.VersionBehind):
         return found(decoded.error, decoded.seen)
     if issubclass(found, errors.SecretRejected):

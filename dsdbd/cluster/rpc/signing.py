@@ -24,10 +24,11 @@ DIGEST_HEADER = "X-DSDB-Body-Digest"
 """The header with the SHA-256 digest of the body. Version 0.1.0 does not send it."""
 HEADERS = (CLUSTER_HEADER, SENDER_HEADER, SIGNATURE_HEADER, DIGEST_HEADER)
 _NAMES = {name.lower(): name for name in HEADERS}
+_USUAL_NAMES = ("host", *HEADERS)
 _MAX_LENGTH_DIGITS = 12
 _HEAD_END = b"\r\n\r\n"
 _USUAL_HEAD = re.compile(
-    rb"([A-Z]+) ([!-~]+) HTTP/1\.1\r\nHost: [!-~]+\r\n"
+    rb"([A-Z]+) ([!-~]+) HTTP/1\.1\r\nHost: ([!-~]+)\r\n"
     + "".join(rf"{name}: ([!-~]*)\r\n" for name in HEADERS).encode()
     + rb"Content-Length: ([0-9]{1,12})\r\n\r\n"
 )
@@ -37,7 +38,7 @@ _USUAL_HEAD = re.compile(
 class SignedHead(NamedTuple):
     """The request line and headers of a request that may be signed.
 
-    ``headers`` has the names in ``HEADERS`` unchanged and all other names in lowercase, and may omit Host and
+    ``headers`` has the names in ``HEADERS`` unchanged and all other names in lowercase, and may omit
     Content-Length. ``body_bytes`` is the length of the body, and ``size_bytes`` is the length of the header section.
     """
 
@@ -55,7 +56,7 @@ def read_head(data: bytes) -> SignedHead | None:
     """
     if (usual := _USUAL_HEAD.match(data)) is not None:
         method, path_qs, *values, length = b"\n".join(usual.groups()).decode().split("\n")
-        return SignedHead(method, path_qs, dict(zip(HEADERS, values, strict=True)), int(length), usual.end())
+        return SignedHead(method, path_qs, dict(zip(_USUAL_NAMES, values, strict=True)), int(length), usual.end())
     return _read_any_head(data)
 
 

@@ -19,7 +19,7 @@ from dsdbd.coordinator.reads.scatter_gather import WhenBehind
 from dsdbd.coordinator.schema_changes.fence import FENCE_PATH
 from dsdbd.coordinator.writes import series_admission
 from dsdbd.coordinator.writes.remote_writer import BATCHES_PATH
-from dsdbd.errors import ForeignCluster, NodeRemoved
+from dsdbd.errors import ForeignCluster, NodeRemoved, WrongNode
 from dsdbd.http.internal.backup import BackupHandlers
 from dsdbd.http.internal.fence import serve_fence
 from dsdbd.http.internal.late_writes import serve_reports
@@ -187,11 +187,13 @@ class NodeApi:
     def _signed(
         self, handler: Handler, *, any_cluster: bool = False
     ) -> Callable[[web.Request], Awaitable[web.StreamResponse]]:
-        """Wrap ``handler`` with signature, cluster and sender checks. ``any_cluster`` checks only the signature."""
+        """Wrap ``handler`` with signature, cluster and sender checks. ``any_cluster`` also admits non-members."""
 
         async def checked(request: web.Request) -> web.StreamResponse:
             async with self._signatures.body_of(request) as body:
-                if not any_cluster:
+                if any_cluster:
+                    self._check_recipient(request.headers)
+                else:
                     self._check_member(request.headers)
                 return await handler(request, body)
 
@@ -210,4 +212,20 @@ class NodeApi:
         reason = removed_reason(node.metadata.state, sender)
         if reason:
             raise NodeRemoved(reason)
+        self._check_recipient(headers)
         self._detector.request_received(sender)
+
+    def _check_recipient(self, headers: Mapping[str, str]) -> None:
+        """Raise WrongNode if the request is addressed to another member.
+
+        A container can receive the previous IP address of another member while DNS caches still have the old record.
+        If this node responded, the sender would count it as two replicas.
+        """
+        node, address = self._node, headers.get("host")
+        if address != node.addresses.tcp and any(
+            one.tcp_addr == address and one.uuid != node.uuid for one in node.metadata.state.nodes
+        ):
+            raise WrongNode(
+                f"the address {address} leads to the node {node.addresses.tcp}; if this persists, correct the DNS "
+                "record or the port mapping"
+            )

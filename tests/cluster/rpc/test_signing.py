@@ -34,4 +34,6 @@ def test_fast_header_parser_matches_general_parser() -> None:
         data = usual[:at] + choice.choice([b"", b" ", b"\r\n", b":", b"7", b"\xff"]) + usual[at + choice.randrange(2) :]
         found, expected = signing.read_head(data), signing._read_any_head(data)
         if found != expected:
-            assert found == expected._replace(headers={name: expected.headers[name] for name in signing.HEADERS})
+            assert found == expected._replace(
+                headers={name: expected.headers[name] for name in ("host", *signing.HEADERS)}
+            )
