@@ -1,6 +1,7 @@
 """Entry point of ``dsdbd``: parses the command line and runs the command.
 
 The daemon's modules are imported only to start a node, because importing them takes longer than any other command.
+The configuration modules are imported after the signal handlers are installed.
 """
 
 from __future__ import annotations
@@ -11,15 +12,11 @@ import threading
 from collections.abc import Sequence
 from pathlib import Path
 
-from dsdbd.config import load_config
 from dsdbd.errors import DSDBError, StartError, UsageError
-from dsdbd.startup import allocators, command_line
 from dsdbd.startup.imports import quick_imports
-from dsdbd.system import service_manager
 from dsdbd.system.interpreter import TOOLS_MODULE, module_command, module_environment
 from dsdbd.system.output import write_output
-from dsdbd.system.service_settings import lost_settings
-from dsdbd.system.signals import ignore_meaningless_signals
+from dsdbd.system.signals import exit_on_termination, ignore_meaningless_signals
 from dsdbd.text.typed_text import normalize_args
 
 _TOOL_COMMANDS = frozenset({"backup", "restore", "import", "report", "doctor"})
@@ -28,8 +25,11 @@ _TOOL_COMMANDS = frozenset({"backup", "restore", "import", "report", "doctor"})
 def main() -> int:
     """Run ``dsdbd`` and return the exit code. Expected errors are printed without a traceback."""
     args = normalize_args(sys.argv[1:])
+    runs_node = not args or args[0] == "run" or args[0].startswith("-")
+    if runs_node:
+        exit_on_termination()
     # SIGHUP reloads the configuration of a node, but the handler exists only once the node has started.
-    ignore_meaningless_signals(and_hangup=not args or args[0] == "run" or args[0].startswith("-"))
+    ignore_meaningless_signals(and_hangup=runs_node)
     if args and args[0] in _TOOL_COMMANDS:
         os.execve(sys.executable, [*module_command(TOOLS_MODULE), *args], module_environment())  # noqa: S606
     exit_code = _dispatch(args)
@@ -42,6 +42,12 @@ def main() -> int:
 
 
 def _dispatch(args: Sequence[str]) -> int:
+    from dsdbd.config import load_config
+    from dsdbd.startup import allocators, command_line
+    from dsdbd.system import service_manager
+    from dsdbd.system.memory_budget import require_minimum_memory
+    from dsdbd.system.service_settings import lost_settings
+
     try:
         invocation = command_line.with_discovered_config(command_line.parse(args), os.environ)
         match invocation.command:
@@ -59,6 +65,7 @@ def _dispatch(args: Sequence[str]) -> int:
                     from dsdbd.startup import recover
                 return recover.run(invocation, os.environ)
             case command_line.Command.RUN:
+                require_minimum_memory()
                 config = load_config(invocation.config_path, os.environ, invocation.flags)
                 allocators.configure(config.data.max_memory_bytes)
                 with quick_imports():

@@ -9,7 +9,7 @@ import asyncio
 import contextlib
 import os
 import signal
-from functools import partial
+from functools import cache, partial
 from typing import TYPE_CHECKING, Any
 
 import structlog
@@ -80,10 +80,13 @@ from dsdbd.sql.engine import SqlEngine
 from dsdbd.startup import process
 from dsdbd.startup.local_node import create_local_node
 from dsdbd.startup.member import become_member, check_single_node_join
+from dsdbd.startup.provisioning import Provisioning
 from dsdbd.startup.published_address import publish_address
 from dsdbd.startup.reload import ConfigReloader
 from dsdbd.startup.storage import monitor_disks, open_handoff, open_store
 from dsdbd.system import service_manager
+from dsdbd.system.compiled_modules import compiled_module_warnings
+from dsdbd.system.temp_dir import ensure_temp_dir
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -191,6 +194,8 @@ async def serve(read_config: Callable[[], Config], config: Config, marks: DiskMa
     if not IS_COMPILED:
         log.warning("compiled reader of line protocol is missing, writes take many times the processor time")
     node = await create_local_node(config)
+    provisioning = Provisioning(node, os.environ)
+    node.health.register_warnings("compiled", cache(compiled_module_warnings))
     subscriptions = Subscriptions(node) if config.subscriber.enabled else None
     services = create_services(node, marks, None if subscriptions is None else subscriptions.forward)
     intake = Intake(node, services.writer)
@@ -210,6 +215,7 @@ async def serve(read_config: Callable[[], Config], config: Config, marks: DiskMa
         await reject_second_process(node, memory.addresses)
         await asyncio.to_thread(marks.open, node.identity, memory.number)
         await services.own_vote.yield_to_recovery(memory.recovered_ns)
+    await asyncio.to_thread(ensure_temp_dir, config.meta.dir / ".temp")
     if Kind.HH not in marks.problems:
         await open_handoff(services)
     loop = asyncio.get_running_loop()
@@ -228,7 +234,9 @@ async def serve(read_config: Callable[[], Config], config: Config, marks: DiskMa
         _notify_service_manager(
             service_manager.READY + "\n" + service_manager.status("serving HTTP; joining the cluster")
         )
-        tasks.append(asyncio.create_task(_run_member(services, network, applications, inputs), name="live"))
+        tasks.append(
+            asyncio.create_task(_run_member(services, network, applications, inputs, provisioning), name="live")
+        )
         tasks.append(asyncio.create_task(node.loop_lag.watch(), name="loop-lag"))
         tasks.append(asyncio.create_task(services.activity.run(), name="activity"))
         tasks.append(asyncio.create_task(services.detector.run(), name="detector"))
@@ -245,7 +253,9 @@ async def serve(read_config: Callable[[], Config], config: Config, marks: DiskMa
         log.info("stopped")
 
 
-async def _run_member(services: Services, network: Network, applications: Applications, inputs: Inputs) -> None:
+async def _run_member(
+    services: Services, network: Network, applications: Applications, inputs: Inputs, provisioning: Provisioning
+) -> None:
     """Join the cluster and run the background tasks of a member, until cancelled or until an error occurs."""
     node, marks, meta_dir = services.node, services.marks, services.node.config.meta.dir
     bootstrap = Bootstrap(
@@ -256,6 +266,7 @@ async def _run_member(services: Services, network: Network, applications: Applic
         peers=node.peers,
         progress=node.progress,
         may_found=node.may_found,
+        replaces_lost_node=node.config.cluster.replace_lost_node,
         is_patient=node.config.cluster_file is not None,
         secret_note=secret_encoding_warning(node.config.meta.cluster_secret_file, meta_dir) or stale_file_advice(node),
     )
@@ -272,7 +283,7 @@ async def _run_member(services: Services, network: Network, applications: Applic
         # election.
         if marks.has_storage and not marks.refill:
             group.create_task(open_store(services))
-        group.create_task(become_member(node, services.own_vote, network, bootstrap))
+        group.create_task(become_member(node, services.own_vote, network, bootstrap, provisioning))
     log.info("ready", cluster_id=node.cluster_id, meta_id=node.identity.meta_id, data_id=node.data_id)
     _notify_service_manager(service_manager.status(f"member of cluster {node.cluster_id}"))
     await inputs.start(lambda destination: network.connections_of(applications.build_put(destination)))
@@ -290,6 +301,7 @@ async def _run_member(services: Services, network: Network, applications: Applic
             Backups(node, services.detector, applications.open_for_backups).run(),
             UnknownShards(node, services.storage, services.writer, services.deleter).run(),
             Monitor(node, services.storage, services.figures, services.writer).run(),
+            provisioning.create_missing_admin(),
             watch_authentication(node),
             use_new_formats(node),
             Renaming(node, services.own_vote, bootstrap).run(),

@@ -14,6 +14,7 @@ import gc
 import os
 import sys
 import time
+from pathlib import Path
 
 import pytest
 from hypothesis import settings
@@ -25,6 +26,9 @@ os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
 sys.dont_write_bytecode = False
 # NumPy's BLAS threads spin for a while in every new process, although no test needs them.
 os.environ.setdefault("OPENBLAS_NUM_THREADS", "1")
+# Without a compiler, every daemon would report a health warning, and many tests wait for a healthy node.
+if not any(Path(__file__).parents[1].glob("dsdbd/model/compiled*.so")):
+    os.environ.setdefault("REQUIRE_COMPILED_MODULES", "0")
 # Collection creates millions of objects that live until the end, so scanning them for garbage is wasted time.
 gc.disable()
 

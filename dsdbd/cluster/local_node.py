@@ -61,6 +61,8 @@ class LocalNode(msgspec.Struct, dict=True):
     fatal: asyncio.Future[DSDBError | None]
     identity: Identity | None = None
     warnings: tuple[str, ...] = ()
+    creates_admin: bool = False
+    """Whether this node may still have to create the first administrator from its variables."""
     refused_peers: RefusedPeers = msgspec.field(default_factory=lambda: RefusedPeers(time.monotonic))
     statistics: Statistics = msgspec.field(default_factory=Statistics)
     health: HealthRegistry = msgspec.field(default_factory=HealthRegistry)

@@ -13,7 +13,7 @@ setting to ``schema/removed.py``, so that old files still load.
 from dsdbd.config.advertised_host import AdvertisedHost, advertised_address, advertised_host
 from dsdbd.config.directories import directories_of
 from dsdbd.config.load import PACKAGED_BASE, Flags, cluster_file_digest, cluster_file_secret, load_config
-from dsdbd.config.readable_secrets import readable_secret_warnings, restrict_access_command
+from dsdbd.config.readable_secrets import is_container_secret, readable_secret_warnings, restrict_access_command
 from dsdbd.config.reload import Reload, apply_reload
 from dsdbd.config.render import changed_settings, render_config, shown_settings
 from dsdbd.config.schema.sections import ClusterFile, Config
@@ -33,6 +33,7 @@ __all__ = [
     "cluster_file_digest",
     "cluster_file_secret",
     "directories_of",
+    "is_container_secret",
     "join_address",
     "load_config",
     "readable_secret_warnings",

@@ -35,7 +35,8 @@ Each source overrides the sources above it:
 
 `dsdbd config` prints the effective configuration as a TOML file. `dsdbd config -config FILE` prints the defaults merged
 with FILE. `dsdbd config -packaged` uses the packages' directories under `/var/lib/dsdb`, as `etc/dsdb.conf.example`
-does. Without a configuration file, the directories are under `~/.dsdb`.
+does. Without a configuration file, the directories are under `~/.dsdb`, or under
+[`DSDB_STATE_DIR`](daemon.md#variables-for-containers).
 
 The daemon reads the configuration at startup, and again on `systemctl reload dsdb` or `service dsdb reload` (SIGHUP).
 A reload immediately applies the settings marked "yes" in the *reload* column, including on open connections. Other

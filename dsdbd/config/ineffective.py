@@ -126,7 +126,8 @@ def _overridden(config: Config) -> Iterator[_Unused]:
     reason = "the bind addresses specify a host, which takes precedence"
     for section, name in ((TOP, config.hostname), ("meta", meta.hostname)):
         yield _Unused(hosts.isdisjoint(("", name)), section, "hostname", reason, is_local=True)
-    reason = "[meta] cluster-secret-file provides the cluster secret"
-    yield _Unused(meta.cluster_secret_file is not None, TOP, "invitation", reason)
+    source = config.secret_source if config.cluster_secret else "[meta] cluster-secret-file"
+    reason = f"{source} provides the cluster secret"
+    yield _Unused(bool(config.secret_source), TOP, "invitation", reason)
     reason = "[backup] quick-interval is longer, and sets the time between backups"
     yield _Unused(backup.quick_interval_s > backup.interval_s, "backup", "interval", reason)

@@ -19,7 +19,7 @@ from dsdbd.config.cluster_file.reader import MachinesFile, read_machines
 from dsdbd.config.ineffective import ineffective_settings
 from dsdbd.config.line_numbers import KeyPath
 from dsdbd.config.schema import setting as settings
-from dsdbd.config.schema.sections import Config, ConfigWarning
+from dsdbd.config.schema.sections import SECRET_VARIABLE, Config, ConfigWarning
 from dsdbd.config.schema.setting import Kind, Setting, Value
 from dsdbd.config.schema.table import SECTIONS, TOP, Section
 from dsdbd.config.sources import (
@@ -28,16 +28,17 @@ from dsdbd.config.sources import (
     Problem,
     Source,
     key_name,
+    no_effect,
     origin_name,
     read_environment,
     read_flags,
 )
 from dsdbd.config.toml_file import read_toml
 from dsdbd.errors import ConfigError
-from dsdbd.system.config_discovery import ACCOUNT, config_path
+from dsdbd.system.config_discovery import ACCOUNT, STATE_DIR_VARIABLE, config_path
 from dsdbd.system.service_settings import FILE_VARIABLE
 from dsdbd.text.redaction import redact
-from dsdbd.text.typed_text import COMMENT_LINES, TextError, decode_text
+from dsdbd.text.typed_text import COMMENT_LINES, TextError, decode_text, unquoted
 
 MAX_FILE_BYTES = 1 << 20
 """The maximum size of a configuration file. Real configurations are only a few kilobytes."""
@@ -45,6 +46,12 @@ PACKAGED_BASE = "/var/lib/dsdb"
 
 _NO_CLUSTER_FILE = "copy the cluster file from another host, or create it with a [machines.NAME] section for each host"
 _PLACEHOLDER = re.compile(r"^~[^/]*|\$(?:\{(\w+)\}|(\w+))?")
+_DIRECTORIES: tuple[KeyPath, ...] = (
+    ("meta", None, "dir"),
+    ("data", None, "dir"),
+    ("data", None, "wal-dir"),
+    ("hinted-handoff", None, "dir"),
+)
 _BIND_ADDRESSES: tuple[KeyPath, KeyPath] = (("meta", None, "bind-address"), (TOP, None, "bind-address"))
 
 
@@ -73,7 +80,8 @@ def load_config(
     """Load the configuration from the file at ``path``, from ``environ`` and from ``overrides``.
 
     If ``path`` is None, the path is taken from the environment. ``base`` is the parent of the default directories;
-    passing it also selects the packages' other defaults. Without it, the directories are under ``~/.dsdb``.
+    passing it also selects the packages' other defaults. Without it, the directories are under ``DSDB_STATE_DIR`` or
+    ``~/.dsdb``.
 
     Raises ConfigError, whose message has one line per problem.
     """
@@ -156,10 +164,27 @@ class _Builder:
         self._warnings = list(itertools.chain.from_iterable(source.warnings for source in sources))
         self._failed = set().union(*(source.failed for source in sources))
         self._environ = environ
-        home = environ.get("HOME", "")
         self._packaged = base is not None
-        self._base = base if base is not None else f"{home}/.dsdb" if home else ""
+        self._base = base if base is not None else self._state_dir()
         self._without_base: list[str] = []
+
+    def _state_dir(self) -> str:
+        """Return the parent of the default directories, or "" if the environment does not determine one."""
+        directory, home = unquoted(self._environ.get(STATE_DIR_VARIABLE, "")), self._environ.get("HOME")
+        if not directory:
+            return f"{home}/.dsdb" if home else ""
+        origin = f"environment variable {STATE_DIR_VARIABLE}"
+        if found := _PLACEHOLDER.search(directory):
+            self._problems.append(
+                Problem(RANK_FILE, 0, f'{origin}: "{found[0]}" is not expanded; use an absolute path')
+            )
+        for key_path in _DIRECTORIES:
+            given = self._given.get(key_path)
+            # In a container, such a directory is usually outside the volume.
+            if given and given.rank <= RANK_FILE and not Path(str(given.value)).is_relative_to(directory):
+                reason = f"{key_name(key_path)} is set to {given.value} in {given.origin}, which takes precedence"
+                self._warnings.append(no_effect(STATE_DIR_VARIABLE, origin, reason))
+        return directory
 
     def build(self, entries: Mapping[str, int]) -> Config:
         self._share_bind_address()
@@ -173,12 +198,13 @@ class _Builder:
         config = Config(
             **self._values(SECTIONS[TOP], None),
             **sections,
+            cluster_secret=self._environ.get(SECRET_VARIABLE, ""),
             origins={origin_name(key_path): given.origin for key_path, given in self._given.items()},
         )
         if self._without_base:
             text = (
                 f"failed to determine current user for storage of {', '.join(self._without_base)}: HOME is not set; "
-                "set HOME, or set these directories in a file given with -config"
+                f"set HOME or {STATE_DIR_VARIABLE}, or set these directories in a file given with -config"
             )
             self._problems.append(Problem(RANK_FILE, 0, text))
         self._apply_rules(config)

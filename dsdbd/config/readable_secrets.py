@@ -44,9 +44,20 @@ def _exposure(path: Path, secret: str) -> str:
         mode = path.stat().st_mode
     except OSError:
         return ""
-    if not mode & stat.S_IROTH:
+    if not mode & stat.S_IROTH or is_container_secret(path):
         return ""
     return f"every user on this host can read {secret} in {path}; run: {restrict_access_command(path)}"
+
+
+def is_container_secret(path: Path) -> bool:
+    """Return True if a container runtime provides the file, so that its mode only applies inside the container.
+
+    Kubernetes and Docker make such files world-readable by default. A Kubernetes volume has a ``..data`` link to its
+    current files, Docker uses /run/secrets, and both can mount a single file.
+    """
+    real = path.resolve()
+    in_volume = any(one.name.startswith("..") and (one.parent / "..data").resolve() == one for one in real.parents)
+    return in_volume or real.is_relative_to("/run/secrets") or os.path.ismount(real)
 
 
 def restrict_access_command(path: Path) -> str:

@@ -10,9 +10,11 @@ from pathlib import Path
 
 import msgspec
 
+from dsdbd.config.advertised_host import bound_host
 from dsdbd.config.line_numbers import KeyPath
-from dsdbd.config.schema.sections import Config
-from dsdbd.config.values import format_duration
+from dsdbd.config.schema.sections import SECRET_VARIABLE, Config
+from dsdbd.config.schema.table import TOP
+from dsdbd.config.values import format_duration, split_address
 from dsdbd.limits import MAX_ZONE_CHARACTERS, MIN_MEMORY_BYTES
 from dsdbd.text.bucket_address import is_bucket, parse_bucket
 from dsdbd.text.typed_text import first_invisible
@@ -33,6 +35,8 @@ def broken_rules(config: Config) -> Iterator[BrokenRule]:
     yield from _directories(config)
     yield from _backup(config)
     yield from _zone(config)
+    yield from _advertised(config)
+    yield from _secret(config)
 
 
 def _key(section: str, key: str, index: int | None = None) -> KeyPath:
@@ -146,3 +150,20 @@ def _zone(config: Config) -> Iterator[BrokenRule]:
             f"invalid zone name; use at most {MAX_ZONE_CHARACTERS} visible characters without leading or trailing "
             'spaces, such as "a" or "rack 7"',
         )
+
+
+def _advertised(config: Config) -> Iterator[BrokenRule]:
+    for key_path, address in (
+        (_key(TOP, "advertise-address"), config.advertise_address),
+        (_key("meta", "http-advertise-address"), config.meta.http_advertise_address),
+        (_key("http", "advertise-address"), config.http.advertise_address),
+    ):
+        if address and split_address(address)[0] != bound_host(address):
+            yield BrokenRule(
+                (key_path,), "other hosts cannot connect to a wildcard address; use a host name or IP address"
+            )
+
+
+def _secret(config: Config) -> Iterator[BrokenRule]:
+    if config.cluster_secret and config.meta.cluster_secret_file is not None:
+        yield BrokenRule((_key("meta", "cluster-secret-file"),), f"{SECRET_VARIABLE} is also set; set only one of them")

@@ -15,13 +15,13 @@ from collections.abc import Collection, Iterable, Mapping
 
 import msgspec
 
+from dsdbd.config import initial_objects
 from dsdbd.config.line_numbers import KeyPath
 from dsdbd.config.schema import setting as settings
 from dsdbd.config.schema import table
 from dsdbd.config.schema.removed import (
     RENAMED_SECTIONS,
     SECTIONS_WITHOUT_EFFECT,
-    VARIABLES_OF_THE_IMAGE,
     WITHOUT_EFFECT,
 )
 from dsdbd.config.schema.sections import ConfigWarning
@@ -35,12 +35,18 @@ _MAX_SHOWN_CHARACTERS = 80
 SECRET_KEY = re.compile(r"secret|pass|pwd|token|credential|(?:^|[-_])(?:pw|key|pin)(?:$|[-_])", re.IGNORECASE)
 """Matches the keys whose values must never appear in messages, including keys meant for other programs."""
 
-OTHER_VARIABLES = frozenset({"CONFIG_PATH", "LOG_FORMAT", "OPTS", "USERNAME", "PASSWORD", "DEFAULTS", "URL"})
+_ONLY_WITH_OWN_PREFIX = frozenset({"LOG_FORMAT", "OPTS", "DEFAULTS", "STATE_DIR", "CLUSTER_SECRET"})
+OTHER_VARIABLES = (
+    _ONLY_WITH_OWN_PREFIX | initial_objects.VARIABLES | {"CONFIG_PATH", "USERNAME", "PASSWORD", "PASSWORD_FILE", "URL"}
+)
 """Environment variables that have the same prefix as settings but are not settings.
 
 The daemon, the CLI or the Python client reads them.
 """
-_ONLY_WITH_OWN_PREFIX = frozenset({"LOG_FORMAT", "OPTS", "DEFAULTS"})
+_SERVICE_VARIABLE = re.compile(
+    r"\w+_(SERVICE_HOST=|SERVICE_PORT(_\w+)?=|PORT=(tcp|udp|sctp)://|PORT_\d+_(TCP|UDP|SCTP)(_ADDR|_PORT|_PROTO)?=)"
+)
+"""Matches ``NAME=value`` for the variables that Kubernetes defines for each Service, such as one named dsdb-admin."""
 
 
 class GivenValue(msgspec.Struct, frozen=True):
@@ -142,12 +148,14 @@ def read_environment(environ: Mapping[str, str], entries: Mapping[str, int]) -> 
                 source.ignore(name, origin, f"use DSDB_{suffix} instead")
             if suffix == upper or not text or suffix in OTHER_VARIABLES or (name != upper and suffix not in known):
                 continue
+            if _SERVICE_VARIABLE.match(f"{name}={text}"):
+                continue
             if removed := _KEYS_WITHOUT_EFFECT.get(re.sub(r"_\d+_", "_", suffix, count=1)):
                 source.ignore(removed[0], origin, removed[1])
             elif reason := _reason_without_effect(suffix):
                 source.ignore(name, origin, reason)
             elif suffix not in known or name != upper:
-                source.warnings.append(_unknown_variable(name, prefix, suffix, known))
+                source.warnings.append(_unknown_variable(name, prefix, suffix, [*known, *sorted(OTHER_VARIABLES)]))
             elif suffix == "ADMIN_PORT" and environ.get(f"{prefix}ADMIN_BIND_ADDRESS"):
                 source.ignore(name, origin, f"{prefix}ADMIN_BIND_ADDRESS takes precedence")
             else:
@@ -170,13 +178,12 @@ def _environment_names(entries: Mapping[str, int]) -> dict[str, list[tuple[KeyPa
             for suffix in {table.environment_suffix(title, key, number) for number in (index, None)}:
                 names.setdefault(suffix, []).append(((section.name, index, key), setting))
     names["ADMIN_PORT"] = names["ADMIN_BIND_ADDRESS"]
+    names["CLUSTER_SECRET_FILE"] = names["META_CLUSTER_SECRET_FILE"]
     names["LOG_LEVEL"] = names["LOGGING_LEVEL"]
     return names
 
 
 def _reason_without_effect(suffix: str) -> str:
-    if suffix in VARIABLES_OF_THE_IMAGE:
-        return "only InfluxDB's container image reads it; use CREATE DATABASE and CREATE USER"
     sections = (reason for name, reason in SECTIONS_WITHOUT_EFFECT.items() if suffix.startswith(f"{name.upper()}_"))
     return next(sections, "")
 

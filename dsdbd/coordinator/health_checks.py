@@ -209,6 +209,8 @@ class HealthChecks:
             # A node that is still catching up on metadata rejects every request (``MetadataCatchUp``), even if it knows
             # the leader.
             return "this node has no metadata yet" if node.metadata.has_leader() else "no leader has been elected"
+        if node.creates_admin and not lookups.has_admin(node.metadata.state):
+            return "the first administrator has not been created yet"
         if purpose == "write":
             if not self._detector.expects_leader():
                 return self.no_leader() if node.metadata.leader() else "no leader has been elected"

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import ctypes
-import importlib.util
 import os
 import platform
 import re
@@ -22,19 +21,6 @@ _CLOCK_ERROR = 5
 """The value that ``adjtimex`` returns if the clock is not synchronized."""
 _TIMEX_BYTES = 512
 """A buffer size that exceeds any system's ``struct timex``. A zeroed struct makes the call read-only."""
-
-
-_COMPILED = {
-    "line protocol": "dsdbd.model.line_protocol.compiled",
-    "splitting of writes by shard": "dsdbd.model.compiled_samples",
-    "digests of replicas": "dsdbd.model.compiled_digest",
-    "remote write": "dsdbd.inputs.prometheus.compiled",
-    "holt_winters": "dsdbd.query.functions.compiled_search",
-    "JSON answers": "dsdbd.query.output.compiled_rows",
-    "small scans": "dsdbd.storage.scan.compiled_scan",
-    "aggregates": "dsdbd.query.execution.compiled_buckets",
-    "PromQL": "dsdbd.promql.compiled",
-}
 
 
 class FileSystem(NamedTuple):
@@ -57,11 +43,6 @@ def file_system(path: Path, mounts: Path = _MOUNTS) -> FileSystem:
             kind, source = after.split()[:2]
             found = FileSystem(kind, source, place)
     return found
-
-
-def compiled_modules() -> dict[str, bool]:
-    """Return, for each feature with an optional C extension, whether the extension was built for this Python."""
-    return {purpose: importlib.util.find_spec(name) is not None for purpose, name in _COMPILED.items()}
 
 
 def is_clock_synchronized() -> bool | None:

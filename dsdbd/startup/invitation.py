@@ -32,7 +32,7 @@ async def accept_invitation(config: Config, identity: Identity | None) -> Identi
     Raises SecretError or IdentityError.
     """
     meta_dir = config.meta.dir
-    if not config.invitation or config.meta.cluster_secret_file is not None or not await _needs_secret(config):
+    if not config.invitation or config.secret_source or not await _needs_secret(config):
         return identity
     try:
         grant = await request_grant(config.invitation, config.join)

@@ -14,7 +14,7 @@ from dsdbd.cluster.local_node import LocalNode
 from dsdbd.cluster.membership.advertised_addresses import advertise, misleading_names
 from dsdbd.cluster.membership.renaming.start import read_alone, take_address
 from dsdbd.cluster.rpc.client import PeerClient
-from dsdbd.cluster.rpc.secret import is_on_loopback, link_security, resolve_secret
+from dsdbd.cluster.rpc.secret import link_security, resolve_secret
 from dsdbd.cluster.secrets.health import register_checks
 from dsdbd.config import directories_of, readable_secret_warnings
 from dsdbd.errors import ConfigError, IdentityError
@@ -42,7 +42,8 @@ async def create_local_node(config: Config) -> LocalNode:
         make_dirs(meta_dir)
     except OSError as error:
         raise ConfigError(f"cannot create [meta] dir {meta_dir}: {error.strerror}") from error
-    addresses, notes = advertise(config, socket.gethostname())
+    # A slow name lookup in the main thread would delay signal handlers.
+    addresses, notes = await asyncio.to_thread(advertise, config, socket.gethostname())
     identity, file = load_identity(meta_dir), config.cluster_file
     identity = identity if file is None else adopt_cluster_file(identity, file, config)
     warnings = misleading_names(config)
@@ -58,14 +59,7 @@ async def create_local_node(config: Config) -> LocalNode:
             "list members with -join"
         )
     identity = await accept_invitation(config, identity)
-    secret = resolve_secret(
-        configured=config.meta.cluster_secret_file,
-        meta_dir=meta_dir,
-        on_loopback=is_on_loopback(config),
-        founds=lambda: not config.join if identity is None else read_alone(identity, meta_dir),
-        asks_users=config.http.enabled and config.http.auth_enabled,
-        cluster_file=None if file is None else file.path,
-    )
+    secret = resolve_secret(config, lambda: not config.join if identity is None else read_alone(identity, meta_dir))
     security = link_security(config, secret)
     if identity is not None:
         identity = await take_address(identity, addresses.tcp, meta_dir, security, config.join)

@@ -22,19 +22,22 @@ if TYPE_CHECKING:
     from dsdbd.cluster.own_vote import OwnVote
     from dsdbd.http.network import Network
     from dsdbd.meta.identity import Identity
+    from dsdbd.startup.provisioning import Provisioning
 
 _READ_TIMEOUT_S, _READ_RETRY_S = 5.0, 0.2
 log = structlog.get_logger("daemon")
 
 
-async def become_member(node: LocalNode, own_vote: OwnVote, network: Network, bootstrap: Bootstrap) -> None:
+async def become_member(
+    node: LocalNode, own_vote: OwnVote, network: Network, bootstrap: Bootstrap, provisioning: Provisioning
+) -> None:
     """Bootstrap or join a cluster, or resume this node's existing membership."""
     assert node.identity is not None
     await own_vote.start(network)
     for notice in notices(node.config, node.metadata.state):
         log.warning(notice)
     if node.identity.phase is Phase.FOUNDING:
-        node.identity = await _register_first_node(node)
+        node.identity = await _register_first_node(node, provisioning)
     elif node.identity.phase is Phase.JOINING:
         identity = await bootstrap.join(node.identity)
         if identity.meta_id is None and identity.data_id is None:
@@ -63,7 +66,7 @@ async def check_single_node_join(node: LocalNode) -> None:
         await check_lone_member(node.identity, node.join, node.peers)
 
 
-async def _register_first_node(node: LocalNode) -> Identity:
+async def _register_first_node(node: LocalNode, provisioning: Provisioning) -> Identity:
     """Register the new cluster's ID and this node, in the order that assigns meta node ID 1 and data node ID 2."""
     assert node.identity is not None
     meta_id = data_id = None
@@ -82,6 +85,7 @@ async def _register_first_node(node: LocalNode) -> Identity:
                 assert isinstance(created.value, NodeRegistered)
                 data_id = created.value.id
             await node.metadata.propose(RaiseFeatureLevel(FEATURE_LEVEL))
+            await provisioning.create_all()
             break
         except (NoLeader, OutcomeUnknown) as error:
             # Every step is idempotent: repeating a registration returns the same IDs.

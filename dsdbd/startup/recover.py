@@ -17,7 +17,7 @@ import msgspec
 from dsdbd.cluster.membership.bootstrap import hello
 from dsdbd.cluster.rpc.channel import PeerUnreachable
 from dsdbd.cluster.rpc.client import PeerClient
-from dsdbd.cluster.rpc.secret import is_on_loopback, link_security, resolve_secret
+from dsdbd.cluster.rpc.secret import link_security, resolve_secret
 from dsdbd.config import load_config
 from dsdbd.errors import CorruptData, DSDBError, ForeignCluster, IdentityError, StorageCorrupt
 from dsdbd.meta.identity import FILE_NAME, Phase, load_identity, save_identity
@@ -81,13 +81,7 @@ def _recover(meta_dir: Path, identity: Identity, survey: Survey) -> None:
 
 
 def _peers(config: Config, identity: Identity) -> PeerClient:
-    secret = resolve_secret(
-        configured=config.meta.cluster_secret_file,
-        meta_dir=config.meta.dir,
-        on_loopback=is_on_loopback(config),
-        founds=lambda: False,
-        asks_users=False,
-    )
+    secret = resolve_secret(config, founds=lambda: False)
     security = link_security(config, secret)
     return PeerClient(security, lambda: (identity.cluster_id, identity.uuid), write_connections=1)
 

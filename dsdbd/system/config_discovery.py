@@ -21,7 +21,9 @@ from dsdbd.text.typed_text import unquoted
 ACCOUNT = "dsdb"
 """The account of the packaged service."""
 PATH_VARIABLES = ("DSDB_CONFIG_PATH", "INFLUXDB_CONFIG_PATH")
-_META_DIR_VARIABLES = ("DSDB_META_DIR", "INFLUXDB_META_DIR")
+STATE_DIR_VARIABLE = "DSDB_STATE_DIR"
+"""The variable that sets the parent of the default meta, data, wal and hh directories."""
+_META_DIR_VARIABLES = ("DSDB_META_DIR", "INFLUXDB_META_DIR", STATE_DIR_VARIABLE)
 _INHERITED_FLAGS = ("cluster", "hostname", "join")
 """The daemon flags that a command inherits from the options of the packaged service.
 

@@ -16,6 +16,7 @@ from collections.abc import Collection, Iterable, Iterator
 from pathlib import Path
 
 from dsdbd.errors import StartError, StorageFull
+from dsdbd.system.config_discovery import STATE_DIR_VARIABLE
 from dsdbd.system.free_space import FULL_ERRNOS
 
 _FSTAB = Path("/etc/fstab")
@@ -78,6 +79,14 @@ def refusal(error: BaseException, directories: Collection[Path]) -> StartError |
 def _directory_error(path: Path, own: Path, directories: Iterable[Path], number: int) -> StartError:
     if number in FULL_ERRNOS:
         return StorageFull(f"no space left for {path}: free disk space or inodes (df -h, df -i)")
+    if os.environ.get(STATE_DIR_VARIABLE) and own.is_relative_to(state_dir := os.environ[STATE_DIR_VARIABLE]):
+        remedy = (
+            f"mount a writable volume at {state_dir}"
+            if number == errno.EROFS
+            else f"give user {os.geteuid()} write access to {state_dir} and its contents, with chown -R on the volume "
+            "or with securityContext.fsGroup in Kubernetes"
+        )
+        return StartError(f"cannot write to {path}: {os.strerror(number)}; {remedy}")
     if number == errno.EROFS:
         return StartError(
             f"{path} is read-only: mount its disk read-write, or give the service write access (with systemd, set "

@@ -15,7 +15,7 @@ import threading
 import time
 from collections.abc import Callable
 
-from dsdbd.errors import Overloaded
+from dsdbd.errors import ConfigError, Overloaded
 from dsdbd.limits import MIN_MEMORY_BYTES
 from dsdbd.system.control_group import memory_limit_bytes
 from dsdbd.system.memory import physical_memory_bytes, private_memory_bytes, return_freed_memory
@@ -76,6 +76,16 @@ def available_memory() -> tuple[int, str]:
     if limit_bytes is not None and limit_bytes < physical_bytes:
         return limit_bytes, "the cgroup limit"
     return physical_bytes, "physical memory"
+
+
+def require_minimum_memory() -> None:
+    """Raise ConfigError if a node would have so little memory that the kernel would kill it without a message."""
+    available_bytes, source = available_memory()
+    if available_bytes < MIN_MEMORY_BYTES:
+        raise ConfigError(
+            f"only {available_bytes >> 20} MiB of memory is available ({source}), but a node needs at least "
+            f"{MIN_MEMORY_BYTES >> 20} MiB; raise the memory limit of the container or service"
+        )
 
 
 class MemoryBudget:
@@ -176,9 +186,7 @@ class MemoryBudget:
         self._measured_s = self._released_s = time.monotonic()
 
     def problems(self) -> list[str]:
-        """Return health check warnings if the memory budget is too small or requests are being rejected."""
-        if self.total_bytes < MIN_MEMORY_BYTES:
-            return [f"the {self} is below the minimum of {MIN_MEMORY_BYTES >> 20} MiB; give the node more memory"]
+        """Return a health check warning if requests are being rejected."""
         if time.monotonic() - self._rejected_s < _WARNING_S:
             return [f"requests are being rejected because the {self} is exhausted; reduce the load or add memory"]
         return []

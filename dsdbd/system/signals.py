@@ -1,7 +1,8 @@
-"""Ignores signals that DSDB does not use but that would terminate the process by default."""
+"""Sets up signal handling for the time before a program has installed its own handlers."""
 
 from __future__ import annotations
 
+import os
 import signal
 
 _MEANINGLESS = (signal.SIGUSR1, signal.SIGUSR2, signal.SIGALRM, signal.SIGVTALRM, signal.SIGIO, signal.SIGPWR)
@@ -17,3 +18,12 @@ def ignore_meaningless_signals(*, and_hangup: bool) -> None:
             signal.signal(number, signal.SIG_IGN)
     if and_hangup:
         signal.signal(signal.SIGHUP, signal.SIG_IGN)
+
+
+def exit_on_termination() -> None:
+    """Exit with status 0 on SIGTERM or SIGINT. This is safe during a node's startup, which tolerates a crash.
+
+    Without a handler, the kernel discards these signals if the process is PID 1 of a container.
+    """
+    for number in (signal.SIGTERM, signal.SIGINT):
+        signal.signal(number, lambda *_: os._exit(0))

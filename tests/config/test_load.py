@@ -200,6 +200,7 @@ def test_class_attributes_match_settings() -> None:
         fields = {name for name, hint in typing.get_type_hints(section.cls).items() if not _is_section(hint)} - {
             "source",
             "cluster_file",
+            "cluster_secret",
             "origins",
             "warnings",
         }

@@ -150,7 +150,7 @@ class BucketFiles(BackupFiles):
     def near(self, paths: Iterable[str]) -> Iterator[Mapping[str, Path]]:
         """Download the files to a temporary directory, and yield their local paths. This needs local disk space."""
         # Avoid /tmp, which may be backed by memory.
-        parent = os.environ.get("TMPDIR") or ("/var/tmp" if Path("/var/tmp").is_dir() else None)  # noqa: S108
+        parent = os.environ.get("TMPDIR") or ("/var/tmp" if os.access("/var/tmp", os.W_OK) else None)  # noqa: S108
         with tempfile.TemporaryDirectory(prefix="dsdb-bucket-", dir=parent) as scratch:
             copies = {path: Path(scratch) / str(number) for number, path in enumerate(paths)}
             for path, copy in copies.items():

@@ -12,7 +12,6 @@ from dsdbd.cluster.membership.advertised_addresses import advertise, misleading_
 from dsdbd.cluster.rpc.secret import is_loopback
 from dsdbd.config import split_address
 from dsdbd.config.optional_listeners import OPTIONAL_ADDRESS_SETTINGS, optional_addresses
-from dsdbd.config.schema.setting import Kind
 from dsdbd.config.schema.table import SECTIONS
 
 if TYPE_CHECKING:
@@ -44,7 +43,7 @@ def bind_addresses(config: Config) -> list[BindAddress]:
             for key, setting in section.settings.items():
                 address = getattr(entry, setting.attribute)
                 name = f"{section.title} {key}".strip()
-                if setting.kind is Kind.ADDRESS and name not in OPTIONAL_ADDRESS_SETTINGS:
+                if setting.key.endswith("bind-address") and name not in OPTIONAL_ADDRESS_SETTINGS:
                     found.setdefault((address, is_udp), BindAddress(name, address, is_udp))
     for one in optional_addresses(config):
         found.setdefault((one.address, False), BindAddress(one.setting, one.address, False))

@@ -119,6 +119,8 @@ def _settings(config: Config, peers: list[str]) -> Iterator[Finding]:
 
 def _secret(config: Config, peers: list[str]) -> Iterator[Finding]:
     """Yield any problem with the cluster secret. Nothing is reported if this user cannot read the file."""
+    if config.cluster_secret:
+        return
     path = config.meta.cluster_secret_file or config.meta.dir / FILE_NAME
     subject, needed = "cluster secret", "the secret that the other nodes use"
     try:

@@ -15,7 +15,9 @@ import msgspec
 import structlog
 
 from dsdbd.cluster.membership.bootstrap import hello
+from dsdbd.cluster.membership.lost_node import require_other_replicas
 from dsdbd.cluster.membership.messages import (
+    ADDRESS_TAKEN,
     PROTOCOL,
     HelloResponse,
     JoinRequest,
@@ -45,7 +47,7 @@ from dsdbd.meta.commands import (
     DropMetaNode,
     RaiseFeatureLevel,
 )
-from dsdbd.meta.identity import MOVE_ASIDE
+from dsdbd.meta.identity import MOVE_ASIDE, Phase
 from dsdbd.meta.placement.votes import wanted_votes
 from dsdbd.meta.raft import NotCommitted
 from dsdbd.meta.refusals import NOT_REPLICATED
@@ -83,8 +85,11 @@ The wait is limited because the new leader may disconnect the node first.
 """
 
 
-def refusal(state: MetaState, request: JoinRequest) -> DSDBError | None:
-    """Return the error that prevents a node from joining, according to the metadata, or None if it may join."""
+def refusal(state: MetaState, request: JoinRequest, replaced: str = "") -> DSDBError | None:
+    """Return the error that prevents a node from joining, according to the metadata, or None if it may join.
+
+    ``replaced`` is the UUID of a member whose addresses the node may take over.
+    """
     for tombstone in state.tombstones:
         gave_up = tombstone.reason == ROLE_SWITCHED_OFF
         if tombstone.uuid == request.uuid and not gave_up and not _registered(state, request.uuid):
@@ -103,18 +108,19 @@ def refusal(state: MetaState, request: JoinRequest) -> DSDBError | None:
         (role, node)
         for role, nodes in state.nodes_by_role.items()
         for node in nodes
-        if node.uuid != request.uuid and addresses & {node.tcp_addr, node.http_addr}
+        if node.uuid not in (request.uuid, replaced) and addresses & {node.tcp_addr, node.http_addr}
     ]
     if not taken:
         return None
     names = " and ".join(f"{role.value} node {node.id} ({node.tcp_addr}, uuid {node.uuid})" for role, node in taken)
     drops = " and ".join(role.drop_statement(node.id) for role, node in taken)
     return MembershipRejected(
-        f"node already exists: {names} {('is' if len(taken) == 1 else 'are')} registered at this node's address "
+        f"{ADDRESS_TAKEN}: {names} {('is' if len(taken) == 1 else 'are')} registered at this node's address "
         "with another identity. If this is the same host, mount the disk with its metadata directory; if that "
         f"disk is lost, run {drops} on a member and start this node again. If the statement is rejected because "
         "this node had the only replica of a shard, keep its old directories, add FORCE, and afterwards load "
-        'them with "dsdb import". If two hosts share the address, assign a different address to one of them.'
+        'them with "dsdb import". If two hosts share the address, assign a different address to one of them. '
+        "With [cluster] replace-lost-node, a node replaces its lost predecessor automatically."
     )
 
 
@@ -196,6 +202,10 @@ class Admission:
         raft = self._voters.raft_if_leader()
         if raft is None:
             return await self._forward("/cluster/prepare", body, forwarded=forwarded)
+        if self._node.identity is not None and self._node.identity.phase is Phase.FOUNDING:
+            raise Unavailable("the cluster is still being bootstrapped")
+        if request.replaces_lost_node:
+            await self._drop_lost_node(raft, request)
         await self._check(request)
         if request.former_addr:
             await self._remove_previous_voter(raft, request)
@@ -206,6 +216,30 @@ class Admission:
             await self._voters.demote(request.tcp_addr)
         voters = await self._voters.prepare_learner(raft, request.tcp_addr)
         return encode(PrepareResponse(self._node.cluster_id, voters, self._node.metadata.state.recovered_ns))
+
+    async def _drop_lost_node(self, raft: RaftNode, request: JoinRequest) -> None:
+        """Drop the member at a joining node's address, unless that would lose a shard or the quorum.
+
+        Raises Unavailable if a retry may succeed, otherwise MembershipRejected. A retry completes a partial removal.
+        """
+        async with self._dropping_meta:
+            await self._node.metadata.barrier(_CHANGE_TIMEOUT_S)
+            state, address = self._node.metadata.state, request.tcp_addr
+            lost = [one for one in state.nodes if one.tcp_addr == address and one.uuid != request.uuid]
+            if not lost:
+                return
+            await self._check(request, replaced=lost[0].uuid)
+            if not self._detector.counts_as_down(lost[0].uuid):
+                raise Unavailable(f"the previous node at {address} is not considered down yet")
+            if loss := vote_loss(raft.status().voters, _reachable_voters(raft), address):
+                raise Unavailable(f"the previous node at {address} cannot be replaced yet: {loss}")
+            # Drop the meta role last, so that nothing changes if the shards have no other replicas.
+            for one in sorted(lost, key=lambda one: isinstance(one, MetaNode)):
+                if isinstance(one, DataNode):
+                    await require_other_replicas(self._node, one)
+                command = DropMetaNode if isinstance(one, MetaNode) else DropDataNode
+                await self._node.metadata.propose(command(one.id, reason="replace-lost-node"))
+            log.warning("lost node dropped for its replacement", address=address, ids=[one.id for one in lost])
 
     async def _remove_previous_voter(self, raft: RaftNode, request: JoinRequest) -> None:
         """Remove the voter at a member's previous address, so that the member can vote under its new address.
@@ -373,13 +407,13 @@ class Admission:
         await self._node.metadata.wait_index(_decode(raw, LeaveResponse).index, _CHANGE_TIMEOUT_S)
         return raw
 
-    async def _check(self, request: JoinRequest) -> None:
+    async def _check(self, request: JoinRequest, replaced: str = "") -> None:
         if request.protocol != PROTOCOL:
             raise MembershipRejected(
                 f"the joining node uses node protocol {request.protocol}, but this cluster uses {PROTOCOL}; run "
                 "the same version on all nodes"
             )
-        reason = refusal(self._node.metadata.state, request)
+        reason = refusal(self._node.metadata.state, request, replaced)
         if reason is not None:
             raise reason
         if (moved := self._node.peers.current(request.tcp_addr)) != request.tcp_addr:

@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING
 
 from dsdbd.cluster.local_node import Addresses
 from dsdbd.cluster.rpc.secret import is_loopback
-from dsdbd.config import advertised_address, advertised_host, join_address, split_address
-from dsdbd.config.advertised_host import LOCALHOST
+from dsdbd.config import advertised_address, advertised_host, split_address
+from dsdbd.config.advertised_host import LOCALHOST, bound_host
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -28,15 +28,29 @@ def advertise(config: Config, os_hostname: str) -> tuple[Addresses, tuple[str, .
             warnings[found.warning] = None
         return advertised_address(found.host, bind_address)
 
-    tcp = address(config.bind_address)
-    clients = config.http.bind_address
-    if _is_local(clients) and not _is_local(config.bind_address):
+    given = config.advertise_address or config.bind_address
+    tcp = address(given if bound_host(given) else advertised_address(bound_host(config.bind_address), given))
+
+    def on_advertised_host(other: str) -> str:
+        return advertised_address(split_address(tcp)[0], other)
+
+    meta, clients = config.meta.http_bind_address, config.http.bind_address
+    if config.advertise_address:
+        # The node-to-node address also accepts join requests, so one mapped port is sufficient.
+        meta = tcp
+        shares_port = split_address(clients)[1] == split_address(config.bind_address)[1]
+        clients = tcp if shares_port else on_advertised_host(clients)
+    elif _is_local(clients) and not _is_local(config.bind_address):
         # The API is local only, but the advertised host name still distinguishes the nodes.
-        clients = join_address(split_address(tcp)[0], split_address(clients)[1])
+        clients = on_advertised_host(clients)
+    if given := config.meta.http_advertise_address:
+        meta = given if bound_host(given) else on_advertised_host(given)
+    if given := config.http.advertise_address:
+        clients = given if bound_host(given) else on_advertised_host(given)
     http = address(clients)
     return Addresses(
         tcp=tcp,
-        meta_http=address(config.meta.http_bind_address) if config.meta.enabled else "",
+        meta_http=address(meta) if config.meta.enabled else "",
         data_http=http if config.data.enabled else "",
         http=http,
     ), tuple(warnings)

@@ -28,6 +28,7 @@ from dsdbd.cluster.membership.join_decision import (
     heard_by,
 )
 from dsdbd.cluster.membership.messages import (
+    ADDRESS_TAKEN,
     PROTOCOL,
     HelloResponse,
     JoinRequest,
@@ -96,6 +97,7 @@ class Bootstrap:
         peers: PeerClient,
         progress: JoinProgress,
         may_found: bool,
+        replaces_lost_node: bool = False,
         is_patient: bool = False,
         secret_note: str = "",
     ) -> None:
@@ -109,6 +111,7 @@ class Bootstrap:
         self._addresses = addresses
         self._peers = peers
         self._progress = progress
+        self._replaces_lost_node = replaces_lost_node
         self._retry_on_bad_secret = is_patient
         self._secret_note = secret_note
         self._answers: dict[str, Answer] = {}
@@ -239,12 +242,16 @@ class Bootstrap:
         log.info("founding a cluster", cluster_id=identity.cluster_id, address=identity.tcp_addr)
         return identity
 
-    async def _prepare(self, address: str) -> Identity | None:
+    async def _prepare(self, address: str, *, replacing: bool = False) -> Identity | None:
+        request = msgspec.structs.replace(self._request(), replaces_lost_node=replacing)
         try:
             raw = await self._peers.call(
-                address, "POST", "/cluster/prepare", encode(self._request()), timeout_s=_JOIN_TIMEOUT_S, cluster_id=""
+                address, "POST", "/cluster/prepare", encode(request), timeout_s=_JOIN_TIMEOUT_S, cluster_id=""
             )
         except DSDBError as error:
+            # Ask for a replacement only if it is needed, because leaders of earlier releases reject that request.
+            if self._replaces_lost_node and not replacing and error.message.startswith(ADDRESS_TAKEN):
+                return await self._prepare(address, replacing=True)
             self._fail_if_final(error, address)
             self._progress.say(f"waiting for {address}: {error.message}")
             return None

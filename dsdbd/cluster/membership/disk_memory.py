@@ -41,7 +41,7 @@ async def query_peer_memory(node: LocalNode, marks: DiskMarks) -> PeerMemory:
     Call this before opening a storage directory or voting in a Raft election.
     """
     known = {*marks.addresses, *(() if node.identity is None else node.identity.voters)} - {node.addresses.tcp}
-    answers = [one for one in await asyncio.gather(*(_ask(node, one) for one in known)) if one is not None]
+    answers = [one for one in await asyncio.gather(*(probe(node, one) for one in known)) if one is not None]
     return PeerMemory(
         max((one.remembered for one in answers), default=0),
         max((one.recovered_ns for one in answers), default=0),
@@ -63,7 +63,8 @@ async def catch_up(node: LocalNode, marks: DiskMarks) -> None:
             await asyncio.sleep(_RETRY_DELAY_S)
 
 
-async def _ask(node: LocalNode, address: str) -> ProbeResponse | None:
+async def probe(node: LocalNode, address: str) -> ProbeResponse | None:
+    """Probe the node at ``address`` once, and return None if it does not respond as a member of this cluster."""
     try:
         async with asyncio.timeout(_ASK_TIMEOUT_S):
             raw = await node.peers.call(address, "GET", "/cluster/pulse", timeout_s=_ASK_TIMEOUT_S)

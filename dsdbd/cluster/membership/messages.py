@@ -6,6 +6,8 @@ import msgspec
 
 PROTOCOL = 1
 """The version of the node-to-node API. A node cannot join through a member that uses a different version."""
+ADDRESS_TAKEN = "node already exists"
+"""The start of the error message for a joining node whose address is registered to another member."""
 
 
 class Member(msgspec.Struct, frozen=True):
@@ -48,6 +50,7 @@ class JoinRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_
 
     ``meta_http_addr`` is empty for a node without the meta role, and ``data_http_addr`` for a node without the data
     role. ``former_addr`` is the previous address of a member that has moved and still votes under that address.
+    ``replaces_lost_node`` asks the leader to drop the member at ``tcp_addr``; releases before 0.3.0 reject this field.
     """
 
     protocol: int
@@ -57,6 +60,7 @@ class JoinRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_
     meta_http_addr: str
     data_http_addr: str
     former_addr: str = ""
+    replaces_lost_node: bool = False
 
 
 class PrepareResponse(msgspec.Struct, frozen=True):

@@ -8,12 +8,14 @@ remote clients look local, the other nodes copy the file automatically.
 from __future__ import annotations
 
 import ipaddress
+import os
 import re
 import secrets
 import socket
 from typing import TYPE_CHECKING
 
-from dsdbd.config import restrict_access_command, split_address
+from dsdbd.config import is_container_secret, restrict_access_command, split_address
+from dsdbd.config.schema.sections import SECRET_VARIABLE
 from dsdbd.errors import SecretError
 from dsdbd.system.durable_files import write_atomic
 from dsdbd.system.tls.link_security import LinkSecurity, Mode
@@ -45,8 +47,12 @@ def is_loopback(host: str) -> bool:
 
 
 def is_on_loopback(config: Config) -> bool:
-    """Return True if all node-to-node listeners are bound to loopback."""
-    return all(is_loopback(split_address(one)[0]) for one in (config.bind_address, config.meta.http_bind_address))
+    """Return True if all node-to-node listeners are bound to loopback, and none is advertised to other hosts."""
+    bound = [split_address(one)[0] for one in (config.bind_address, config.meta.http_bind_address)]
+    advertised = [
+        split_address(one)[0] for one in (config.advertise_address, config.meta.http_advertise_address) if one
+    ]
+    return all(map(is_loopback, (*bound, *filter(None, advertised))))
 
 
 def link_security(config: Config, secret: bytes) -> LinkSecurity:
@@ -67,7 +73,7 @@ def own_secret_file(config: Config) -> str:
 
     Returns "" if the operator supplies the secret.
     """
-    mine = config.meta.cluster_secret_file is None and is_on_loopback(config)
+    mine = not config.secret_source and is_on_loopback(config)
     return str(config.meta.dir / FILE_NAME) if mine else ""
 
 
@@ -77,19 +83,25 @@ def read_secret(path: Path) -> bytes:
         secret = path.read_bytes().strip()
         mode = path.stat().st_mode
     except OSError as error:
-        raise SecretError(f"cannot read the cluster secret {path}: {error.strerror}. Copy it from a member.") from error
+        raise SecretError(
+            f"cannot read the cluster secret {path}: {error.strerror}. Mount it, or copy it from a member."
+        ) from error
     check_secret(secret, path, mode)
     return secret
 
 
 def check_secret(secret: bytes, path: Path, mode: int) -> None:
     """Raise SecretError if the secret is too short, or if ``mode`` lets every user read its file."""
-    if mode & 0o007:
+    if mode & 0o007 and not is_container_secret(path):
         raise SecretError(
             f"the cluster secret {path} is readable by every user on this host; run: {restrict_access_command(path)}"
         )
+    _check_length(secret, str(path))
+
+
+def _check_length(secret: bytes, source: str) -> None:
     if len(secret) < _MIN_BYTES:
-        raise SecretError(f"the cluster secret {path} is {len(secret)} bytes; it must be at least {_MIN_BYTES}")
+        raise SecretError(f"the cluster secret {source} is {len(secret)} bytes; it must be at least {_MIN_BYTES}")
 
 
 def secret_encoding_warning(configured: Path | None, meta_dir: Path) -> str:
@@ -115,35 +127,33 @@ def secret_encoding_warning(configured: Path | None, meta_dir: Path) -> str:
     )
 
 
-def resolve_secret(
-    *,
-    configured: Path | None,
-    meta_dir: Path,
-    on_loopback: bool,
-    founds: Callable[[], bool],
-    asks_users: bool,
-    cluster_file: Path | None = None,
-) -> bytes:
-    """Return the cluster secret, generating one in ``meta_dir`` if this node bootstraps the cluster.
+def resolve_secret(config: Config, founds: Callable[[], bool]) -> bytes:
+    """Return the cluster secret, generating one in the metadata directory if this node bootstraps the cluster.
 
     A node on loopback without a secret file gets an empty secret, unless it bootstraps a cluster (``founds``) with
-    authentication enabled (``asks_users``). On other addresses, a node that bootstraps or is the only member generates
+    authentication enabled. On other addresses, a node that bootstraps or is the only member generates
     a secret, and any other node must be given one. Raises SecretError.
     """
-    if configured is not None:
-        return read_secret(configured)
+    if config.cluster_secret:
+        secret = os.fsencode(config.cluster_secret).strip()
+        _check_length(secret, f"in {SECRET_VARIABLE}")
+        return secret
+    if config.meta.cluster_secret_file is not None:
+        return read_secret(config.meta.cluster_secret_file)
+    meta_dir, on_loopback = config.meta.dir, is_on_loopback(config)
     own = meta_dir / FILE_NAME
     if own.exists():
         return read_secret(own)
-    if on_loopback and not (asks_users and founds()):
+    if on_loopback and not (config.http.enabled and config.http.auth_enabled and founds()):
         return b""
     if not on_loopback and not founds():
+        cluster_file = None if config.cluster_file is None else config.cluster_file.path
         line = '"secret": "…"' if cluster_file and cluster_file.suffix == ".json" else 'secret = "…"'
         first = f"Add {line} to {cluster_file}, with the same value on every host, or copy" if cluster_file else "Copy"
         raise SecretError(
             f"this node communicates with other nodes over the network but has no cluster secret. {first} "
             f"{FILE_NAME} from the metadata directory of a member to {own} (mode 0600), or set its path in [meta] "
-            "cluster-secret-file."
+            f"cluster-secret-file. In a container, set {SECRET_VARIABLE} or {SECRET_VARIABLE}_FILE on every node."
         )
     secret = secrets.token_hex(32).encode()
     store_secret(meta_dir, secret)

@@ -70,7 +70,7 @@ def current_file_secret(file: ClusterFile) -> str:
 def stale_file_advice(node: LocalNode) -> str:
     """Return advice for a joining node whose secret is rejected; empty if the secret is not from a cluster file."""
     file = node.config.cluster_file
-    if file is None or not file.secret or node.config.meta.cluster_secret_file is not None:
+    if file is None or not file.secret or node.config.secret_source:
         return ""
     return (
         f'if the cluster has renewed its secret, {file.path} is stale: set "secret" in that file to the '
@@ -81,7 +81,7 @@ def stale_file_advice(node: LocalNode) -> str:
 def stale_file_warnings(node: LocalNode) -> list[str]:
     """Return a warning if the cluster file contains a secret that this node does not accept."""
     config, file = node.config, node.config.cluster_file
-    if file is None or config.meta.cluster_secret_file is not None:
+    if file is None or config.secret_source:
         return []
     if current_file_secret(file).encode() in (b"", *node.peers.security.secrets):
         return []

@@ -22,12 +22,12 @@ def rejected_secret(node: LocalNode) -> str:
     peers = node.peers.secret_verdicts.rejecting(leader) if node.is_member else []
     if not peers:
         return ""
-    file = node.config.meta.cluster_secret_file
+    source = node.config.secret_source
     remedy = (
         'run "dsdb node invite" on a member that has the current secret, and restart this node with the flags that '
         "the command prints"
-        if file is None
-        else f"copy the secret of a member to {file}, and restart this node"
+        if not source
+        else f"copy the secret of a member to {source}, and restart this node"
     )
     return (
         f"this node's cluster secret is rejected by {', '.join(peers)}, probably because the secret was renewed "

@@ -159,6 +159,11 @@ class Keyring:
     async def _survey(self) -> StepResponse:
         config, here = self._node.config, self._node.addresses.tcp
         secret_file = config.meta.dir / FILE_NAME
+        if config.cluster_secret:
+            raise MembershipRejected(
+                f"{here} reads the secret from the variable {config.secret_source}, which DSDB cannot change. To "
+                "replace the secret, stop all nodes, change the variable, and start them again"
+            )
         if config.meta.cluster_secret_file is not None:
             raise MembershipRejected(
                 f"{here} reads the secret from {config.meta.cluster_secret_file}, which DSDB does not change. Move "
@@ -178,7 +183,7 @@ class Keyring:
         async with self._stepping:
             if request.step is Step.COPY:
                 # A delayed request must not undo a renewal.
-                if not (node.is_member or self._renewal or node.config.meta.cluster_secret_file):
+                if not (node.is_member or self._renewal or node.config.secret_source):
                     await self._store(request.secrets)
                 return
             self._check_order(request)

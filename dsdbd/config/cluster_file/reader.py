@@ -9,6 +9,7 @@ from typing import Any
 
 import msgspec
 
+from dsdbd.config.advertised_host import bound_host
 from dsdbd.config.cluster_file.document import Document, read_document
 from dsdbd.config.cluster_file.machine import ZONE, Machine, read_machine, settings_of
 from dsdbd.config.line_numbers import KeyPath
@@ -98,6 +99,11 @@ class _Reader:
             self._problem(
                 _HOSTNAME, "hostname: cannot be shared by all hosts; set address under [machines.NAME] instead"
             )
+        for key_path, given in source.given.items():
+            if key_path[2].endswith("advertise-address") and given.value and bound_host(str(given.value)):
+                self._problem(
+                    key_path, f"{key_path[2]}: cannot be shared by all hosts; set it in each host's dsdb.conf"
+                )
         if not source.problems:
             self._check_machines()
 

@@ -70,6 +70,16 @@ class HttpConfig(msgspec.Struct, frozen=True, kw_only=True):
 
     enabled: Annotated[bool, boolean("enabled", True, "Serve the API.")]
     bind_address: Annotated[str, address("bind-address", ":8088", _API_ADDRESS, packaged="127.0.0.1:8088")]
+    advertise_address: Annotated[
+        str,
+        address(
+            "advertise-address",
+            "",
+            "Address at which clients reach the API, as listed by SHOW SERVERS. Empty: derived from bind-address and "
+            "the top-level advertise-address.",
+            optional=True,
+        ),
+    ]
     alias_bind_address: Annotated[
         str,
         address(

@@ -101,20 +101,5 @@ SECTIONS_WITHOUT_EFFECT: dict[str, str] = {
 }
 """The configuration sections that are accepted but ignored entirely, each with the reason."""
 
-VARIABLES_OF_THE_IMAGE = frozenset(
-    [
-        "DB",
-        "ADMIN_USER",
-        "ADMIN_PASSWORD",
-        "USER",
-        "USER_PASSWORD",
-        "READ_USER",
-        "READ_USER_PASSWORD",
-        "WRITE_USER",
-        "WRITE_USER_PASSWORD",
-    ]
-)
-"""The environment variables that the start script of InfluxDB's container image reads, without their prefix."""
-
 RENAMED_SECTIONS: dict[str, str] = {"coordinator": "cluster"}
 """Maps InfluxDB's section names to the corresponding DSDB names."""

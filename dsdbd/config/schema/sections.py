@@ -37,6 +37,7 @@ from dsdbd.config.schema.setting import (
     string,
 )
 
+SECRET_VARIABLE = "DSDB_CLUSTER_SECRET"  # noqa: S105 - the name of a variable
 _LOG_LEVELS = ("debug", "info", "warning", "warn", "error", "critical")
 
 
@@ -127,6 +128,15 @@ class ClusterConfig(msgspec.Struct, frozen=True, kw_only=True):
             "30m",
             "How long a data node may be down before its shards are re-replicated to other nodes. 0s: never.",
             least="0s",
+        ),
+    ]
+    replace_lost_node: Annotated[
+        bool,
+        boolean(
+            "replace-lost-node",
+            False,
+            "If this node starts with empty directories, let it replace the member that is registered at its "
+            "address, provided that other replicas hold all of that member's shards.",
         ),
     ]
     query_timeout_s: Annotated[
@@ -342,6 +352,16 @@ class MetaConfig(msgspec.Struct, frozen=True, kw_only=True):
     ]
     http_bind_address: Annotated[
         str, address("http-bind-address", ":8091", "Address for join requests and for nodes that follow the metadata.")
+    ]
+    http_advertise_address: Annotated[
+        str,
+        address(
+            "http-advertise-address",
+            "",
+            "Address at which other nodes reach http-bind-address. Empty: the top-level advertise-address if it is "
+            "set, otherwise derived from http-bind-address.",
+            optional=True,
+        ),
     ]
     https_enabled: Annotated[bool, boolean("https-enabled", False, "Serve http-bind-address over TLS.")]
     https_certificate: Annotated[Path | None, file("https-certificate", "", PEM)]
@@ -692,6 +712,16 @@ class Config(msgspec.Struct, frozen=True, kw_only=True):
     bind_address: Annotated[
         str, address("bind-address", ":8088", "Node-to-node address. It may be the same as [http] bind-address.")
     ]
+    advertise_address: Annotated[
+        str,
+        address(
+            "advertise-address",
+            "",
+            "Address at which all nodes reach bind-address, if a port mapping or NAT changes it. Empty: derived from "
+            "bind-address and hostname.",
+            optional=True,
+        ),
+    ]
     hostname: Annotated[
         str, host("hostname", "", "Host name that other nodes use to reach this node. Empty: chosen automatically.")
     ]
@@ -736,3 +766,10 @@ class Config(msgspec.Struct, frozen=True, kw_only=True):
     Defaults are omitted.
     """
     warnings: tuple[ConfigWarning, ...] = ()
+    cluster_secret: str = ""
+    """The value of ``SECRET_VARIABLE``. It is not a setting, so that it never appears in a printed configuration."""
+
+    @property
+    def secret_source(self) -> str:
+        """The variable or file in which the operator supplies the cluster secret, or "" if the node stores it."""
+        return SECRET_VARIABLE if self.cluster_secret else str(self.meta.cluster_secret_file or "")

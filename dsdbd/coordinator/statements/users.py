@@ -45,6 +45,8 @@ async def command_of(statement: ast.Statement, context: StatementContext) -> com
                 return None
             # If authentication is required, an unauthenticated client may create only the first administrator.
             first = context.user is None and login_required(context.node)
+            if first and context.node.creates_admin:
+                raise RequestError("this node creates the first administrator from its variables; log in as that user")
             return commands.CreateUser(name, await asyncio.to_thread(hash_password, password), admin, first)
         case ast.SetPassword(name, password):
             _reject_empty_password(password)

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 import msgspec
 import structlog
 
+from dsdbd.config.initial_objects import value_files
 from dsdbd.sql.protocol import FunctionsSource, InstanceLimits, Ready, Setup
 from dsdbd.system.config_discovery import find_service
 from dsdbd.system.control_group import cpu_count
@@ -28,7 +29,7 @@ WORKER_BYTES = 56 << 20
 """The memory usage of an idle worker."""
 _MIN_STATEMENT_BYTES = 32 << 20
 _MIN_BYTES_PER_THREAD = 64 << 20
-_FILE_VARIABLES = (FILE_VARIABLE, "CREDENTIALS_DIRECTORY", "AWS_SHARED_CREDENTIALS_FILE")
+_FILE_VARIABLES = (FILE_VARIABLE, "CREDENTIALS_DIRECTORY", "DSDB_PASSWORD_FILE", "AWS_SHARED_CREDENTIALS_FILE")
 
 
 class WorkerSetups:
@@ -89,6 +90,7 @@ def hidden_paths(config: Config) -> list[Path]:
     These are the configuration files and all paths that they refer to, except ``[sql] functions-file``.
     """
     paths = {*_paths_in(config), *(Path(os.environ[name]) for name in _FILE_VARIABLES if os.environ.get(name))}
+    paths.update(value_files(os.environ))
     if config.source is not None and (service := find_service(config.source, {})):
         paths.add(service.settings_file)
     return sorted(path for path in paths if path != config.sql.functions_file)

@@ -244,7 +244,7 @@ def load_with_conf(tmp_path: Path, text: str) -> Config:
 def test_no_listener_loses_an_explicit_loopback_address(tmp_path: Path) -> None:
     for section in SECTIONS.values():
         for key, setting in section.settings.items():
-            if setting.kind is Kind.ADDRESS:
+            if setting.kind is Kind.ADDRESS and "advertise" not in key:
                 address = f"127.0.0.1{setting.default}"
                 config = load_with_conf(tmp_path, f'{section.title}\n{key} = "{address}"\n')
                 assert getattr(section.entries(config)[0][1], setting.attribute) == address

@@ -8,6 +8,7 @@ import pytest
 
 from dsdbd.model.line_protocol.parser import IS_COMPILED
 from tests.live.daemons import Cluster
+from tests.live.preloaded import run_cli
 
 pytestmark = pytest.mark.slow
 
@@ -16,12 +17,20 @@ TEXT = "compiled reader of line protocol is missing"
 
 def test_daemon_without_compiled_parser_works_and_warns(cluster: Cluster, tmp_path: Path) -> None:
     (tmp_path / "sitecustomize.py").write_text('import sys\nsys.modules["dsdbd.model.line_protocol.compiled"] = None\n')
-    daemon = cluster.add(environ={"PYTHONPATH": str(tmp_path)}).start()
+    daemon = cluster.add(environ={"PYTHONPATH": str(tmp_path), "REQUIRE_COMPILED_MODULES": ""}).start()
     daemon.query("CREATE DATABASE d")
     assert daemon.write('m,t=a v=1.5,s="x" 1\nbad', db="d").status == 400
     assert daemon.rows("SELECT s, v FROM m", db="d", epoch="ns") == [[1, "x", 1.5]]
     assert TEXT in daemon.log
     assert "lineProtocolReader" in str(daemon.query("SHOW DIAGNOSTICS FOR 'runtime'"))
+    health = daemon.get("/health")
+    assert (health.status, health.json["status"]) == (200, "warn")
+    assert [check["name"] for check in health.json["checks"]] == ["compiled"]
+    assert "compiled modules are missing" in run_cli("status", "-host", daemon.address).stdout
+    daemon.stop()
+    daemon.environ["REQUIRE_COMPILED_MODULES"] = "0"
+    daemon.start()
+    assert "compiled" not in daemon.get("/health").body.decode()
 
 
 @pytest.mark.skipif(not IS_COMPILED, reason="the compiled reader is not built")
