@@ -3,8 +3,9 @@ PYTHON ?= python3
 VENV := .venv
 BIN := $(VENV)/bin
 STAMP := $(VENV)/.stamp
+TOOLS := build/tools
 
-.PHONY: help setup run test check fast lint types layers reference soak fault containers bench docs format deb clean
+.PHONY: help setup run test check fast lint types layers reference soak fault containers bench docs format dependencies deb dist distcheck clean
 
 help:            ## list the targets
 	@grep -hE '^[a-z]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 16
@@ -106,6 +107,24 @@ format: setup    ## format the code and apply safe lint fixes
 
 deb: setup       ## build dist/dsdb_VERSION_ARCH.deb
 	packaging/deb/build.sh
+
+$(TOOLS)/.stamp: constraints.txt
+	$(PYTHON) -m venv --clear --without-pip $(TOOLS)
+	$(PYTHON) -m pip --python $(TOOLS)/bin/python install --quiet --constraint constraints.txt auditwheel patchelf uv
+	@touch $@
+
+WITH_TOOLS = PATH="$$PATH:$(CURDIR)/$(TOOLS)/bin"
+# The interpreters to build wheels for, for example PYTHONS="python3.11 python3.15".
+PYTHONS ?= $(PYTHON)
+
+dependencies: $(TOOLS)/.stamp ## test the dependency bounds: make dependencies RESOLUTION=oldest PYTHON=python3.11
+	$(WITH_TOOLS) packaging/dependencies.sh "$(RESOLUTION)" $(PYTHON) $(TESTS)
+
+dist: $(TOOLS)/.stamp ## build the release files and their checksums from the last commit; replaces dist/
+	$(WITH_TOOLS) packaging/dist.sh $(PYTHONS)
+
+distcheck: setup ## install each file in dist/ outside the checkout, then write and query; needs root
+	TEST_PYTHONS="$(PYTHONS)" TEST_DEB="$(wildcard dist/*.deb)" $(BIN)/pytest -v tests/packaging/manual/artifacts.py
 
 clean:
 	rm -rf build dist *.egg-info $(VENV) .mypy_cache .ruff_cache .pytest_cache .cache

@@ -50,6 +50,7 @@ PYTHON_END
     "${pip[@]}" --disable-pip-version-check install --quiet --no-compile --no-warn-script-location \
         --root-user-action=ignore --target "$library" --constraint "$repository/constraints.txt" \
         --requirement "$work/requirements.txt"
+    "$PYTHON" "$repository/packaging/notices.py" "$library" >"$work/THIRD-PARTY-NOTICES"
 }
 
 # Removes the parts of libraries that DSDB never imports: tests, headers, sources, Arrow Flight, and Arrow's file
@@ -76,10 +77,9 @@ copy_program() {
     tar --create --directory="$repository" --exclude=__pycache__ --exclude='*.so' --exclude='*.cpp' \
         README.md pyproject.toml setup.py dsdbd dsdb_cli dsdb_tools | tar --extract --directory="$source"
     # Unlike --no-compile, the variable also applies to the build tools that pip installs.
-    PIP_COMPILE=false "${pip[@]}" --disable-pip-version-check install --quiet --no-compile --no-deps \
-        --no-warn-script-location --root-user-action=ignore --target "$built" "$source"
-    compgen -G "$built/dsdbd/model/line_protocol/compiled.*.so" >/dev/null ||
-        fail "the line protocol parser was not built; it needs a C++ compiler and the headers of $PYTHON (g++, python3-dev)"
+    REQUIRE_COMPILED_MODULES=1 PIP_COMPILE=false "${pip[@]}" --disable-pip-version-check install --quiet \
+        --no-compile --no-deps --no-warn-script-location --root-user-action=ignore --target "$built" "$source" ||
+        fail "DSDB could not be built; it needs a C++ compiler and the headers of $PYTHON (g++, python3-dev)"
     cp -R "$built/dsdbd" "$built/dsdb_cli" "$built/dsdb_tools" "$library"
     # Use hash-based bytecode files, because the package must not depend on the build time.
     "$PYTHON" -m compileall -q -j 0 --invalidation-mode unchecked-hash -s "$stage" "$library"
@@ -150,15 +150,15 @@ copy_service_files() {
 copy_documents() {
     mkdir -p "$doc"
     # Include the pages that the README links to, so that operators have the manual on the host.
-    cp -R "$repository"/{README,CHANGELOG}.md "$repository/docs" "$doc/"
+    cp -R "$repository"/{README,CHANGELOG}.md "$repository/docs" "$work/THIRD-PARTY-NOTICES" "$doc/"
     "$PYTHON" - "$library" >"$doc/copyright" <<'PYTHON_END'
 import email, pathlib, sys
-print("This package contains DSDB and these libraries; their licence texts are in /usr/lib/dsdb/*.dist-info.\n")
+print("This package contains DSDB and these libraries; their licence texts are in THIRD-PARTY-NOTICES.\n")
 for path in sorted(pathlib.Path(sys.argv[1]).glob("*.dist-info/METADATA"), key=str):
     about = email.message_from_string(path.read_text(encoding="utf-8"))
     licence = about["License-Expression"] or (about["License"] or "").strip().partition("\n")[0]
     named = [c.rpartition(" :: ")[2] for c in about.get_all("Classifier", []) if c.startswith("License")]
-    print(f"{about['Name']} {about['Version']}: {licence or ', '.join(named) or 'see its directory'}")
+    print(f"{about['Name']} {about['Version']}: {licence or ', '.join(named) or 'see its licence text'}")
 PYTHON_END
 }
 

@@ -99,6 +99,13 @@ def test_installing_starts_and_enables_nothing(host: Host) -> None:
     assert host.run("cat /etc/dsdb/dsdb.conf") == (REPOSITORY / "etc" / "dsdb.conf.example").read_text()
 
 
+def test_every_bundled_library_has_a_licence_notice(installed: Host) -> None:
+    notices = installed.run("dpkg-deb --fsys-tarfile dist/*.deb | tar -xO ./usr/share/doc/dsdb/THIRD-PARTY-NOTICES")
+    libraries = installed.run("cd /usr/lib/dsdb; ls -d *.dist-info").split()
+    assert [library for library in libraries if f"\n--- {library}/" not in notices] == []
+    assert "Apache Arrow\nCopyright" in notices
+
+
 def test_commands_ignore_the_environment(installed: Host) -> None:
     printed = installed.run(
         "mkdir -p /tmp/wrong/dsdbd; cd /tmp/wrong; echo 'raise SystemExit(9)' >dsdbd/__init__.py\n"
