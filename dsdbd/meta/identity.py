@@ -21,11 +21,10 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 FILE_NAME = "node.json"
-FORMAT = 2
-"""The identity file format for a node that may have format 3 segments. It is otherwise identical to format 1.
-
-Version 0.1.0 would quarantine such segments as corrupt, so this value prevents that version from starting.
-"""
+FORMAT = 3
+"""The newest format of the identity file. All formats have the same fields; see ``format_for``."""
+NEW_SEGMENTS_FORMAT = 2
+"""The identity file format from which a node may write format 3 segments."""
 MOVE_ASIDE = (
     "move its meta, data, wal and hh directories elsewhere (do not delete them: they may hold the only copy of "
     "some data)"
@@ -76,6 +75,15 @@ class Identity(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_def
         ``dsdbd recover`` changes the name, so that nodes with a Raft log from before the recovery are rejected.
         """
         return f"{self.cluster_id}, recovered at {self.recovered_ns}" if self.recovered_ns else self.cluster_id
+
+
+def format_for(feature_level: int) -> int:
+    """Return the identity file format that prevents releases from starting if they would misread the directories.
+
+    From feature level 1, version 0.1.0 would quarantine segments as corrupt. From feature level 3, version 0.2.0 would
+    skip commands in the Raft log.
+    """
+    return FORMAT if feature_level >= 3 else NEW_SEGMENTS_FORMAT if feature_level >= 1 else 1
 
 
 def load_identity(meta_dir: Path) -> Identity | None:

@@ -12,7 +12,7 @@ import structlog
 from dsdbd.cluster.disks.identity import Kind
 from dsdbd.cluster.disks.lost import drop_replicas, hold_older_copy
 from dsdbd.errors import ConfigError, DSDBError, StorageFailed
-from dsdbd.meta.identity import FORMAT as IDENTITY_FORMAT
+from dsdbd.meta.identity import NEW_SEGMENTS_FORMAT
 from dsdbd.storage import Store, StoreSettings
 from dsdbd.storage.segment.format import FIRST_FORMAT, FORMAT
 from dsdbd.system import service_manager
@@ -53,7 +53,7 @@ async def open_store(services: Services) -> None:
 
     def file_format() -> int:
         # Shards are transferred as files, and the first release can read only the first file format.
-        return FIRST_FORMAT if node.identity is None or node.identity.format < IDENTITY_FORMAT else FORMAT
+        return FIRST_FORMAT if node.identity is None or node.identity.format < NEW_SEGMENTS_FORMAT else FORMAT
 
     def damaged(shard_id: int) -> None:
         loop.call_soon_threadsafe(repair.on_damage, shard_id)

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 import msgspec
 import structlog
 
-from dsdbd.meta.identity import FORMAT
+from dsdbd.meta.identity import FORMAT, format_for
 
 if TYPE_CHECKING:
     from dsdbd.cluster.local_node import LocalNode
@@ -18,17 +18,17 @@ _CHECK_EVERY_S = 1.0
 
 
 async def use_new_formats(node: LocalNode) -> None:
-    """Enable the new file formats once no node runs version 0.1.0.
+    """Enable the new file formats once no node runs an earlier release.
 
-    Afterwards, version 0.1.0 refuses to start with this node's directories.
+    Afterwards, that release refuses to start with this node's directories.
     """
     assert node.identity is not None
     while node.identity.format < FORMAT:
-        if node.metadata.state.feature_level >= 1:
+        if (wanted := format_for(node.metadata.state.feature_level)) > node.identity.format:
             try:
-                await node.save_identity(format=FORMAT)
-                node.identity = msgspec.structs.replace(node.identity, format=FORMAT)
-                return
+                await node.save_identity(format=wanted)
+                node.identity = msgspec.structs.replace(node.identity, format=wanted)
+                continue
             except OSError as error:
                 log.warning("node identity cannot be stored, files keep the first format", reason=str(error))
         await asyncio.sleep(_CHECK_EVERY_S)
