@@ -14,6 +14,7 @@ import subprocess
 import sys
 import termios
 import time
+from collections.abc import Sequence
 from pathlib import Path
 
 DEADLINE_S = 15.0
@@ -24,11 +25,18 @@ _CONTROL = re.compile(r"\x1b\[[0-9;?]*[A-Za-z]|\x1b[=>]|[\r\x08]")
 class Terminal:
     """A process on a terminal. ``screen`` is all of its output, without control sequences."""
 
-    def __init__(self, words: list[str], environ: dict[str, str], rows: int = 50, columns: int = 160) -> None:
+    def __init__(
+        self,
+        words: list[str],
+        environ: dict[str, str],
+        rows: int = 50,
+        columns: int = 160,
+        program: Sequence[str] = (sys.executable, "-m", "dsdb_cli.main"),
+    ) -> None:
         self._master, slave = pty.openpty()
         self.resize(rows, columns)
         self.process = subprocess.Popen(
-            [sys.executable, "-m", "dsdb_cli.main", *words],
+            [*program, *words],
             stdin=slave,
             stdout=slave,
             stderr=slave,
