@@ -32,7 +32,7 @@ _DAY_NS: Final = 86_400 * 10**9
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 _TIME = re.compile(
     r"(?P<date>[0-9]{4}-[0-9]{2}-[0-9]{2})"
-    r"(?:(?P<separator>[ T])(?P<clock>[0-9]{2}:[0-9]{2}:[0-9]{2})"
+    r"(?:(?P<separator>[ T])(?P<clock>(?!24)[0-9]{2}:[0-9]{2}:[0-9]{2})"  # newer Python versions accept 24:00:00
     r"(?:\.(?P<fraction>[0-9]{1,9}))?(?P<zone>Z|[+-][0-9]{2}:[0-9]{2})?)?"
 )
 

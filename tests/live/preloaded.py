@@ -13,6 +13,7 @@ from __future__ import annotations
 
 import atexit
 import contextlib
+import ctypes
 import gc
 import importlib
 import itertools
@@ -47,6 +48,7 @@ _ROOT = Path(__file__).parents[2]
 _INTERPRETER_VARIABLES = ("PYTHON", "LD_")
 _MAX_REQUEST_BYTES = 200_000
 _ANSWER_TIMEOUT_S = 60.0
+_SYS_PIDFD_OPEN = 434
 
 
 class ForkedProcess:
@@ -273,10 +275,17 @@ def _serve(control: socket.socket) -> None:
                 return
             for stream in streams:
                 os.close(stream)
-            watch = os.pidfd_open(pid)
+            watch = _pidfd_open(pid)
             children[watch] = (pid, tests)
             selector.register(watch, selectors.EVENT_READ)
             _report(tests, pid)
+
+
+def _pidfd_open(pid: int) -> int:
+    """Like ``os.pidfd_open``, which is missing if Python was built for old kernels, as it is by conda-forge."""
+    descriptor = ctypes.CDLL(None, use_errno=True).syscall(_SYS_PIDFD_OPEN, pid, 0)
+    assert descriptor >= 0, os.strerror(ctypes.get_errno())
+    return descriptor
 
 
 def _report(tests: socket.socket, number: int) -> None:

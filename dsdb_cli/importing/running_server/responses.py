@@ -46,7 +46,9 @@ def documents(
 def _decode_msgpack(document: bytes, on_recoded: Callable[[str], None]) -> Any:
     try:
         return msgspec.msgpack.decode(document)
-    except UnicodeDecodeError:
+    except (UnicodeDecodeError, msgspec.DecodeError) as error:  # the second type since msgspec 0.23
+        if "utf-8" not in str(error).lower():
+            raise
         return lenient_msgpack.decode(document, on_recoded)
 
 

@@ -79,7 +79,7 @@ def _differences(plan: SelectPlan, transform: Transform, table: Table) -> Table:
     values = table.columns["value"].values
     if transform.name == "elapsed":
         unit = transform.arg or 1
-        column = Column(FieldType.INTEGER, np.fix(elapsed_ns / unit).astype(np.int64) if unit > 1 else elapsed_ns)
+        column = Column(FieldType.INTEGER, np.trunc(elapsed_ns / unit).astype(np.int64) if unit > 1 else elapsed_ns)
     elif "difference" in transform.name:
         column = Column(table.columns["value"].type, values[1:] - values[:-1])
     else:

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import importlib.abc
+import importlib.util
 import inspect
 import sys
 import traceback
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from types import FunctionType, ModuleType
+from importlib.machinery import ModuleSpec
+from types import FunctionType
 from typing import TYPE_CHECKING, Any
 
 import duckdb
@@ -67,9 +69,10 @@ def load_functions(versions: Sequence[FunctionsSource]) -> Functions:
 
 
 def _load(source: FunctionsSource) -> tuple[Function, ...]:
-    module = sys.modules[_MODULE] = ModuleType(_MODULE)
+    loader = _Loader(source)
+    module = sys.modules[_MODULE] = importlib.util.module_from_spec(ModuleSpec(_MODULE, loader))
     module.__file__ = source.path
-    _Loader(source).exec_module(module)
+    loader.exec_module(module)
     found = tuple(_functions_in(vars(module)))
     with duckdb.connect(config={"threads": "1"}) as trial:
         add_functions(trial, found)

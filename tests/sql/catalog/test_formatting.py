@@ -70,7 +70,7 @@ def test_iso_timestamps_are_still_read_with_a_java_format(connection: duckdb.Duc
         ("to_char(4, '9S9')", "is not supported"),
         ("to_char(interval '1 day', 'Day')", "not supported for intervals"),
         ("to_char('text', '9')", "add a cast"),
-        ("to_date('2026-02-30', 'YYYY-MM-DD')", "out of range"),
+        ("to_date('2026-02-30', 'YYYY-MM-DD')", "day .* range"),
         ("to_date('2026-07', 'IYYY-IW')", 'pattern "IYYY" is not supported'),
         ("to_timestamp('2026-03-07 15', 'YYYY-MM-DD HH12')", "12-hour clock"),
     ],

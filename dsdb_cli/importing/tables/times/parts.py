@@ -52,8 +52,9 @@ def times_of_parts(parts: Mapping[str, Any]) -> Times:
         month = _by_value(parts["month_name"], _month_number)
     if "quarter" in parts:
         month = 3 * number("quarter") - 2
-    months = (year - 1970).astype("M8[Y]").astype("M8[M]") + (month - 1)
-    days = months.astype("M8[D]") + (number("day_of_year") if "day_of_year" in parts else day) - 1
+    months = (year - 1970).astype("M8[Y]").astype("M8[M]") + (month - 1) * np.timedelta64(1, "M")
+    day_number = number("day_of_year") if "day_of_year" in parts else day
+    days = months.astype("M8[D]") + (day_number - 1) * np.timedelta64(1, "D")
     period = "M8[Y]" if "day_of_year" in parts else "M8[M]"
     is_valid = (month >= 1) & (month <= 12) & (days.astype(period) == months.astype(period))
     is_valid &= (year >= 1678) & (year < 2262)
