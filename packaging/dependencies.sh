@@ -22,10 +22,11 @@ shift 2
 
 # Together, these tests use every dependency. The tests in tests/live start real daemons and clusters.
 [ $# -gt 0 ] || set -- \
-    tests/{cluster,config,http,inputs,model,pgsql,promql,query,sql,system,text} \
-    tests/cli/{importing,shell} tests/storage/{index,scan,segment} \
+    tests/{config,http,inputs,model,pgsql,promql,sql,system,text} tests/cluster/rpc tests/storage/{scan,segment} \
+    tests/query/{output,paging,test_calendar_buckets.py} \
+    tests/cli/{shell,importing/tables,importing/running_server/test_responses.py} \
     tests/live/cluster/test_restarts.py \
-    tests/live/http/test_{bad_input,dialogues,http_1_0,metrics,request_bodies,sql,streamed_responses}.py \
+    tests/live/http/test_{bad_input,dialogues,http_1_0,metrics,request_bodies,sql}.py \
     tests/live/inputs/test_otlp.py tests/live/pgsql/test_protocol.py tests/live/promql/test_api.py
 
 requirements() { # FILE KEY...
@@ -57,6 +58,7 @@ uv venv --quiet --python "$python" "$VIRTUAL_ENV"
 } | install_resolved --requirement -
 # The test tools must not change the versions under test.
 uv pip freeze >versions.txt
+grep -E '^(hypothesis|pytest)' constraints.txt >>versions.txt
 requirements pyproject.toml project optional-dependencies dev |
     uv pip install --quiet --constraint versions.txt --requirement -
 REQUIRE_COMPILED_MODULES=1 DEB_BUILD_OPTIONS=noopt uv pip install --no-deps --no-build-isolation --editable .
