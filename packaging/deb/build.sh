@@ -147,6 +147,16 @@ copy_service_files() {
     install -D -m 0644 -t "$stage/usr/share/dsdb/grafana" "$from"/grafana/*.json
 }
 
+copy_help_files() {
+    local from=$repository/packaging share=$stage/usr/share
+    install -D -m 0644 "$from/completions/dsdb.bash" "$share/bash-completion/completions/dsdb"
+    ln -s dsdb "$share/bash-completion/completions/dsdbd"
+    install -D -m 0644 "$from/completions/_dsdb" "$share/zsh/vendor-completions/_dsdb"
+    install -D -m 0644 "$from/man/dsdb.1" "$share/man/man1/dsdb.1"
+    install -D -m 0644 "$from/man/dsdbd.8" "$share/man/man8/dsdbd.8"
+    gzip -9 --no-name --recursive "$share/man"
+}
+
 copy_documents() {
     mkdir -p "$doc"
     # Include the pages that the README links to, so that operators have the manual on the host.
@@ -186,6 +196,7 @@ prune_libraries
 copy_program
 check_bundle
 copy_service_files
+copy_help_files
 copy_documents
 write_control
 # File modes and timestamps must not depend on the build user or the build time.

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gzip
 import re
 import subprocess
 import tarfile
@@ -66,9 +67,32 @@ def test_package_contains_only_runtime_files(members: dict[str, tarfile.TarInfo]
     assert "/usr/share/dsdb/grafana/cluster.json" in members
 
 
-def test_no_file_contains_build_path(built_deb: Path, tmp_path: Path) -> None:
-    run("dpkg-deb", "--extract", built_deb, tmp_path)
-    found = run("grep", "-rlF", str(REPOSITORY), tmp_path, check=False)
+@pytest.fixture(scope="module")
+def extracted(built_deb: Path, tmp_path_factory: pytest.TempPathFactory) -> Path:
+    directory = tmp_path_factory.mktemp("extracted")
+    run("dpkg-deb", "--extract", built_deb, directory)
+    return directory
+
+
+def test_every_bundled_library_has_a_licence_notice(extracted: Path) -> None:
+    notices = (extracted / "usr/share/doc/dsdb/THIRD-PARTY-NOTICES").read_text()
+    libraries = [path.name for path in extracted.glob("usr/lib/dsdb/*.dist-info")]
+    assert libraries
+    assert [library for library in libraries if f"\n--- {library}/" not in notices] == []
+    assert "Apache Arrow\nCopyright" in notices
+
+
+@pytest.mark.parametrize(("command", "section"), [("dsdb", 1), ("dsdbd", 8)])
+def test_command_has_completions_and_a_man_page(extracted: Path, command: str, section: int) -> None:
+    share = extracted / "usr/share"
+    page = gzip.decompress((share / f"man/man{section}/{command}.{section}.gz").read_bytes()).decode()
+    assert re.search(rf'^\.TH "?{command}\b', page, re.IGNORECASE | re.MULTILINE)
+    assert " -F " in run("bash", "-c", f". {share}/bash-completion/completions/{command}; complete -p {command}").stdout
+    assert re.match(rf"#compdef.* {command}\b", (share / "zsh/vendor-completions/_dsdb").read_text())
+
+
+def test_no_file_contains_build_path(extracted: Path) -> None:
+    found = run("grep", "-rlF", str(REPOSITORY), extracted, check=False)
     assert (found.returncode, found.stdout) == (1, "")
 
 
@@ -97,13 +121,6 @@ def test_installing_starts_and_enables_nothing(host: Host) -> None:
     assert host.run(f"stat -c '%a %U:%G' {' '.join(modes)}").splitlines() == list(modes.values())
     assert host.run("readlink /var/log/dsdb/dsdbd.log") == "dsdb.log\n"
     assert host.run("cat /etc/dsdb/dsdb.conf") == (REPOSITORY / "etc" / "dsdb.conf.example").read_text()
-
-
-def test_every_bundled_library_has_a_licence_notice(installed: Host) -> None:
-    notices = installed.run("dpkg-deb --fsys-tarfile dist/*.deb | tar -xO ./usr/share/doc/dsdb/THIRD-PARTY-NOTICES")
-    libraries = installed.run("cd /usr/lib/dsdb; ls -d *.dist-info").split()
-    assert [library for library in libraries if f"\n--- {library}/" not in notices] == []
-    assert "Apache Arrow\nCopyright" in notices
 
 
 def test_commands_ignore_the_environment(installed: Host) -> None:
