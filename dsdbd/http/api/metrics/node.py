@@ -19,10 +19,13 @@ if TYPE_CHECKING:
 
 _TASKS = {
     "cq": "continuous_queries",
+    "downsampling": "downsampling",
     "dropped": "dropped_cleanup",
+    "removals": "removals",
     "replication": "replication_factor",
     "retention": "retention",
     "shardPrecreation": "shard_precreation",
+    "votes": "votes",
 }
 """Maps each service that runs only on the leader to its value of the ``task`` label."""
 
