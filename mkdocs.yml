@@ -41,6 +41,8 @@ nav:
           - guides/spark.md
           - guides/slow-queries.md
       - Run a cluster:
+          - guides/containers.md
+          - guides/kubernetes.md
           - guides/sizing.md
           - guides/retention.md
           - guides/downsampling.md
@@ -78,6 +80,7 @@ nav:
       - development/README.md
       - development/architecture.md
       - development/fault-campaign.md
+      - development/release.md
       - Decision records:
           - adr/README.md
           - adr/0001-one-listener-per-address.md

@@ -57,3 +57,10 @@ def test_first_administrator_is_created_in_web_ui(cluster: Cluster, page: Page) 
     page.write("annword")
     page.press("Enter")
     page.wait_text("Your user may not create databases.")
+
+
+def test_missing_compiled_modules_are_shown(cluster: Cluster, page: Page, tmp_path) -> None:
+    (tmp_path / "sitecustomize.py").write_text('import sys\nsys.modules["dsdbd.promql.compiled"] = None\n')
+    node = cluster.add(environ={"PYTHONPATH": str(tmp_path), "REQUIRE_COMPILED_MODULES": ""}).start()
+    page.open(node.url("/"))
+    page.wait_text("compiled modules are missing")
