@@ -30,6 +30,7 @@ from dsdb_cli.commands.demo_plan import (
 from dsdb_cli.dispatch import find_daemon
 from dsdb_cli.errors import ShellError, UsageError
 from dsdb_cli.flags import Kind, parse_flags
+from dsdb_cli.scratch import scratch_directory
 from dsdb_cli.server.client import Client
 from dsdb_cli.server.endpoint import Endpoint
 
@@ -74,7 +75,7 @@ def run_demo(args: Sequence[str]) -> int:
     ports = plan_ports(count, base_port, _is_free, _free_port)
     keep = parsed.switch("keep")
     with _count_signals() as signals:
-        directory = Path(tempfile.mkdtemp(prefix="dsdb-demo-"))
+        directory = Path(tempfile.mkdtemp(dir=scratch_directory(), prefix="dsdb-demo-"))
         plans = [
             NodePlan(number, port, meta_port, directory / f"node{number}")
             for number, (port, meta_port) in enumerate(ports, 1)

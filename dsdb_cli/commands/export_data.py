@@ -22,7 +22,6 @@ from dsdb_cli.flags import Kind, Parsed, Value, parse_flags
 from dsdb_cli.importing.options import parse_time_flag
 from dsdb_cli.importing.report import Report
 from dsdb_cli.output.table import counted
-from dsdb_cli.server.client import Client
 from dsdb_cli.server.connect import open_client
 from dsdb_cli.server.options import SERVER_FLAGS, ServerOptions, server_options
 from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
@@ -134,7 +133,7 @@ def run_export(args: Sequence[str], environ: Mapping[str, str]) -> int:
     try:
         with _target(options) as target:
             catalog = read_catalog(client, options.database, options.policy, stale)
-            exporter = Exporter(lambda: Client(client.endpoint, client.credentials), target, report, stale)
+            exporter = Exporter(client.copy, target, report, stale)
             points = exporter.export(catalog, options.whole)
     finally:
         client.close()

@@ -5,9 +5,11 @@ from __future__ import annotations
 import sys
 import time
 from collections.abc import Callable, Collection, Mapping, Sequence
+from dataclasses import replace
 from typing import Any
 
 from dsdb_cli.commands.node_losses import LOSS_COMMANDS
+from dsdb_cli.commands.node_names import resolve_node
 from dsdb_cli.commands.node_options import NodeOptions, parse_node
 from dsdb_cli.errors import BadResponse, ConnectionFailed, RequestRejected, ShellError
 from dsdb_cli.output import exact_json
@@ -21,28 +23,30 @@ Post = Callable[[str], Any]
 USAGE = """\
 Usage of dsdb node:
   dsdb node list                    list the nodes with their shard counts, sizes and pending transfers
-  dsdb node add <id>                rebalance shards onto a node that has joined
-  dsdb node drain <id>              move all shards off a node; the node remains a member
-  dsdb node cancel <id>             cancel a drain or an add; the node keeps its current shards
-  dsdb node remove <id>             drain a node and remove it from the cluster
+  dsdb node add <node>              rebalance shards onto a node that has joined
+  dsdb node drain <node>            move all shards off a node; the node remains a member
+  dsdb node cancel <node>           cancel a drain or an add; the node keeps its current shards
+  dsdb node remove <node>           drain a node and remove it from the cluster
   dsdb node replace <old> <new>     move the shards of <old>, whether it is up or down, to <new> and remove <old>
   dsdb node rebalance               even out the shards across nodes, and spread replicas across zones
-  dsdb node pause <id> -for 4h      pause a node for maintenance; its shards are not re-replicated while it is down
-  dsdb node resume <id>             end a pause early
+  dsdb node pause <node> -for 4h    pause a node for maintenance; its shards are not re-replicated while it is down
+  dsdb node resume <node>           end a pause early
   dsdb node invite                  print a command that joins a new node; it is valid once, for one hour
   dsdb node renew-secret            rotate the cluster secret on all nodes without downtime
-  dsdb node acknowledge-loss <id>   clear a node's warning about lost points
-  dsdb node set-aside <id>          move a node's shards that are not in the recovered metadata to .set-aside
+  dsdb node acknowledge-loss <node>
+                                    clear a node's warning about lost points
+  dsdb node set-aside <node>        move a node's shards that are not in the recovered metadata to .set-aside
 
-Flags, before or after the IDs:
+Flags, before or after the nodes:
   -dry-run                          print the planned moves and their estimated duration; change nothing
   -detach                           start the operation and do not wait for it to finish
   -for <duration>                   duration of a pause, such as 30m or 4h (default 1h)
   -format 'text|json'               output format of list and -dry-run (default text)
   -host, -port, -username, -password, -ssl, -unsafeSsl    connection flags, as for the shell
 
-An <id> is a data node ID or a meta node ID from SHOW SERVERS or dsdb node list. Writes and queries continue while
-shards move. To resume an interrupted command, rerun it.
+A <node> is an ID or a name from dsdb node list: host:port, the host name, or its first label, such as db2 for
+db2.example.com. A name must match exactly one node.
+Writes and queries continue while shards move. To resume an interrupted command, rerun it.
 Exit status: 0 success, 1 rejected or failed, 2 invalid command line or server unreachable.
 """
 TIMEOUT_S = 60.0
@@ -117,15 +121,24 @@ def run_node(args: Sequence[str], environ: Mapping[str, str]) -> int:
             return _list(client, options)
         if options.command in SECRET_COMMANDS:
             return SECRET_COMMANDS[options.command](
-                lambda path: _require_document(client, *client.post_document(path, {}, TIMEOUT_S))
+                lambda path: _require_document(client, *client.post_document(path, {}, TIMEOUT_S, repeatable=False))
             )
+        node, to = _node_ids(client, options.node, options.to)
         if options.command in LOSS_COMMANDS:
-            posted = client.post_document(f"/cluster/{options.command}", {"node": options.node}, TIMEOUT_S)
-            print(LOSS_COMMANDS[options.command](options.node, shown_document(_require_document(client, *posted))))
+            posted = client.post_document(f"/cluster/{options.command}", {"node": node}, TIMEOUT_S, repeatable=False)
+            print(LOSS_COMMANDS[options.command](node, shown_document(_require_document(client, *posted))))
             return 0
-        return PlacementChange(client, options, _progress_printer()).run()
+        return PlacementChange(client, replace(options, node=node, to=to), _progress_printer()).run()
     finally:
         client.close()
+
+
+def _node_ids(client: Client, *given: int | str) -> list[int]:
+    """Return the IDs of nodes that were given by ID or by name. Raises ShellError."""
+    nodes = []
+    if any(isinstance(node, str) for node in given):
+        nodes = _require_document(client, *client.get_document("/cluster/nodes", TIMEOUT_S))["nodes"]
+    return [resolve_node(node, nodes) if isinstance(node, str) else node for node in given]
 
 
 def _progress_printer() -> Callable[[str], None]:

@@ -27,17 +27,17 @@ NODE_COMMANDS = {
     "set-aside": 1,
 }
 """The number of node IDs that each `dsdb node` command takes."""
-_ID_COUNTS = ("no node IDs", "one node ID", "two node IDs (old and new)")
+_ID_COUNTS = ("no node IDs", "one node ID or name", "two node IDs or names (old and new)")
 
 
 @dataclass(frozen=True, slots=True)
 class NodeOptions:
-    """The options of `dsdb node`. A node ID is 0 if the subcommand does not use it."""
+    """The options of `dsdb node`. A node is an ID or a name, and is 0 if the subcommand does not use it."""
 
     server: ServerOptions
     command: str
-    node: int
-    to: int
+    node: int | str
+    to: int | str
     dry_run: bool
     detach: bool
     duration: str
@@ -65,17 +65,17 @@ def parse_node(args: Sequence[str], environ: Mapping[str, str]) -> NodeOptions:
     if not show_help and command not in NODE_COMMANDS:
         wrong = f'unknown command "{command}" for dsdb node' if command else "dsdb node needs a command"
         raise UsageError(f"{wrong}: expected one of {', '.join(NODE_COMMANDS)}")
-    numbers = [] if show_help else [_node_id(text) for text in texts]
-    if not show_help and len(numbers) != NODE_COMMANDS[command]:
+    nodes = [] if show_help else [_id_or_name(text) for text in texts]
+    if not show_help and len(nodes) != NODE_COMMANDS[command]:
         raise UsageError(
-            f"dsdb node {command} takes {_ID_COUNTS[NODE_COMMANDS[command]]}, but got {len(numbers) or 'none'}"
+            f"dsdb node {command} takes {_ID_COUNTS[NODE_COMMANDS[command]]}, but got {len(nodes) or 'none'}"
         )
     if "for" in values and command != "pause":
         raise UsageError(f"-for applies only to dsdb node pause, not to {command}")
     if "dry-run" in values and command in LOSS_COMMANDS:
         raise UsageError(f"dsdb node {command} does not support -dry-run")
     output_format = text_or_json(parsed, "node")
-    node, to = (*numbers, 0, 0)[:2]
+    node, to = (*nodes, 0, 0)[:2]
     return NodeOptions(
         server_options(parsed, environ),
         command,
@@ -89,7 +89,9 @@ def parse_node(args: Sequence[str], environ: Mapping[str, str]) -> NodeOptions:
     )
 
 
-def _node_id(text: str) -> int:
-    if not text.isdecimal() or not 0 < int(text) < 1 << 63:
+def _id_or_name(text: str) -> int | str:
+    if text and not text.isdecimal():
+        return text
+    if not text or not 0 < int(text) < 1 << 63:
         raise UsageError(f"\"{text}\" is not a valid node ID: run 'dsdb node list' to see the IDs")
     return int(text)

@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 import re
+import sys
 from typing import Any
 
+from dsdb_cli.errors import ShellError
 from dsdb_cli.importing.source import InputProblem, Note
 from dsdb_cli.server.client import Client
 from dsdb_cli.server.retry import retry
 from dsdb_cli.shell.command_parser import quote_identifier
 from dsdb_cli.shell.history import holds_secret
+from dsdb_cli.terminal import shown_lines
 
 _NAME = r'("(?:\\.|[^"\\])+"|[^\s";]+)'
 _WITH_POLICY = re.compile(
@@ -82,7 +85,11 @@ def alter_shard_duration(database: str, policy: str, duration: str) -> str:
 
 def run(client: Client, statement: str) -> str:
     """Run an idempotent statement with retries. Return the error message, or an empty string on success."""
-    return retry(lambda: client.query(statement)).first_error() or ""
+
+    def report(error: ShellError) -> None:
+        print(shown_lines(f"{error.message.splitlines()[0]}; retrying: {without_password(statement)}"), file=sys.stderr)
+
+    return retry(lambda: client.query(statement), report).first_error() or ""
 
 
 def _with_replication(client: Client, statement: str) -> str:

@@ -36,15 +36,22 @@ def import_source(client: Client, location: str, options: SourceOptions, copy: C
     Raises ShellError if the import fails before anything is written.
     """
     name = shown_location(location)
-    if name.rstrip("/") == client.endpoint.url:
+    if name.rstrip("/") in (endpoint.url for endpoint in client.endpoints):
         raise UsageError(
             f"{name} is the destination cluster itself: use -host to specify the cluster that receives the points"
         )
-    saved = SavedPosition(Path(_POSITIONS_DIRECTORY).expanduser(), _key(client, name, options))
+    saved = SavedPosition(_positions_directory(), _key(client, name, options))
     start = saved.load()
     source = open_source(location, replace(options, now_ns=start.started_ns))
     with Ledger() as ledger:
         return _Run(client, name, source, saved, ledger).run(start, copy)
+
+
+def _positions_directory() -> Path:
+    try:
+        return Path(_POSITIONS_DIRECTORY).expanduser()
+    except RuntimeError:  # the user has no home directory, so the position cannot be saved
+        return Path("/nonexistent", Path(_POSITIONS_DIRECTORY).name)
 
 
 class _Run:
@@ -175,7 +182,7 @@ def _key(client: Client, location: str, options: SourceOptions) -> tuple[str, ..
                 status = file.stat()
                 version.update(f"{file.name!r} {status.st_size} {status.st_mtime_ns}".encode())
     return (
-        client.endpoint.url,
+        ",".join(sorted(endpoint.url for endpoint in client.endpoints)),
         location,
         version.hexdigest(),
         options.database,

@@ -6,6 +6,7 @@ directory because the source may be a server or a read-only location. It is dele
 
 from __future__ import annotations
 
+import contextlib
 import hashlib
 import json
 import time
@@ -81,5 +82,6 @@ class SavedPosition:
         return True
 
     def clear(self) -> None:
-        """Delete the checkpoint file."""
-        self.path.unlink(missing_ok=True)
+        """Delete the checkpoint file, unless its directory is read-only or inaccessible."""
+        with contextlib.suppress(OSError):
+            self.path.unlink()

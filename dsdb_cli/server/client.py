@@ -5,6 +5,7 @@ from __future__ import annotations
 import base64
 import http.client
 import json
+import re
 import select
 import socket
 import ssl
@@ -25,9 +26,11 @@ PING_TIMEOUT_S = 5.0
 WRITE_TIMEOUT_S = 60.0
 """The timeout for a write request. It is longer than any of the server's own write timeouts."""
 
-_READ_BYTES = 1 << 16
+READ_BYTES = 1 << 16
 _SHOWN_CHARS = 200
 _FORM_HEADERS = {"Content-Type": "application/x-www-form-urlencoded"}
+_UNKNOWN_OUTCOME = "The request may have been executed: check its effect before you repeat it."
+_READ_ONLY = re.compile(r"\s*(?:\Z|(?:select|show|explain|with)\b)", re.IGNORECASE)
 _LOGIN_HINT = (
     "Provide a user name and password with -username and -password, or in DSDB_USERNAME and "
     'DSDB_PASSWORD. In the interactive shell, you can also use "auth".'
@@ -60,7 +63,7 @@ class Client:
 
     Every method raises ConnectionFailed if the server is unreachable, and BadResponse if the peer is not a DSDB or
     InfluxDB 1.x server. The client reconnects if the server has closed an idle connection, but never sends a write
-    twice.
+    or a modifying statement twice.
     """
 
     def __init__(self, endpoint: Endpoint, credentials: Credentials = Credentials()) -> None:
@@ -68,15 +71,24 @@ class Client:
         self.credentials = credentials
         self._connection: http.client.HTTPConnection | None = None
 
+    @property
+    def endpoints(self) -> tuple[Endpoint, ...]:
+        """All servers that the client may use."""
+        return (self.endpoint,)
+
+    def copy(self, credentials: Credentials | None = None) -> Client:
+        """Return a client for the same server with a separate connection."""
+        return Client(self.endpoint, credentials or self.credentials)
+
     def close(self) -> None:
         """Close the connection. The next request opens a new connection."""
         if self._connection is not None:
             self._connection.close()
             self._connection = None
 
-    def ping(self) -> str:
+    def ping(self, timeout_s: float = PING_TIMEOUT_S) -> str:
         """Ping the server without authentication and return its version."""
-        http_response = self.open("GET", "/ping", timeout_s=PING_TIMEOUT_S)
+        http_response = self.open("GET", "/ping", timeout_s=timeout_s)
         body = self._body(http_response)
         # Detect a server that requires HTTPS. Servers and proxies word that error in many ways, or redirect the client
         # to the https URL.
@@ -119,7 +131,9 @@ class Client:
             parameters["chunk_size"] = str(chunk_size) if chunk_size > 0 else ""
         target = "/query?" + _form(parameters)
         body = _form({"q": text}).encode()
-        http_response = self.open("POST", target.rstrip("?"), body, _FORM_HEADERS, timeout_s)
+        http_response = self.open(
+            "POST", target.rstrip("?"), body, _FORM_HEADERS, timeout_s, repeatable=is_read_only(text)
+        )
         response = self._documents(http_response)
         if http_response.status == 401:
             response.hint = _LOGIN_HINT
@@ -131,7 +145,9 @@ class Client:
     def sql(self, text: str, *, database: str = "", epoch: str | None = None) -> Response:
         """Run a SQL statement and return the response, which includes any server error. See ``query`` for ``epoch``."""
         body = json.dumps({"q": text, "db": database, "epoch": epoch or ""}).encode()
-        http_response = self.open("POST", "/sql", body, {"Content-Type": "application/json"}, None)
+        http_response = self.open(
+            "POST", "/sql", body, {"Content-Type": "application/json"}, repeatable=is_read_only(text)
+        )
         status, document = self._document(http_response)
         if not isinstance(document, Mapping):
             raise BadResponse(
@@ -174,7 +190,9 @@ class Client:
         """Write line protocol. Raises RequestRejected unless the server accepts all lines."""
         parameters = {"db": database, "rp": retention_policy, "precision": precision, "consistency": consistency}
         target = "/write?" + _form(parameters)
-        http_response = self.open("POST", target, body, {"Content-Type": "text/plain; charset=utf-8"}, WRITE_TIMEOUT_S)
+        headers = {"Content-Type": "text/plain; charset=utf-8"}
+        # If a write were resent, points without timestamps would be stored twice.
+        http_response = self.open("POST", target, body, headers, WRITE_TIMEOUT_S, repeatable=False)
         text = self._text(http_response)
         if http_response.status // 100 != 2:
             raise RequestRejected(
@@ -185,10 +203,12 @@ class Client:
         """Send a GET request and return the status and the JSON body, or None as the body if it is not JSON."""
         return self._document(self.open("GET", path, timeout_s=timeout_s))
 
-    def post_document(self, path: str, value: Any, timeout_s: float | None) -> tuple[int, Any]:
-        """POST ``value`` as JSON and return the status and the JSON body. The request must be idempotent."""
+    def post_document(
+        self, path: str, value: Any, timeout_s: float | None, *, repeatable: bool = True
+    ) -> tuple[int, Any]:
+        """POST ``value`` as JSON and return the status and the JSON body. See ``open`` for ``repeatable``."""
         body, headers = json.dumps(value).encode(), {"Content-Type": "application/json"}
-        return self._document(self.open("POST", path, body, headers, timeout_s))
+        return self._document(self.open("POST", path, body, headers, timeout_s, repeatable=repeatable))
 
     def _document(self, http_response: http.client.HTTPResponse) -> tuple[int, Any]:
         try:
@@ -219,50 +239,58 @@ class Client:
         body: bytes | None = None,
         headers: Mapping[str, str] | None = None,
         timeout_s: float | None = None,
+        *,
+        repeatable: bool = True,
     ) -> http.client.HTTPResponse:
-        """Send a request and return the response, whatever its status. Read the body with ``pieces``."""
+        """Send a request and return the response, whatever its status. Read the body with ``pieces``.
+
+        A request that is not ``repeatable`` is never sent twice.
+        """
+        reused = self._is_connected()
+        try:
+            return self._request(method, target, body, headers, timeout_s, repeatable=repeatable)
+        except ConnectionFailed as error:
+            # The server may have closed an idle connection just as the request was sent.
+            if not (reused and repeatable and isinstance(error.__cause__, ConnectionResetError | BrokenPipeError)):
+                raise
+        return self._request(method, target, body, headers, timeout_s, repeatable=repeatable)
+
+    def _request(
+        self,
+        method: str,
+        target: str,
+        body: bytes | None,
+        headers: Mapping[str, str] | None,
+        timeout_s: float | None,
+        *,
+        repeatable: bool,
+    ) -> http.client.HTTPResponse:
+        """Send a request once."""
         all_headers = {"User-Agent": f"dsdb/{VERSION}", "Accept-Encoding": "gzip", "Accept": "application/json"}
         if target != "/ping":
             all_headers |= self.credentials.header()
         all_headers |= headers or {}
         try:
-            reused = self._connection is not None
-            try:
-                return self._send(method, target, body, all_headers, timeout_s)
-            except (http.client.RemoteDisconnected, ConnectionResetError, BrokenPipeError):
-                # The server may have closed an idle connection just as the request was sent. It may also have received
-                # the request, so writes are not resent: points without timestamps would be stored twice.
-                if not reused or target.startswith("/write"):
-                    raise
+            if self._connection is None or not self._is_connected():
                 self.close()
-                return self._send(method, target, body, all_headers, timeout_s)
+                self._connection = self._connect()
+            self._connection.sock.settimeout(timeout_s)
+            self._connection.request(method, target, body, all_headers)
+            return self._connection.getresponse()
         except (OSError, UnicodeError, http.client.HTTPException) as error:
+            was_sent = self._connection is not None
             self.close()
-            raise _connection_failed(self.endpoint, error) from error
+            remedy = _UNKNOWN_OUTCOME if was_sent and not repeatable else _remedy(error)
+            raise ConnectionFailed(f"Failed to connect to {self.endpoint.url}: {_reason(error)}\n{remedy}") from error
         except KeyboardInterrupt:
             # Otherwise the response to this request would be read as the response to the next request.
             self.close()
             raise
 
-    def _send(
-        self, method: str, target: str, body: bytes | None, headers: Mapping[str, str], timeout_s: float | None
-    ) -> http.client.HTTPResponse:
-        connection = self._open_connection()
-        if connection.sock is not None:
-            connection.sock.settimeout(timeout_s)
-        connection.request(method, target, body, dict(headers))
-        return connection.getresponse()
-
-    def _open_connection(self) -> http.client.HTTPConnection:
+    def _is_connected(self) -> bool:
+        # An idle connection has nothing to read unless the server closed it.
         connection = self._connection
-        if connection is not None and (connection.sock is None or _readable(connection.sock)):
-            # An idle connection has nothing to read unless the server closed it.
-            self.close()
-            connection = None
-        if connection is None:
-            connection = self._connect()
-            self._connection = connection
-        return connection
+        return connection is not None and connection.sock is not None and not _readable(connection.sock)
 
     def _connect(self) -> http.client.HTTPConnection:
         endpoint = self.endpoint
@@ -293,7 +321,7 @@ class Client:
     def _body(self, http_response: http.client.HTTPResponse) -> bytes:
         return b"".join(self.pieces(http_response))
 
-    def pieces(self, http_response: http.client.HTTPResponse, size_bytes: int = _READ_BYTES) -> Iterator[bytes]:
+    def pieces(self, http_response: http.client.HTTPResponse, size_bytes: int = READ_BYTES) -> Iterator[bytes]:
         """Yield the decompressed response body in chunks. The connection is closed unless the body is fully read."""
         try:
             yield from _decoded(http_response, size_bytes)
@@ -318,6 +346,11 @@ class _SocketConnection(http.client.HTTPConnection):
         self.sock = socket.socket(socket.AF_UNIX)
         self.sock.settimeout(self.timeout)
         self.sock.connect(self.host)
+
+
+def is_read_only(statements: str) -> bool:
+    """Return True if the statements certainly change nothing. Strings and comments can only cause a false negative."""
+    return "into" not in statements.lower() and all(_READ_ONLY.match(part) for part in statements.split(";"))
 
 
 def _form(parameters: Mapping[str, str]) -> str:
@@ -355,10 +388,6 @@ def _seconds(text: str | None) -> float | None:
         return max(0.0, float(text)) if text is not None else None
     except ValueError:
         return None
-
-
-def _connection_failed(endpoint: Endpoint, error: Exception) -> ConnectionFailed:
-    return ConnectionFailed(f"Failed to connect to {endpoint.url}: {_reason(error)}\n{_remedy(error)}")
 
 
 def _remedy(error: Exception) -> str:

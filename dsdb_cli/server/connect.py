@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import os
 import sys
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
 from dsdb_cli.errors import BadResponse, ConnectionFailed, NeedsTls, ShellError
 from dsdb_cli.server.client import Client, Credentials
-from dsdb_cli.server.endpoint import DEFAULT_PORT, FALLBACK_PORT, Endpoint
+from dsdb_cli.server.endpoint import DEFAULT_PORT, FALLBACK_PORT, Address, Endpoint
 from dsdb_cli.server.options import ServerOptions
 
 _START_SERVER_HINT = "To start a server, use 'dsdb run' or 'dsdbd'; plain 'dsdb' is the shell."
@@ -26,7 +26,12 @@ def open_client(server: ServerOptions, *, hint: bool = False) -> tuple[Client, s
         credentials = Credentials(credentials.username, prompt_user("password: ", True))
     try:
         return connect(
-            server.host, server.port, use_ssl=server.use_ssl, unsafe_ssl=server.unsafe_ssl, credentials=credentials
+            server.host,
+            server.port,
+            use_ssl=server.use_ssl,
+            unsafe_ssl=server.unsafe_ssl,
+            credentials=credentials,
+            other_hosts=server.other_hosts,
         )
     except (ConnectionFailed, BadResponse) as error:
         if hint and not (sys.stdin.isatty() and sys.stdout.isatty()):
@@ -45,13 +50,30 @@ def prompt_user(prompt: str, hidden: bool) -> str:
 
 
 def connect(
-    host: str, port: int | None, *, use_ssl: bool, unsafe_ssl: bool, credentials: Credentials
+    host: str,
+    port: int | None,
+    *,
+    use_ssl: bool,
+    unsafe_ssl: bool,
+    credentials: Credentials,
+    other_hosts: Sequence[Address] = (),
 ) -> tuple[Client, str]:
     """Return a client for a server that responds to a ping, and the server's version.
 
     Without a port, the default port is tried first and then InfluxDB's port. For localhost, the local node's configured
     address is also tried. Raises ConnectionFailed or BadResponse if no server responds.
+
+    With ``other_hosts``, the client fails over between the hosts, and only the default port is assumed.
     """
+    if other_hosts:
+        # These modules are imported here to keep startup fast.
+        from dsdb_cli.server.failover import FailoverClient
+        from dsdb_cli.server.hosts import Hosts
+
+        addresses = ((host, port), *other_hosts)
+        hosts = Hosts([Endpoint(name, number or DEFAULT_PORT, use_ssl, unsafe_ssl) for name, number in addresses])
+        version = hosts.choose_first(credentials).version
+        return FailoverClient(hosts, credentials), version
     failures: dict[Endpoint, ConnectionFailed | BadResponse] = {}
     reported: Endpoint | None = None
     for endpoint, is_configured in _candidates(Endpoint(host, port or DEFAULT_PORT, use_ssl, unsafe_ssl), port):

@@ -7,6 +7,8 @@ from dataclasses import dataclass
 DEFAULT_PORT = 8088
 FALLBACK_PORT = 8086
 """The default port of InfluxDB 1.x."""
+Address = tuple[str, int | None]
+"""A host, and its port if one was given."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,7 +38,23 @@ class Endpoint:
         return f"{'https' if self.use_ssl else 'http'}://{self.address}"
 
 
-def split_address(text: str) -> tuple[str, int | None]:
+def split_hosts(text: str) -> tuple[list[Address], bool]:
+    """Return the addresses in a comma-separated list, and whether any is an https URL. Raises ValueError."""
+    entries = [text] if text.startswith("/") else [entry.strip() for entry in text.split(",")]
+    if len(entries) > 1 and not all(entries):
+        raise ValueError("the list has an empty entry")
+    addresses = []
+    for entry in entries:
+        is_url = entry.startswith(("http://", "https://"))
+        try:
+            host, port = split_address(entry.partition("://")[2].rstrip("/") if is_url else entry)
+        except ValueError as error:
+            raise ValueError("the port must be a number from 1 to 65535") from error
+        addresses.append((host or "localhost", port))
+    return addresses, any(entry.startswith("https://") for entry in entries)
+
+
+def split_address(text: str) -> Address:
     """Split ``host``, ``host:port``, ``:port``, ``[::1]:port`` or a bare IPv6 address into host and port.
 
     A missing host is an empty string and a missing port is None. Raises ValueError unless the port is a number from 1

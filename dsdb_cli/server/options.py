@@ -8,8 +8,9 @@ from dataclasses import dataclass
 from dsdb_cli.errors import UsageError
 from dsdb_cli.flags import Kind, Parsed
 from dsdb_cli.server.client import Credentials
-from dsdb_cli.server.endpoint import split_address
+from dsdb_cli.server.endpoint import Address, split_hosts
 
+_MAX_PASSWORD_FILE_BYTES = 4096
 SERVER_FLAGS: Mapping[str, Kind] = {
     "host": Kind.TEXT,
     "port": Kind.INTEGER,
@@ -28,7 +29,7 @@ class ServerOptions:
     """The server to connect to, and the credentials.
 
     If ``port`` is None, the default ports are tried. ``ask_password`` is True if ``-password`` was given an empty
-    value.
+    value. ``other_hosts`` are the hosts to fail over to.
     """
 
     host: str
@@ -37,6 +38,7 @@ class ServerOptions:
     unsafe_ssl: bool
     credentials: Credentials
     ask_password: bool
+    other_hosts: tuple[Address, ...] = ()
 
 
 def reject_arguments(parsed: Parsed) -> None:
@@ -55,30 +57,44 @@ def text_or_json(parsed: Parsed, command: str) -> str:
 
 def server_options(parsed: Parsed, environ: Mapping[str, str]) -> ServerOptions:
     """Return the connection options. Credentials are read from flags, then DSDB_ variables, then INFLUX_ variables."""
+    given = parsed.integer("port") if "port" in parsed.values else None
+    if given is not None and not 1 <= given <= 65535:
+        raise UsageError(f'invalid value "{given}" for flag -port: must be a number from 1 to 65535')
     host_text = parsed.text("host")
-    scheme, separator, rest = host_text.partition("://")
-    if separator and scheme in ("http", "https"):
-        host_text = rest.rstrip("/")
     try:
-        host, port = split_address(host_text)
+        addresses, has_https = split_hosts(host_text)
     except ValueError as error:
-        raise UsageError(
-            f'invalid value "{host_text}" for flag -host: the port must be a number from 1 to 65535'
-        ) from error
-    if "port" in parsed.values:
-        given = parsed.integer("port")
-        if not 1 <= given <= 65535:
-            raise UsageError(f'invalid value "{given}" for flag -port: must be a number from 1 to 65535')
-        if port is not None and port != given:
-            raise UsageError(f"-host {host_text} and -port {given} specify different ports: omit one of them")
-        port = given
+        raise UsageError(f'invalid value "{host_text}" for flag -host: {error}') from error
+    (host, port), *others = ((host, port or given) for host, port in addresses)
+    if not others and given not in (None, port):
+        raise UsageError(f"-host {host_text} and -port {given} specify different ports: omit one of them")
     username = parsed.text("username") or environ.get("DSDB_USERNAME") or environ.get("INFLUX_USERNAME") or ""
-    from_environment = environ.get("DSDB_PASSWORD") or environ.get("INFLUX_PASSWORD") or ""
     return ServerOptions(
-        host=host or "localhost",
+        host=host,
         port=port,
-        use_ssl=parsed.switch("ssl") or (scheme == "https" and bool(separator)),
+        other_hosts=tuple(others),
+        use_ssl=parsed.switch("ssl") or has_https,
         unsafe_ssl=parsed.switch("unsafeSsl"),
-        credentials=Credentials(username, parsed.text("password", from_environment)),
+        credentials=Credentials(username, _password(parsed, environ, username)),
         ask_password="password" in parsed.values and not parsed.text("password"),
     )
+
+
+def _password(parsed: Parsed, environ: Mapping[str, str], username: str) -> str:
+    if "password" in parsed.values or environ.get("DSDB_PASSWORD"):
+        return parsed.text("password", environ.get("DSDB_PASSWORD", ""))
+    path = environ.get("DSDB_PASSWORD_FILE")
+    if not path or not username or any(map(parsed.switch, ("h", "help", "version"))):
+        return environ.get("INFLUX_PASSWORD", "")
+    try:
+        with open(path, "rb") as file:
+            content = file.read(_MAX_PASSWORD_FILE_BYTES + 1)
+    except OSError as error:
+        raise UsageError(
+            f"cannot read the password from {path}: {error.strerror}. Correct or unset DSDB_PASSWORD_FILE."
+        ) from error
+    password = content.decode(errors="surrogateescape").rstrip("\r\n")
+    if not password or len(content) > _MAX_PASSWORD_FILE_BYTES:
+        problem = "too large for a password" if password else "empty"
+        raise UsageError(f"{path} is {problem}. Set DSDB_PASSWORD_FILE to a file that contains only the password.")
+    return password

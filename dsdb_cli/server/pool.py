@@ -13,7 +13,7 @@ class ClientPool:
 
     def __init__(self, client: Client) -> None:
         self.endpoint = client.endpoint
-        self._credentials = client.credentials
+        self._original = client
         self._idle: list[Client] = []
 
     @contextmanager
@@ -22,7 +22,7 @@ class ClientPool:
         try:
             client = self._idle.pop()
         except IndexError:
-            client = Client(self.endpoint, self._credentials)
+            client = self._original.copy()
         try:
             yield client
         finally:

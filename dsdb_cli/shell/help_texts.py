@@ -18,11 +18,13 @@ Usage of dsdb:
   dsdb run|config|version     passed to the daemon (dsdbd), as are the flags -config, -join, -hostname, -pidfile
 
 Shell flags (-flag value, -flag=value or --flag):
-  -host 'host name'           server to connect to, as host or host:port (default: the local node)
+  -host 'host name'           server to connect to, as host or host:port (default: the local node);
+                              for failover, list several nodes of one cluster: a,b:8088,c
   -port 'port'                port to connect to (default: 8088, then 8086)
   -database 'name'            database to use
   -username 'name'            user name; also read from DSDB_USERNAME or INFLUX_USERNAME
-  -password 'password'        password; -password '' prompts for it; also read from DSDB_PASSWORD or INFLUX_PASSWORD
+  -password 'password'        password; -password '' prompts for it; also read from DSDB_PASSWORD,
+                              the file named by DSDB_PASSWORD_FILE, or INFLUX_PASSWORD
   -ssl                        use HTTPS
   -unsafeSsl                  do not verify the server's certificate; prefer SSL_CERT_FILE=ca.pem
   -execute 'statements'       run statements or commands, one per line, and exit; the exit status is 1 on error

@@ -14,7 +14,7 @@ from dsdb_cli.output.results import Response
 from dsdb_cli.output.tabwriter import align
 from dsdb_cli.server.client import Client, Credentials
 from dsdb_cli.server.connect import connect
-from dsdb_cli.server.endpoint import split_address
+from dsdb_cli.server.endpoint import split_hosts
 from dsdb_cli.shell import help_texts, promql
 from dsdb_cli.shell.command_parser import (
     Auth,
@@ -275,7 +275,7 @@ class Session:
             username = self._ask("username: ", False) if username is None else username
             password = self._ask("password: ", True) if password is None else password
         self.client.close()
-        self.client = Client(self.client.endpoint, Credentials(username, password))
+        self.client = self.client.copy(Credentials(username, password))
 
     def _run_value_command(self, command: ValueCommand) -> None:
         settings, value = self.settings, command.value
@@ -308,14 +308,15 @@ class Session:
 
     def _connect(self, address: str) -> None:
         try:
-            host, port = split_address(address)
+            ((host, port), *others), has_https = split_hosts(address)
         except ValueError as error:
             raise ShellError(f'Cannot parse a host and port from "{address}": use connect <host:port>.') from error
         endpoint = self.client.endpoint
         client, version = connect(
-            host or "localhost",
+            host,
             port,
-            use_ssl=endpoint.use_ssl,
+            other_hosts=others,
+            use_ssl=endpoint.use_ssl or has_https,
             unsafe_ssl=endpoint.unsafe_ssl,
             credentials=self.client.credentials,
         )

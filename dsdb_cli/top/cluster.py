@@ -11,6 +11,7 @@ from dsdb_cli.errors import BadResponse, ConnectionFailed, RequestRejected
 from dsdb_cli.server.client import Client
 from dsdb_cli.server.cluster_status import STATUS_PATH, status_error_message
 from dsdb_cli.server.endpoint import Endpoint, split_address
+from dsdb_cli.server.failover import FailoverClient
 
 PATH = f"{STATUS_PATH}?activity=1"
 _TIMEOUT_S = 5.0
@@ -121,6 +122,8 @@ class ClusterSource:
     """Reads the cluster status from one node, and switches to another node if it is unreachable. Not thread-safe."""
 
     def __init__(self, client: Client) -> None:
+        if isinstance(client, FailoverClient):
+            client.hosts.warn = lambda _: None  # a warning would corrupt the screen, which shows the failed node
         self._client = client
         self._others: list[Endpoint] = []
         self.document: Any = None

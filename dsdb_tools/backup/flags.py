@@ -44,7 +44,7 @@ RESTORE_FLAGS: Mapping[str, Kind] = {
 }
 
 _COMMON_USAGE = """\
-  -host HOST:PORT    any node of the cluster (default localhost:8088)
+  -host HOST:PORT    any node of the cluster, or a comma-separated list for failover (default localhost:8088)
   -username, -password, -ssl, -unsafeSsl
                      connection flags, as for the shell; DSDB_USERNAME and DSDB_PASSWORD are also read
 """

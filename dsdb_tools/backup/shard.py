@@ -7,6 +7,7 @@ import tempfile
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from dsdb_cli.scratch import scratch_directory
 from dsdb_tools.backup.files.backup_files import name_file_in_errors
 from dsdbd.errors import CorruptData
 from dsdbd.storage import ShardKey, StoreSettings
@@ -44,7 +45,7 @@ def open_shard(near: Mapping[str, Path], record: ShardRecord) -> Iterator[Replic
     The engine works on symlinks in a temporary directory, so it cannot modify the backup.
     Raises CorruptData or OSError.
     """
-    with tempfile.TemporaryDirectory(prefix="dsdb-backup-") as scratch:
+    with tempfile.TemporaryDirectory(dir=scratch_directory(), prefix="dsdb-backup-") as scratch:
         root = Path(scratch)
         segments = [(file.measurement, near[file.path]) for file in record.files if file.path]
         with name_file_in_errors(root):

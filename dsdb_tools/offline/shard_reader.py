@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from dsdb_cli.importing.node_directories import is_directory
+from dsdb_cli.scratch import scratch_directory
 from dsdbd.errors import CorruptData, DSDBError, ShardUnavailable
 from dsdbd.model.encoding.batch_codec import decode_batch
 from dsdbd.storage import RecordKind, Replica, Shard, StoreSettings
@@ -72,7 +73,7 @@ class ShardReader:
         Deleted and overwritten values are omitted. If CorruptSegments is raised, discard the rows yielded so far and
         repeat the call.
         """
-        with tempfile.TemporaryDirectory(prefix="dsdb-import-") as scratch:
+        with tempfile.TemporaryDirectory(dir=scratch_directory(), prefix="dsdb-import-") as scratch:
             root, problems = Path(scratch), list[str]()
             links = self._link_segments(root)
             # Unreadable files are reported by the initial scan of the shards.

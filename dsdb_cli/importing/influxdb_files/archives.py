@@ -17,6 +17,7 @@ from typing import IO, Any
 from dsdb_cli.importing.influxdb_files.shard_files import OpenFile
 from dsdb_cli.importing.influxdb_files.write_ahead_log import Report
 from dsdb_cli.importing.source import SourceError
+from dsdb_cli.scratch import scratch_directory
 
 ARCHIVE_ERRORS = (tarfile.TarError, EOFError, zlib.error, gzip.BadGzipFile)
 _CHUNK_BYTES = 1 << 20
@@ -44,7 +45,7 @@ def unpack(archive: Path, opened: ExitStack, report: Report) -> Iterator[OpenFil
         with _open(archive) as stream, tarfile.open(fileobj=stream, mode="r|") as members:
             for member in members:
                 if (content := members.extractfile(member)) is not None:
-                    file = opened.enter_context(tempfile.TemporaryFile())  # noqa: SIM115 - closed by the ExitStack
+                    file = opened.enter_context(tempfile.TemporaryFile(dir=scratch_directory()))  # noqa: SIM115 - closed by the ExitStack
                     _copy(content, file)
                     os.utime(file.fileno(), (member.mtime, member.mtime))
                     yield OpenFile(f"{archive}/{Path(member.name).name}", file)
@@ -70,6 +71,6 @@ def _copy(content: IO[bytes], file: IO[bytes]) -> None:
         if error.errno != errno.ENOSPC:
             raise
         raise SourceError(
-            f"Not enough space to unpack a shard in {tempfile.gettempdir()}: {error.strerror}. Set TMPDIR to a "
+            f"Not enough space to unpack a shard in {scratch_directory()}: {error.strerror}. Set TMPDIR to a "
             "directory with free space of at least twice the size of the largest shard."
         ) from error

@@ -23,6 +23,7 @@ from dsdb_cli.importing.influxdb_files.tombstones import FIRST_NS, LAST_NS, Dele
 from dsdb_cli.importing.influxdb_files.tsm_file import Block, BlockLocation, BlockType
 from dsdb_cli.importing.influxdb_files.value_blocks import decompress_snappy
 from dsdb_cli.importing.source import SourceError
+from dsdb_cli.scratch import scratch_directory
 
 GROUP_BYTES = 256 << 20
 """The memory limit for the points of an InfluxDB WAL that are sorted at a time.
@@ -183,10 +184,10 @@ class WriteAheadLog:
 
 def _spill(group: WalGroup, opened: ExitStack) -> WalGroup:
     try:
-        group.move_to(opened.enter_context(tempfile.TemporaryFile()))  # noqa: SIM115 - closed with the shard
+        group.move_to(opened.enter_context(tempfile.TemporaryFile(dir=scratch_directory())))  # noqa: SIM115 - closed with the shard
     except OSError as error:
         raise SourceError(
-            f"Cannot sort the write-ahead log of a shard in {tempfile.gettempdir()}: {error.strerror}. "
+            f"Cannot sort the write-ahead log of a shard in {scratch_directory()}: {error.strerror}. "
             "Set TMPDIR to a directory with more free space."
         ) from error
     return group

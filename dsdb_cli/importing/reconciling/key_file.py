@@ -12,6 +12,7 @@ import numpy as np
 
 from dsdb_cli.errors import ShellError
 from dsdb_cli.importing.reconciling.point_keys import Keys
+from dsdb_cli.scratch import scratch_directory
 from dsdbd.model.columns import Int64s
 
 RUN_ROWS = 1 << 17
@@ -82,13 +83,15 @@ class KeyFile:
     def _write_run(self) -> None:
         rows, bounds = self._sorted_buffer()
         try:
-            self._file = self._file or tempfile.TemporaryFile(prefix="dsdb-import-", buffering=0)  # noqa: SIM115
+            self._file = self._file or tempfile.TemporaryFile(  # noqa: SIM115 - closed by close()
+                dir=scratch_directory(), prefix="dsdb-import-", buffering=0
+            )
             unwritten = rows.data.cast("B")
             while unwritten:
                 unwritten = unwritten[self._file.write(unwritten) :]
         except OSError as error:
             raise ShellError(
-                f"Cannot write a temporary file in {tempfile.gettempdir()}: {error.strerror}. An import needs 16 bytes "
+                f"Cannot write a temporary file in {scratch_directory()}: {error.strerror}. An import needs 16 bytes "
                 "per row to verify its result. Set TMPDIR to a directory with more space."
             ) from error
         self._run_bounds.append(bounds + self._written)

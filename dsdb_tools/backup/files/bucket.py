@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any
 from pyarrow import fs
 
 from dsdb_cli.errors import ShellError
+from dsdb_cli.scratch import scratch_directory
 from dsdb_tools.backup.files import leases
 from dsdb_tools.backup.files.aws_settings import resolve_settings
 from dsdb_tools.backup.files.backup_files import BackupFiles, name_file_in_errors
@@ -151,7 +152,7 @@ class BucketFiles(BackupFiles):
         """Download the files to a temporary directory, and yield their local paths. This needs local disk space."""
         # Avoid /tmp, which may be backed by memory.
         parent = os.environ.get("TMPDIR") or ("/var/tmp" if os.access("/var/tmp", os.W_OK) else None)  # noqa: S108
-        with tempfile.TemporaryDirectory(prefix="dsdb-bucket-", dir=parent) as scratch:
+        with tempfile.TemporaryDirectory(prefix="dsdb-bucket-", dir=parent or scratch_directory()) as scratch:
             copies = {path: Path(scratch) / str(number) for number, path in enumerate(paths)}
             for path, copy in copies.items():
                 with contextlib.suppress(FileNotFoundError):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 import functools
 import io
 import os
@@ -17,6 +18,7 @@ import msgspec
 
 from dsdb_cli.errors import BadResponse, ConnectionFailed, NeedsTls, ShellError
 from dsdb_cli.output.table import size_text, table_lines
+from dsdb_cli.server.client import Client
 from dsdb_cli.server.connect import open_client
 from dsdb_cli.server.endpoint import DEFAULT_PORT
 from dsdb_tools.diagnosis.local_config import machine_config
@@ -36,7 +38,6 @@ if TYPE_CHECKING:
     from pathlib import Path
     from typing import BinaryIO
 
-    from dsdb_cli.server.client import Client
     from dsdb_tools.diagnosis.flags import ReportOptions
     from dsdbd.config import Config
 
@@ -200,6 +201,12 @@ def _gather(options: ReportOptions, environ: Mapping[str, str]) -> tuple[Report,
         source = "this host, whose node is unreachable"
         report.missing["cluster state, metrics"] = error.message.splitlines()[0]
     else:
+        if options.server.other_hosts:
+            # A report describes one node, so it must not fail over once it has started.
+            client = Client(client.endpoint, client.credentials)
+            on_this_machine = is_loopback(client.endpoint.host)
+            server = dataclasses.replace(options.server, port=client.endpoint.port)
+            options = dataclasses.replace(options, server=server)
         source = f"node {client.endpoint.url}"
         try:
             _add_node(report, client)

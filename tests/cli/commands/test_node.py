@@ -25,10 +25,9 @@ def test_flags_may_precede_or_follow_node_ids() -> None:
     [
         ("", "dsdb node needs a command: expected one of list, add"),
         ("ad 4", 'unknown command "ad"'),
-        ("add", "takes one node ID, but got none"),
-        ("replace 4", r"takes two node IDs \(old and new\), but got 1"),
+        ("add", "takes one node ID or name, but got none"),
+        ("replace 4", r"takes two node IDs or names \(old and new\), but got 1"),
         ("list 4", "takes no node IDs, but got 1"),
-        ("add four", '"four" is not a valid node ID'),
         ("add 0", '"0" is not a valid node ID'),
         ("drain 4 -for 4h", "-for applies only to dsdb node pause, not to drain"),
         ("drain 4 -force", "flag provided but not defined: -force"),

@@ -365,3 +365,13 @@ def test_connection_error_shows_address_and_how_to_start_server(dsdb: Any, close
         "To start a server, use 'dsdb run' or 'dsdbd'; plain 'dsdb' is the shell.\n"
     )
     assert "To start" not in dsdb("-host", address, "-execute", "SHOW DATABASES").stderr
+
+
+@pytest.mark.parametrize("statement", ["DELETE FROM m", "SHOW USERS; DROP USER u", 'SELECT "a;show" INTO n FROM m'])
+def test_only_reads_are_resent_after_a_reused_connection_closes(peer: Any, statement: str) -> None:
+    server, client = peer([EMPTY, b""], [EMPTY, b""], [EMPTY])
+    client.query("SHOW USERS")
+    client.query("select v from m;")
+    with pytest.raises(ConnectionFailed, match="may have been executed"):
+        client.query(statement)
+    assert len(server.requests) == 4

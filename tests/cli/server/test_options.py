@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from pathlib import Path
+
 import pytest
 
 from dsdb_cli.commands.status import parse_status
@@ -70,3 +72,25 @@ def test_credentials_header() -> None:
 def test_invalid_ports_are_rejected(text: str) -> None:
     with pytest.raises(ValueError):
         split_address(text)
+
+
+def test_host_list_uses_the_port_flag_as_default() -> None:
+    server = parse_shell(["-host", "a, https://b:1/,[::1]", "-port", "2"], {}).server
+    assert (server.host, server.port, server.other_hosts, server.use_ssl) == ("a", 2, (("b", 1), ("::1", 2)), True)
+    with pytest.raises(UsageError, match="empty entry"):
+        parse_shell(["-host", "a,,b"], {})
+
+
+def test_password_file(tmp_path: Path) -> None:
+    path = tmp_path / "password"
+    environ = {"DSDB_USERNAME": "u", "DSDB_PASSWORD_FILE": str(path), "INFLUX_PASSWORD": "i"}
+    assert parse_shell(["-help"], environ).show_help
+    assert parse_shell([], {**environ, "DSDB_PASSWORD": "d"}).server.credentials.password == "d"
+    with pytest.raises(UsageError, match="No such file"):
+        parse_shell([], environ)
+    for content, problem in (("\n", "is empty"), ("x" * 5000, "is too large")):
+        path.write_text(content)
+        with pytest.raises(UsageError, match=problem):
+            parse_shell([], environ)
+    path.write_bytes(b" a b \r\n")
+    assert parse_shell([], environ).server.credentials.password == " a b "
