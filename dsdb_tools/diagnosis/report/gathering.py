@@ -206,7 +206,7 @@ def _gather(options: ReportOptions, environ: Mapping[str, str]) -> tuple[Report,
             client = Client(client.endpoint, client.credentials)
             on_this_machine = is_loopback(client.endpoint.host)
             server = dataclasses.replace(options.server, port=client.endpoint.port)
-            options = dataclasses.replace(options, server=server)
+            options = msgspec.structs.replace(options, server=server)
         source = f"node {client.endpoint.url}"
         try:
             _add_node(report, client)
