@@ -19,8 +19,11 @@ if TYPE_CHECKING:
 _MIN_SECRET_BYTES = 16
 
 
-def notices(config: Config, state: MetaState) -> Iterator[str]:
-    """Yield warnings about insecure access to this node, each with a remedy. They are not shown in /health."""
+def notices(config: Config, state: MetaState, *, creates_admin: bool = False) -> Iterator[str]:
+    """Yield warnings about insecure access to this node, each with a remedy. They are not shown in /health.
+
+    ``creates_admin`` is True if the node creates the first administrator itself, which prevents clients from doing so.
+    """
     http = config.http
     is_open = not (http.auth_enabled or state.authentication.required)
     sql = pgsql_address(config)
@@ -53,7 +56,7 @@ def notices(config: Config, state: MetaState) -> Iterator[str]:
             f"the API at {where} is open: anyone who can connect can read, write and drop all data. Create an "
             f"administrator and set [http] auth-enabled = true, or restrict the API to localhost with {closed}"
         )
-    elif where and not lookups.has_admin(state):
+    elif where and not creates_admin and not lookups.has_admin(state):
         yield (
             f"the API at {where} has no administrator yet: the first client to connect can create one. Create an "
             "administrator now with CREATE USER … WITH ALL PRIVILEGES"

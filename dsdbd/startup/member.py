@@ -34,7 +34,7 @@ async def become_member(
     """Bootstrap or join a cluster, or resume this node's existing membership."""
     assert node.identity is not None
     await own_vote.start(network)
-    for notice in notices(node.config, node.metadata.state):
+    for notice in notices(node.config, node.metadata.state, creates_admin=node.creates_admin):
         log.warning(notice)
     if node.identity.phase is Phase.FOUNDING:
         node.identity = await _register_first_node(node, provisioning)

@@ -59,3 +59,9 @@ def test_warning_lists_only_exposed_addresses() -> None:
 
 def test_new_installation_has_no_warnings() -> None:
     assert not list(notices(load_config(None, {}, base="/x"), EMPTY))
+
+
+def test_no_warning_about_an_administrator_that_the_node_creates() -> None:
+    config = load_config(None, {"HOME": "/h", "DSDB_HTTP_AUTH_ENABLED": "true"})
+    assert "no administrator yet" in next(notices(config, MetaState()))
+    assert not list(notices(config, MetaState(), creates_admin=True))
