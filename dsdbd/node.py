@@ -207,17 +207,7 @@ async def serve(read_config: Callable[[], Config], config: Config, marks: DiskMa
     publish_address(config)
     node.statistics.register_tagged("certificate", lambda: [*network.certificates(), *inputs.certificates()])
     # Touch the directories only after binding the ports, because another process may be using them.
-    if node.identity is None:
-        await asyncio.to_thread(marks.reject_foreign_directories)
-    else:
-        await asyncio.to_thread(marks.load, node.identity)
-        memory = await query_peer_memory(node, marks)
-        await reject_second_process(node, memory.addresses)
-        await asyncio.to_thread(marks.open, node.identity, memory.number)
-        await services.own_vote.yield_to_recovery(memory.recovered_ns)
-    await asyncio.to_thread(ensure_temp_dir, config.meta.dir / ".temp")
-    if Kind.HH not in marks.problems:
-        await open_handoff(services)
+    await _open_directories(services)
     loop = asyncio.get_running_loop()
     for number in (signal.SIGINT, signal.SIGTERM):
         loop.add_signal_handler(number, _on_signal, node)
@@ -251,6 +241,22 @@ async def serve(read_config: Callable[[], Config], config: Config, marks: DiskMa
                 await asyncio.to_thread(marks.renew)
         sql.close()
         log.info("stopped")
+
+
+async def _open_directories(services: Services) -> None:
+    """Check that the directories belong to this node and are current, and open the hint queues."""
+    node, marks = services.node, services.marks
+    if node.identity is None:
+        await asyncio.to_thread(marks.reject_foreign_directories)
+    else:
+        await asyncio.to_thread(marks.load, node.identity)
+        memory = await query_peer_memory(node, marks)
+        await reject_second_process(node, memory.addresses)
+        await asyncio.to_thread(marks.open, node.identity, memory.number)
+        await services.own_vote.yield_to_recovery(memory.recovered_ns)
+    await asyncio.to_thread(ensure_temp_dir, node.config.meta.dir / ".temp")
+    if Kind.HH not in marks.problems:
+        await open_handoff(services)
 
 
 async def _run_member(
