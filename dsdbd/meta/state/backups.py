@@ -49,6 +49,8 @@ def may_start_backup(run: BackupRun | None, node: Candidate, now_ns: int, *, is_
         return (is_own or is_away) and now_ns >= run.begun_ns + pause_ns
     if is_own and run.ended_ns < node.started_ns and (run.problem or run.destination != node.destination):
         return True
+    if run.problem and is_away and run.ended_ns < node.started_ns:
+        return True  # this node may be the replacement of the failed node
     if run.problem:
         return now_ns >= run.ended_ns + pause_ns * (2 if is_own else 1)
     return now_ns >= run.good_ns + node.interval_ns + (0 if is_own else pause_ns)

@@ -65,3 +65,11 @@ def test_failed_and_overdue_backups_are_reported() -> None:
             "start db1:8088 or another node with [backup] destination"
         )
     ]
+
+
+def test_replacement_retries_a_failed_backup_immediately() -> None:
+    failed = BackupRun("lost", "/backup", 10**15, 10, 20, "no directory", 0, 0)
+    replacement = Candidate("new", "/backup", 10**15, started_ns=30)
+    assert may_start_backup(failed, replacement, 40, is_away=True)
+    assert not may_start_backup(failed, replacement, 40, is_away=False)
+    assert not may_start_backup(failed, replacement._replace(started_ns=5), 40, is_away=True)
