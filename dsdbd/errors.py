@@ -169,7 +169,7 @@ class ForeignCluster(MembershipRejected):
 INVITATION_ADVICE = (
     'Run "dsdb node invite" on a member that has the current secret, and restart the node that has the wrong secret '
     "with the flags that the command prints. Copy the member's cluster.secret instead if that node sets [meta] "
-    "cluster-secret-file"
+    "cluster-secret-file. If the nodes use DSDB_CLUSTER_SECRET or its _FILE variant, give them all the same value"
 )
 
 

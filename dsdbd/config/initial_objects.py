@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 from dsdbd.config.schema.table import ENVIRONMENT_PREFIXES
 from dsdbd.errors import ConfigError
-from dsdbd.text.typed_text import TextError, decode_text
+from dsdbd.text.typed_text import TextError, decode_text, unquoted
 
 ADMIN = "ADMIN_USER"
 PASSWORD_VARIABLES = {
@@ -48,9 +48,17 @@ def read_initial_objects(environ: Mapping[str, str]) -> InitialObjects:
     users = {}
     for variable, password_variable in PASSWORD_VARIABLES.items():
         password = _value(environ, password_variable)
-        if name := _value(environ, variable).strip() or (_DEFAULT_ADMIN if password and variable == ADMIN else ""):
+        if name := unquoted(_value(environ, variable)) or (_DEFAULT_ADMIN if password and variable == ADMIN else ""):
+            if any(
+                other.name == name and other.password and password not in ("", other.password)
+                for other in users.values()
+            ):
+                raise ConfigError(
+                    f'the user "{name}" is defined twice with different passwords; set DSDB_{variable} or '
+                    f"INFLUXDB_{variable} to another name"
+                )
             users[variable] = InitialUser(name, password)
-    return InitialObjects(_value(environ, "DB").strip(), users)
+    return InitialObjects(unquoted(_value(environ, "DB")), users)
 
 
 def value_files(environ: Mapping[str, str]) -> list[Path]:

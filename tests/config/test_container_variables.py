@@ -108,3 +108,13 @@ def test_unusable_password_file(tmp_path, content, reason):
     (tmp_path / "password").write_bytes(content)
     with pytest.raises(ConfigError, match=reason):
         read_initial_objects({"DSDB_ADMIN_PASSWORD_FILE": str(tmp_path / "password")})
+
+
+def test_names_lose_the_quotes_of_an_env_file_but_passwords_keep_them():
+    found = read_initial_objects({"DSDB_DB": ' "d" ', "DSDB_USER": "'u'", "DSDB_USER_PASSWORD": '"p"'})
+    assert found == ("d", {"USER": ("u", '"p"')})
+
+
+def test_user_with_two_passwords_is_rejected():
+    with pytest.raises(ConfigError, match="defined twice"):
+        read_initial_objects({"DSDB_ADMIN_PASSWORD": "a", "DSDB_USER": "admin", "DSDB_USER_PASSWORD": "b"})

@@ -162,7 +162,9 @@ class Bootstrap:
                     # admit this node.
                     if await self._is_elsewhere(address, identity):
                         foreign.append(error.message)
-                    self._progress.say(f"waiting to be admitted: {error.message}")
+                        self._progress.say(f"waiting to be admitted: {error.message}")
+                    else:
+                        self._progress.say(f"waiting to be admitted: {address} is not a member yet")
                     continue
                 except DSDBError as error:
                     if isinstance(error, SecretRejected):

@@ -204,9 +204,14 @@ class NodeApi:
         node = self._node
         cluster_id = headers.get(signing.CLUSTER_HEADER, "")
         sender = headers.get(signing.SENDER_HEADER, "")
+        if cluster_id and not node.cluster_id:
+            raise ForeignCluster(
+                f"the node at {node.addresses.tcp} has empty directories and is not a member; mount its previous "
+                'volume or replace it, and if most meta nodes are permanently lost, use "dsdbd recover"'
+            )
         if cluster_id != node.cluster_id:
             raise ForeignCluster(
-                f"{node.addresses.tcp} belongs to cluster {node.cluster_id or '(none yet)'}, but the calling node "
+                f"{node.addresses.tcp} belongs to cluster {node.cluster_id}, but the calling node "
                 f"belongs to {cluster_id or '(none yet)'}; nodes of different clusters cannot communicate"
             )
         reason = removed_reason(node.metadata.state, sender)
