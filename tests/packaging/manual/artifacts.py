@@ -117,7 +117,7 @@ def test_client(suffix: str, tmp_path: Path) -> None:
         daemon.start().query("CREATE DATABASE d")
         assert shell(tmp_path, f"bin/python -c '{CLIENT_SCRIPT}' {daemon.address}").split() == ["20.25"] * 2
         # The client has no PromQL method.
-        (series,) = daemon.get("/api/v1/query", db="d", query="m").json["data"]["result"]
+        (series,) = daemon.get("/prometheus/d/api/v1/query", query="m").json["data"]["result"]
         assert series["value"][1] == "20.25"
     finally:
         daemon.kill()
