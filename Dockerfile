@@ -35,6 +35,8 @@ ENV PATH=/opt/dsdb/bin:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/
     DSDB_STATE_DIR=/var/lib/dsdb \
     INFLUXDB_HTTP_AUTH_ENABLED=true \
     INFLUXDB_ADMIN_USER=admin
+# If /tmp is read-only, commands such as `dsdb restore` store temporary files in the working directory.
+WORKDIR /var/lib/dsdb
 USER 10001:10001
 VOLUME /var/lib/dsdb
 EXPOSE 8086 8088 9071
