@@ -1,0 +1,82 @@
+"""Builds the Dockerfile with buildah, on a base image from debootstrap, so that no image registry is needed.
+
+``CONTAINER_CACHE`` is the directory for the base image and the layer cache. ``CONTAINER_SOURCE`` selects another
+checkout to build. ``python -m tests.containers.image`` only builds the image.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import shutil
+import ssl
+import subprocess
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+from tests.fault.machine.sandbox import ROOT, command
+
+CACHE = Path(os.environ.get("CONTAINER_CACHE", "/var/cache/dsdb-containers"))
+_BASE, _NAME = "localhost/dsdb-base", "localhost/dsdb:test"
+_NOT_IN_SLIM_IMAGES = ("usr/share/doc", "usr/share/info", "usr/share/locale", "usr/share/man")
+
+
+@dataclass(frozen=True)
+class Image:
+    """An unpacked image. ``size_bytes`` is the sum of its uncompressed layers."""
+
+    root: Path
+    config: dict[str, Any]
+    size_bytes: int
+
+
+def _buildah(*arguments: str) -> str:
+    driver = os.environ.get("STORAGE_DRIVER", "overlay")
+    storage = [f"--root={CACHE}/{driver}", f"--runroot={CACHE}/{driver}-run", f"--storage-driver={driver}"]
+    done = subprocess.run(["buildah", *storage, *arguments], capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stdout[-3000:] + done.stderr[-3000:]
+    return done.stdout.strip()
+
+
+def _create_base() -> None:
+    tree = CACHE / "base"
+    if (tree / "debootstrap").exists() or not (tree / "etc/debian_version").exists():
+        mirrors = command("apt-get", "indextargets", "--format", "$(REPO_URI)", "Label: Debian").split()
+        subprocess.run(["debootstrap", "--variant=minbase", "bookworm", tree, *mirrors[:1]], check=True)
+    for name in (*_NOT_IN_SLIM_IMAGES, "var/cache/apt", "var/lib/apt/lists"):
+        shutil.rmtree(tree / name)
+        (tree / name).mkdir()
+    container = _buildah("from", "scratch")
+    _buildah("add", container, str(tree), "/")
+    _buildah("commit", "--rm", container, _BASE)
+
+
+def _pip_volumes() -> list[str]:
+    """Return the options that provide the host's package index and trusted certificates during the build."""
+    listed = command("pip3", "config", "list").splitlines() if shutil.which("pip3") else []
+    settings = {key.rpartition(".")[2]: value.strip("'") for key, value in (line.split("=", 1) for line in listed)}
+    index = f"index-url = {settings['index-url']}\n" if "index-url" in settings else ""
+    (CACHE / "pip.conf").write_text(f"[global]\ncert = /run/host.crt\ntimeout = 180\n{index}")
+    certificates = settings.get("cert") or ssl.get_default_verify_paths().cafile
+    return [f"--volume={CACHE}/pip.conf:/etc/pip.conf:ro", f"--volume={certificates}:/run/host.crt:ro"]
+
+
+def build() -> Image:
+    """Build the image, reusing cached layers, and unpack it."""
+    CACHE.mkdir(mode=0o700, parents=True, exist_ok=True)
+    if _BASE not in _buildah("images", "--format", "{{.Name}}").split():
+        _create_base()
+    options = ["--isolation=chroot", "--format=docker", "--layers", "--pull-never", f"--build-arg=BASE_IMAGE={_BASE}"]
+    _buildah("build", *options, *_pip_volumes(), "--tag", _NAME, os.environ.get("CONTAINER_SOURCE", str(ROOT)))
+    details = json.loads(_buildah("inspect", "--type=image", _NAME))
+    container = f"dsdb-{details['FromImageID'][:12]}"
+    if container not in _buildah("containers", "--format", "{{.ContainerName}}").split():
+        _buildah("from", "--pull-never", "--name", container, _NAME)
+    layers = json.loads(details["Manifest"])["layers"]
+    assert all(layer["mediaType"].endswith("tar") for layer in layers), "the layers are compressed"
+    return Image(Path(_buildah("mount", container)), details["Docker"]["config"], sum(one["size"] for one in layers))
+
+
+if __name__ == "__main__":
+    print(build())
