@@ -62,7 +62,7 @@ def test_chart_has_the_current_version() -> None:
 def test_schema_lists_the_values_of_the_chart() -> None:
     values = yaml.safe_load((CHART / "values.yaml").read_text())
     schemas = json.loads((CHART / "values.schema.json").read_text())["properties"]
-    assert set(schemas) == {*values, "global"}
+    assert set(schemas) == {*values, "enabled", "global"}  # a parent chart sets these two values
     for name, schema in schemas.items():
         if "properties" in schema:
             assert set(schema["properties"]) == set(values[name]), name

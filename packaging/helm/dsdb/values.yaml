@@ -21,7 +21,11 @@ database: ""
 # Lets a pod with an empty volume replace its previous node if other pods have replicas of all its shards.
 replaceLostNode: false
 
+# Starts new pods without the daemon, for commands that need a stopped node, such as `dsdbd recover`.
+maintenance: false
+
 # Additional variables for the daemon, such as DSDB_HTTP_LOG_ENABLED: "false".
+# A value can also be a reference, such as {valueFrom: {secretKeyRef: {name: grafana, key: password}}}.
 env: {}
 extraVolumes: []
 extraVolumeMounts: []
@@ -51,7 +55,7 @@ spread:
   hosts: ScheduleAnyway
 
 backup:
-  # An S3 URL, or a path in /backup if existingClaim is set. Scheduled backups are disabled if this is empty.
+  # An S3 URL, or /backup if existingClaim is set. Scheduled backups are disabled if this is empty.
   destination: ""
   interval: 24h
   keep: 7
@@ -82,6 +86,7 @@ podSecurityContext:
   fsGroup: 10001
   fsGroupChangePolicy: OnRootMismatch
   seccompProfile: {type: RuntimeDefault}
+podLabels: {}
 podAnnotations: {}
 serviceAccountName: ""
 priorityClassName: ""

@@ -81,8 +81,16 @@ def test_life_cycle_of_a_release() -> None:
         "env.DSDB_HTTP_HTTPS_ENABLED=true,nodeSelector.disk=ssd,tolerations[0].operator=Exists,spread.zones=",
         "extraVolumes[0].name=tls,extraVolumes[0].secret.secretName=tls,imagePullSecrets[0].name=registry",
         "extraVolumeMounts[0].name=tls,extraVolumeMounts[0].mountPath=/tls,service.annotations.a=b,podAnnotations.a=b",
+        "env.A.valueFrom.secretKeyRef.name=a,env.A.valueFrom.secretKeyRef.key=b,podLabels.a=b,enabled=true",
     )
     assert get("secret/dsdb")["data"] == secret
+
+    for is_on, program in (("true", "sleep"), ("false", "dsdbd")):
+        install(f"maintenance={is_on}")
+        command("kubectl", "delete", "pod/dsdb-1")
+        pods = wait_until(lambda: get("pods", "--field-selector=metadata.name=dsdb-1")["items"], "a new pod", 60, 0.5)
+        (container,) = pods[0]["spec"]["containers"]
+        assert (container["args"][0], "startupProbe" in container) == (program, program == "dsdbd")
 
     command("helm", "uninstall", "dsdb")
     install()
@@ -93,6 +101,12 @@ def test_life_cycle_of_a_release() -> None:
         install()
     install("existingSecret=custom")
     assert get("statefulset/dsdb")["spec"]["template"]["spec"]["volumes"][0]["secret"]["secretName"] == "custom"
+
+
+@pytest.mark.parametrize(("setting", "scheme"), [("env=null", "HTTP"), ("env.DSDB_HTTP_HTTPS_ENABLED=Yes", "HTTPS")])
+def test_probes_use_the_scheme_of_the_api(setting: str, scheme: str) -> None:
+    (container,) = render(setting)["StatefulSet/dsdb"]["spec"]["template"]["spec"]["containers"]
+    assert {container[f"{kind}Probe"]["httpGet"]["scheme"] for kind in ("startup", "liveness", "readiness")} == {scheme}
 
 
 def test_lint() -> None:
@@ -112,6 +126,8 @@ def test_service_monitor_selects_only_the_headless_service() -> None:
     ("setting", "message"),
     [
         ("image.repository=", "image.repository is required"),
+        ("env.INFLUXDB_HTTP_HTTPS_ENABLED=true", "use the prefix DSDB_"),
+        ("backup.destination=/backup/missing", "does not match pattern"),
         ("replicas=0", "replicas"),
         ("replicaCount=5", "replicaCount"),
         ("backup.destination=/backup", "backup.existingClaim must be set"),

@@ -138,6 +138,26 @@ def test_two_lost_volumes_do_not_create_a_second_cluster(engine: Engine) -> None
     assert_stored(release.start_all(), values)
 
 
+def test_lost_majority_is_recovered_in_maintenance_mode(engine: Engine) -> None:
+    release = Release(engine, "replaceLostNode=true").start_all()
+    values = write(release)
+    for ordinal in (0, 2):
+        release.crash(ordinal)
+        del release.claims[f"data-dsdb-{ordinal}"]
+    for ordinal in (0, 2):
+        release.start(ordinal)
+    release.upgrade("maintenance=true")
+    release.delete(1)
+    pod = release.start(1)
+    wait_until(lambda: pod.execute("dsdbd", "version").returncode == 0, "the pod is running", 60)
+    done = pod.execute("dsdbd", "recover", "-yes")
+    assert done.returncode == 0, done.stdout + done.stderr
+    release.upgrade()
+    release.crash(1)
+    assert_stored(release.start_all(), values)
+    assert len(members(release)) == 3
+
+
 def test_scaling_up_and_down(engine: Engine) -> None:
     release = Release(engine, "replicas=1", "replaceLostNode=true")
     release.zones = dict.fromkeys(range(4), "only-zone")

@@ -13,8 +13,8 @@
 {{- end -}}
 
 {{- define "dsdb.scheme" -}}
-{{- $enabled := .Values.env.DSDB_HTTP_HTTPS_ENABLED | toString | lower -}}
-{{ ternary "https" "http" (has $enabled (list "true" "t" "1")) }}
+{{- $enabled := (.Values.env).DSDB_HTTP_HTTPS_ENABLED | toString | trim | lower -}}
+{{ ternary "https" "http" (has $enabled (list "true" "t" "1" "yes" "y" "on")) }}
 {{- end -}}
 
 {{- define "dsdb.selector" -}}

@@ -22,6 +22,9 @@
 {{- $env = set $env "DSDB_BACKUP_KEEP" $backup.keep }}
 {{- end }}
 {{- range $name, $value := .Values.env }}
+{{- if hasPrefix "INFLUXDB_" $name }}
+{{- fail (printf "env.%s could be overridden by the chart's variables; use the prefix DSDB_" $name) }}
+{{- end }}
 {{- $env = set $env $name $value }}
 {{- end }}
 apiVersion: apps/v1
@@ -44,6 +47,9 @@ spec:
     metadata:
       labels:
         {{- include "dsdb.selector" . | nindent 8 }}
+        {{- with .Values.podLabels }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
       {{- with .Values.podAnnotations }}
       annotations:
         {{- toYaml . | nindent 8 }}
@@ -75,7 +81,7 @@ spec:
         - name: dsdb
           image: "{{ $repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}"
           imagePullPolicy: {{ .Values.image.pullPolicy }}
-          args: [dsdbd]
+          args: {{ if .Values.maintenance }}[sleep, infinity]{{ else }}[dsdbd]{{ end }}
           env:
             - name: POD_NAME
               valueFrom:
@@ -90,8 +96,12 @@ spec:
             {{- end }}
             {{- range $name, $value := $env }}
             - name: {{ $name }}
+              {{- if kindIs "map" $value }}
+              {{- toYaml $value | nindent 14 }}
+              {{- else }}
               {{- /* Without toJson, large numbers would be rendered with an exponent. */}}
               value: {{ ternary $value (toJson $value) (kindIs "string" $value) | quote }}
+              {{- end }}
             {{- end }}
           {{- with $backup.credentialsSecret }}
           envFrom:
@@ -102,6 +112,7 @@ spec:
             - {name: cluster, containerPort: 8088}
             - {name: meta, containerPort: 8091}
             - {name: postgresql, containerPort: 9071}
+          {{- if not .Values.maintenance }}
           # /ping does not depend on other pods, so a lost majority does not cause restarts.
           startupProbe:
             httpGet: {path: /ping, port: http, scheme: {{ $scheme }}}
@@ -113,6 +124,7 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 10
             failureThreshold: 6
+          {{- end }}
           readinessProbe:
             httpGet: {path: {{ .Values.readinessPath | quote }}, port: http, scheme: {{ $scheme }}}
             periodSeconds: 2
