@@ -125,7 +125,7 @@ class Execution:
         error = work.exception()
         if error is not None and not self._cancelled():
             if isinstance(error, SqlError) and error.kind == "Crash":
-                log.warning("SQL worker terminated", error=error.message)
+                log.warning("SQL worker terminated", error=error.message, cause=repr(error.__cause__))
             self._failure = error if isinstance(error, DSDBError) else DSDBError(f"the result was lost: {error}")
         if error is not None or self._conversation.is_complete:
             self._free_worker()
