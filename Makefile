@@ -81,25 +81,29 @@ fault: setup     ## inject faults into a cluster and verify its data: make fault
 	$(BIN)/python -m tests.fault --minutes $(or $(MINUTES),40) --seed $(or $(SEED),1) --nodes $(or $(NODES),3)
 
 containers: setup ## build the image and test it, the Compose file and the Helm chart; needs root
-	$(BIN)/pytest tests/containers/manual/*.py
+	$(BIN)/pytest -s tests/containers/manual/*.py
 
 bench: setup     ## run the benchmarks against InfluxDB and VictoriaMetrics; needs an idle host
 	$(PYTHON) -m pip --python $(BIN)/python install --quiet --constraint constraints.txt --editable '.[dev,bench]'
-	$(BIN)/python -m benchmarks.live
-	$(BIN)/python -m benchmarks.meta_commit
-	$(BIN)/python -m benchmarks.cluster_times
-	$(BIN)/python -m benchmarks.stalls
-	$(BIN)/python -m benchmarks.replication
-	$(BIN)/python -m benchmarks.tsbs
+	$(BIN)/python -m benchmarks.live --rounds 3 --seconds 5
+	$(BIN)/python -m benchmarks.tsbs --ingest --queries --restart --mixed --one-point --hours 12 --runs 10 --budget-s 1
+	$(BIN)/python -m benchmarks.tsbs --disk
 	$(BIN)/python -m benchmarks.household
 	$(BIN)/python -m benchmarks.downsampling
-	$(BIN)/python -m benchmarks.moving
-	$(BIN)/python -m benchmarks.inputs
-	$(BIN)/python -m benchmarks.prometheus
-	$(BIN)/python -m benchmarks.promql
-	$(BIN)/python -m benchmarks.cardinality
-	$(BIN)/python -m benchmarks.page
+	$(BIN)/python -m benchmarks.downsampling --series 1
+	$(BIN)/python -m benchmarks.cardinality --systems dsdb
 	$(BIN)/python -m benchmarks.sql
+	$(BIN)/python -m benchmarks.replication --seconds 8 --rounds 4
+	$(BIN)/python -m benchmarks.cluster_times --idle-s 20
+	$(BIN)/python -m benchmarks.meta_commit
+	$(BIN)/python -m benchmarks.prometheus
+	$(BIN)/python -m benchmarks.prometheus --disk --samples 500
+	$(BIN)/python -m benchmarks.prometheus --disk --samples 500 --scrapes 100
+	$(BIN)/python -m benchmarks.promql
+	$(BIN)/python -m benchmarks.inputs
+	$(BIN)/python -m benchmarks.page --idle-s 40
+	$(BIN)/python -m benchmarks.moving
+	$(BIN)/python -m benchmarks.stalls
 
 format: setup    ## format the code and apply safe lint fixes
 	$(BIN)/ruff check --fix-only --quiet .
