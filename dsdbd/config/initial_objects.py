@@ -45,7 +45,7 @@ class InitialObjects(NamedTuple):
 
 def read_initial_objects(environ: Mapping[str, str]) -> InitialObjects:
     """Return the database and users that ``environ`` describes. Raises ConfigError."""
-    users = {}
+    users: dict[str, InitialUser] = {}
     for variable, password_variable in PASSWORD_VARIABLES.items():
         password = _value(environ, password_variable)
         if name := unquoted(_value(environ, variable)) or (_DEFAULT_ADMIN if password and variable == ADMIN else ""):
