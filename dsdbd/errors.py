@@ -17,6 +17,7 @@
     ├── MetaRejected               400 meta_refused          the metadata state machine rejected a command
     ├── MembershipRejected         409 membership_refused    a node's join, leave or drop was rejected
     │   ├── ForeignCluster        409 foreign_cluster
+    │   ├── WrongNode             421 wrong_node            a node-to-node request reached another member
     │   ├── SecretRejected         403 secret_refused
     │   └── NodeRemoved           410 node_removed
     ├── Unavailable               503 unavailable           nothing was stored; retrying is safe
@@ -25,7 +26,6 @@
     │   │   ├── NotOwner          503 not_owner
     │   │   ├── VersionBehind     503 version_behind
     │   │   └── ReplicaBehind        503 copy_behind
-    │   ├── WrongNode             421 wrong_node            a node-to-node request reached another member
     │   ├── DiskFull              503 disk_full
     │   └── Overloaded            503 overloaded
     ├── OutcomeUnknown            504 outcome_unknown       may have been stored; retrying is safe
@@ -166,6 +166,13 @@ class ForeignCluster(MembershipRejected):
     code = "foreign_cluster"
 
 
+class WrongNode(MembershipRejected):
+    """A node-to-node request reached another member than intended, usually because a DNS record is outdated."""
+
+    http_status = 421
+    code = "wrong_node"
+
+
 INVITATION_ADVICE = (
     'Run "dsdb node invite" on a member that has the current secret, and restart the node that has the wrong secret '
     "with the flags that the command prints. Copy the member's cluster.secret instead if that node sets [meta] "
@@ -201,13 +208,6 @@ class Unavailable(DSDBError):
     http_status = 503
     code = "unavailable"
     retry_after_s: ClassVar[int] = 1
-
-
-class WrongNode(Unavailable):
-    """A node-to-node request reached another member than intended, usually because a DNS record is outdated."""
-
-    http_status = 421
-    code = "wrong_node"
 
 
 class NoLeader(Unavailable):

@@ -116,7 +116,8 @@ def test_joiner_keeps_waiting_if_listed_node_has_no_cluster(cluster: Cluster) ->
     before = len(joiner.log)
     joiner.start(wait=False)
     if '"joining"' in (joiner.root / "meta" / "node.json").read_text():
-        wait_until(lambda: waits.address in joiner.log[before:], "it contacted the node without a cluster", 30)
+        reason = f"{waits.meta_address} is not a member yet"
+        wait_until(lambda: reason in joiner.log[before:], "it contacted the node without a cluster", 30)
     first.start(wait=False)
     joiner.wait_ready()
     assert numbers(joiner) == [1, 2, 3, 4]

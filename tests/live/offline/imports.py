@@ -7,7 +7,7 @@ import io
 from typing import TYPE_CHECKING, Any
 
 from dsdb_tools.offline import program
-from dsdbd.meta.identity import FORMAT, load_identity
+from dsdbd.meta.identity import NEW_SEGMENTS_FORMAT, load_identity
 from tests.live.daemons import wait_until
 
 if TYPE_CHECKING:
@@ -28,7 +28,9 @@ def run_import(target: Daemon | None, *words: str | Path, code: int = 0) -> str:
 
 def wait_for_newest_format(node: Daemon) -> None:
     """Wait until a new node writes shared segments, which it does once its cluster has raised the feature level."""
-    wait_until(lambda: getattr(load_identity(node.root / "meta"), "format", 0) == FORMAT, "the newest file format")
+    wait_until(
+        lambda: getattr(load_identity(node.root / "meta"), "format", 0) >= NEW_SEGMENTS_FORMAT, "the newest file format"
+    )
 
 
 def write(node: Daemon, lines: str, db: str = "d", **params: str) -> None:
