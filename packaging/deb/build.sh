@@ -50,7 +50,8 @@ PYTHON_END
     "${pip[@]}" --disable-pip-version-check install --quiet --no-compile --no-warn-script-location \
         --root-user-action=ignore --target "$library" --constraint "$repository/constraints.txt" \
         --requirement "$work/requirements.txt"
-    "$PYTHON" "$repository/packaging/notices.py" "$library" >"$work/THIRD-PARTY-NOTICES"
+    mkdir -p "$doc"
+    "$PYTHON" "$repository/packaging/notices.py" "$library" >"$doc/THIRD-PARTY-NOTICES"
 }
 
 # Removes the parts of libraries that DSDB never imports: tests, headers, sources, Arrow Flight, and Arrow's file
@@ -160,7 +161,7 @@ copy_help_files() {
 copy_documents() {
     mkdir -p "$doc"
     # Include the pages that the README links to, so that operators have the manual on the host.
-    cp -R "$repository"/{README,CHANGELOG}.md "$repository/docs" "$work/THIRD-PARTY-NOTICES" "$doc/"
+    cp -R "$repository"/{README,CHANGELOG}.md "$repository/docs" "$doc/"
     "$PYTHON" - "$library" >"$doc/copyright" <<'PYTHON_END'
 import email, pathlib, sys
 print("This package contains DSDB and these libraries; their licence texts are in THIRD-PARTY-NOTICES.\n")
