@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from case_statement import case_branches
 from commands import Command
 
 _SCRIPT = r"""
@@ -65,13 +66,7 @@ complete -F _dsdb dsdb dsdbd
 
 def bash_script(programs: Sequence[Command]) -> str:
     """Return the script that completes the given programs."""
-    patterns: dict[str, list[str]] = {}
-    for program in programs:
-        for words, command in program.walk():
-            patterns.setdefault(_assignments(command), []).append(f"'{' '.join(words)}'")
-    return _SCRIPT.replace(
-        "@CASES@", "\n".join(f"    {' | '.join(names)})\n{body}" for body, names in patterns.items())
-    )
+    return _SCRIPT.replace("@CASES@", case_branches(programs, _assignments))
 
 
 def _assignments(command: Command) -> str:

@@ -6,6 +6,7 @@ import re
 import shlex
 from collections.abc import Sequence
 
+from case_statement import case_branches
 from commands import Command, Flag
 
 _SCRIPT = r"""
@@ -40,13 +41,7 @@ _dsdb_command $service
 
 def zsh_script(programs: Sequence[Command]) -> str:
     """Return the body of the function that completes the given programs."""
-    patterns: dict[str, list[str]] = {}
-    for program in programs:
-        for words, command in program.walk():
-            patterns.setdefault(_assignments(command), []).append(f"'{' '.join(words)}'")
-    return _SCRIPT.replace(
-        "@CASES@", "\n".join(f"    {' | '.join(names)})\n{body}" for body, names in patterns.items())
-    )
+    return _SCRIPT.replace("@CASES@", case_branches(programs, _assignments))
 
 
 def _assignments(command: Command) -> str:
