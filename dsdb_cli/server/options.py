@@ -9,6 +9,7 @@ from dsdb_cli.errors import UsageError
 from dsdb_cli.flags import Kind, Parsed
 from dsdb_cli.server.client import Credentials
 from dsdb_cli.server.endpoint import Address, split_hosts
+from dsdbd.text.typed_text import TextError, to_utf8
 
 _MAX_PASSWORD_FILE_BYTES = 4096
 SERVER_FLAGS: Mapping[str, Kind] = {
@@ -89,11 +90,13 @@ def _password(parsed: Parsed, environ: Mapping[str, str], username: str) -> str:
     try:
         with open(path, "rb") as file:
             content = file.read(_MAX_PASSWORD_FILE_BYTES + 1)
+        password = to_utf8(content).decode(errors="surrogateescape").rstrip("\r\n")
     except OSError as error:
         raise UsageError(
             f"cannot read the password from {path}: {error.strerror}. Correct or unset DSDB_PASSWORD_FILE."
         ) from error
-    password = content.decode(errors="surrogateescape").rstrip("\r\n")
+    except TextError as error:
+        raise UsageError(f"cannot read the password from {path}: {error.cause}") from error
     if not password or len(content) > _MAX_PASSWORD_FILE_BYTES:
         problem = "too large for a password" if password else "empty"
         raise UsageError(f"{path} is {problem}. Set DSDB_PASSWORD_FILE to a file that contains only the password.")

@@ -11,6 +11,7 @@ from dsdb_cli.errors import UsageError
 from dsdb_cli.server.client import Credentials
 from dsdb_cli.server.endpoint import split_address
 from dsdb_cli.shell.options import parse_shell
+from dsdbd.config.initial_objects import read_initial_objects
 
 
 @pytest.mark.parametrize(
@@ -94,3 +95,12 @@ def test_password_file(tmp_path: Path) -> None:
             parse_shell([], environ)
     path.write_bytes(b" a b \r\n")
     assert parse_shell([], environ).server.credentials.password == " a b "
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+def test_shell_and_daemon_read_the_same_password_from_a_file(tmp_path, encoding) -> None:
+    path = tmp_path / "password"
+    path.write_bytes("pässword\r\n".encode(encoding))
+    environ = {"DSDB_USERNAME": "admin", "DSDB_PASSWORD_FILE": str(path), "DSDB_ADMIN_PASSWORD_FILE": str(path)}
+    stored = read_initial_objects(environ).users["ADMIN_USER"].password
+    assert parse_shell([], environ).server.credentials.password == stored == "pässword"
