@@ -16,8 +16,8 @@ import pytest
 
 from tests.live.preloaded import RELEASE_DIRECTORIES
 
-RELEASES = {"0.1.0": "b1a06ce", "0.2.0": "4f452216"}
-"""The commit of each release. Both programs report their version as 0.1.0."""
+RELEASES = {"0.1.0": "b1a06ce", "0.2.0": "4f452216", "0.3.0": "f155b458"}
+"""The commit of each release. The first two releases report their version as 0.1.0."""
 FIRST_RELEASE = RELEASES["0.1.0"]
 _ROOT = Path(__file__).parents[2]
 
@@ -28,7 +28,7 @@ def released_environ(version: str = "0.1.0") -> dict[str, str]:
     The optional compiled modules are not built, so the release runs their Python equivalents. If the commit is not
     available, as in a shallow clone, the test fails in CI and is skipped elsewhere.
     """
-    command = ["git", "archive", RELEASES[version], "dsdbd", "dsdb_cli"]
+    command = ["git", "archive", RELEASES[version], "dsdb*"]
     try:
         found = subprocess.run(command, cwd=_ROOT, capture_output=True, check=True)
     except (OSError, subprocess.CalledProcessError) as error:

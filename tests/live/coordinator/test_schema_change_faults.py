@@ -16,7 +16,7 @@ from tests.live.coordinator.test_deletes import DONE, HOUR_NS
 from tests.live.coordinator.test_writes_during_failures import create
 from tests.live.daemons import Cluster, Daemon, wait_until
 from tests.live.preloaded import module_starter
-from tests.live.released import RELEASES, released_environ
+from tests.live.released import released_environ
 from tests.model_based.system import System
 
 if TYPE_CHECKING:
@@ -242,7 +242,7 @@ def test_no_concurrent_write_or_overwrite_is_lost(nodes: list[Node]) -> None:
     wait_until(lambda: all(values(node, database) == expected for node in nodes), "every node returns every value")
 
 
-@pytest.mark.parametrize("release", RELEASES)
+@pytest.mark.parametrize("release", ["0.1.0", "0.2.0"])
 def test_only_measurements_can_be_renamed_during_an_upgrade(cluster: Cluster, release: str) -> None:
     old = cluster.add(environ=released_environ(release)).start()
     new = cluster.add(join=[old.meta_address]).start()
