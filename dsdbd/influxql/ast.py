@@ -309,6 +309,8 @@ class PolicyOptions(msgspec.Struct, frozen=True):
 
     In every statement with this option, an empty string means CONSISTENCY DEFAULT, which clears the level.
     """
+    read_consistency: str | None = None
+    """The read consistency level: one or quorum. An empty string clears the level."""
 
 
 class CreateDatabase(Statement, frozen=True):
@@ -339,6 +341,7 @@ class CreateRetentionPolicy(Statement, frozen=True):
     default: bool = False
     consistency: str | None = None
     downsample: Downsample | None = None
+    read_consistency: str | None = None
 
 
 class AlterRetentionPolicy(Statement, frozen=True):
@@ -352,6 +355,7 @@ class AlterRetentionPolicy(Statement, frozen=True):
     default: bool = False
     consistency: str | None = None
     downsample: Downsample | None = None
+    read_consistency: str | None = None
 
 
 class ExplainDownsampling(Statement, frozen=True):

@@ -51,7 +51,8 @@ class PolicySpec(msgspec.Struct, frozen=True, array_like=True):
     """The WITH clause of CREATE DATABASE, which describes the first retention policy.
 
     Omitted options are None. Durations are in nanoseconds, and 0 means infinite. In all commands, ``consistency`` is a
-    consistency level, or "" if no level is set. It is always None below feature level 1.
+    consistency level, or "" if no level is set. It is always None below feature level 1. ``read_consistency`` is the
+    corresponding level for reads, and is always None below feature level 4.
     """
 
     name: str | None = None
@@ -59,6 +60,7 @@ class PolicySpec(msgspec.Struct, frozen=True, array_like=True):
     replica_n: Int64 | None = None
     shard_group_duration_ns: Int64 | None = None
     consistency: str | None = None
+    read_consistency: str | None = None
 
 
 # --- cluster and nodes
@@ -184,6 +186,7 @@ class CreateRetentionPolicy(_NamedInDatabase, frozen=True):
     consistency: str | None = None
     downsample: tuple[Int64, Int64] | None = None
     """The interval and the age of a DOWNSAMPLE clause. An interval of 0 turns downsampling off."""
+    read_consistency: str | None = None
 
 
 class UpdateRetentionPolicy(_NamedInDatabase, frozen=True):
@@ -195,6 +198,7 @@ class UpdateRetentionPolicy(_NamedInDatabase, frozen=True):
     default: bool = False
     consistency: str | None = None
     downsample: tuple[Int64, Int64] | None = None
+    read_consistency: str | None = None
 
 
 class RaiseReplication(_Command, frozen=True):

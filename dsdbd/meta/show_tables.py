@@ -58,29 +58,27 @@ def show_databases(state: MetaState) -> Table:
 def show_retention_policies(state: MetaState, database_name: str) -> Table:
     """Return a database's retention policies, in order of creation. Raises NotFound.
 
-    The consistency and downsampling columns are included only if a retention policy sets them, because clients address
-    columns by position. The consistency column always precedes the downsampling columns for the same reason.
+    Clients address columns by position, so an optional column is included only if a retention policy has a value for
+    that column or for a later column.
     """
     owner = lookups.database(state, database_name)
-    levels = any(policy.consistency or policy.downsampling for policy in owner.policies.values())
-    has_rules = any(policy.downsampling for policy in owner.policies.values())
-    optional = [*(["consistency"] if levels else []), *(["downsampleTo", "downsampleAfter"] if has_rules else [])]
-    return Table(
-        "",
-        ("name", "duration", "shardGroupDuration", "replicaN", "default", *optional),
-        [
-            (
-                policy.name,
-                duration_text(policy.duration_ns),
-                duration_text(policy.shard_group_duration_ns),
-                policy.replica_n,
-                policy.name == owner.default_rp,
-                *([policy.consistency or ""] if levels else []),
-                *(_downsampling_cells(policy) if has_rules else ()),
-            )
-            for policy in owner.policies.values()
-        ],
-    )
+    required = ("name", "duration", "shardGroupDuration", "replicaN", "default")
+    columns = (*required, "consistency", "downsampleTo", "downsampleAfter", "readConsistency")
+    rows = [
+        (
+            policy.name,
+            duration_text(policy.duration_ns),
+            duration_text(policy.shard_group_duration_ns),
+            policy.replica_n,
+            policy.name == owner.default_rp,
+            policy.consistency or "",
+            *_downsampling_cells(policy),
+            policy.read_consistency or "",
+        )
+        for policy in owner.policies.values()
+    ]
+    width = max([len(required), *(number for row in rows for number, cell in enumerate(row, 1) if cell)])
+    return Table("", columns[:width], [row[:width] for row in rows])
 
 
 def _downsampling_cells(policy: RetentionPolicy) -> tuple[str, str]:

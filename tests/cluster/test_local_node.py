@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 def test_concurrent_identity_changes_are_all_stored(tmp_path: Path) -> None:
     async def run() -> None:
-        node = lone_node(tmp_path, replace(state_of(), feature_level=3))
+        node = lone_node(tmp_path, replace(state_of(), feature_level=4))
         node.config.meta.dir.mkdir(parents=True, exist_ok=True)
         change = node.update_identity
         for number in range(20):

@@ -74,6 +74,7 @@ async def command_of(statement: ast.Statement, context: StatementContext) -> com
                 statement.default,
                 _level(statement.consistency, context),
                 _downsample(statement.downsample, context),
+                _read_level(statement.read_consistency, context),
             )
         case ast.AlterRetentionPolicy():
             return commands.UpdateRetentionPolicy(
@@ -85,6 +86,7 @@ async def command_of(statement: ast.Statement, context: StatementContext) -> com
                 statement.default,
                 _level(statement.consistency, context),
                 _downsample(statement.downsample, context),
+                _read_level(statement.read_consistency, context),
             )
         case _ if isinstance(statement, continuous_queries.CHANGES):
             return continuous_queries.command_of(statement, context)
@@ -127,6 +129,7 @@ def _create_database(statement: ast.CreateDatabase, context: StatementContext) -
             options.replication,
             options.shard_duration_ns,
             _level(options.consistency, context),
+            _read_level(options.read_consistency, context),
         )
     return commands.CreateDatabase(
         statement.name, spec, meta.retention_autocreate, meta.retention_autocreate_max_replicas
@@ -144,6 +147,16 @@ def _level(consistency: str | None, context: StatementContext) -> str | None:
             "the remaining nodes, then repeat the statement"
         )
     return consistency
+
+
+def _read_level(level: str | None, context: StatementContext) -> str | None:
+    """Return the level of a READ CONSISTENCY clause. Raises RequestError if any node may ignore it."""
+    if level is not None and context.node.metadata.state.feature_level < 4:
+        raise RequestError(
+            "READ CONSISTENCY requires every node in the cluster to run DSDB 0.4.0 or later; upgrade the remaining "
+            "nodes, then repeat the statement"
+        )
+    return level
 
 
 def _downsample(clause: ast.Downsample | None, context: StatementContext) -> tuple[int, int] | None:

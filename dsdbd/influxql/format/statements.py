@@ -19,14 +19,13 @@ from dsdbd.influxql.format.expressions import (
 # --- databases and retention policies
 
 
-def _policy_attributes(
-    duration_ns: int | None, replication: int | None, shard_duration_ns: int | None, consistency: str | None
-) -> str:
+def _policy_attributes(node: ast.PolicyOptions | ast.CreateRetentionPolicy | ast.AlterRetentionPolicy) -> str:
     return (
-        ("" if duration_ns is None else f" DURATION {format_duration(duration_ns)}")
-        + ("" if replication is None else f" REPLICATION {replication}")
-        + ("" if shard_duration_ns is None else f" SHARD DURATION {format_duration(shard_duration_ns)}")
-        + ("" if consistency is None else f" CONSISTENCY {consistency.upper() or 'DEFAULT'}")
+        ("" if node.duration_ns is None else f" DURATION {format_duration(node.duration_ns)}")
+        + ("" if node.replication is None else f" REPLICATION {node.replication}")
+        + ("" if node.shard_duration_ns is None else f" SHARD DURATION {format_duration(node.shard_duration_ns)}")
+        + ("" if node.consistency is None else f" CONSISTENCY {node.consistency.upper() or 'DEFAULT'}")
+        + ("" if node.read_consistency is None else f" READ CONSISTENCY {node.read_consistency.upper() or 'DEFAULT'}")
     )
 
 
@@ -49,9 +48,7 @@ def _(node: ast.CreateDatabase) -> str:
     policy = node.policy
     if policy is None:
         return text
-    text += " WITH" + _policy_attributes(
-        policy.duration_ns, policy.replication, policy.shard_duration_ns, policy.consistency
-    )
+    text += " WITH" + _policy_attributes(policy)
     return text if policy.name is None else f"{text} NAME {quote_identifier(policy.name)}"
 
 
@@ -64,7 +61,7 @@ def _(node: ast.DropDatabase) -> str:
 def _(node: ast.CreateRetentionPolicy) -> str:
     return (
         f"CREATE RETENTION POLICY {quote_identifier(node.name)} ON {quote_identifier(node.database)}"
-        + _policy_attributes(node.duration_ns, node.replication, node.shard_duration_ns, node.consistency)
+        + _policy_attributes(node)
         + _downsample_clause(node.downsample)
         + (" DEFAULT" if node.default else "")
     )
@@ -74,7 +71,7 @@ def _(node: ast.CreateRetentionPolicy) -> str:
 def _(node: ast.AlterRetentionPolicy) -> str:
     return (
         f"ALTER RETENTION POLICY {quote_identifier(node.name)} ON {quote_identifier(node.database)}"
-        + _policy_attributes(node.duration_ns, node.replication, node.shard_duration_ns, node.consistency)
+        + _policy_attributes(node)
         + _downsample_clause(node.downsample)
         + (" DEFAULT" if node.default else "")
     )

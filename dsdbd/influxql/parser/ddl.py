@@ -65,8 +65,10 @@ _DATABASE_OPTIONS = ("DURATION", "NAME", "REPLICATION", "SHARD")
 _POLICY_OPTIONS = ("DURATION", "REPLICATION", "SHARD", "DEFAULT")
 _CONSISTENCY = "CONSISTENCY"
 """The name of the consistency option. It is not reserved, so it remains a valid tag or field name."""
+_READ = "READ"
 _DOWNSAMPLE = "DOWNSAMPLE"
 _CONSISTENCY_LEVELS = {"ANY": "any", "ONE": "one", "QUORUM": "quorum", "ALL": "all", "DEFAULT": ""}
+_READ_LEVELS = {"ONE": "one", "QUORUM": "quorum", "DEFAULT": ""}
 
 # --- databases and retention policies
 
@@ -76,10 +78,10 @@ def parse_create_database(cursor: Cursor) -> CreateDatabase:
     name = cursor.identifier()
     if not cursor.accept("WITH"):
         return CreateDatabase(name)
-    if cursor.keyword() not in (*_DATABASE_OPTIONS, _CONSISTENCY):
+    if cursor.keyword() not in (*_DATABASE_OPTIONS, _CONSISTENCY, _READ):
         raise cursor.expected(cursor.peek(), *_DATABASE_OPTIONS)
     given: set[str] = set()
-    duration_ns = replication = shard_duration_ns = policy_name = consistency = None
+    duration_ns = replication = shard_duration_ns = policy_name = consistency = reads = None
     while (kind := _option(cursor, _DATABASE_OPTIONS, given)) is not None:
         if kind == "DURATION":
             duration_ns = cursor.duration()
@@ -90,9 +92,13 @@ def parse_create_database(cursor: Cursor) -> CreateDatabase:
             shard_duration_ns = cursor.duration()
         elif kind == _CONSISTENCY:
             consistency = _consistency_level(cursor)
+        elif kind == _READ:
+            reads = _read_level(cursor)
         else:
             policy_name = cursor.identifier()
-    return CreateDatabase(name, PolicyOptions(duration_ns, replication, shard_duration_ns, policy_name, consistency))
+    return CreateDatabase(
+        name, PolicyOptions(duration_ns, replication, shard_duration_ns, policy_name, consistency, reads)
+    )
 
 
 def parse_create_policy(cursor: Cursor) -> CreateRetentionPolicy:
@@ -105,8 +111,8 @@ def parse_create_policy(cursor: Cursor) -> CreateRetentionPolicy:
     cursor.expect("REPLICATION")
     replication = cursor.replication()
     given: set[str] = set()
-    shard_duration_ns = consistency = downsample = None
-    options: tuple[str, ...] = ("SHARD", "DEFAULT", _CONSISTENCY, _DOWNSAMPLE)
+    shard_duration_ns = consistency = reads = downsample = None
+    options: tuple[str, ...] = ("SHARD", "DEFAULT", _CONSISTENCY, _READ, _DOWNSAMPLE)
     # As in InfluxDB, SHARD DURATION must precede DEFAULT. DSDB's own options may appear in any position.
     while (kind := cursor.keyword()) in options and kind not in given:
         cursor.advance()
@@ -115,12 +121,14 @@ def parse_create_policy(cursor: Cursor) -> CreateRetentionPolicy:
             shard_duration_ns = _shard_duration(cursor)
         elif kind == _CONSISTENCY:
             consistency = _consistency_level(cursor)
+        elif kind == _READ:
+            reads = _read_level(cursor)
         elif kind == _DOWNSAMPLE:
             downsample = _downsample(cursor)
         else:
-            options = (_CONSISTENCY, _DOWNSAMPLE)
+            options = (_CONSISTENCY, _READ, _DOWNSAMPLE)
     return CreateRetentionPolicy(
-        name, database, duration_ns, replication, shard_duration_ns, "DEFAULT" in given, consistency, downsample
+        name, database, duration_ns, replication, shard_duration_ns, "DEFAULT" in given, consistency, downsample, reads
     )
 
 
@@ -165,10 +173,10 @@ def parse_alter_policy(cursor: Cursor) -> AlterRetentionPolicy:
     name = "default" if cursor.accept("DEFAULT") else cursor.identifier()
     cursor.expect("ON")
     database = cursor.identifier()
-    if cursor.keyword() not in (*_POLICY_OPTIONS, _CONSISTENCY, _DOWNSAMPLE):
+    if cursor.keyword() not in (*_POLICY_OPTIONS, _CONSISTENCY, _READ, _DOWNSAMPLE):
         raise cursor.expected(cursor.peek(), *_POLICY_OPTIONS)
     given: set[str] = set()
-    duration_ns = replication = shard_duration_ns = consistency = downsample = None
+    duration_ns = replication = shard_duration_ns = consistency = reads = downsample = None
     while (kind := _option(cursor, (*_POLICY_OPTIONS, _DOWNSAMPLE), given)) is not None:
         if kind == "DURATION":
             duration_ns = cursor.duration()
@@ -178,10 +186,12 @@ def parse_alter_policy(cursor: Cursor) -> AlterRetentionPolicy:
             shard_duration_ns = _shard_duration(cursor)
         elif kind == _CONSISTENCY:
             consistency = _consistency_level(cursor)
+        elif kind == _READ:
+            reads = _read_level(cursor)
         elif kind == _DOWNSAMPLE:
             downsample = _downsample(cursor)
     return AlterRetentionPolicy(
-        name, database, duration_ns, replication, shard_duration_ns, "DEFAULT" in given, consistency, downsample
+        name, database, duration_ns, replication, shard_duration_ns, "DEFAULT" in given, consistency, downsample, reads
     )
 
 
@@ -227,7 +237,7 @@ def _option(cursor: Cursor, options: tuple[str, ...], given: set[str]) -> str | 
     kind = cursor.keyword()
     if kind in given:
         raise cursor.error_at(f"found duplicate {kind} option", token.at)
-    if kind not in (*options, _CONSISTENCY):
+    if kind not in (*options, _CONSISTENCY, _READ):
         return None
     given.add(kind)
     cursor.advance()
@@ -249,12 +259,19 @@ def _downsample(cursor: Cursor) -> Downsample:
     return Downsample(interval_ns, cursor.duration(infinite=False))
 
 
-def _consistency_level(cursor: Cursor) -> str:
+def _read_level(cursor: Cursor) -> str:
+    """Parse the rest of a READ CONSISTENCY clause."""
+    if not cursor.accept_word(_CONSISTENCY):
+        raise cursor.expected(cursor.peek(), _CONSISTENCY)
+    return _consistency_level(cursor, _READ_LEVELS)
+
+
+def _consistency_level(cursor: Cursor, levels: dict[str, str] = _CONSISTENCY_LEVELS) -> str:
     """Parse the level after CONSISTENCY. DEFAULT is returned as an empty string."""
     token = cursor.take()
-    level = _CONSISTENCY_LEVELS.get(token.text.upper() or token.kind)
+    level = levels.get(token.text.upper() or token.kind)
     if level is None:
-        raise cursor.expected(token, *_CONSISTENCY_LEVELS)
+        raise cursor.expected(token, *levels)
     return level
 
 

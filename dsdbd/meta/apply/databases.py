@@ -85,12 +85,11 @@ def create_retention_policy(state: MetaState, command: CreateRetentionPolicy, co
     shard_ns = effective_shard_group_duration(command.shard_group_duration_ns, command.duration_ns)
     _check_durations(command.duration_ns, shard_ns)
     database = require_database(state, command.database)
-    level = command.consistency
-    policy = RetentionPolicy(command.name, command.duration_ns, shard_ns, command.replica_n, consistency=level or None)
+    policy = _with_levels(RetentionPolicy(command.name, command.duration_ns, shard_ns, command.replica_n), command)
     policy = with_rule(policy, command.downsample, context.now_ns)
     existing = database.policies.get(command.name)
     if existing is not None:
-        is_same = _terms(existing) == _terms(policy) and _has_level(existing, level)
+        is_same = _terms(existing) == _terms(policy) and _with_levels(existing, command) is existing
         if not is_same or with_rule(existing, command.downsample, context.now_ns) is not existing:
             raise refusal("retention_policy_exists")
         if command.default and database.default_rp != command.name:
@@ -117,13 +116,12 @@ def update_retention_policy(state: MetaState, command: UpdateRetentionPolicy, co
     if command.duration_ns is not None or asked_ns is not None:
         _check_durations(duration_ns, shard_ns)
     changed = replace(
-        policy,
+        _with_levels(policy, command),
         duration_ns=duration_ns,
         shard_group_duration_ns=shard_ns,
         replica_n=policy.replica_n if command.replica_n is None else command.replica_n,
         replica_auto=policy.replica_auto and command.replica_n is None,
         shortened=_shortened(state, policy, duration_ns, context.now_ns),
-        consistency=policy.consistency if command.consistency is None else command.consistency or None,
     )
     database = with_policy(database, with_rule(changed, command.downsample, context.now_ns))
     if command.default:
@@ -205,8 +203,8 @@ def _policy_of_spec(spec: PolicySpec, automatic_copies: int) -> RetentionPolicy:
     if replica_n < 1:
         raise refusal("replication_too_low")
     shard_ns = effective_shard_group_duration(spec.shard_group_duration_ns or 0, duration_ns)
-    automatic, level = spec.replica_n is None, spec.consistency or None
-    return RetentionPolicy(name, duration_ns, shard_ns, replica_n, replica_auto=automatic, consistency=level)
+    policy = RetentionPolicy(name, duration_ns, shard_ns, replica_n, replica_auto=spec.replica_n is None)
+    return _with_levels(policy, spec)
 
 
 def _matches(spec: PolicySpec, wanted: RetentionPolicy, database: Database) -> bool:
@@ -218,7 +216,7 @@ def _matches(spec: PolicySpec, wanted: RetentionPolicy, database: Database) -> b
         return False
     if spec.replica_n is not None and spec.replica_n != existing.replica_n:
         return False
-    if not _has_level(existing, spec.consistency):
+    if _with_levels(existing, spec) is not existing:
         return False
     asked_ns = spec.shard_group_duration_ns or 0
     return effective_shard_group_duration(asked_ns, existing.duration_ns) == existing.shard_group_duration_ns
@@ -228,9 +226,15 @@ def _terms(policy: RetentionPolicy) -> tuple[int, int, int]:
     return policy.duration_ns, policy.replica_n, policy.shard_group_duration_ns
 
 
-def _has_level(policy: RetentionPolicy, level: str | None) -> bool:
-    """Return True if ``level`` is unspecified or equals the retention policy's consistency level."""
-    return level is None or (level or None) == policy.consistency
+def _with_levels(
+    policy: RetentionPolicy, options: PolicySpec | CreateRetentionPolicy | UpdateRetentionPolicy
+) -> RetentionPolicy:
+    """Apply the consistency levels that a command specifies. Return ``policy`` itself if they change nothing."""
+    writes = policy.consistency if options.consistency is None else options.consistency or None
+    reads = policy.read_consistency if options.read_consistency is None else options.read_consistency or None
+    if (writes, reads) == (policy.consistency, policy.read_consistency):
+        return policy
+    return replace(policy, consistency=writes, read_consistency=reads)
 
 
 def _check_minimum(duration_ns: int) -> None:

@@ -219,6 +219,8 @@ class RetentionPolicy(msgspec.Struct, frozen=True, array_like=True):
     downsampling: DownsamplingRule | None = None
     raw_from_ns: int | None = None
     """A time from which no shard group is downsampled or being downsampled; None if downsampling has never started."""
+    read_consistency: str | None = None
+    """The consistency level of queries that specify none: one or quorum. None means one."""
 
 
 class ContinuousQuery(msgspec.Struct, frozen=True, array_like=True, gc=False):
