@@ -26,6 +26,7 @@ from dsdbd.coordinator.continuous.schedule import (
 )
 from dsdbd.coordinator.continuous.time_ranges import Range, intersect, union
 from dsdbd.coordinator.reads.cancellation import Cancellation
+from dsdbd.coordinator.reads.read_options import ReadOptions, StaleRead
 from dsdbd.coordinator.statements.calendar_support import check_calendar_support
 from dsdbd.coordinator.statements.select_into import SelectInto
 from dsdbd.errors import DSDBError, NotFound, RequestError
@@ -287,7 +288,8 @@ class ContinuousQueries(LeaderJob):
 
     async def _select_into(self, due: DueQuery, recomputed: list[Range] | None = None) -> int:
         """Execute a continuous query's SELECT INTO, and return the number of points written. Raises DSDBError."""
-        node, queries, cancelled = self._node, self._running, Cancellation()
+        node, queries = self._node, self._running
+        cancelled = Cancellation(ReadOptions(level=None, stores_result=True))
         now_ns = node.clock.now_ns()
         select = select_for_range(due.statement.source, due.run.start_ns, due.run.end_ns, now_ns)
         check_calendar_support(node.metadata.state, select)
@@ -304,13 +306,14 @@ class ContinuousQueries(LeaderJob):
         try:
             into = self._into(recomputed=recomputed)
             written = await into.run(select, database=due.database, now_ns=now_ns, cancelled=cancelled)
+        except StaleRead as error:
+            log.warning("continuous query result may be out of date", **_log_fields(due), reason=error.message)
+            raise
         finally:
             if timer is not None:
                 timer.cancel()
             queries.end(running, node.clock.monotonic_s(), node.clock.now_ns())
         check_no_schema_change(node.metadata.state, select)  # It may have started during the run.
-        if reason := cancelled.options.unverified:
-            log.warning("continuous query result may be out of date", **_log_fields(due), reason=reason)
         if reason := cancelled.options.downsampled:
             log.warning("continuous query result is approximate", **_log_fields(due), reason=reason)
         return written

@@ -8,6 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import TYPE_CHECKING, Any
 
 from dsdbd.coordinator.reads.cancellation import Cancellation
+from dsdbd.coordinator.reads.cluster_reader import ScanInterrupted
 from dsdbd.coordinator.reads.query_watch import QueryWatch
 from dsdbd.errors import RequestError
 from dsdbd.limits import MAX_QUERY_CHARS, MAX_SHOWN_QUERY_CHARS
@@ -28,6 +29,7 @@ from dsdbd.sql.system_tables import SystemTables
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Callable, Iterator, Mapping, Sequence
 
+    from dsdbd.coordinator.reads.read_options import ReadOptions
     from dsdbd.coordinator.services import Services
     from dsdbd.sql.interface import SqlSession
 
@@ -62,12 +64,23 @@ class SqlEngine:
 
         Raises SqlError, QueryCancelled, Forbidden, NotFound or Unavailable.
         """
+        options = await self._reader.cluster.begin(session.read_options, can_warn=True)
         try:
             command = protocol.Run(text, self._client(session), encode_value(parameters))
         except RecursionError as error:
             raise SqlError("a parameter is nested too deeply", "Too Deep") from error
+        try:
+            return await self._run(command, session, options, is_lazy=True)
+        except ScanInterrupted:
+            # The client has not received any rows, so the statement can start again and use other replicas.
+            options.begin_statement(stores_result=False)
+        return await self._run(command, session, options, is_lazy=False)
+
+    async def _run(
+        self, command: protocol.Run, session: SqlSession, options: ReadOptions, *, is_lazy: bool
+    ) -> SqlResult:
         with contextlib.ExitStack() as stack:
-            execution = await self._start_execution(text, session, stack)
+            execution = await self._start_execution(command.text, session, options, stack, is_lazy=is_lazy)
             rows, payload = await execution.start(command)
             assert isinstance(rows, protocol.Rows), "the result of Run"
             schema, first_batches = protocol.decode_rows(payload)
@@ -76,17 +89,19 @@ class SqlEngine:
         async def end() -> None:
             cleanup.close()
 
-        warning = "; ".join(filter(None, (execution.start_result(), rows.warning)))
-        return SqlResult(schema, _batches(first_batches, execution), end, warning)
+        options.answer_begun = True
+        warning = "; ".join(filter(None, (options.message(), rows.warning)))
+        return SqlResult(schema, _batches(first_batches, execution), end, warning, is_partial=bool(options.missing))
 
     async def describe(self, text: str, session: SqlSession) -> Description:
         """Return the parameter types and result columns of a statement without running it.
 
         Raises the same errors as ``run``.
         """
+        options = await self._reader.cluster.begin(session.read_options, can_warn=True)
         command = protocol.Describe(text, self._client(session))
         with contextlib.ExitStack() as stack:
-            execution = await self._start_execution(text, session, stack)
+            execution = await self._start_execution(text, session, options, stack, is_lazy=False)
             described, payload = await execution.start(command)
         assert isinstance(described, protocol.Described), "the result of Describe"
         return protocol.decode_description(described, payload)
@@ -111,7 +126,9 @@ class SqlEngine:
             session.transaction_start_us,
         )
 
-    async def _start_execution(self, text: str, session: SqlSession, stack: contextlib.ExitStack) -> Execution:
+    async def _start_execution(
+        self, text: str, session: SqlSession, options: ReadOptions, stack: contextlib.ExitStack, *, is_lazy: bool
+    ) -> Execution:
         """Wait for a free worker process, and return the ``Execution`` that runs the statement on it.
 
         Closing the exit stack ``stack`` stops the statement.
@@ -132,7 +149,7 @@ class SqlEngine:
         tracking = stack.enter_context(contextlib.ExitStack())
         tracking.enter_context(self._tracked(text, session, cancelled, stop))
         lease = await self._pool.acquire((session.user, session.dialect), session.user or session.address, cancelled)
-        reads = Reads(self._reader.rows, session.shards)
+        reads = Reads(self._reader.rows, session.shards, options, is_lazy=is_lazy)
         lookup = TableLookup(self._node.metadata.state, session, reads, self._system)
         spool = Spool(temp_root(config))
         self._spools.add(spool)

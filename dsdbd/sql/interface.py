@@ -60,6 +60,8 @@ class SqlSession(msgspec.Struct, frozen=True, kw_only=True):
     search_path: tuple[str, ...] = ()
     dialect: Dialect = "duckdb"
     settings: Mapping[str, str] = {}
+    read_options: Mapping[str, str] = {}
+    """The read options, in the form of the HTTP parameters (``READ_PARAMETERS``)."""
     parameter_types: tuple[str, ...] = ()
     """The PostgreSQL type that the client declared for each parameter of the statement, or an empty string."""
     transaction_start_us: int = 0
@@ -85,13 +87,21 @@ class SqlResult:
     """The streaming result of a statement. Use it with ``async with``, which stops the statement on exit.
 
     ``schema`` is the Arrow schema of the rows. ``warning`` describes values that the result omits; it is usually empty.
+    ``is_partial`` is true if unavailable shards were omitted.
     """
 
     def __init__(
-        self, schema: Any, batches: AsyncGenerator[Any, None], end: Callable[[], Awaitable[None]], warning: str = ""
+        self,
+        schema: Any,
+        batches: AsyncGenerator[Any, None],
+        end: Callable[[], Awaitable[None]],
+        warning: str = "",
+        *,
+        is_partial: bool = False,
     ) -> None:
         self.schema = schema
         self.warning = warning
+        self.is_partial = is_partial
         self._batches = batches
         self._end = end
 

@@ -43,7 +43,7 @@ async def delete(services: Services, index: int) -> None:
 
 async def read(services: Services, index: int) -> None:
     request = ReadRequest("schema", "d", "p", [7], metadata_index=index)
-    await services.reader.serve(msgspec.msgpack.encode(request), Cancellation(ReadOptions()), WhenBehind.READ)
+    await services.reader.cluster.serve(msgspec.msgpack.encode(request), Cancellation(ReadOptions()), WhenBehind.READ)
 
 
 async def digests_for_a_backup(services: Services, index: int) -> None:

@@ -7,10 +7,11 @@
 2. Plan the statement. Fetch the partial results unless step 1 did, in several pages if the result is large.
 3. Compute the rows with ``query.merge`` and ``query.finish``.
 
-``LocalExecutor`` reads local shards. ``ScatterGather`` sends requests to remote owners, where ``SelectExecutor.serve``
-calls the owner's ``LocalExecutor``. Each step runs on the event loop if it is small, and otherwise in a thread
-(``QueryThreads.step``). ``subqueries`` executes inner statements in the same way and folds their rows into the outer
-statement. ``ShowExecutor`` executes SHOW.
+``ClusterReader`` is the entry point of all reads: SELECT, SHOW (``ShowExecutor``), PromQL (``PromqlExecutor``) and SQL
+(``RowReader``). ``LocalExecutor`` reads local shards. ``ScatterGather`` sends requests to remote owners, where
+``ClusterReader.serve`` calls the owner's ``LocalExecutor``. Each step runs on the event loop if it is small, and
+otherwise in a thread (``QueryThreads.step``). ``subqueries`` executes inner statements in the same way and folds their
+rows into the outer statement.
 
 Replica selection: ``ReplicaHealth.preferred_owners`` ranks the owners of a shard. Unreachable nodes rank last, and
 possibly stale replicas rank just above them. A replica may be stale after a restart, an outage, corruption or a

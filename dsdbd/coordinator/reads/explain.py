@@ -136,7 +136,7 @@ def _sources(nested: NestedPlan) -> set[tuple[str, str]]:
 def _shard_lines(node: LocalNode, reads: SelectExecutor, nested: NestedPlan, source: tuple[str, str]) -> list[str]:
     """Return an EXPLAIN line for each shard in the outermost statement's time range, naming the node to read from."""
     lines = []
-    for owner, places in reads.owners(*source, *query.read_range(nested.plan)).items():
+    for owner, places in reads.cluster.owners(*source, *query.read_range(nested.plan)).items():
         for place in places:
             group = place.group
             times = f"{format_rfc3339nano(group.start_ns)} to {format_rfc3339nano(group.end_ns)}"

@@ -23,9 +23,9 @@ from dsdbd.promql.reading.sparse_buckets import needs_all_bounds
 
 if TYPE_CHECKING:
     from dsdbd.coordinator.reads.cancellation import Cancellation
+    from dsdbd.coordinator.reads.cluster_reader import ClusterReader
     from dsdbd.coordinator.reads.queried_shards import Source
     from dsdbd.coordinator.reads.query_threads import QueryThreads
-    from dsdbd.coordinator.reads.show_executor import Gather
     from dsdbd.promql.evaluation.steps import Query, Steps
     from dsdbd.promql.execution import Result
     from dsdbd.promql.labels import Labels
@@ -40,13 +40,13 @@ _SHRINK, _GROW = 4, 2
 
 
 class PromqlExecutor:
-    """Executes PromQL for one node. ``gather`` sends a request to the local and remote owners of shards.
+    """Executes PromQL for one node.
 
     Its methods raise RequestError, NotFound, Unavailable and QueryCancelled.
     """
 
-    def __init__(self, gather: Gather, threads: QueryThreads) -> None:
-        self._gather = gather
+    def __init__(self, cluster: ClusterReader, threads: QueryThreads) -> None:
+        self._cluster = cluster
         self._threads = threads
 
     async def run(self, query: Query, source: Source, cancelled: Cancellation) -> Result:
@@ -97,7 +97,7 @@ class PromqlExecutor:
             ReadRequest("samples", *source, [], encode(selection), names, most_rows=most),
             cancelled.points.used,
         )
-        responses = await self._gather(request, None, times_ns, cancelled)
+        responses = await self._cluster.gather(request, None, times_ns, cancelled)
         if len(responses) == 1 and isinstance(responses[0], FoundSamples):
             return responses[0]
         if not any(isinstance(one, bytes) and not one for one in responses):
@@ -124,7 +124,7 @@ class PromqlExecutor:
         """Return the sorted series, label names or label values of a request whose selections share a time range."""
         await self._threads.wait_for_turn(cancelled)
         read = ReadRequest("labels", *source, [], encode(request))
-        responses = await self._gather(read, None, request.selections[0].times_ns(), cancelled)
+        responses = await self._cluster.gather(read, None, request.selections[0].times_ns(), cancelled)
         merge = partial(merge_lists, [one for one in responses if isinstance(one, bytes)])
         return await self._threads.step(merge, cancelled, may_be_small=False)
 

@@ -1,4 +1,4 @@
-"""Per-query read options: the consistency level and whether partial results are allowed. Performs no I/O."""
+"""Per-query read options: the consistency level, and whether stale or partial results are allowed. Performs no I/O."""
 
 from __future__ import annotations
 
@@ -12,7 +12,9 @@ from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
 from dsdbd.text.counts import quantity
 
 if TYPE_CHECKING:
-    from collections.abc import Collection
+    from collections.abc import Collection, Mapping
+
+    from dsdbd.meta.state import RetentionPolicy
 
 _MAX_LISTED_SHARDS = 20
 
@@ -26,21 +28,21 @@ class ReadLevel(enum.Enum):
     """Read one replica after repairing it from a quorum of the owners."""
 
 
+READ_PARAMETERS = ("consistency", "allow_stale", "partial")
+"""The request parameters that every read route accepts."""
 _LEVELS = {
-    "": ReadLevel.ONE,
+    "": None,
+    "any": None,
+    "linearizable": None,
     "one": ReadLevel.ONE,
-    "any": ReadLevel.ONE,
-    "linearizable": ReadLevel.ONE,
     "quorum": ReadLevel.QUORUM,
+    "all": ReadLevel.QUORUM,  # Only deletes and other changes accept this level. Their lookups use a quorum.
 }
+_ALLOWS_STALE = {"": None, "true": True, "false": False}
 
 
-def parse_read_level(text: str) -> ReadLevel:
-    """Parse the ``consistency`` parameter of a query. Raises RequestError."""
-    found = _LEVELS.get(text.lower())
-    if found is None:
-        raise RequestError(f'invalid consistency level "{text}" for a query (use one, quorum or linearizable)')
-    return found
+class StaleRead(ShardUnavailable):
+    """Raised if the reachable replicas of a shard may be stale, and the read must not return a stale result."""
 
 
 class ReadRange(NamedTuple):
@@ -60,14 +62,19 @@ class ReadRange(NamedTuple):
 class ReadOptions(msgspec.Struct):
     """The read options of a request, and the shards that the current statement had to omit."""
 
-    level: ReadLevel = ReadLevel.ONE
+    level: ReadLevel | None = ReadLevel.ONE
+    """The consistency level, or None to use the level of each retention policy."""
     allows_partial: bool = False
     """Whether unavailable shards may be omitted from the result."""
-    accepts_stale: bool = False
+    skips_slow_repair: bool = False
     """Whether a slow read repair may be skipped, so that the query may read a stale replica.
 
     If so, the caller must pass the warning from ``message`` on to the client, or accept stale data.
     """
+    allows_stale: bool | None = None
+    """Whether a stale replica may be read if it cannot be repaired. None allows it unless the result is stored."""
+    consistency: str = ""
+    """The ``consistency`` parameter of the request in lowercase, which also applies to deletes."""
     lists_markers: bool = False
     """Whether SHOW FIELD KEYS includes marker fields, so that a client can copy them."""
     missing: dict[int, str] = msgspec.field(default_factory=dict)
@@ -106,20 +113,26 @@ class ReadOptions(msgspec.Struct):
 
     def may_skip_repair(self) -> bool:
         """Return whether a slow read repair may be skipped."""
-        return self.accepts_stale and not self.stores_result and not self.is_too_late_to_warn()
+        return self.skips_slow_repair and not self.stores_result and self.may_read_stale()
 
-    def is_too_late_to_warn(self) -> bool:
-        """Return whether it is too late to warn about stale replicas because the response has already started."""
-        return self.answer_begun and not self.unverified
+    def may_read_stale(self) -> bool:
+        """Return whether a stale replica may be read: the request allows it, and it is not too late to warn."""
+        is_allowed = not self.stores_result if self.allows_stale is None else self.allows_stale
+        return is_allowed and (not self.answer_begun or bool(self.unverified))
 
-    def quorum_text(self, owners: int) -> str:
+    def needs_quorum(self, policy: RetentionPolicy) -> bool:
+        """Return whether the shards of a retention policy are read at the level ``quorum``."""
+        return policy.read_consistency == "quorum" if self.level is None else self.level is ReadLevel.QUORUM
+
+    def quorum_text(self, policy: RetentionPolicy, owners: int) -> str:
         """Return the error prefix that states how many of a shard's ``owners`` a quorum read needs.
 
         The prefix is empty for other consistency levels and for unreplicated shards.
         """
-        if self.level is not ReadLevel.QUORUM or owners < 2:
+        if not self.needs_quorum(policy) or owners < 2:
             return ""
-        return f"consistency=quorum needs {owners // 2 + 1} of its {owners} owners: "
+        origin = f" (the READ CONSISTENCY of retention policy {policy.name})" if self.level is None else ""
+        return f"consistency=quorum{origin} needs {owners // 2 + 1} of its {owners} owners: "
 
     def needs_repair(self, owner: int, shard_id: int, wanted: ReadRange) -> bool:
         """Return whether the given measurements and time range still need read repair on an owner's replica."""
@@ -134,11 +147,13 @@ class ReadOptions(msgspec.Struct):
         """Return the warning about missing shards, stale replicas and omitted values; empty if there is none."""
         if not (self.unverified or self.missing or self.downsampled):
             return self.warning
-        stale = self.unverified and (
-            f"{STALE_RESULT}, because a replica that may have missed writes could not be compared with "
-            f"a majority of the owners ({self.unverified}); retry, or check the nodes with `dsdb status`"
-        )
+        stale = self.unverified and f"{_stale_text(self.unverified)}; retry, or check the nodes with `dsdb status`"
         return "; ".join(filter(None, (stale, self._missing_text(), self.warning, self.downsampled)))
+
+    def stale_error(self, reason: str) -> StaleRead:
+        """Return the error for a stale replica that must not be read, given the reason why its repair failed."""
+        advice = "retry the query" if self.answer_begun else "set allow_stale=true to accept such a result"
+        return StaleRead(f"{_stale_text(reason)}; check the nodes with `dsdb status`, or {advice}")
 
     def _missing_text(self) -> str:
         if not self.missing:
@@ -151,3 +166,35 @@ class ReadOptions(msgspec.Struct):
             + (f" and {more} more" if more > 0 else "")
             + f" ({reason})"
         )
+
+
+def _stale_text(reason: str) -> str:
+    return (
+        f"{STALE_RESULT}, because a replica that may have missed writes could not be compared with "
+        f"a majority of the owners ({reason})"
+    )
+
+
+def parse_read_options(params: Mapping[str, str], *, can_warn: bool, is_query: bool = True) -> ReadOptions:
+    """Return the read options in the parameters of a request. Raises RequestError.
+
+    Args:
+        params: The request parameters, of which ``READ_PARAMETERS`` are used.
+        can_warn: Whether a warning reaches the client. Otherwise, the request must explicitly allow a stale result.
+        is_query: False if the request has only statements that accept the consistency levels of writes.
+    """
+    consistency, stale = params.get("consistency", "").lower(), params.get("allow_stale", "").lower()
+    if consistency not in _LEVELS or (consistency == "all" and is_query):
+        raise RequestError(
+            f'invalid consistency level "{params["consistency"]}" for a query (use one, quorum or linearizable)'
+        )
+    if stale not in _ALLOWS_STALE:
+        raise RequestError(f'invalid allow_stale "{params["allow_stale"]}" (use true or false)')
+    level, allows_stale, is_partial = _LEVELS[consistency], _ALLOWS_STALE[stale], params.get("partial") == "true"
+    if allows_stale:
+        if level is ReadLevel.QUORUM:
+            raise RequestError(f"allow_stale contradicts the consistency level {consistency}; remove one of them")
+        level = ReadLevel.ONE
+    elif not (can_warn or is_partial):
+        allows_stale = False
+    return ReadOptions(level, is_partial, skips_slow_repair=True, allows_stale=allows_stale, consistency=consistency)

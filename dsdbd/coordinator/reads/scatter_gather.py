@@ -5,8 +5,8 @@ fails with an error that identifies the shard, or omits the shard with a warning
 
 An owner whose replica may be missing points rejects the read. If all reachable owners reject it, one of them first
 fetches the requested range from a majority, as in a quorum read. If that repair fails or is slow, the result has a
-warning. If the response has already started without the warning, the query waits for the repair, and fails if the
-repair fails.
+warning. If the request does not allow a stale result, or the response has already started without the warning, the
+query waits for the repair, and fails if the repair fails.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ import msgspec
 
 from dsdbd import query
 from dsdbd.cluster.rpc.message_codec import encode
-from dsdbd.coordinator.reads.read_options import ReadLevel, ReadRange
+from dsdbd.coordinator.reads.read_options import ReadRange, StaleRead
 from dsdbd.coordinator.reads.replica_health import fewest_owners
 from dsdbd.errors import (
     DSDBError,
@@ -148,16 +148,17 @@ class _Failures(msgspec.Struct):
     reasons: dict[int, str] = msgspec.field(default_factory=dict)
     corrected: Counter[tuple[int, int]] = msgspec.field(default_factory=Counter)
     behind: set[tuple[int, int]] = msgspec.field(default_factory=set)
-    overloaded: set[int] = msgspec.field(default_factory=set)
-    """The IDs of shards whose read failed because an owner was overloaded."""
+    kinds: dict[int, type[Unavailable]] = msgspec.field(default_factory=dict)
+    """The class of the error to report for each shard ID, if an owner was overloaded or stale."""
 
     def note(self, owner: int, places: Iterable[ShardPlace], error: Unavailable) -> None:
         """Record that a read of the given shards failed on an owner."""
         for place in places:
             shard_id = place.shard.id
-            self.reasons[shard_id] = error.message
-            if isinstance(error, Overloaded):
-                self.overloaded.add(shard_id)
+            if self.kinds.get(shard_id) is not StaleRead:
+                self.reasons[shard_id] = error.message
+                if isinstance(error, Overloaded | StaleRead):
+                    self.kinds[shard_id] = StaleRead if isinstance(error, StaleRead) else Overloaded
             if isinstance(error, ReplicaBehind):
                 self.behind.add((owner, shard_id))
             elif isinstance(error, NotOwner) and self.corrected[owner, shard_id] < _MAX_MOVED_SHARD_RETRIES:
@@ -200,11 +201,6 @@ class ScatterGather:
         except BaseException:
             cancelled.cancel()
             raise
-
-    async def gather_schemas(self, part: ShardsRequest, cancelled: Cancellation) -> dict[str, query.MeasurementSchema]:
-        """Return the merged responses to a schema request. Raises the same errors as ``gather``."""
-        responses = await self.gather(part, cancelled)
-        return query.merge_schemas(query.decode_schema(raw) for raw in responses if isinstance(raw, bytes))
 
     async def _gather(
         self,
@@ -279,9 +275,9 @@ class ScatterGather:
                 continue
             reason = failures.reasons.get(place.shard.id, "it has no owner")
             if cancelled is not None:
-                reason = cancelled.options.quorum_text(len(place.shard.owners)) + reason
+                reason = cancelled.options.quorum_text(place.policy, len(place.shard.owners)) + reason
             if cancelled is None or not cancelled.options.may_omit(place.shard.id):
-                kind = Overloaded if place.shard.id in failures.overloaded else ShardUnavailable
+                kind = failures.kinds.get(place.shard.id, ShardUnavailable)
                 raise kind(f"shard {place.shard.id} of {place.database.name} cannot be read: {reason}")
             cancelled.options.missing[place.shard.id] = reason
         chosen = fewest_owners([(place.shard.id, owners) for place, owners in candidates])
@@ -307,15 +303,18 @@ class ScatterGather:
         """
         options = cancelled.options
         shared = [place for place in places if len(place.shard.owners) > 1]
-        if options.level is not ReadLevel.ONE or (is_behind and options.is_too_late_to_warn()):
+        if options.needs_quorum(places[0].policy):
             await self._repair(owner, part, shared, options)
             return await self._read(owner, part, places, cancelled, refuse_behind=False)
         if not is_behind:
             return await self._read(owner, part, places, cancelled, refuse_behind=bool(shared))
+        may_read_stale = options.may_read_stale()
         problem = await self._try_repair(owner, part, shared, options)
+        if problem and not may_read_stale:
+            raise options.stale_error(problem)
         response = await self._read(owner, part, places, cancelled, refuse_behind=False)
         # The response to the client started during this read, so it can no longer carry a warning.
-        if problem and options.is_too_late_to_warn():
+        if problem and not options.may_read_stale():
             return await self._read_from_owner(owner, part, places, cancelled, is_behind=True)
         options.unverified = options.unverified or problem
         return response

@@ -15,22 +15,18 @@ import msgspec
 from msgspec.structs import replace
 
 from dsdbd import query
-from dsdbd.cluster.metadata_catch_up import reach_index
-from dsdbd.cluster.rpc.message_codec import decode_request
 from dsdbd.coordinator.reads import prefetch, subqueries
+from dsdbd.coordinator.reads.cluster_reader import ClusterReader
 from dsdbd.coordinator.reads.downsampled_ranges import downsampled_ranges, is_downsampling
 from dsdbd.coordinator.reads.interleaving import interleave
-from dsdbd.coordinator.reads.local.executor import LocalExecutor, encode_response, requested_plan
-from dsdbd.coordinator.reads.local.shards import LocalShards
+from dsdbd.coordinator.reads.owner_response import MAX_INLINE_BYTES, size_bytes
 from dsdbd.coordinator.reads.promql_executor import PromqlExecutor
-from dsdbd.coordinator.reads.queried_shards import requested_shards, schema_requests, shards_between, time_range
+from dsdbd.coordinator.reads.queried_shards import schema_requests, shards_between, time_range
 from dsdbd.coordinator.reads.query_threads import QueryThreads
-from dsdbd.coordinator.reads.read_options import ReadLevel
 from dsdbd.coordinator.reads.row_reader import RowReader, merged
-from dsdbd.coordinator.reads.scatter_gather import ReadRequest, ScatterGather, ShardsRequest, WhenBehind
+from dsdbd.coordinator.reads.scatter_gather import ReadRequest
 from dsdbd.coordinator.reads.show_executor import ShowExecutor
-from dsdbd.errors import RequestError, ShardUnavailable, Unavailable
-from dsdbd.limits import MAX_CACHED_STATEMENT_CHARS
+from dsdbd.errors import RequestError
 from dsdbd.model.summary_fields import may_have_summaries
 from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
 from dsdbd.query.downsampling.resolution import statement_warning
@@ -43,7 +39,6 @@ if TYPE_CHECKING:
     from dsdbd.cluster.local_node import LocalNode
     from dsdbd.cluster.local_store import LocalStore
     from dsdbd.coordinator.reads.cancellation import Cancellation
-    from dsdbd.coordinator.reads.local.shards import FoundShards
     from dsdbd.coordinator.reads.owner_response import OwnerResponse
     from dsdbd.coordinator.reads.queried_shards import Source
     from dsdbd.coordinator.reads.replica_health import ReplicaHealth
@@ -53,10 +48,6 @@ if TYPE_CHECKING:
     from dsdbd.query import MeasurementSchema, PartialResult, SelectPlan, Steps
     from dsdbd.query.schema import Schemas
     from dsdbd.replication.repair.service import AntiEntropy
-
-_MAX_INLINE_BYTES = 256 << 10
-"""The maximum size of a partial result that is encoded, decoded and merged on the event loop."""
-_MAX_INLINE_MEASUREMENTS = 4
 
 
 class _Select(msgspec.Struct, frozen=True):
@@ -73,20 +64,18 @@ class _Select(msgspec.Struct, frozen=True):
 
 
 class SelectExecutor:
-    """Executes SELECT statements and serves read requests from other coordinators. Each node has one instance."""
+    """Executes SELECT statements, and holds the other readers. Each node has one instance."""
 
     def __init__(self, node: LocalNode, storage: LocalStore, health: ReplicaHealth, repair: AntiEntropy) -> None:
         self._node = node
         self.health = health
         self._threads = threads = QueryThreads(node.memory)
         self.work = threads.run
-        self.local_shards = LocalShards(node, storage, health)
-        self._executor = LocalExecutor(node, storage)
-        self._scatter = ScatterGather(node, health, repair.read_repair, self._read_locally)
+        self.cluster = cluster = ClusterReader(node, storage, health, repair.read_repair, threads)
         self._recent_schemas = prefetch.RecentSchemas()
-        self.show = ShowExecutor(node, self._gather, threads)
-        self.promql = PromqlExecutor(self._gather, threads)
-        self.rows = RowReader(node, health, self._executor, self._scatter, self.work)
+        self.show = ShowExecutor(node, cluster, threads)
+        self.promql = PromqlExecutor(cluster, threads)
+        self.rows = RowReader(node, cluster, threads)
 
     async def select(
         self, statement: ast.Select, now_ns: int, cancelled: Cancellation
@@ -212,7 +201,7 @@ class SelectExecutor:
         kind, times = "groups" if step.groups else "select", query.read_range(step.plan)
         for source in step.plan.sources:
             request = ReadRequest(kind, source.database, source.policy, [], most_rows=step.most_rows)
-            answers += await self._gather(request, step.plan, times, cancelled)
+            answers += await self.cluster.gather(request, step.plan, times, cancelled)
         return await self._merge(step.plan, answers, cancelled)
 
     async def _merge(
@@ -222,71 +211,8 @@ class SelectExecutor:
             return answers[0]
         if b"" in [raw for raw in answers if isinstance(raw, bytes)]:
             return None
-        is_small = sum(map(_size_bytes, answers)) <= _MAX_INLINE_BYTES
+        is_small = sum(map(size_bytes, answers)) <= MAX_INLINE_BYTES
         return await self._threads.step(partial(merged, plan, answers), cancelled, may_be_small=is_small)
-
-    async def _gather(
-        self, request: ReadRequest, plan: SelectPlan | None, times: tuple[int, int], cancelled: Cancellation
-    ) -> list[OwnerResponse]:
-        """Read the shards that overlap an inclusive time range, and return one response per node."""
-        shards = self._all_local(request, times, cancelled)
-        if shards is not None:
-            try:
-                return [await self._run(request, shards, plan, cancelled)]
-            except Unavailable:
-                pass
-        places = shards_between(self._node.metadata.state, request.database, request.policy, *times)
-        return await self._scatter.gather(ShardsRequest(request, places, plan, *times), cancelled)
-
-    def _all_local(self, request: ReadRequest, times: tuple[int, int], cancelled: Cancellation) -> FoundShards | None:
-        """Return the shards in a time range if this node can read all of them locally, and None otherwise."""
-        if cancelled.options.level is not ReadLevel.ONE or cancelled.observer is not None:
-            return None
-        return self.local_shards.find(request.database, request.policy, *times)
-
-    # --- reading local shards
-
-    async def serve(self, body: bytes, cancelled: Cancellation, when_behind: WhenBehind) -> bytes:
-        """Respond to another coordinator's request for shards that this node owns. Raises Unavailable."""
-        request = decode_request(body, ReadRequest)
-        if request.kind == "statement":
-            # On an empty response, a coordinator running version 0.2.0 requests the schema and the rows separately.
-            return b""
-        await reach_index(self._node, request.metadata_index, self._node.config.cluster.shard_mapper_timeout_s / 2)
-        places = requested_shards(self._node.metadata.state, request)
-        if len(places) != len(request.shards):
-            raise ShardUnavailable(
-                "some of the requested shards are not in this node's metadata; they may have just been dropped"
-            )
-        await self.health.wait_until_caught_up(places, refuse_behind=when_behind is WhenBehind.REFUSE)
-        plan = None
-        if len(request.argument) <= _MAX_INLINE_BYTES and request.kind in ("query", "select"):
-            plan = requested_plan(request)
-        if when_behind is WhenBehind.REPAIR:
-            await self._scatter.repair_local_replicas(ShardsRequest(request, tuple(places), plan), cancelled.options)
-        answer = await self._run(request, self._executor.shards(places), plan, cancelled)
-        if isinstance(answer, bytes):
-            return answer
-        is_small = _size_bytes(answer) <= _MAX_INLINE_BYTES
-        return await self._threads.step(partial(encode_response, answer), cancelled, may_be_small=is_small)
-
-    async def _read_locally(
-        self, part: ShardsRequest, places: Sequence[ShardPlace], cancelled: Cancellation, *, refuse_behind: bool
-    ) -> OwnerResponse:
-        await self.health.wait_until_caught_up(places, refuse_behind=refuse_behind)
-        return await self._run(part.request, self._executor.shards(places), part.plan, cancelled)
-
-    async def _run(
-        self, request: ReadRequest, shards: FoundShards, plan: SelectPlan | None, cancelled: Cancellation
-    ) -> OwnerResponse:
-        if request.kind in ("show", "samples"):
-            is_small = len(request.argument) <= MAX_CACHED_STATEMENT_CHARS
-        elif plan is None:
-            is_small = request.kind == "schema" and _has_few_measurements(request)
-        else:
-            is_small = request.kind in ("query", "select") and query.is_small_plan(plan)
-        read = partial(self._executor.run, request, shards, cancelled, plan)
-        return await self._threads.step(read, cancelled, may_be_small=is_small)
 
     # --- schemas
 
@@ -303,22 +229,15 @@ class SelectExecutor:
         found: dict[Source, dict[str, MeasurementSchema]] = {}
         prefetched = None
         for source, request in requests.items():
-            if (shards := self._all_local(request, times, cancelled)) is not None:
-                try:
-                    read = partial(self._executor.schema, request, shards)
-                    found[source] = await self._threads.step(
-                        read, cancelled, may_be_small=_has_few_measurements(request)
-                    )
-                    continue
-                except Unavailable:
-                    pass
+            if (local := await self.cluster.local_schemas(request, times, cancelled)) is not None:
+                found[source] = local
+                continue
             may_guess = parsed.is_small and len(requests) == 1
             if may_guess and (both := await self._prefetch(parsed, request, times, cancelled)) is not None:
                 found[source], prefetched = both
             else:
                 places = shards_between(self._node.metadata.state, *source, *times)
-                part = ShardsRequest(request, places, None, *times)
-                found[source] = await self._scatter.gather_schemas(part, cancelled)
+                found[source] = await self.cluster.schemas(request, times, cancelled, places)
             if may_guess:
                 self._recent_schemas.put(request, found[source])
         return found, prefetched
@@ -345,9 +264,9 @@ class SelectExecutor:
             return None
         both = min(first_ns, times[0]), max(last_ns, times[1])
         places = shards_between(self._node.metadata.state, request.database, request.policy, *both)
-        part = ShardsRequest(prefetch.combined_request(request, times, step), places, step.plan, *both)
+        combined = prefetch.combined_request(request, times, step)
         points = cancelled.points.used
-        split = prefetch.split_responses(await self._scatter.gather(part, cancelled))
+        split = prefetch.split_responses(await self.cluster.gather(combined, step.plan, both, cancelled, places))
         if split is None:
             cancelled.points.used = points
             return None
@@ -369,24 +288,8 @@ class SelectExecutor:
             return {}
         wanted, patterns = ([], [""]) if names is None else (list(names), [])
         request = ReadRequest("schema", places[0].database.name, places[0].policy.name, [], b"", wanted, patterns)
-        return await self._scatter.gather_schemas(ShardsRequest(request, places, None, min_ns, max_ns), cancelled)
-
-    def owners(self, database: str, policy: str, min_ns: int, max_ns: int) -> dict[int, list[ShardPlace]]:
-        """Return the shards in a time range, grouped by the owner that a query would use. Raises ShardUnavailable."""
-        return self._scatter.choose_owners(shards_between(self._node.metadata.state, database, policy, min_ns, max_ns))
+        return await self.cluster.schemas(request, (min_ns, max_ns), cancelled, places)
 
 
 def _finish(emit: query.Emit, cancelled: Cancellation) -> ResultPart:
     return ResultPart(list(query.finish(emit.plan, emit.partial, cancelled)), continues=emit.continues)
-
-
-def _has_few_measurements(request: ReadRequest) -> bool:
-    return 0 < len(request.names) <= _MAX_INLINE_MEASUREMENTS and not request.patterns
-
-
-def _size_bytes(answer: OwnerResponse) -> int:
-    if isinstance(answer, query.SchemaAndPartial):
-        return 0 if answer.partial is None else answer.partial.size_bytes()
-    if isinstance(answer, query.RowBatches):
-        return sum(batch.nbytes for batch in answer.batches)
-    return len(answer) if isinstance(answer, bytes) else answer.size_bytes()

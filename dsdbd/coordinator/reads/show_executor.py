@@ -13,16 +13,14 @@ from dsdbd.meta.state import lookups
 from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Iterable, Sequence
+    from collections.abc import Iterable, Sequence
 
     from dsdbd.cluster.local_node import LocalNode
     from dsdbd.coordinator.reads.cancellation import Cancellation
-    from dsdbd.coordinator.reads.owner_response import OwnerResponse
+    from dsdbd.coordinator.reads.cluster_reader import ClusterReader
     from dsdbd.coordinator.reads.query_threads import QueryThreads
     from dsdbd.influxql import ast_show
     from dsdbd.query import Listing, SeriesBlock, SeriesRows
-
-    Gather = Callable[[ReadRequest, None, tuple[int, int], Cancellation], Awaitable[list[OwnerResponse]]]
 
 
 class ShowScope(NamedTuple):
@@ -34,11 +32,11 @@ class ShowScope(NamedTuple):
 
 
 class ShowExecutor:
-    """Executes SHOW statements for one node. ``gather`` sends a request to the local and remote owners of shards."""
+    """Executes SHOW statements for one node."""
 
-    def __init__(self, node: LocalNode, gather: Gather, threads: QueryThreads) -> None:
+    def __init__(self, node: LocalNode, cluster: ClusterReader, threads: QueryThreads) -> None:
         self._node = node
-        self._gather = gather
+        self._cluster = cluster
         self._threads = threads
 
     async def run(
@@ -53,7 +51,7 @@ class ShowExecutor:
             for name in (lookups.database(state, database).policies if policy is None else (policy,))
             if lookups.policy(state, database, name).shard_groups
         ]
-        reads = [self._gather(request, None, (MIN_TIME_NS, MAX_TIME_NS), cancelled) for request in requests]
+        reads = [self._cluster.gather(request, None, (MIN_TIME_NS, MAX_TIME_NS), cancelled) for request in requests]
         results = [await reads[0]] if len(reads) == 1 else await asyncio.gather(*reads, return_exceptions=True)
         parts: list[Listing | bytes] = []
         for result in results:

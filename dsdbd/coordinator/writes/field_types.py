@@ -249,7 +249,7 @@ class FieldTypes:
             # One request covers all measurements, because each request goes to every shard of the group.
             owner = lookups.database(state, database)
             places = tuple(lookups.ShardPlace(owner, policy, group, shard) for shard in group.shards)
-            found = await self._reader.shard_schemas(places, unknown, Cancellation(ReadOptions(accepts_stale=True)))
+            found = await self._reader.shard_schemas(places, unknown, Cancellation(ReadOptions(skips_slow_repair=True)))
         except (Unavailable, NotFound):
             # The types cannot be read, so accept the write. If a field ends up with two types, both are stored and
             # returned.

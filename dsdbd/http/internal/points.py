@@ -94,7 +94,7 @@ class PointHandlers:
         """Read shards. Cancelling the call also stops its worker thread."""
         cancelled = Cancellation()
         try:
-            return await self._reader.serve(body, cancelled, when_behind)
+            return await self._reader.cluster.serve(body, cancelled, when_behind)
         except BaseException:
             cancelled.cancel()
             raise
@@ -104,7 +104,7 @@ class PointHandlers:
         cancelled = Cancellation()
         with cancel_when_gone(request, cancelled):
             when_behind = next(one for one in WhenBehind if one in request.query_string)
-            work = asyncio.create_task(self._reader.serve(body, cancelled, when_behind))
+            work = asyncio.create_task(self._reader.cluster.serve(body, cancelled, when_behind))
             # Mark the exception as retrieved, because nothing awaits the task if the coordinator has disconnected.
             work.add_done_callback(lambda task: task.cancelled() or task.exception())
             try:

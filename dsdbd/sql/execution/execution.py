@@ -84,10 +84,6 @@ class Execution:
         self._paused_since_s = self._loop.time()
         return frame
 
-    def start_result(self) -> str:
-        """Mark the response as started, and return a warning if a stale replica was read, or an empty string."""
-        return self._conversation.reads.start_result()
-
     async def next_payload(self) -> Any:
         """Return the next rows as an Arrow IPC stream, or None if there are no more rows. Raises DSDBError."""
         self._paused_since_s = None

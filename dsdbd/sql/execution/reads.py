@@ -33,28 +33,22 @@ _SMALL_SLICE_VALUES = 16_384
 class Reads:
     """Reads schemas, rows and aggregates from the cluster for one SQL statement.
 
-    Create the object on the event loop, but call its blocking methods from a thread.
+    Create the object on the event loop, but call its blocking methods from a thread. ``is_lazy`` allows lazy scans,
+    which are faster but raise ScanInterrupted instead of failing over.
     """
 
-    def __init__(self, rows: RowReader, shards: Collection[int]) -> None:
+    def __init__(self, rows: RowReader, shards: Collection[int], options: ReadOptions, *, is_lazy: bool) -> None:
         self._rows = rows
         self._cancellations: weakref.WeakSet[Cancellation] = weakref.WeakSet()
         self._lock = threading.Lock()
         self._is_cancelled = False
         self._shards = shards
-        self._options = ReadOptions(accepts_stale=True)
+        self._options = options
+        self._is_lazy = is_lazy
         self._loop = asyncio.get_running_loop()
         self._extents: dict[tuple[str, str, str], Sequence[Extent]] = {}
         self._summarized: set[tuple[str, str, str]] = set()
         self._first_state = rows.metadata.state
-
-    def start_result(self) -> str:
-        """Mark the response as started, and return a warning if a stale replica was read, or an empty string.
-
-        The client cannot receive further warnings after this call.
-        """
-        self._options.answer_begun = True
-        return self._options.message()
 
     def cancel(self) -> None:
         """Cancel all current and future reads. Must be called on the event loop."""
@@ -82,9 +76,7 @@ class Reads:
 
         Marker fields, and measurements that have no other fields, are omitted. Raises NotFound or ShardUnavailable.
         """
-        found = self._rows.schemas_locally(database, policy, names, patterns)
-        if found is None:
-            found = self.wait(self._rows.schemas(database, policy, names, patterns, self._cancellation()))
+        found = self.wait(self._rows.schemas(database, policy, names, patterns, self._cancellation()))
         self._summarized |= {(database, policy, name) for name in found if may_have_summaries(found[name].fields)}
         return {name: visible for name, schema in found.items() if (visible := without_markers(schema)).fields}
 
@@ -99,8 +91,8 @@ class Reads:
     def read(self, plan: SelectPlan, *, needs_every_point: bool = False) -> Generator[Any, None, None]:
         """Execute a query plan and yield its rows as record batches."""
         extents, cancelled = self._check_allowed(plan), self._cancellation()
-        local = self._rows.read_locally(plan, cancelled, self._shards)
-        batches = self._from_slices(self._rows.read(plan, extents, cancelled, self._shards)) if local is None else local
+        lazy = self.wait(self._rows.scan(plan, cancelled, self._shards)) if self._is_lazy else None
+        batches = self._from_slices(self._rows.read(plan, extents, cancelled, self._shards)) if lazy is None else lazy
         yield from self._checked(batches, plan, needs_every_point)
 
     def read_in_small_slices(self, plan: SelectPlan, *, needs_every_point: bool = False) -> Generator[Any, None, None]:
@@ -116,9 +108,7 @@ class Reads:
     def aggregate(self, plan: SelectPlan, bucket_ns: int = 0, zones: Sequence[str] = ()) -> PartialResult | None:
         """Return the partial aggregates for a query plan, or None if the shard owners cannot compute them."""
         self._check_allowed(plan)
-        cancelled = self._cancellation()
-        found = self._rows.aggregate_locally(plan, cancelled, self._shards)
-        found = self.wait(self._rows.aggregate(plan, cancelled, self._shards)) if found is None else found
+        found = self.wait(self._rows.aggregate(plan, self._cancellation(), self._shards))
         for grouped in [replace(plan, interval_ns=bucket_ns, timezone=zone) for zone in zones] or [plan]:
             self._check_resolution(grouped, is_aggregate=True)
         return found

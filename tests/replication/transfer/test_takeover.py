@@ -106,7 +106,7 @@ def during(tmp_path: Path, act: Callable[[Moment], Awaitable[None]]) -> None:
 
 
 async def read(services: Services) -> None:
-    await services.reader.serve(
+    await services.reader.cluster.serve(
         msgspec.msgpack.encode(ReadRequest("schema", "d", "p", [7])), Cancellation(ReadOptions()), WhenBehind.READ
     )
 
@@ -139,10 +139,10 @@ def test_shard_is_not_read_locally_during_takeover(tmp_path: Path) -> None:
         reads = moment.services.reader
         moment.takeover.prepare(TAKING, 2, SINCE)
         await moment.now_by(Shard(7, (1,)))
-        assert reads.local_shards.find("d", "p", 0, 9) is None
+        assert reads.cluster.local_shards.find("d", "p", 0, 9) is None
         moment.pulls.let.set()
         await moment.ended()
-        found = reads.local_shards.find("d", "p", 0, 9)
+        found = reads.cluster.local_shards.find("d", "p", 0, 9)
         assert found is not None
         assert found.sets == []
 

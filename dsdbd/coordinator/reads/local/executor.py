@@ -71,12 +71,14 @@ class LocalExecutor:
         with self._require_complete(shards):
             return self._read(request, shards.sets, cancelled, plan)
 
-    def stream(self, plan: SelectPlan, places: Sequence[ShardPlace], cancelled: Cancellation) -> Iterator[Any]:
+    def stream(self, plan: SelectPlan, shards: FoundShards, cancelled: Cancellation) -> Iterator[Any]:
         """Lazily yield the rows of a single-source plan as record batches. Raises the same errors as ``run``."""
-        with self._require_complete(shards := self.shards(places)):
+        with (check := self._require_complete(shards)):
             source = (plan.sources[0].database, plan.sources[0].policy)
             readers = self._with_limits(plan, source, shards.sets, cancelled)
-            yield from query.scan_batches(plan, source, readers, cancelled)
+            for batch in query.scan_batches(plan, source, readers, cancelled):
+                check.verify_files()  # The consumer may stop before the end of the scan.
+                yield batch
 
     def _read(
         self, request: ReadRequest, readers: Sequence[ShardSet], cancelled: Cancellation, plan: SelectPlan | None
@@ -195,6 +197,11 @@ class _CompletenessCheck:
         for place in lookups.current_places(node.metadata.state, self._shards.places):
             if own not in place.shard.owners:
                 raise node.shards.not_owner(place.shard.id)
+        self.verify_files()
+
+    def verify_files(self) -> None:
+        """Raise ShardUnavailable if a corrupt file has been found in a replicated shard since the read started."""
+        own = self._node.data_id
         for shard_id, count in self._count_corruptions().items():
             if count > self._damages.get(shard_id, 0):
                 raise ShardUnavailable(f"data node {own} found a corrupt file while reading shard {shard_id}")

@@ -11,7 +11,6 @@ import structlog
 
 from dsdbd.cluster.load.byte_budget import ByteBudget
 from dsdbd.coordinator.reads.cancellation import Cancellation
-from dsdbd.coordinator.reads.read_options import ReadOptions, parse_read_level
 from dsdbd.coordinator.statements import StatementContext
 from dsdbd.decoding import json_decoder
 from dsdbd.errors import DSDBError, Overloaded, ReadOnly, RequestError
@@ -25,7 +24,7 @@ from dsdbd.http.auth.browser_requests import changes, reject_cross_site
 from dsdbd.http.auth.form_login import FormLogin
 from dsdbd.http.server.client import AiohttpClient, Client
 from dsdbd.http.server.responses import no_content
-from dsdbd.influxql import parse
+from dsdbd.influxql import ast, ast_show, parse
 from dsdbd.limits import MAX_ASYNC_QUERIES, MAX_MSGPACK_BYTES_HELD
 from dsdbd.query import QueryCancelled
 from dsdbd.system.memory_budget import Share
@@ -49,7 +48,8 @@ _params_decoder = json_decoder(dict[str, object] | None)
 log = structlog.get_logger("query")
 _INLINE_CHARS = 2000
 """The maximum length of a query that is parsed on the event loop, which takes a millisecond or two."""
-_BARRIER_TIMEOUT_S = 5.0
+_QUERIES = (ast.Select, ast.Explain, ast.BackfillContinuousQuery, ast_show.SchemaStatement)
+"""The statements for which ``consistency`` is a read consistency level."""
 
 
 class Query(msgspec.Struct, frozen=True):
@@ -137,22 +137,15 @@ class QueryHandler:
 
     async def _context(self, query: Query) -> StatementContext:
         form = query.form
-        level = parse_read_level(consistency := form.get("consistency", ""))
-        if consistency == "linearizable":
-            await self._node.metadata.barrier(_BARRIER_TIMEOUT_S)
+        is_query = "consistency" not in form or any(isinstance(one, _QUERIES) for one in query.statements)
+        options = await self._reader.cluster.begin(form, can_warn=form.get("async") != "true", is_query=is_query)
+        options.lists_markers = form.get("markers") == "true"
         return StatementContext(
             self._services,
             form.get("db", ""),
             form.get("rp", ""),
             self._node.clock.now_ns(),
-            Cancellation(
-                ReadOptions(
-                    level,
-                    allows_partial=form.get("partial") == "true",
-                    accepts_stale=True,
-                    lists_markers=form.get("markers") == "true",
-                )
-            ),
+            Cancellation(options),
             query.user,
         )
 

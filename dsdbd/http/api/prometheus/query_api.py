@@ -9,11 +9,11 @@ import msgspec
 from aiohttp import web
 
 from dsdbd.coordinator.reads.cancellation import Cancellation
-from dsdbd.coordinator.reads.read_options import ReadOptions, parse_read_level
 from dsdbd.coordinator.reads.running_queries import INTERRUPTED, TIMED_OUT
 from dsdbd.errors import DSDBError, NotFound, Overloaded, RequestError, ShardUnavailable, Unavailable
 from dsdbd.http.api.block_response import BlockResponse, next_block
 from dsdbd.http.api.influxql.query_tracking import log_statement, track_text
+from dsdbd.http.api.influxql.response_stream import PARTIAL_HEADER
 from dsdbd.http.api.prometheus import query_parameters
 from dsdbd.http.api.prometheus.read_access import readable_policy
 from dsdbd.http.auth.form_login import FormLogin
@@ -144,11 +144,8 @@ class QueryApi:
     async def answer(self, client: Client[_Response], request: ApiRequest) -> _Response:
         """Execute a request and send its result. Raises DSDBError or ConnectionError."""
         params, database = request.params, request.source[0]
-        if params.get("consistency") == "linearizable":
-            await self._catch_up.newer()
-        # Unless the client accepts a partial result, a replica that may be stale must be repaired before it is read.
-        is_partial, level = params.get("partial") == "true", parse_read_level(params.get("consistency", ""))
-        cancelled = Cancellation(ReadOptions(level, is_partial, accepts_stale=is_partial, answer_begun=not is_partial))
+        # Alerting rules ignore the warnings in a response.
+        cancelled = Cancellation(await self._reader.cluster.begin(params, can_warn=False))
         is_query = request.endpoint in ("query", "query_range")
         text = params.get("query", "") if is_query else _description(request)
         if self._node.config.data.query_log_enabled:
@@ -166,6 +163,8 @@ class QueryApi:
     async def _send(self, data: _Data, body: BlockResponse[_Response], cancelled: Cancellation) -> _Response:
         if warning := cancelled.options.message():
             data.notes.add(warning)
+        if cancelled.options.missing:
+            body.headers[PARTIAL_HEADER] = "true"
         parts = response.document(data.parts, data.notes)
         if data.size <= SMALL_RESPONSE_CELLS:
             await body.add(b"".join(parts))

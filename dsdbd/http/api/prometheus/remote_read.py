@@ -13,10 +13,12 @@ from dsdbd.cluster.load.byte_budget import ByteBudget
 from dsdbd.coordinator.reads.cancellation import Cancellation
 from dsdbd.errors import RequestError
 from dsdbd.http.api.influxql.query_tracking import track
+from dsdbd.http.api.influxql.response_stream import PARTIAL_HEADER, WARNING_HEADER
 from dsdbd.http.api.prometheus.read_access import readable_policy
 from dsdbd.http.server.client import AiohttpClient
 from dsdbd.http.server.request_body import read_body
 from dsdbd.http.server.request_params import normalize_params
+from dsdbd.http.server.responses import header_text
 from dsdbd.influxql.format.expressions import to_text
 from dsdbd.inputs.prometheus.read_request import FIELDS, measurements, read_queries, select_statement
 from dsdbd.inputs.prometheus.read_response import SAMPLE_BYTES, add_rows, encode_response, encode_result
@@ -30,6 +32,7 @@ from dsdbd.system.memory_budget import Share
 if TYPE_CHECKING:
     from dsdbd.cluster.load.byte_budget import Hold
     from dsdbd.cluster.metadata_catch_up import MetadataCatchUp
+    from dsdbd.coordinator.reads.read_options import ReadOptions
     from dsdbd.coordinator.services import Services
     from dsdbd.http.auth.authorizer import Authorizer
     from dsdbd.meta.state import RetentionPolicy
@@ -56,25 +59,35 @@ class RemoteReadHandler:
         database = params.get("db", "")
         if not database:
             raise RequestError("database is required")
+        options = await self._services.reader.cluster.begin(params, can_warn=False)
         policy = await readable_policy(self._node, self._auth, self._catch_up, user, database, params.get("rp", ""))
         body = await read_body(request, self._node.config.http.max_body_size_bytes, packed="snappy")
         with self._response_budget.held() as hold:
             results = []
             for query in read_queries(body):
-                found = await self._select(request, query, database, policy, hold)
+                found = await self._select(request, query, database, policy, hold, options)
                 if needs_all_bounds(found, query):
-                    found = await self._select(request, query.without(BOUND_LABEL), database, policy, hold)
+                    found = await self._select(request, query.without(BOUND_LABEL), database, policy, hold, options)
                 results.append(await self._services.reader.work(_encode, found, query))
             packed = await asyncio.to_thread(_encode_and_compress, results)
-            return web.Response(
-                body=packed, content_type="application/x-protobuf", headers={"Content-Encoding": "snappy"}
-            )
+            headers = {"Content-Encoding": "snappy"}
+            if warning := options.message():
+                headers[WARNING_HEADER] = header_text(warning)
+            if options.missing:
+                headers[PARTIAL_HEADER] = "true"
+            return web.Response(body=packed, content_type="application/x-protobuf", headers=headers)
 
     async def _select(
-        self, request: web.Request, query: Selection, database: str, policy: RetentionPolicy, hold: Hold
+        self,
+        request: web.Request,
+        query: Selection,
+        database: str,
+        policy: RetentionPolicy,
+        hold: Hold,
+        options: ReadOptions,
     ) -> FoundSamples:
         """Read the samples of a query. Raises RequestError if the result is too large."""
-        found, cancelled = FoundSamples(), Cancellation()
+        found, cancelled = FoundSamples(), Cancellation(options)
         names = measurements(
             query, (name for name, fields in policy.schema.items() if any(map(fields.get, FIELDS[:2])))
         )

@@ -12,7 +12,7 @@ from dsdbd.coordinator.reads.cancellation import Cancellation
 from dsdbd.errors import DSDBError, Forbidden, RequestError
 from dsdbd.http.api.block_response import BlockResponse, next_block
 from dsdbd.http.api.influxql.query_tracking import log_statement
-from dsdbd.http.api.influxql.response_stream import WARNING_HEADER
+from dsdbd.http.api.influxql.response_stream import PARTIAL_HEADER, WARNING_HEADER
 from dsdbd.http.api.sql.request import CONTENT_TYPES, SqlRequest, read_request
 from dsdbd.http.auth.form_login import FormLogin
 from dsdbd.http.server.client import AiohttpClient
@@ -84,6 +84,7 @@ class SqlHandler:
             time_zone=sql_request.time_zone,
             address=request.remote or "",
             shards=sql_request.shards,
+            read_options=sql_request.read_options,
         )
         gone = Cancellation()
         with cancel_when_gone(request, gone):
@@ -123,6 +124,8 @@ class SqlHandler:
         body: BlockResponse[web.StreamResponse],
     ) -> None:
         async with await self._engine.run(sql_request.text, session, sql_request.parameters) as result:
+            if result.is_partial:
+                body.headers[PARTIAL_HEADER] = "true"
             if result.warning:
                 body.headers[WARNING_HEADER] = header_text(result.warning)
             await body.add(document.begin(result.schema))

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Any
 
 import msgspec
 
+from dsdbd.coordinator.reads.read_options import READ_PARAMETERS
 from dsdbd.decoding import json_decoder
 from dsdbd.errors import BodyTooLarge, RequestError
 from dsdbd.http.server.request_body import read_body
@@ -51,6 +52,7 @@ class SqlRequest(msgspec.Struct, frozen=True):
     unit_ns: int
     shards: frozenset[int]
     escape_formulas: bool
+    read_options: dict[str, str]
 
 
 class _Body(msgspec.Struct, forbid_unknown_fields=True):
@@ -65,6 +67,9 @@ class _Body(msgspec.Struct, forbid_unknown_fields=True):
     epoch: str = ""
     shards: str = ""
     escape_formulas: bool = False
+    consistency: str = ""
+    allow_stale: bool | None = None
+    partial: bool | None = None
 
 
 _body_decoder = json_decoder(_Body)
@@ -84,6 +89,7 @@ async def read_request(request: web.Request, form: Mapping[str, str]) -> SqlRequ
         if request.content_type == JSON:
             body = _json(content)
             given = msgspec.structs.asdict(body) | {"escape_formulas": "true" if body.escape_formulas else ""}
+            given |= {name: str(value).lower() for name, value in given.items() if isinstance(value, bool)}
             form = {**form, **{name: value for name, value in given.items() if name not in ("q", "params") and value}}
             text = body.q
             parameters = parameters if body.params == _NULL else _parameters(body.params)
@@ -109,6 +115,7 @@ async def read_request(request: web.Request, form: Mapping[str, str]) -> SqlRequ
         PRECISION_NS[epoch] if epoch else 0,
         _shards(form.get("shards", "")),
         escapes_formulas(form),
+        {name: form[name] for name in READ_PARAMETERS if name in form},
     )
 
 

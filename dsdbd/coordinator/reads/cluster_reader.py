@@ -1,0 +1,203 @@
+"""The entry point of every read, for all query languages: read options, replica choice, failover and staleness.
+
+If this node has an up-to-date replica of every shard and the consistency level allows it, the shards are read directly.
+All other reads, and direct reads that fail, go through ``ScatterGather``.
+"""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import TYPE_CHECKING, Any
+
+from dsdbd import query
+from dsdbd.cluster.metadata_catch_up import reach_index
+from dsdbd.cluster.rpc.message_codec import decode_request
+from dsdbd.coordinator.reads.local.executor import LocalExecutor, encode_response, requested_plan
+from dsdbd.coordinator.reads.local.shards import LocalShards
+from dsdbd.coordinator.reads.owner_response import MAX_INLINE_BYTES, size_bytes
+from dsdbd.coordinator.reads.queried_shards import requested_shards, shards_between
+from dsdbd.coordinator.reads.read_options import parse_read_options
+from dsdbd.coordinator.reads.scatter_gather import ReadRequest, ScatterGather, ShardsRequest, WhenBehind
+from dsdbd.errors import ShardUnavailable, Unavailable
+from dsdbd.limits import MAX_CACHED_STATEMENT_CHARS
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator, Mapping, Sequence
+
+    from dsdbd.cluster.local_node import LocalNode
+    from dsdbd.cluster.local_store import LocalStore
+    from dsdbd.coordinator.reads.cancellation import Cancellation
+    from dsdbd.coordinator.reads.local.shards import FoundShards
+    from dsdbd.coordinator.reads.owner_response import OwnerResponse
+    from dsdbd.coordinator.reads.query_threads import QueryThreads
+    from dsdbd.coordinator.reads.read_options import ReadOptions
+    from dsdbd.coordinator.reads.replica_health import ReplicaHealth
+    from dsdbd.meta.state.lookups import ShardPlace
+    from dsdbd.query import MeasurementSchema, SelectPlan
+    from dsdbd.replication.repair.read_repair import ReadRepair
+
+_MAX_INLINE_MEASUREMENTS = 4
+_BARRIER_TIMEOUT_S = 5.0
+
+
+class ScanInterrupted(ShardUnavailable):
+    """Raised if a lazy scan fails. Its consumer may discard the rows and read them again without a lazy scan."""
+
+
+class ClusterReader:
+    """Reads shards from their owners, and serves the reads of other coordinators. Use it on the event loop.
+
+    In all methods, ``times`` is an inclusive time range, and ``places`` defaults to the shards that overlap it. The
+    methods raise RequestError, NotFound, Unavailable and QueryCancelled.
+    """
+
+    def __init__(
+        self, node: LocalNode, storage: LocalStore, health: ReplicaHealth, repair: ReadRepair, threads: QueryThreads
+    ) -> None:
+        self._node = node
+        self._health = health
+        self._threads = threads
+        self.local_shards = LocalShards(node, storage, health)
+        self._executor = LocalExecutor(node, storage)
+        self._scatter = ScatterGather(node, health, repair, self._read_locally)
+
+    async def begin(self, params: Mapping[str, str], *, can_warn: bool, is_query: bool = True) -> ReadOptions:
+        """Return a request's options (see ``parse_read_options``), once the metadata is as recent as they require."""
+        options = parse_read_options(params, can_warn=can_warn, is_query=is_query)
+        if options.consistency == "linearizable":
+            await self._node.metadata.barrier(_BARRIER_TIMEOUT_S)
+        return options
+
+    async def gather(
+        self,
+        request: ReadRequest,
+        plan: SelectPlan | None,
+        times: tuple[int, int],
+        cancelled: Cancellation,
+        places: tuple[ShardPlace, ...] | None = None,
+    ) -> list[OwnerResponse]:
+        """Send a request to one owner of each shard, and return one response per owner."""
+        if places is None:
+            if (shards := self._all_local(request, times, cancelled)) is not None:
+                points = cancelled.points.used
+                try:
+                    return [await self._run(request, shards, plan, cancelled)]
+                except Unavailable:
+                    cancelled.points.used = points
+            places = shards_between(self._node.metadata.state, request.database, request.policy, *times)
+        return await self._scatter.gather(ShardsRequest(request, places, plan, *times), cancelled)
+
+    async def schemas(
+        self,
+        request: ReadRequest,
+        times: tuple[int, int],
+        cancelled: Cancellation,
+        places: tuple[ShardPlace, ...] | None = None,
+    ) -> dict[str, MeasurementSchema]:
+        """Return the merged responses to a schema request."""
+        if places is None and (found := await self.local_schemas(request, times, cancelled)) is not None:
+            return found
+        responses = await self.gather(request, None, times, cancelled, places)
+        return query.merge_schemas(query.decode_schema(raw) for raw in responses if isinstance(raw, bytes))
+
+    async def local_schemas(
+        self, request: ReadRequest, times: tuple[int, int], cancelled: Cancellation
+    ) -> dict[str, MeasurementSchema] | None:
+        """Return the result of ``schemas`` if it needs no other node, and None otherwise."""
+        if (shards := self._all_local(request, times, cancelled)) is None:
+            return None
+        read = partial(self._executor.schema, request, shards)
+        try:
+            return await self._threads.step(read, cancelled, may_be_small=_has_few_measurements(request))
+        except Unavailable:
+            return None
+
+    def scan(
+        self,
+        request: ReadRequest,
+        plan: SelectPlan,
+        cancelled: Cancellation,
+        places: tuple[ShardPlace, ...] | None = None,
+    ) -> Iterator[Any] | None:
+        """Return a plan's rows as lazily read record batches, or None if the caller must use ``gather``.
+
+        The iterator blocks, so consume it in a thread. It raises ScanInterrupted instead of failing over.
+        """
+        shards = self._all_local(request, (plan.min_ns, plan.max_ns), cancelled, places)
+        return None if shards is None else self._scan(plan, shards, cancelled)
+
+    def _scan(self, plan: SelectPlan, shards: FoundShards, cancelled: Cancellation) -> Iterator[Any]:
+        try:
+            yield from self._executor.stream(plan, shards, cancelled)
+        except Unavailable as error:
+            raise ScanInterrupted(f"{error.message}; retry the query") from error
+
+    def _all_local(
+        self,
+        request: ReadRequest,
+        times: tuple[int, int],
+        cancelled: Cancellation,
+        places: tuple[ShardPlace, ...] | None = None,
+    ) -> FoundShards | None:
+        """Return the shards of a read if this node may read all of them directly, and None otherwise."""
+        if cancelled.observer is not None:
+            return None
+        if places is None:
+            shards = self.local_shards.find(request.database, request.policy, *times)
+        else:
+            shards = self._executor.shards(places) if self._health.are_read_locally(places) else None
+        if shards is None or shards.sole_owner_in is not None or not shards.places:
+            return shards
+        return None if cancelled.options.needs_quorum(shards.places[0].policy) else shards
+
+    def owners(self, database: str, policy: str, min_ns: int, max_ns: int) -> dict[int, list[ShardPlace]]:
+        """Return the shards in a time range, grouped by the owner that a query would use. Raises ShardUnavailable."""
+        return self._scatter.choose_owners(shards_between(self._node.metadata.state, database, policy, min_ns, max_ns))
+
+    # --- reading local shards
+
+    async def serve(self, body: bytes, cancelled: Cancellation, when_behind: WhenBehind) -> bytes:
+        """Respond to another coordinator's request for shards that this node owns. Raises Unavailable."""
+        request = decode_request(body, ReadRequest)
+        if request.kind == "statement":
+            # On an empty response, a coordinator running version 0.2.0 requests the schema and the rows separately.
+            return b""
+        await reach_index(self._node, request.metadata_index, self._node.config.cluster.shard_mapper_timeout_s / 2)
+        places = requested_shards(self._node.metadata.state, request)
+        if len(places) != len(request.shards):
+            raise ShardUnavailable(
+                "some of the requested shards are not in this node's metadata; they may have just been dropped"
+            )
+        await self._health.wait_until_caught_up(places, refuse_behind=when_behind is WhenBehind.REFUSE)
+        plan = None
+        if len(request.argument) <= MAX_INLINE_BYTES and request.kind in ("query", "select"):
+            plan = requested_plan(request)
+        if when_behind is WhenBehind.REPAIR:
+            await self._scatter.repair_local_replicas(ShardsRequest(request, tuple(places), plan), cancelled.options)
+        answer = await self._run(request, self._executor.shards(places), plan, cancelled)
+        if isinstance(answer, bytes):
+            return answer
+        is_small = size_bytes(answer) <= MAX_INLINE_BYTES
+        return await self._threads.step(partial(encode_response, answer), cancelled, may_be_small=is_small)
+
+    async def _read_locally(
+        self, part: ShardsRequest, places: Sequence[ShardPlace], cancelled: Cancellation, *, refuse_behind: bool
+    ) -> OwnerResponse:
+        await self._health.wait_until_caught_up(places, refuse_behind=refuse_behind)
+        return await self._run(part.request, self._executor.shards(places), part.plan, cancelled)
+
+    async def _run(
+        self, request: ReadRequest, shards: FoundShards, plan: SelectPlan | None, cancelled: Cancellation
+    ) -> OwnerResponse:
+        if request.kind in ("show", "samples"):
+            is_small = len(request.argument) <= MAX_CACHED_STATEMENT_CHARS
+        elif plan is None:
+            is_small = request.kind == "schema" and _has_few_measurements(request)
+        else:
+            is_small = request.kind in ("query", "select") and query.is_small_plan(plan)
+        read = partial(self._executor.run, request, shards, cancelled, plan)
+        return await self._threads.step(read, cancelled, may_be_small=is_small)
+
+
+def _has_few_measurements(request: ReadRequest) -> bool:
+    return 0 < len(request.names) <= _MAX_INLINE_MEASUREMENTS and not request.patterns
