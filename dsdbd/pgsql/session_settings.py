@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 import msgspec
 
+from dsdbd.coordinator.reads.read_options import READ_PARAMETERS
 from dsdbd.limits import MAX_SQL_SESSION_BYTES, MAX_SQL_SETTINGS_CHARS
 from dsdbd.pgsql.setting_values import checked_value, is_ignored, is_utf8, schema_names
 from dsdbd.pgsql.sqlstate import PgsqlError, SqlState
@@ -37,6 +38,8 @@ _WITHOUT_EFFECT = re.compile(
 )
 """Matches PostgreSQL settings that do not affect DSDB's results, and custom settings, whose names contain a dot."""
 _ARGUMENT = re.compile(r"(?:\\.|[^\\\s])++", re.DOTALL)
+_AS_PARAMETER = {"default": "", "on": "true", "off": "false"}
+"""The HTTP spelling of the values of read options."""
 _ENTRY_BYTES = 100
 """The approximate memory overhead, in bytes, of a savepoint or of a setting value saved for rollback."""
 
@@ -105,7 +108,9 @@ class SessionSettings:
         """Return the session settings that the SQL engine needs, as keyword arguments for ``SqlSession``."""
         names = schema_names(self.get("search_path") or "") or ()
         path = tuple(dict.fromkeys(self._user if name == "$user" else name for name in names))
+        reads = {name: self.get(f"dsdb.{name}") or "" for name in READ_PARAMETERS}
         return {
+            "read_options": {name: _AS_PARAMETER.get(value, value) for name, value in reads.items()},
             "time_zone": self.time_zone,
             "dialect": self.get("dsdb.dialect"),
             # An empty tuple means the default. PostgreSQL searches only pg_catalog if the path is empty.

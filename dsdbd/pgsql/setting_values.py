@@ -44,7 +44,7 @@ def checked_value(key: str, value: str) -> str:
         raise PgsqlError(SqlState.NOT_SUPPORTED, f'the DuckDB setting "{key}" cannot be changed in DSDB')
     if key not in _CHECKS:
         if key.startswith("dsdb."):
-            hint = "The only DSDB setting is dsdb.dialect."
+            hint = f"The DSDB settings are {', '.join(name for name in _CHECKS if name.startswith('dsdb.'))}."
             raise PgsqlError(SqlState.UNKNOWN_SETTING, f'unrecognized configuration parameter "{key}"', hint)
         if not key or ("." in key and not _CUSTOM_NAME.fullmatch(key)):
             raise PgsqlError(SqlState.BAD_NAME, f'invalid configuration parameter name "{key}"')
@@ -135,7 +135,10 @@ _CHECKS: dict[str, tuple[Callable[[str], str | None], str]] = {
     "bytea_output": _one_of("hex"),
     "client_encoding": (lambda value: "UTF8" if is_utf8(value) else None, "DSDB supports only UTF8."),
     "datestyle": (_date_style, "DSDB outputs dates only in ISO 8601 format."),
+    "dsdb.allow_stale": _one_of("default", "on", "off"),
+    "dsdb.consistency": _one_of("default", "one", "quorum", "linearizable"),
     "dsdb.dialect": _one_of("duckdb", "postgresql"),
+    "dsdb.partial": _one_of("on", "off"),
     "intervalstyle": _one_of("postgres"),
     "lc_monetary": _C_LOCALES,
     "lc_numeric": _C_LOCALES,
