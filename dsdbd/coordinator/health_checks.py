@@ -34,7 +34,8 @@ class ShardCounts(NamedTuple):
 
     ``unavailable`` lists the IDs of shards with no reachable owner. ``under_replicated`` lists shards with fewer
     reachable owners than the replication factor. ``unwritable`` lists any other shards that have too few reachable
-    owners for the retention policy's consistency level, because owners are paused.
+    owners for the retention policy's consistency level, because owners are paused. ``unreadable`` lists the shards
+    whose reachable owners are too few for the retention policy's read consistency level.
     """
 
     groups: int
@@ -44,6 +45,7 @@ class ShardCounts(NamedTuple):
     reads_to_spare: int | None = None
     writes_to_spare: int | None = None
     unwritable: Sequence[int] = ()
+    unreadable: Sequence[int] = ()
 
     def failures_tolerated(self) -> dict[str, int | None]:
         """Return how many more data node failures the cluster can tolerate for reads and for writes.
@@ -67,6 +69,11 @@ class ShardCounts(NamedTuple):
                 f"{_have(self.unwritable)} too few reachable owners for the consistency level of the retention policy, "
                 f"so writes fail until the paused node is started: {shard_list(self.unwritable)}"
             )
+        if self.unreadable:
+            found.append(
+                f"{_have(self.unreadable)} too few reachable owners for the READ CONSISTENCY of the retention policy, "
+                f"so queries fail until more owners are started: {shard_list(self.unreadable)}"
+            )
         return found
 
 
@@ -83,6 +90,7 @@ def count_shards(state: MetaState, down: Collection[int], paused: Collection[int
     unavailable: list[int] = []
     under_replicated: list[int] = []
     unwritable: list[int] = []
+    unreadable: list[int] = []
     reads: list[int] = []
     writes: list[int] = []
     most = len(state.data_nodes)
@@ -95,7 +103,9 @@ def count_shards(state: MetaState, down: Collection[int], paused: Collection[int
         # it.
         wanted = min(place.policy.replica_n, most - len(paused_ids.difference(owners)))
         reachable = sum(owner not in down for owner in owners)
-        reads.append(reachable - 1)
+        reads.append(reachable - (len(owners) // 2 + 1 if place.policy.read_consistency == "quorum" else 1))
+        if reachable and reads[-1] < 0:
+            unreadable.append(place.shard.id)
         writes.append(reachable - _needed(place.policy.consistency, len(owners)))
         if not reachable:
             unavailable.append(place.shard.id)
@@ -104,7 +114,7 @@ def count_shards(state: MetaState, down: Collection[int], paused: Collection[int
         elif writes[-1] < 0 and any(owner in paused for owner in owners):
             unwritable.append(place.shard.id)
     least = min(reads, default=None), min(writes, default=None)
-    return ShardCounts(len(groups), total, unavailable, under_replicated, *least, unwritable)
+    return ShardCounts(len(groups), total, unavailable, under_replicated, *least, unwritable, unreadable)
 
 
 def _needed(consistency: str | None, owners: int) -> int:
