@@ -28,6 +28,12 @@ CREATE = "CREATE RETENTION POLICY p ON d DURATION 1d REPLICATION 3"
             "CREATE DATABASE d WITH REPLICATION 2 CONSISTENCY all NAME p",
             "CREATE DATABASE d WITH REPLICATION 2 CONSISTENCY ALL NAME p",
         ),
+        (f"{CREATE} DEFAULT read consistency quorum", f"{CREATE} READ CONSISTENCY QUORUM DEFAULT"),
+        ("CREATE DATABASE d WITH READ CONSISTENCY one", "CREATE DATABASE d WITH READ CONSISTENCY ONE"),
+        (
+            "ALTER RETENTION POLICY p ON d READ CONSISTENCY DEFAULT CONSISTENCY all",
+            "ALTER RETENTION POLICY p ON d CONSISTENCY ALL READ CONSISTENCY DEFAULT",
+        ),
         ("SELECT consistency FROM consistency", "SELECT consistency FROM consistency"),
     ],
 )
@@ -40,6 +46,8 @@ def test_consistency_among_the_other_options(text: str, formatted: str) -> None:
 @pytest.mark.parametrize(
     ("text", "reason"),
     [
+        (f"{CREATE} READ CONSISTENCY all", "expected ONE, QUORUM, DEFAULT"),
+        (f"{CREATE} READ quorum", "found quorum, expected CONSISTENCY"),
         (f"{CREATE} CONSISTENCY most", "found most, expected ANY, ONE, QUORUM, ALL, DEFAULT"),
         (f"{CREATE} CONSISTENCY", "found EOF, expected ANY, ONE, QUORUM, ALL, DEFAULT"),
         ("ALTER RETENTION POLICY p ON d CONSISTENCY one CONSISTENCY all", "found duplicate CONSISTENCY option"),

@@ -118,3 +118,26 @@ def test_a_quorum_read_needs_a_quorum(nodes: list[Daemon]) -> None:
     assert lone.status == 503, lone
     assert "consistency=quorum needs 2 of its 3 owners" in lone.json["error"]
     assert ask(nodes[0], "SELECT count(v) FROM m", db="three").status == 200
+
+
+def test_read_consistency_is_set_shown_and_cleared(nodes: list[Daemon]) -> None:
+    node, create = nodes[0], "CREATE RETENTION POLICY p ON levels DURATION 1d REPLICATION 1 READ CONSISTENCY"
+
+    def optional_cells() -> list[list[str]]:
+        return [row[5:] for row in node.rows("SHOW RETENTION POLICIES ON levels")]
+
+    node.rows(f"CREATE DATABASE levels; {create} quorum; {create} quorum")
+    assert "already exists" in str(node.query(f"{create} one"))
+    node.rows("ALTER RETENTION POLICY p ON levels CONSISTENCY all")
+    assert optional_cells() == [["", "", "", ""], ["all", "", "", "quorum"]]
+    node.rows("ALTER RETENTION POLICY p ON levels READ CONSISTENCY DEFAULT")
+    assert optional_cells() == [[""], ["all"]]
+
+
+def test_sql_reads_the_requested_retention_policy(nodes: list[Daemon]) -> None:
+    node = nodes[0]
+    node.rows("CREATE RETENTION POLICY Other ON three DURATION INF REPLICATION 3")
+    assert node.write("m v=1 1", db="three", rp="Other").status == 204
+    for policy, count in (("", SERIES), ("autogen", SERIES), ("Other", 1)):
+        assert node.get("/sql", q="SELECT count(*) FROM m", db="three", rp=policy).json["rows"] == [[count]]
+    assert node.get("/sql", q="SELECT count(*) FROM m", db="three", rp="unknown").status == 400

@@ -72,3 +72,18 @@ def test_query_fails_over_from_corrupt_replica(tmp_path: Path) -> None:
         assert "/single/" not in str(owner.get("/health").json)
     finally:
         made.close()
+
+
+def test_sql_restarts_if_a_later_shard_is_corrupt(cluster: Cluster) -> None:
+    """The worker has already received rows of the first shard, and must not count them twice."""
+    node, _ = cluster.grow(2, settings=SETTINGS)
+    node.rows("CREATE DATABASE d WITH REPLICATION 2")
+    home, rows = node.root / "data" / "d", 300_000
+    assert node.write("\n".join(f"m v=1 {at}" for at in range(rows)), db="d", consistency="all").status == 204
+    (first,) = wait_until(lambda: {path.parent for path in home.rglob("*.parquet")}, "the first flush", 60)
+    assert node.write(f"m v=1 {10**18}", db="d", consistency="all").status == 204
+    (path,) = wait_until(lambda: [one for one in home.rglob("*.parquet") if one.parent != first], "the flush", 60)
+    with path.open("r+b") as file:
+        file.write(bytes(path.stat().st_size))
+    response = node.get("/sql", q="SELECT sum(abs(v)), median(v) FROM m", db="d", timeout_s=60)
+    assert response.json.get("rows") == [[rows + 1, 1]], response

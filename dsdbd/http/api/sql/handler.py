@@ -79,6 +79,7 @@ class SqlHandler:
         session = SqlSession(
             may_read=lambda database: self._auth.may_read(user, database),
             database=sql_request.database,
+            search_path=(sql_request.policy,) if sql_request.policy else (),
             user=user,
             is_admin=self._auth.is_administrator(user),
             time_zone=sql_request.time_zone,

@@ -46,6 +46,7 @@ class SqlRequest(msgspec.Struct, frozen=True):
 
     text: str
     database: str
+    policy: str
     parameters: list[Any] | dict[str, Any]
     time_zone: str
     format: str
@@ -60,6 +61,7 @@ class _Body(msgspec.Struct, forbid_unknown_fields=True):
 
     q: str = ""
     db: str = ""
+    rp: str = ""
     params: msgspec.Raw = _NULL
     """The statement's parameter values as raw JSON, which is decoded only after its size has been checked."""
     tz: str = ""
@@ -109,6 +111,7 @@ async def read_request(request: web.Request, form: Mapping[str, str]) -> SqlRequ
     return SqlRequest(
         text,
         form.get("db", ""),
+        form.get("rp", ""),
         parameters,
         form.get("tz") or "UTC",
         _format(form.get("format", ""), request.headers.get("Accept", "")),
