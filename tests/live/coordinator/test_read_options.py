@@ -120,8 +120,8 @@ def test_a_quorum_read_needs_a_quorum(nodes: list[Daemon]) -> None:
     assert ask(nodes[0], "SELECT count(v) FROM m", db="three").status == 200
 
 
-def test_read_consistency_is_set_shown_and_cleared(nodes: list[Daemon]) -> None:
-    node, create = nodes[0], "CREATE RETENTION POLICY p ON levels DURATION 1d REPLICATION 1 READ CONSISTENCY"
+def test_read_consistency_is_set_shown_and_cleared(cluster: Cluster) -> None:
+    node, create = cluster.add().start(), "CREATE RETENTION POLICY p ON levels DURATION 1d REPLICATION 1 READ CONSISTENCY"
 
     def optional_cells() -> list[list[str]]:
         return [row[5:] for row in node.rows("SHOW RETENTION POLICIES ON levels")]
@@ -134,10 +134,12 @@ def test_read_consistency_is_set_shown_and_cleared(nodes: list[Daemon]) -> None:
     assert optional_cells() == [[""], ["all"]]
 
 
-def test_sql_reads_the_requested_retention_policy(nodes: list[Daemon]) -> None:
-    node = nodes[0]
-    node.rows("CREATE RETENTION POLICY Other ON three DURATION INF REPLICATION 3")
-    assert node.write("m v=1 1", db="three", rp="Other").status == 204
-    for policy, count in (("", SERIES), ("autogen", SERIES), ("Other", 1)):
-        assert node.get("/sql", q="SELECT count(*) FROM m", db="three", rp=policy).json["rows"] == [[count]]
-    assert node.get("/sql", q="SELECT count(*) FROM m", db="three", rp="unknown").status == 400
+def test_sql_reads_the_requested_retention_policy(cluster: Cluster) -> None:
+    node = cluster.add().start()
+    node.rows("CREATE DATABASE d")
+    assert node.write("m v=1 1\nm v=1 2", db="d").status == 204
+    node.rows("CREATE RETENTION POLICY Other ON d DURATION INF REPLICATION 1")
+    assert node.write("m v=1 1", db="d", rp="Other").status == 204
+    for policy, count in (("", 2), ("autogen", 2), ("Other", 1)):
+        assert node.get("/sql", q="SELECT count(*) FROM m", db="d", rp=policy).json["rows"] == [[count]]
+    assert node.get("/sql", q="SELECT count(*) FROM m", db="d", rp="unknown").status == 400
