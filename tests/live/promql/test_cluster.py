@@ -47,7 +47,7 @@ def test_restart_while_a_peer_is_down(cluster):
     failing.kill()
     restarted.start()
     assert total(restarted, "d3").series == EXPECTED
-    assert "partial=true" in total(restarted, "d2").text
+    assert "allow_stale=true" in total(restarted, "d2").text
     response = database_api(restarted.url(""), "d2").post("query", query=TOTAL, time=3 * WEEK_MS / 1000, partial="true")
     assert parse_result(response).series == EXPECTED
     assert "out of date" in response.json["warnings"][0]
