@@ -25,27 +25,16 @@ from dsdbd.sql.catalog.functions import (
 )
 from dsdbd.sql.catalog.names import INFORMATION_SCHEMA, KEYWORDS, PG_CATALOG, quoted, string_literal
 from dsdbd.sql.catalog.session_functions import SESSION_FUNCTIONS, session_call
+from dsdbd.sql.catalog.show import rewrite_show
 from dsdbd.sql.catalog.tokens import Token, tokens_of
 from dsdbd.sql.catalog.view import DEFAULT_VIEW, SessionView
 
 _SCHEMAS = (PG_CATALOG, INFORMATION_SCHEMA)
 _USER_WORDS = frozenset(("current_user", "session_user", "current_role"))
 _CALLS = "|".join(name for name in (*FUNCTIONS, *SESSION_FUNCTIONS) if not name.startswith("pg_"))
-_WORDS = "|".join((*OID_ALIAS_TYPES, *_USER_WORDS, INFORMATION_SCHEMA, "current_catalog", "current_schema"))
-_SHOW_QUERIES = {
-    "databases": "SELECT datname AS name FROM pg_catalog.pg_database ORDER BY name",
-    "schemas": "SELECT nspname AS name FROM pg_catalog.pg_namespace ORDER BY name",
-    "tables": (
-        "SELECT DISTINCT tablename AS name FROM pg_catalog.pg_tables "
-        "WHERE schemaname = ANY(current_schemas(false)) ORDER BY name"
-    ),
-}
-"""Replacements for DuckDB's SHOW statements, which would list only the tables that are already registered."""
-_SHOW = re.compile(rf"\s*SHOW\s+({'|'.join(_SHOW_QUERIES)})\s*(?:;\s*)?", re.IGNORECASE)
+_WORDS = "|".join((*OID_ALIAS_TYPES, *_USER_WORDS, INFORMATION_SCHEMA, "current_catalog", "current_schema", "show"))
 _ARRAY_LITERAL = r"['$]\s*\{"
-_IS_CATALOG = re2.compile(
-    rf'(?i)\b(?:pg_|(?:{_WORDS})\b|(?:{_CALLS})"?\s*(?:\(|/\*|--))|{_SHOW.pattern}|{_ARRAY_LITERAL}'
-)
+_IS_CATALOG = re2.compile(rf'(?i)\b(?:pg_|(?:{_WORDS})\b|(?:{_CALLS})"?\s*(?:\(|/\*|--))|{_ARRAY_LITERAL}')
 """Matches statements that may use PostgreSQL's catalogs or other features that need translation.
 
 The pattern is compiled with RE2, because every statement is searched and ``re`` takes ten times as long.
@@ -84,9 +73,7 @@ def is_catalog_statement(text: str) -> bool:
 
 def translate(text: str, database: str, user: str, view: SessionView = DEFAULT_VIEW) -> Translation:
     """Translate a statement for DuckDB, given the client's database and user. Raises SqlError."""
-    if show := _SHOW.fullmatch(text):
-        text = _SHOW_QUERIES[show[1].lower()]
-    return _Translator(rewrite_arrays(text), database, user, view).run()
+    return _Translator(rewrite_arrays(rewrite_show(text, database)), database, user, view).run()
 
 
 class _Translator:

@@ -101,6 +101,8 @@ def aggregate(name: str, arguments: Sequence[Expr], call: Call) -> Expr:
             return Expr(call.of(name, value), value.type.array)
         case _, [value, time] if name in _BY_TIME:
             return Expr(call.of(_BY_TIME[name], value, casts.sort_key(time)), value.type)
+        case (("min_by" | "max_by"), [value, time]):
+            return Expr(call.of(name, value, casts.sort_key(time)), value.type)
         case (("first" | "last"), [_]):
             raise unsupported(f"{name}() with one argument in this context", f"Use {name}(value, time).")
     raise _no_overload(name, arguments)

@@ -27,6 +27,7 @@ from dsdbd.sql.postgresql.types import (
     identifier,
     repeatable,
 )
+from dsdbd.sql.statements.row_order import TRANSLATED_CALLS
 
 _INTERVAL_PARAMETERS = ("years", "months", "weeks", "days", "hours", "mins", "secs")
 _FRAME_UNITS = {0x2: "RANGE", 0x4: "ROWS", 0x8: "GROUPS"}
@@ -184,6 +185,7 @@ def _aggregate(expressions: ExpressionTranslator, name: str, fields: Node) -> Ex
     if name in ("first", "last") and len(arguments) == 1 and not (over or sorts):
         columns = expressions.scope.columns
         arguments += [time.expr] if (time := columns.find("time_ns") or columns.find("time")) else []
+        name = TRANSLATED_CALLS[name] if time and expressions.environment.has_sorted_query else name
     ordered = expressions.translate_all([sort["node"] for sort in sorts])
     condition = ""
     if "agg_filter" in fields:

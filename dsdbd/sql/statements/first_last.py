@@ -6,12 +6,21 @@ In DuckDB, these aggregates otherwise return an arbitrary row. This module perfo
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
 from typing import Any
 
 from dsdbd.sql.interface import SqlError
+from dsdbd.sql.statements.row_order import (
+    TRANSLATED_CALLS,
+    WINDOWS,
+    Input,
+    Node,
+    is_unordered,
+    own_expressions,
+    readers,
+)
 from dsdbd.sql.statements.source import Source
-from dsdbd.sql.statements.statement import Edit, Statement, quoted
+from dsdbd.sql.statements.statement import Edit, Statement, nodes, quoted
 from dsdbd.sql.statements.tokens import Kind
 
 ORDERED = {"first": "argmin", "last": "argmax"}
@@ -19,13 +28,12 @@ ORDERED = {"first": "argmin", "last": "argmax"}
 
 They are rarely used aliases of ``arg_min`` and ``arg_max``, so that ``restore_name`` can recognize the rewritten calls.
 """
-_WINDOWS = ("WINDOW_FIRST_VALUE", "WINDOW_LAST_VALUE")
 _ADDED_ORDER = re.compile(r', coalesce\((?:"(?:[^"]|"")*+"\.|[^".,]++\.)?"?time(?:_ns)?(?:_\d+)?"?\)', re.IGNORECASE)
 
 
 def has_unordered_call(statement: Statement) -> bool:
     """Return whether the statement calls ``first`` or ``last`` without an order."""
-    return may_need_order(statement) and any(map(_is_unordered, statement.typed_nodes))
+    return may_need_order(statement) and any(map(is_unordered, statement.typed_nodes))
 
 
 def may_need_order(statement: Statement) -> bool:
@@ -33,7 +41,7 @@ def may_need_order(statement: Statement) -> bool:
 
     With an OVER clause, the parser reports these functions as ``first_value`` and ``last_value``.
     """
-    return not statement.functions.isdisjoint((*ORDERED, "first_value", "last_value"))
+    return not statement.functions.isdisjoint((*ORDERED, *TRANSLATED_CALLS.values(), "first_value", "last_value"))
 
 
 def order_by_time(statement: Statement, source: Source, time_columns: Mapping[int, str]) -> list[Edit]:
@@ -41,21 +49,19 @@ def order_by_time(statement: Statement, source: Source, time_columns: Mapping[in
 
     ``last(v)`` and ``last(v, time)`` become ``arg_max``, and ``first`` becomes ``arg_min``. ``time_columns`` maps the
     offset of each measurement name in the statement to its most precise time column. In a statement without
-    measurements, ``last(v)`` is unchanged. Raises SqlError if the order is ambiguous.
+    measurements, and over a sorted subquery, ``last(v)`` is unchanged. Raises SqlError if the order is ambiguous.
     """
     edits = []
-    for select in statement.typed_nodes:
-        if select.get("type") != "SELECT_NODE":
-            continue
-        for call in _own_expressions(select):
-            if call.get("type") in _WINDOWS:
+    for reader, item in readers(statement.tree):
+        for call in own_expressions(reader):
+            if call.get("type") in WINDOWS:
                 name = next(source.tokens(call["query_location"]), None)
                 if name is None or name.value.lower() not in ORDERED:
                     continue  # first_value or last_value
             elif call.get("class") != "FUNCTION" or call["function_name"].lower() not in ORDERED:
                 continue
-            if _is_unordered(call) and time_columns:
-                time = _time_of(select["from_table"], call, source, time_columns)
+            if is_unordered(call) and time_columns and _is_by_time(reader, item):
+                time = _time_of(reader if reader["type"] == "PIVOT" else item.table, call, source, time_columns)
                 # Coalesce lets restore_name recognize the added argument
                 edits += _edits(call, source, f", coalesce({time})")
             elif len(call["arguments"]) == 2:
@@ -70,23 +76,46 @@ def restore_name(name: str) -> str:
     return _ADDED_ORDER.sub("", name)
 
 
-def _is_unordered(node: Mapping[str, Any]) -> bool:
-    if node.get("type") in _WINDOWS:
-        return len(node["arguments"]) < 2 and not node["orders"] and not node["arg_orders"]
-    is_call = node.get("class") == "FUNCTION" and node["function_name"].lower() in ORDERED
-    return is_call and len(node["arguments"]) < 2 and not node["order_bys"]["orders"]
+def _is_by_time(reader: Node, item: Input) -> bool:
+    """Return whether the one-argument calls of a SELECT or PIVOT are ordered by the column ``time``."""
+    if reader["type"] == "PIVOT":
+        # Without GROUP BY, PIVOT groups by the columns that it does not mention, so each timestamp has its own row.
+        groups = [name.lower() for name in reader["groups"]]
+        combines_times = "time" not in groups if groups else any(map(_is_time, own_expressions(reader)))
+        if not combines_times or not _has_time(item):
+            return False
+    if keys := item.sort_keys():
+        # If the subquery only confirms the default order, the calls still skip NULL.
+        *leading, last = keys
+        groups = [one.get("column_names", [""])[-1] for one in reader.get("group_expressions", ())]
+        is_per_group = all(one["expression"].get("column_names", [None])[-1] in groups for one in leading)
+        return is_per_group and _is_time(last["expression"]) and "DESC" not in last["type"] and _has_time(item)
+    return _has_time(item) or _reads_measurement(item)
 
 
-def _own_expressions(select: Mapping[str, Any]) -> Iterator[dict[str, Any]]:
-    """Yield the nodes of a SELECT that do not belong to a nested query."""
-    left = list(select.values())
-    while left:
-        node = left.pop()
-        if isinstance(node, list):
-            left += node
-        elif isinstance(node, dict) and "cte_map" not in node:
-            yield node
-            left += node.values()
+def _is_time(node: Node) -> bool:
+    return bool(node.get("column_names", [""])[-1].lower() == "time")
+
+
+def _has_time(item: Input) -> bool:
+    """Return False if a FROM item certainly has no column ``time``."""
+    for query, aliases, _ in item.levels():
+        select = query
+        while "select_list" not in select:  # the first operand of a UNION names its columns
+            select = select.get("left") or select["children"][0]
+        items = select["select_list"]
+        names = [one["alias"] or one.get("column_names", [""])[-1] for one in items]
+        if "time" in map(str.lower, aliases + names[len(aliases) :]):
+            return True
+        stars = [one for one in items if one["class"] == "STAR" and not aliases]
+        if all("time" in map(str.lower, one["exclude_list"]) for one in stars):
+            return False
+    return item.table["type"] != "TABLE_FUNCTION"
+
+
+def _reads_measurement(item: Input) -> bool:
+    tables = [item.table, *(inner.table if inner else query for query, _, inner in item.levels())]
+    return any(node.get("type") == "BASE_TABLE" for node in nodes(tables[-1]))
 
 
 def _time_of(table: Mapping[str, Any], call: Mapping[str, Any], source: Source, columns: Mapping[int, str]) -> str:

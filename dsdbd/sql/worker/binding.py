@@ -18,6 +18,7 @@ from dsdbd.sql.pushdown.limit_pushdown import find_limit
 from dsdbd.sql.statements.exact_names import rename_identifiers
 from dsdbd.sql.statements.explain import split_explain
 from dsdbd.sql.statements.first_last import has_unordered_call, may_need_order, order_by_time
+from dsdbd.sql.statements.row_order import calls_on_sorted_rows
 from dsdbd.sql.statements.source import Source
 from dsdbd.sql.statements.statement import Edit, Statement, TableName, edited, folded
 from dsdbd.sql.statements.tokens import Kind
@@ -77,11 +78,15 @@ class Binder:
         if may_need_order(bound.statement):
             time_columns = {table.name.start: _precise_time(table.columns) for table in bound.tables}
             bound.order_edits = order_by_time(bound.statement, Source(bound.written), time_columns)
+            by_time = {edit.start for edit in bound.order_edits}
+            found = calls_on_sorted_rows(bound.statement.tree, is_translated=translation is not None)
+            bound.reads_sorted_rows = any(one["query_location"] not in by_time for *_, calls in found for one in calls)
         if len(bound.statement.tables) == len(bound.tables) == 1:
             self._daemon.limit = find_limit(bound.statement.tree, {one.name.start: one.columns for one in bound.tables})
         if bound.statement.functions and self._daemon.may_read_downsampled():
             tags = {key.lower() for table in bound.tables for key in table.schema.tags - table.schema.fields.keys()}
             self._daemon.needs_every_point = needs_every_point(bound.statement, self._instance.aggregates, tags)
+            self._daemon.needs_every_point |= bound.reads_sorted_rows
         bound.translation = translation
         return bound
 
@@ -148,7 +153,9 @@ class Binder:
         names = [name for name in statement.tables if len(name.path) > 1 or name.path[0].lower() not in relations]
         names += self._exactly_quoted(statement.cte_lookalikes, source)
         wanted = statement.columns
-        if has_unordered_call(statement) and not any(node.get("class") == "STAR" for node in statement.typed_nodes):
+        if has_unordered_call(statement) and not any(
+            node["type"] in ("STAR", "PIVOT") for node in statement.typed_nodes
+        ):
             wanted |= {"time_ns"}
         tables: list[BoundTable] = []
         edits: list[Edit] = []

@@ -51,6 +51,8 @@ class BoundStatement(msgspec.Struct, kw_only=True):
     """The text edits that replace table names with DuckDB views, keyed by byte offset in the query."""
     order_edits: list[Edit] = []
     """The edits that make the aggregates ``first`` and ``last`` order their input by time."""
+    reads_sorted_rows: bool = False
+    """Whether a call of ``first`` or ``last`` has to follow the ORDER BY of a subquery instead."""
     renamed: Mapping[str, str] = {}
     """Maps each identifier or literal that was rewritten for DuckDB to its replacement text.
 

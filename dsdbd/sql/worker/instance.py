@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import functools
 import itertools
+import re
 import warnings
 from collections.abc import Callable, Collection, Hashable, Mapping, Sequence
+from datetime import timedelta
 from typing import TYPE_CHECKING, Any, TypeAlias
 
 import duckdb
@@ -35,6 +37,12 @@ _UNCOUNTED_BYTES_PER_THREAD = 16 << 20
 _MAX_CACHED_STATEMENTS = 256
 _MAX_CACHED_CHARS = 4_096
 _MAX_CACHED_VIEWS = 256
+_READS_CLOCK = re.compile(rb'"arguments":\[\]|"age"')
+"""Matches the syntax tree of an expression that calls a function such as ``now()``."""
+_INTERVAL_PARTS = (
+    "SELECT typeof(v), year(i) * 12 + month(i), day(i), (hour(i) * 60 + minute(i)) * 60000000 + microsecond(i) "
+    "FROM (SELECT v, TRY_CAST(v AS INTERVAL) AS i FROM (SELECT {} AS v))"
+)
 
 
 class Instance:
@@ -63,7 +71,7 @@ class Instance:
         self._connection.execute("SET TimeZone = 'UTC'")
         for definition in DEFINITIONS:
             self._connection.execute(f"CREATE TEMP {definition}")
-        add_formatting_functions(self._connection)
+        add_formatting_functions(self._connection, accepts_strftime=dialect == "duckdb")
         add_functions(self._connection, functions.found)
         if dialect == "postgresql":
             prepare_connection(self._connection)
@@ -72,6 +80,7 @@ class Instance:
         self._connection.execute("SET lock_configuration = true")
         self._parser = self._connection.cursor()
         self._parse_cached = functools.lru_cache(_MAX_CACHED_STATEMENTS)(functools.partial(parse, self._parser))
+        self._interval_cached = functools.lru_cache(_MAX_CACHED_STATEMENTS)(self._interval_value)
         self._numbers = itertools.count()
         self._views: dict[tuple[Hashable, ...], str] = {}
         """Maps each cached DuckDB view to the name of the schema created for it, least recently used first."""
@@ -92,6 +101,7 @@ class Instance:
             with sql_error(""):
                 self._connection.execute(f"SET TimeZone = {string_literal(name)}")
             self.time_zone = name
+            self._interval_cached.cache_clear()
 
     def view(self, name: str, key: Hashable, columns: Mapping[str, str], table: Callable[[], Any]) -> str:
         """Return the qualified name of a view of an Arrow table or dataset, and create the view if it is not cached.
@@ -156,6 +166,25 @@ class Instance:
         """Return the names of a statement's columns. Raises duckdb.Error."""
         names: list[str] = self._connection.sql(self._read_only_statement(text), params=parameters or None).columns
         return names
+
+    def column_types(self, text: str, parameters: Parameters) -> list[str]:
+        """Return the types of a statement's columns. Raises duckdb.Error."""
+        return list(map(str, self._connection.sql(self._read_only_statement(text), params=parameters or None).types))
+
+    def interval_value(self, expression: Mapping[str, Any], parameters: Mapping[str, object]) -> tuple[str, Any]:
+        """Return the type of a parsed constant, and its months, days and microseconds if it converts to an interval."""
+        encoded = msgspec.json.encode(expression)
+        is_cached = len(encoded) <= _MAX_CACHED_CHARS and not _READS_CLOCK.search(encoded)
+        is_cached = is_cached and all(isinstance(value, str | int | float | timedelta) for value in parameters.values())
+        return (self._interval_cached if is_cached else self._interval_value)(encoded, **parameters)
+
+    def _interval_value(self, encoded: bytes, **parameters: Any) -> tuple[str, Any]:
+        try:
+            text = self.generated_name(msgspec.json.decode(encoded))
+            ((kind, *parts),) = self._connection.execute(_INTERVAL_PARTS.format(text), parameters or None).fetchall()
+        except (duckdb.DataError, duckdb.ProgrammingError):
+            return "", None  # the statement itself reports the error if it evaluates the expression
+        return kind, None if None in parts else tuple(parts)
 
     def describe(self, text: str, samples: Mapping[str, object]) -> Any:
         """Return the Arrow schema of a statement's rows, given a value for each parameter. Raises duckdb.Error."""

@@ -19,6 +19,7 @@ from dsdbd.sql.pushdown.aggregate_table import AggregateTable, view_columns
 from dsdbd.sql.statements.source import Source
 from dsdbd.sql.statements.statement import Statement, edited, nodes, original_position
 from dsdbd.sql.worker.binding import Binder
+from dsdbd.sql.worker.corrections import Corrections
 from dsdbd.sql.worker.description import describe
 from dsdbd.sql.worker.duckdb_errors import to_sql_error
 from dsdbd.sql.worker.parameter_values import duckdb_values
@@ -140,21 +141,23 @@ class StatementRun:
         Return the first record batch, or None if there is none, and the names of the result columns.
         """
         instance = self._instance
+        corrections = Corrections(bound, instance, parameters)
         pushed = pushed_down(bound, instance, self._daemon)
         if pushed is not None:
             try:
                 names = (
                     [] if bound.explain or keeps_column_names(bound) else instance.column_names(bound.text, parameters)
                 )
-                self._reader = instance.run_small(pushed, parameters, BATCH_ROWS)
+                self._reader = instance.run_small(corrections.apply(pushed), parameters, BATCH_ROWS)
                 return self._next_batch(), names or self._reader.schema.names
             except _DUCKDB_ERRORS:
                 # Unless a read failed, retry without pushdown, so that any error message refers to the client's
                 # original text.
                 if self._daemon.failure is not None:
                     raise
-        self._reader = instance.run(bound.text, parameters, BATCH_ROWS)
-        return self._next_batch(), self._reader.schema.names
+        names = instance.column_names(bound.text, parameters) if corrections.are_needed and not bound.explain else []
+        self._reader = instance.run(corrections.apply(bound.text), parameters, BATCH_ROWS)
+        return self._next_batch(), names or self._reader.schema.names
 
     def _next_batch(self) -> Any:
         try:

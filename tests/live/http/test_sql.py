@@ -250,7 +250,7 @@ def test_users_see_what_they_may_read(cluster: Cluster) -> None:
         "SELECT * FROM duckdb_databases()",
         "SELECT * FROM information_schema.tables",
         "SELECT * FROM pg_catalog.pg_database",
-        "SHOW ALL TABLES",
+        "SHOW TABLES FROM temp.main",
         "SELECT * FROM system.queries",
     ):
         answer = node.get("/sql", q=text, **ann)

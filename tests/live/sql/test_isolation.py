@@ -115,7 +115,7 @@ def test_no_state_passes_between_users(node):
         ("FROM duckdb_settings()", "not available"),
         ("FROM duckdb_views", "does not exist"),
         ("WITH a AS (FROM sqlite_master), sqlite_master AS (SELECT 1) FROM a", "does not exist"),
-        ("SHOW ALL TABLES", "not supported"),
+        ("SHOW TABLES FROM temp.main", "not supported"),
         ("SELECT 1" + " + 1" * 3000, "limit of 1000 levels"),
         ("SELECT " + "(SELECT " * 400 + "1" + ")" * 400, "nested"),
     ],

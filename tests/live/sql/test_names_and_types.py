@@ -85,9 +85,12 @@ def test_any_name_resolves_to_correct_table(node):
         ("SELECT count(*) n FROM (SHOW floor)", "n", [[3]]),
         ("SELECT DISTINCT first(level, time) OVER () f FROM tank", "f", [[1]]),
         (
-            "SELECT a, b FROM (PIVOT (SELECT time, s, level FROM tank) ON s IN ('a', 'b') USING first(level))",
+            (
+                "SELECT a, b FROM (PIVOT (SELECT time, s, level FROM tank) ON s IN ('a', 'b') USING first(level)) "
+                "WHERE a < 8 OR b < 8 ORDER BY time"
+            ),
             "a b",
-            [[2, 1]],
+            [[None, 1], [2, None]],
         ),
         ('SELECT"sum"("temp")s FROM"floor"', "s", [[20]]),
         ('SELECT temp, Temp FROM (SELECT * FROM floor JOIN "up" USING (time))', "temp Temp", [[20, 7]]),

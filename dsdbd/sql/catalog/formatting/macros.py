@@ -9,6 +9,7 @@ import pyarrow.compute as pc
 
 from dsdbd.sql.catalog.formatting.numbers import format_numbers
 from dsdbd.sql.catalog.formatting.parsing import parse_timestamp
+from dsdbd.sql.catalog.formatting.strftime import Strftime, is_strftime_format
 from dsdbd.sql.catalog.formatting.templates import FormatError
 from dsdbd.sql.catalog.formatting.times import format_times
 
@@ -23,22 +24,28 @@ _MACROS = (
 )
 
 
-def add_formatting_functions(connection: Any) -> None:
-    """Define ``to_char``, ``to_timestamp`` and ``to_date``."""
+def add_formatting_functions(connection: Any, *, accepts_strftime: bool = False) -> None:
+    """Define ``to_char``, ``to_timestamp`` and ``to_date``. ``accepts_strftime`` enables patterns such as ``%Y``."""
+    strftime = Strftime(connection) if accepts_strftime else None
+
+    def to_char(*columns: Any) -> Any:
+        return _to_char(columns, strftime)
+
     # If no parameter types are declared, DuckDB passes the value to the function in its original type.
-    connection.create_function("dsdb_to_char", _to_char, None, "VARCHAR", type="arrow", null_handling="special")
+    connection.create_function("dsdb_to_char", to_char, None, "VARCHAR", type="arrow", null_handling="special")
     connection.create_function("dsdb_parse_timestamp", _parse_timestamps, ["VARCHAR"] * 2, "VARCHAR", type="arrow")
     for macro in _MACROS:
         connection.execute(f"CREATE TEMP MACRO {macro}")
 
 
-def _to_char(*columns: Any) -> Any:
+def _to_char(columns: tuple[Any, ...], strftime: Strftime | None) -> Any:
     values, templates = (column.combine_chunks() for column in columns)
     result = pa.nulls(len(values), pa.string())
     for template in templates.unique().drop_null().to_pylist():
         is_selected = pc.and_(pc.equal(templates, template), values.is_valid()).fill_null(False)
         if is_selected.true_count:
-            texts = _formatter(values.type)(values.filter(is_selected), template)
+            formatter = strftime if strftime and is_strftime_format(template, values.type) else _formatter(values.type)
+            texts = formatter(values.filter(is_selected), template)
             result = texts if len(texts) == len(values) else pc.replace_with_mask(result, is_selected, texts)
     return result
 

@@ -1,0 +1,159 @@
+"""Makes ``first`` and ``last`` follow the ORDER BY of a subquery. This module performs no I/O.
+
+DuckDB loses that order if it uses several threads or partitions a window. The sorted rows are therefore numbered, and
+the calls are ordered by the row number.
+"""
+
+from __future__ import annotations
+
+import copy
+from collections.abc import Callable, Iterator, Mapping
+from typing import Any, NamedTuple, TypeAlias
+
+from dsdbd.sql.statements.statement import folded
+
+Node: TypeAlias = dict[str, Any]
+WINDOWS = ("WINDOW_FIRST_VALUE", "WINDOW_LAST_VALUE")
+TRANSLATED_CALLS = {"first": "min_by", "last": "max_by"}
+"""The functions into which the ``postgresql`` dialect translates one-argument calls that may read sorted rows."""
+_ROW = "#"
+_TEMPLATE = 'SELECT "#" FROM (SELECT *, row_number() OVER () AS "#" FROM t) ORDER BY "#"'
+
+
+class Input(NamedTuple):
+    """A FROM item, and the common table expressions in its scope, each with its own scope."""
+
+    table: Node
+    scope: Mapping[str, Any]
+
+    def definition(self) -> tuple[Node, Mapping[str, Any], list[str]] | None:
+        """Return the query, scope and column aliases of a subquery or common table expression, and otherwise None."""
+        aliases = self.table.get("column_name_alias", [])
+        if self.table["type"] == "SUBQUERY":
+            return self.table["subquery"]["node"], self.scope, aliases
+        match self.table:
+            case {"type": "BASE_TABLE", "qualified_name": {"path": [name]}} if folded(name) in self.scope:
+                cte, scope = self.scope[folded(name)]
+                return cte["query_node"], scope, aliases + cte["aliases"][len(aliases) :]
+        return None
+
+    def levels(self) -> Iterator[tuple[Node, list[str], Input | None]]:
+        """Yield the nested queries of the item from the outside in, each with its column aliases and its own input."""
+        item: Input | None = self
+        while item and (found := item.definition()):
+            query, scope, aliases = found
+            item = Input(query["from_table"], _scope_in(query, scope)) if "from_table" in query else None
+            yield query, aliases, item
+
+    def sort_keys(self) -> list[Node]:
+        """Return the ORDER BY items that determine the order of the item's rows, or an empty list."""
+        for query, _, _ in self.levels():
+            if keys := _own_sort_keys(query):
+                return keys
+            is_grouped = query.get("group_sets") or query.get("aggregate_handling") != "STANDARD_HANDLING"
+            if is_grouped or any(one["type"] == "DISTINCT_MODIFIER" for one in query["modifiers"]):
+                break
+        return []
+
+
+def _own_sort_keys(query: Node) -> list[Node]:
+    return next((one["orders"] for one in query["modifiers"] if one["type"] == "ORDER_MODIFIER"), [])
+
+
+def _scope_in(query: Node, scope: Mapping[str, Any]) -> Mapping[str, Any]:
+    for cte in query["cte_map"]["map"]:
+        scope = {**scope, folded(cte["key"]): (cte["value"], scope)}
+    return scope
+
+
+def readers(tree: object) -> Iterator[tuple[Node, Input]]:
+    """Yield each SELECT and PIVOT with its input, the outer ones first."""
+    left: list[tuple[object, Mapping[str, Any]]] = [(tree, {})]
+    while left:
+        node, scope = left.pop()
+        if isinstance(node, list):
+            left += ((one, scope) for one in node)
+        elif isinstance(node, dict):
+            if "cte_map" in node:
+                scope = _scope_in(node, scope)
+                left += (scope[folded(cte["key"])] for cte in node["cte_map"]["map"])
+            if node.get("type") in ("SELECT_NODE", "PIVOT"):
+                yield node, Input(node.get("from_table") or node["source"], scope)
+            left += ((value, scope) for key, value in node.items() if key != "cte_map")
+
+
+def own_expressions(reader: Node) -> Iterator[Node]:
+    """Yield the nodes of a SELECT or PIVOT that belong neither to its input nor to a nested query."""
+    left = [value for key, value in reader.items() if key not in ("from_table", "source")]
+    while left:
+        node = left.pop()
+        if isinstance(node, list):
+            left += node
+        elif isinstance(node, dict) and "cte_map" not in node:
+            yield node
+            left += node.values()
+
+
+def is_unordered(node: Mapping[str, Any]) -> bool:
+    """Return whether a node is a call of ``first`` or ``last`` that specifies no order."""
+    if node.get("type") in WINDOWS:
+        return len(node["arguments"]) < 2 and not node["orders"] and not node["arg_orders"]
+    is_call = node.get("class") == "FUNCTION" and node["function_name"].lower() in ("first", "last")
+    return is_call and len(node["arguments"]) < 2 and not node["order_bys"]["orders"]
+
+
+def calls_on_sorted_rows(tree: object, *, is_translated: bool) -> Iterator[tuple[Node, Input, list[Node]]]:
+    """Yield each SELECT and PIVOT whose calls depend on the order of its sorted input, with the input and the calls."""
+    names = TRANSLATED_CALLS.values() if is_translated else ()
+    for reader, item in readers(tree):
+        calls = [one for one in own_expressions(reader) if is_unordered(one) or one.get("function_name") in names]
+        if calls and item.sort_keys():
+            yield reader, item, calls
+
+
+def keep_row_order(
+    tree: object, parse: Callable[[str], Node], is_aggregate: Callable[[str], bool], *, is_translated: bool
+) -> None:
+    """Modify a syntax tree so that the calls follow the order of their input. ``parse`` returns a new query node."""
+    for reader, item, calls in calls_on_sorted_rows(tree, is_translated=is_translated):
+        template = parse(_TEMPLATE)
+        if not _number_rows(item, template, is_aggregate):
+            continue
+        _hide_number(reader)
+        keys = _own_sort_keys(template)
+        for call in calls:
+            if call["type"] in WINDOWS:
+                call["orders" if "ROWS" in call["start"] + call["end"] else "arg_orders"] = keys
+            elif is_unordered(call):
+                call["order_bys"]["orders"], call["distinct"] = keys, False
+            else:
+                call["arguments"][1]["expression"] = template["select_list"][0]
+
+
+def _number_rows(item: Input, template: Node, is_aggregate: Callable[[str], bool]) -> bool:
+    """Turn a sorted FROM item into a subquery whose last column is the row number. Return False if it has one row."""
+    if item.table.get("is_numbered"):
+        return True
+    query, aliases, inner = next(item.levels())
+    query, table = copy.deepcopy((query, template["from_table"]))  # a common table expression can have other readers
+    if inner is None or _own_sort_keys(query):
+        table["subquery"]["node"]["from_table"] = {**table, "subquery": {**table["subquery"], "node": query}}
+    else:
+        functions = (one["function_name"].lower() for one in own_expressions(query) if one.get("class") == "FUNCTION")
+        inner = Input(query["from_table"], inner.scope)
+        if any(map(is_aggregate, functions)) or not _number_rows(inner, template, is_aggregate):
+            return False
+        _hide_number(query)
+        query["select_list"] += template["select_list"]
+        table["subquery"]["node"] = query
+    table["alias"] = item.table["alias"] or item.table.get("table_name", "")
+    table["sample"] = item.table["sample"]
+    item.table.clear()
+    item.table.update(table, column_name_alias=aliases, is_numbered=True)
+    return True
+
+
+def _hide_number(reader: Node) -> None:
+    for node in own_expressions(reader):
+        if node.get("class") == "STAR" and not node["expr"] and _ROW not in node["exclude_list"]:
+            node["exclude_list"].append(_ROW)
