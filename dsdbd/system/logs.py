@@ -21,6 +21,7 @@ from structlog.typing import EventDict, FilteringBoundLogger, Processor
 
 from dsdbd.errors import ConfigError
 from dsdbd.limits import MAX_RECENT_LOG_CHARS
+from dsdbd.system.legacy_events import LEGACY_EVENTS
 from dsdbd.system.recent_log import RecentLog
 from dsdbd.text.redaction import redact
 from dsdbd.text.typed_text import unquoted
@@ -171,6 +172,8 @@ def _complete(logger: Any, method: str, event_dict: EventDict) -> EventDict:
         "logger": logger.name if record is None else record.name,
         "event": _clean_value(event_dict.pop("event", "")),
     }
+    if legacy := LEGACY_EVENTS.get(str(line["event"])):
+        line["legacy_event"] = legacy
     for key, value in event_dict.items():
         # Leave structlog's internal keys unchanged, because the renderers need their objects.
         line[key] = value if key in _INTERNAL else _clean_value(value, lines=key in ("exception", "stack"))
