@@ -28,6 +28,16 @@ ORDERED = {"first": "argmin", "last": "argmax"}
 
 They are rarely used aliases of ``arg_min`` and ``arg_max``, so that ``restore_name`` can recognize the rewritten calls.
 """
+_UNORDERED = {"first": "dsdb_only_first", "last": "dsdb_only_last"}
+_NEEDS_ORDER = (
+    "{0}() requires an ordering column in this context: use {0}(value, time), or any_value(value) if the order does "
+    "not matter"
+)
+MACROS = tuple(
+    f"MACRO {macro}(v) AS CASE WHEN min(v) < max(v) THEN error('{_NEEDS_ORDER.format(name)}') ELSE min(v) END"
+    for name, macro in _UNORDERED.items()
+)
+"""The replacements for calls whose input has no order. They fail if the result would depend on the order."""
 _ADDED_ORDER = re.compile(r', coalesce\((?:"(?:[^"]|"")*+"\.|[^".,]++\.)?"?time(?:_ns)?(?:_\d+)?"?\)', re.IGNORECASE)
 
 
@@ -60,10 +70,8 @@ def order_by_time(statement: Statement, source: Source, time_columns: Mapping[in
                     continue  # first_value or last_value
             elif call.get("class") != "FUNCTION" or call["function_name"].lower() not in ORDERED:
                 continue
-            if is_unordered(call) and time_columns and _is_by_time(reader, item):
-                time = _time_of(reader if reader["type"] == "PIVOT" else item.table, call, source, time_columns)
-                # Coalesce lets restore_name recognize the added argument
-                edits += _edits(call, source, f", coalesce({time})")
+            if is_unordered(call) and time_columns:
+                edits += _one_argument_edits(call, reader, item, source, time_columns)
             elif len(call["arguments"]) == 2:
                 edits += _edits(call, source, "")
     return edits
@@ -71,7 +79,7 @@ def order_by_time(statement: Statement, source: Source, time_columns: Mapping[in
 
 def restore_name(name: str) -> str:
     """Restore ``first`` and ``last`` in a generated column name, undoing the rewrites of ``order_by_time``."""
-    for written, ordered in ORDERED.items():
+    for written, ordered in (*ORDERED.items(), *_UNORDERED.items()):
         name = name.replace(f"{ordered}(", f'"{written}"(')
     return _ADDED_ORDER.sub("", name)
 
@@ -90,7 +98,7 @@ def _is_by_time(reader: Node, item: Input) -> bool:
         groups = [one.get("column_names", [""])[-1] for one in reader.get("group_expressions", ())]
         is_per_group = all(one["expression"].get("column_names", [None])[-1] in groups for one in leading)
         return is_per_group and _is_time(last["expression"]) and "DESC" not in last["type"] and _has_time(item)
-    return _has_time(item) or _reads_measurement(item)
+    return _has_time(item)
 
 
 def _is_time(node: Node) -> bool:
@@ -108,27 +116,43 @@ def _has_time(item: Input) -> bool:
         if "time" in map(str.lower, aliases + names[len(aliases) :]):
             return True
         stars = [one for one in items if one["class"] == "STAR" and not aliases]
+        if any(one["rename_list"] for one in stars):
+            return True
         if all("time" in map(str.lower, one["exclude_list"]) for one in stars):
             return False
     return item.table["type"] != "TABLE_FUNCTION"
 
 
-def _reads_measurement(item: Input) -> bool:
-    tables = [item.table, *(inner.table if inner else query for query, _, inner in item.levels())]
-    return any(node.get("type") == "BASE_TABLE" for node in nodes(tables[-1]))
+def _one_argument_edits(
+    call: Node, reader: Node, item: Input, source: Source, columns: Mapping[int, str]
+) -> list[Edit]:
+    if _is_by_time(reader, item):
+        if time := _time_of(reader if reader["type"] == "PIVOT" else item.table, columns):
+            # Coalesce lets restore_name recognize the added argument
+            return _edits(call, source, f", coalesce({time})")
+    elif reader["type"] == "PIVOT" or item.sort_keys() or not _reads_table(item):
+        return []
+    if call["type"] in WINDOWS or call["filter"] or call["distinct"]:
+        raise _needs_order(call, source)
+    return _edits(call, source, "", _UNORDERED)
 
 
-def _time_of(table: Mapping[str, Any], call: Mapping[str, Any], source: Source, columns: Mapping[int, str]) -> str:
+def _reads_table(item: Input) -> bool:
+    *_, innermost = item.table, *(inner.table if inner else query for query, _, inner in item.levels())
+    return any(node.get("type") == "BASE_TABLE" for node in nodes(innermost))
+
+
+def _time_of(table: Mapping[str, Any], columns: Mapping[int, str]) -> str:
     if table["type"] == "PIVOT":
         return "time"  # PIVOT does not accept qualified columns
     if table["type"] == "BASE_TABLE" and not table["column_name_alias"]:
         return f"{quoted(table['alias'] or table['table_name'])}.{quoted(columns.get(table['query_location'], 'time'))}"
     if table["type"] == "SUBQUERY":
         return f"{quoted(table['alias'] or 'unnamed_subquery')}.time"
-    raise _needs_order(call, source)
+    return ""
 
 
-def _edits(call: Mapping[str, Any], source: Source, order: str) -> list[Edit]:
+def _edits(call: Mapping[str, Any], source: Source, order: str, names: Mapping[str, str] = ORDERED) -> list[Edit]:
     found = source.tokens(call["query_location"])
     name, depth = next(found, None), 0
     if name is None or name.value.lower() not in ORDERED:
@@ -137,7 +161,7 @@ def _edits(call: Mapping[str, Any], source: Source, order: str) -> list[Edit]:
         if token.kind is Kind.SYMBOL and token.value in "()":
             depth += 1 if token.value == "(" else -1
         if depth == 0:
-            renamed = Edit(name.start, name.end - name.start, ORDERED[name.value.lower()])
+            renamed = Edit(name.start, name.end - name.start, names[name.value.lower()])
             return [renamed, Edit(token.start, 0, order)]
     raise _needs_order(call, source)
 
@@ -145,8 +169,7 @@ def _edits(call: Mapping[str, Any], source: Source, order: str) -> list[Edit]:
 def _needs_order(call: Mapping[str, Any], source: Source) -> SqlError:
     name = call["function_name"].lower().removesuffix("_value")
     return SqlError(
-        f"{name}() requires an ordering column in this context: use {name}(value, time), or any_value(value) if "
-        "the order does not matter",
+        _NEEDS_ORDER.format(name),
         "Binder",
         source.position(call["query_location"]),
     )

@@ -17,6 +17,7 @@ from dsdbd.sql.catalog.formatting.macros import add_formatting_functions
 from dsdbd.sql.catalog.functions import DEFINITIONS
 from dsdbd.sql.catalog.names import string_literal
 from dsdbd.sql.interface import SqlError
+from dsdbd.sql.statements import first_last
 from dsdbd.sql.statements.statement import quoted
 from dsdbd.sql.worker.aggregate_calls import aggregate_names
 from dsdbd.sql.worker.dialect import prepare_connection
@@ -69,7 +70,7 @@ class Instance:
         # DuckDB reports this setting but ignores it when it is passed to connect().
         self._connection.execute(f"SET max_temp_directory_size = '{limits.temp_bytes}B'")
         self._connection.execute("SET TimeZone = 'UTC'")
-        for definition in DEFINITIONS:
+        for definition in (*DEFINITIONS, *first_last.MACROS):
             self._connection.execute(f"CREATE TEMP {definition}")
         add_formatting_functions(self._connection, accepts_strftime=dialect == "duckdb")
         add_functions(self._connection, functions.found)

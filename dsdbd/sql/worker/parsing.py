@@ -16,7 +16,7 @@ _TABLE_FUNCTIONS = frozenset(
     (
         *("generate_series", "json_each", "json_tree", "range", "repeat", "repeat_row", "summary", "unnest"),
         *("duckdb_functions", "duckdb_keywords", "duckdb_types", "icu_calendar_names", "pg_timezone_names"),
-        *("pragma_collations", "pragma_version"),
+        *("duckdb_optimizers", "pragma_collations", "pragma_platform", "pragma_user_agent", "pragma_version"),
     )
 )
 """The allowed table functions, which compute rows from their arguments or list DuckDB features.

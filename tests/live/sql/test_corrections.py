@@ -76,6 +76,8 @@ def test_first_and_last_follow_the_subquery(session, text):
         ("SELECT first(n) FROM (SELECT count(*) n FROM (FROM s ORDER BY v))", [(4,)]),
         ("SELECT first(v) OVER (ROWS 1 PRECEDING) FROM (FROM s ORDER BY v) ORDER BY 1", [(1,), (1,), (3,), (9,)]),
         ("SELECT first(x), (SELECT count(*) FROM s) FROM (VALUES (7), (2)) t(x)", [(7, 4)]),
+        ("SELECT first(name) FROM s JOIN (VALUES ('a', 'web')) t(host, name) USING (host)", [("web",)]),
+        ("SELECT last(n) FROM (SELECT g, sum(v) n FROM s GROUP BY g) GROUP BY g", [(13,)]),
         ("SELECT count(time) FROM (PIVOT s ON host IN ('a', 'b') USING first(v))", [(4,)]),
         ("PIVOT s ON host IN ('a', 'b') USING last(v) GROUP BY g", [("x", 1, 9)]),
         ("PIVOT (FROM s UNION ALL FROM s) ON host IN ('a') USING last(v) GROUP BY g", [("x", 1)]),
