@@ -51,6 +51,8 @@ MAX_DOWNSAMPLED_FIELDS = 380
 
 A field needs up to 13 columns, and an export must be able to read all columns in one SELECT.
 """
+MAX_FINISHED_SCHEMA_CHANGES = 1_000
+"""Maximum ALTER MEASUREMENT statements per database between two backups that a point-in-time restore can undo."""
 MAX_DROPPED_OBJECTS = 1_000
 """Maximum dropped databases, retention policies and shards kept for UNDROP. Above this, the oldest expire early."""
 MAX_DROPPED_OBJECT_ITEMS = 1_000_000

@@ -167,6 +167,10 @@ class FieldEdit(Edit):
         """Return True if any of the rows has the field."""
         return any(map(self._is_changed, points.fields))
 
+    def rows_with_field(self, points: Points) -> Bools:
+        """Return a mask of the rows that have the field."""
+        return _rows_with(points, filter(self._is_changed, points.fields))
+
     def is_tag(self, points: Points) -> bool:
         """Return True if any of the rows has a tag with the field's name."""
         return _has_tag(points, self._field)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from functools import partial
 from typing import TYPE_CHECKING, NamedTuple
 
 from msgspec.structs import replace
@@ -23,6 +24,7 @@ if TYPE_CHECKING:
     from dsdbd.coordinator.reads.select_executor import SelectExecutor
     from dsdbd.coordinator.schema_changes.edits import Edit
     from dsdbd.coordinator.schema_changes.stored_rows import StoredRows
+    from dsdbd.coordinator.schema_changes.write_times import WriteTimes
     from dsdbd.coordinator.writes.deletes import Deleter
     from dsdbd.coordinator.writes.field_types import FieldTypes
     from dsdbd.meta.state import Database, MetaState, RetentionPolicy, ShardGroup
@@ -48,10 +50,10 @@ class Rewriter(NamedTuple):
     version: int
     cancelled: Cancellation
 
-    async def check(self) -> list[Group]:
+    async def check(self, times: WriteTimes | None = None) -> list[Group]:
         """Return the affected shard groups. Raises NotFound or RequestError if the change must be rejected."""
         try:
-            groups = await self.affected_groups(check=True)
+            groups = await self.affected_groups(check=True, times=times)
         except RequestError:
             # A missing old name takes precedence, because it shows that a repeated statement has already finished.
             if await self._has_points(self.edit.source, self.version, self.edit.affects):
@@ -71,16 +73,22 @@ class Rewriter(NamedTuple):
             return f"{edit.not_found}; it is a tag, which can be renamed with RENAME TAG but cannot be dropped"
         return edit.not_found
 
-    async def affected_groups(self, *, check: bool = False) -> list[Group]:
+    async def affected_groups(self, *, check: bool = False, times: WriteTimes | None = None) -> list[Group]:
         """Return the shard groups that still have rows with the old name."""
 
-        def is_affected(points: Points) -> bool:
+        def is_affected(group: ShardGroup, points: Points) -> bool:
             if check:
                 self.edit.check(points)
+            if times is not None:
+                times.add(group.id, points)
             return self.edit.affects(points)
 
         name = self.edit.source
-        return [one for one in await self._groups(name) if await self._scan(one.group, name, self.version, is_affected)]
+        return [
+            one
+            for one in await self._groups(name)
+            if await self._scan(one.group, name, self.version, partial(is_affected, one.group))
+        ]
 
     async def _scan(self, group: ShardGroup, name: str, below: int, matches: Callable[[Points], object]) -> bool:
         """Call ``matches`` with every batch of a measurement's rows, and return True if any batch matches."""

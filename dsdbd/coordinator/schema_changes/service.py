@@ -17,6 +17,7 @@ from dsdbd.coordinator.schema_changes.edits import Alteration, RenameMeasurement
 from dsdbd.coordinator.schema_changes.fence import WriteFence
 from dsdbd.coordinator.schema_changes.rewriter import Rewriter
 from dsdbd.coordinator.schema_changes.stored_rows import StoredRows
+from dsdbd.coordinator.schema_changes.write_times import WriteTimes
 from dsdbd.errors import DSDBError, MetaRejected, OutcomeUnknown, RequestError, Unavailable
 from dsdbd.influxql import ast, parse, to_text
 from dsdbd.meta.commands import RecordSchemaChange
@@ -106,7 +107,11 @@ class SchemaChanges:
         await propose(RecordSchemaChange(database, None, change))
         try:
             committed = replace(change, version=await self.fence.choose_version())
-            groups = await self._rewriter(database, edit_of(statement), committed.version, cancelled).check()
+            edit, state = edit_of(statement), self._node.metadata.state
+            times = WriteTimes(edit, lookups.database(state, database).finished_changes)
+            groups = await self._rewriter(database, edit, committed.version, cancelled).check(times)
+            if state.feature_level >= 4:
+                committed = times.recorded_in(committed, (one.group.id for one in groups))
             if not isinstance(statement, ast.AlterMeasurement):
                 check_column_change(self._node.metadata.state, database, statement)
         except DSDBError as error:

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
+from dsdbd.limits import MAX_FINISHED_SCHEMA_CHANGES
 from dsdbd.meta.apply.handler import require_database
 from dsdbd.meta.refusals import Refusal
 from dsdbd.meta.state.changes import with_database
@@ -31,6 +32,9 @@ def record_schema_change(state: MetaState, command: RecordSchemaChange, _context
         # Cancel any downsampling in progress, because its summaries would not reflect the change.
         dropped = (one for one in state.dropped if not (one.replaces and one.content.name == database.name))
         state = replace(state, dropped=tuple(dropped))
+    elif state.feature_level >= 4 and command.previous is not None and command.previous.newest_copied:
+        finished = (*database.finished_changes, command.previous)[-MAX_FINISHED_SCHEMA_CHANGES:]
+        database = replace(database, finished_changes=finished)
     return with_database(state, replace(database, schema_changes=changes)), None
 
 

@@ -236,7 +236,7 @@ class ContinuousQuery(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
 
 class SchemaChange(msgspec.Struct, frozen=True, array_like=True):
-    """An unfinished ALTER MEASUREMENT statement, which the node with the UUID ``node`` has started."""
+    """An ALTER MEASUREMENT statement, which the node with the UUID ``node`` has started."""
 
     id: str
     statement: str
@@ -244,6 +244,10 @@ class SchemaChange(msgspec.Struct, frozen=True, array_like=True):
     node: str
     version: int = 0
     """The write version of the rewritten points, or 0 while the statement is being checked and has changed nothing."""
+    newest_copied: int = 0
+    """The newest version with which a client wrote any of the rewritten rows; 0 before feature level 4."""
+    newest_dropped: int = 0
+    """The newest version with which a client wrote a value that DROP FIELD removes."""
 
 
 class Database(msgspec.Struct, frozen=True, array_like=True):
@@ -255,6 +259,8 @@ class Database(msgspec.Struct, frozen=True, array_like=True):
     policies: dict[str, RetentionPolicy] = {}
     continuous_queries: dict[str, ContinuousQuery] = {}
     schema_changes: tuple[SchemaChange, ...] = ()
+    finished_changes: tuple[SchemaChange, ...] = ()
+    """The most recently completed schema changes, oldest first, which backups record for point-in-time restores."""
 
 
 class DroppedKind(enum.Enum):
