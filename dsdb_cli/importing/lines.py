@@ -10,12 +10,13 @@ from dsdbd.errors import DSDBError
 from dsdbd.model.columns import Points
 from dsdbd.model.line_protocol.parser import parse_lines
 from dsdbd.model.point_sets import times_of
+from dsdbd.text.scanning import match_token
 
 MAX_LINE_BYTES = 1 << 20
 """The maximum line length that the server accepts."""
 
-_KEY = rb"[^\\\n ]*+(?:\\++[\s\S][^\\\n ]*+)*+"
-_FIELDS = rb'(?:[^\\\n=]++|=(?!")|="(?:[^"\\]++|\\[\s\S])*+"|\\[\s\S])*+'
+_KEY = rb"[^\\\n ]*+(?>\\++[\s\S][^\\\n ]*+)*+"
+_FIELDS = rb'(?>[^\\\n=]++|=(?!")|="(?>[^"\\]++|\\[\s\S])*+"|\\[\s\S])*+'
 _LINE = re.compile(rb"[ \t\0]*+(?:#[^\n]*+|" + _KEY + _FIELDS + rb")\n")
 _TIMED = re.compile(rb" -?[0-9]++ *+\r?\Z")
 
@@ -45,7 +46,7 @@ def complete_lines(text: bytes) -> tuple[bytes, bytes]:
         end = text.rfind(b"\n") + 1
         return text[:end], text[end:]
     end = 0
-    while match := _LINE.match(text, end):
+    while match := match_token(_LINE, text, end):
         end = match.end()
     if len(text) - end > MAX_LINE_BYTES:
         # A quote is never closed. End the line at the next newline, and let the server report the error.
@@ -57,7 +58,7 @@ def each_line(block: bytes) -> Iterator[Line]:
     """Yield the lines of a block of line protocol, including comments and blank lines."""
     at = 0
     while at < len(block):
-        match = _LINE.match(block, at)
+        match = match_token(_LINE, block, at)
         end = match.end() if match else block.find(b"\n", at) + 1 or len(block)
         raw = block[at:end]
         yield Line(raw.strip(b"\r\n \t\0"), at, end, raw.count(b"\n"))

@@ -11,7 +11,7 @@ from dsdbd.text.typed_text import SMART_QUOTED, plain_outside, plain_text, trimm
 
 _IDENTIFIER = re.compile(r'"((?:\\.|[^"\\])*)"?|([^\s."]+)')
 _ESCAPE = re.compile(r"\\(.)", re.DOTALL)
-_QUOTED = re.compile(r'"(?:\\.|[^"\\])*+"?|' + SMART_QUOTED, re.DOTALL)
+_QUOTED = re.compile(r'"(?>\\.|[^"\\])*+"?|' + SMART_QUOTED, re.DOTALL)
 _SQL_VALUES = re.compile(r"\bvalues\s*\(", re.IGNORECASE)
 _TIME_AT_END = re.compile(r"\s-?[0-9]+$")
 _WRITTEN_TIME_AT_END = re.compile(r"\s([0-9]{4}-[0-9]{2}-[0-9]{2}(?:[ T][0-9:.]+(?:Z|[+-][0-9:]+)?)?)$")

@@ -32,7 +32,7 @@ PROMQL_FUNCTIONS = tuple(_PROMQL_FUNCTION_TEXT.split())
 MAX_NAMES = 1000
 """The maximum number of database or measurement names to fetch and offer. More would not fit on the screen."""
 
-_LAST_WORD = re.compile(r'(?<!\\)"(?:\\.|[^"\\])*+$|(?<![^\s,()=;"])[^\s,()=;"]*+$')
+_LAST_WORD = re.compile(r'(?<!\\)"(?>\\.|[^"\\])*+$|(?<![^\s,()=;"])[^\s,()=;"]*+$')
 _BARE_NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_]*\Z")
 _PROMQL_WORD = re.compile(r"(?<![\w:])[\w:]*+\Z")
 _METRIC_NAME = re.compile(r"[A-Za-z_:][A-Za-z0-9_:]*")

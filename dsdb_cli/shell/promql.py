@@ -10,6 +10,7 @@ from decimal import Decimal
 
 from dsdb_cli.errors import ShellError
 from dsdbd.model.timestamps import parse_time
+from dsdbd.text.scanning import match_token
 
 OPTIONS = ("time", "start", "end", "step")
 DEFAULT_STEPS = 250
@@ -19,7 +20,7 @@ DEFAULT_STEPS = 250
 _OPTION = re.compile(r"\s*+([a-z]++)=(?![=~])(\S*+)")
 # Only a raw string, in backticks, can span lines.
 _STRING_OR_COMMENT = re.compile(
-    r""""(?:\\.|[^"\\\n])*+"?|'(?:\\.|[^'\\\n])*+'?|`[^`]*+`|(?P<open>`.*)|(?P<comment>#[^\n]*+)""", re.DOTALL
+    r""""(?>\\.|[^"\\\n])*+"?|'(?>\\.|[^'\\\n])*+'?|`[^`]*+`|(?P<open>`.*)|(?P<comment>#[^\n]*+)""", re.DOTALL
 )
 _AWAITS_OPERAND = re.compile(r"(?:^|[-+*/%^<>=@,]|\b(?:and|or|unless|atan2|bool|offset))\Z", re.IGNORECASE)
 _UNITS_MS = {"ms": 1, "s": 1000, "m": 60_000, "h": 3_600_000, "d": 86_400_000, "w": 604_800_000, "y": 31_536_000_000}
@@ -65,7 +66,7 @@ def _code(text: str) -> str:
 
 def _split_options(argument: str) -> tuple[dict[str, str], str]:
     options, offset = {}, 0
-    while found := _OPTION.match(argument, offset):
+    while found := match_token(_OPTION, argument, offset):
         options[found[1]], offset = found[2], found.end()
     return options, argument[offset:].strip()
 

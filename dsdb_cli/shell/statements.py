@@ -33,14 +33,14 @@ _STATEMENT_FIRST_WORDS = frozenset(word.lower() for word in STATEMENT_WORDS)
 
 # A statement that ends with one of these keywords continues with a nested statement.
 _AWAITS_STATEMENT = re.compile(
-    r"(?:\b(?:begin|explain|analyze|union|union\s+all|except|intersect)|^sql(?:\s+with\b(?:(?!\bselect\b).)*+)?)\s*+$",
+    r"(?:\b(?:begin|explain|analyze|union|union\s+all|except|intersect)|^sql(?:\s+with\b(?>(?!\bselect\b).)*+)?)\s*+$",
     re.DOTALL | re.IGNORECASE,
 )
 _BRACKETS = re.compile(r"\([^()]*\)")
 # Matches strings, identifiers, comments and regular expressions, in which quotes and parentheses have no effect. An
 # unterminated token is matched to the end of the text, so that it is scanned only once.
 _QUOTED = re.compile(
-    r"""'(?:\\.|[^'\\])*+'|"(?:\\.|[^"\\])*+"|--[^\n]*|/\*.*?\*/|(?:[=!]~|\bfrom)\s*+/(?:\\.|[^/\\\n])++/"""
+    r"""'(?>\\.|[^'\\])*+'|"(?>\\.|[^"\\])*+"|--[^\n]*|/\*.*?\*/|(?:[=!]~|\bfrom)\s*+/(?>\\.|[^/\\\n])++/"""
     r"""|(?P<unterminated>(?:['"]|/\*).*)""",
     re.DOTALL | re.IGNORECASE,
 )

@@ -10,6 +10,7 @@ import re
 from fractions import Fraction
 
 from dsdbd.text.redaction import redact
+from dsdbd.text.scanning import match_token
 
 NANOSECONDS = 1_000_000_000
 MAX_DURATION_NS = 292 * 365 * 86_400 * NANOSECONDS
@@ -69,7 +70,7 @@ def parse_duration(text: str) -> float:
         raise ValueError('a duration cannot be negative; use "0s" or more')
     body = text.removeprefix("+")
     while position < len(body):
-        part = _DURATION_PART.match(body, position)
+        part = match_token(_DURATION_PART, body, position)
         # Do not lowercase a capital M, which could mean minutes or months.
         unit_ns = _UNITS_NS.get(part[2] if part[2] == "M" else part[2].lower()) if part else None
         if part is None or unit_ns is None or len(part[1]) > 40:

@@ -5,6 +5,8 @@ from __future__ import annotations
 import re
 from typing import Final
 
+from dsdbd.text.scanning import match_token
+
 UNIT_NS: Final = {
     "ns": 1,
     "u": 1_000,
@@ -39,7 +41,7 @@ def parse_duration(text: str) -> int:
     """
     total_ns, offset = 0, 0
     while offset < len(text):
-        part = _PART.match(text, offset)
+        part = match_token(_PART, text, offset)
         if part is None or len(part[1]) > 19 or int(part[1]) > _MAX_NS:
             raise ValueError(MISPLACED_MONTHS if _CALENDAR_UNIT.search(text) else "invalid duration")
         total_ns += int(part[1]) * UNIT_NS[part[2]]

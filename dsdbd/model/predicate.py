@@ -42,8 +42,8 @@ class AnyOf(msgspec.Struct, frozen=True):
 
 TagPredicate: TypeAlias = TagEquals | TagMatches | AllOf | AnyOf
 EVERY_SERIES = AllOf(())
-_LITERAL = re.compile(r"(?:[^\\.+*?()|\[\]{}^$]|\\[!-/:-@\[-`{-~])++")
-_ALTERNATIVES = re.compile(r"\^(?:(L)|\((L(?:\|L)*+)\))\$".replace("L", _LITERAL.pattern))
+_LITERAL = re.compile(r"(?>[^\\.+*?()|\[\]{}^$]|\\[!-/:-@\[-`{-~])++")
+_ALTERNATIVES = re.compile(r"\^(?:(L)|\((L(?>\|L)*+)\))\$".replace("L", _LITERAL.pattern))
 _ESCAPE = re.compile(r"\\(.)")
 
 

@@ -37,7 +37,7 @@ _WITHOUT_EFFECT = re.compile(
     r"enable_\w+|\w+_timeout|max_parallel_\w+|row_security|synchronous_commit|check_function_bodies|xmloption|.*\..*"
 )
 """Matches PostgreSQL settings that do not affect DSDB's results, and custom settings, whose names contain a dot."""
-_ARGUMENT = re.compile(r"(?:\\.|[^\\\s])++", re.DOTALL)
+_ARGUMENT = re.compile(r"(?>\\.|[^\\\s])++", re.DOTALL)
 _AS_PARAMETER = {"default": "", "on": "true", "off": "false"}
 """The HTTP spelling of the values of read options."""
 _ENTRY_BYTES = 100

@@ -13,6 +13,7 @@ from zoneinfo import ZoneInfo, available_timezones
 
 from dsdbd.pgsql.sqlstate import PgsqlError, SqlState
 from dsdbd.sql.catalog.settings import TIME_UNITS_MS, canonical_name, milliseconds
+from dsdbd.text.scanning import match_token
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -26,8 +27,8 @@ _DUCKDB_ONLY = re.compile(
     r"|preserve_identifier_case|schema"
 )
 """DuckDB settings that would change results."""
-_CUSTOM_NAME = re.compile(r"[^\W\d][\w$]*+(?:\.[^\W\d][\w$]*+)++")
-_SCHEMA = re.compile(r'\s*+(?:"((?:[^"]++|"")*+)"|([^\s,"][^\s,]*+))\s*+(,|\Z)')
+_CUSTOM_NAME = re.compile(r"[^\W\d][\w$]*+(?>\.[^\W\d][\w$]*+)++")
+_SCHEMA = re.compile(r'\s*+(?:"((?>[^"]++|"")*+)"|([^\s,"][^\s,]*+))\s*+(,|\Z)')
 _ISO_OFFSET = re.compile(r"([+-]?)(\d{1,2})(?:\.0+|(?<=[+-]\d\d)00)?")
 _POSIX_OFFSET = re.compile(r"(?:<[^>]+>|utc|gmt)?([+-]?)(\d{1,2})(?::00){0,2}", re.IGNORECASE)
 _MAX_ZONE_CHARS = 100
@@ -67,7 +68,7 @@ def schema_names(value: str) -> list[str] | None:
     names: list[str] = []
     position, has_more = 0, bool(value.strip())
     while has_more:
-        found = _SCHEMA.match(value, position)
+        found = match_token(_SCHEMA, value, position)
         if found is None:
             return None
         names.append(found[2].lower() if found[1] is None else found[1].replace('""', '"'))

@@ -35,14 +35,14 @@ _Range = tuple[int, int]
 _FLAGS = re.IGNORECASE | re.DOTALL
 
 # Adjacent strings are one value, because SQL escapes a quote by doubling it. An unclosed string extends to the end.
-_STRING = r"""(?:(?:e|u&)?(?:(?:'(?:\\.|[^'])*+'?)++|(?:"(?:\\.|[^"])*+"?)++)|\$\w*+\$.*|\\.*)"""
-_NAME = r"""(?:"(?:\\.|[^"])*+"?|[^\s="])++"""
+_STRING = r"""(?:(?:e|u&)?(?:(?>'(?>\\.|[^'])*+'?)++|(?>"(?>\\.|[^"])*+"?)++)|\$\w*+\$.*|\\.*)"""
+_NAME = r"""(?>"(?>\\.|[^"])*+"?|[^\s="])++"""
 _PASSWORD = re.compile("password", re.IGNORECASE)
 _COMMENT = re.compile(r"/\*|--")
 _PASSWORD_PATTERNS = tuple(
     re.compile(pattern, _FLAGS)
     for pattern in (
-        rf"set\s++password(?:\s++for\b)?+\s*+(?:{_NAME}\s*+=\s*+({_STRING}|[^\s&;]+)|(.*))",
+        rf"set\s++password(?>\s++for\b)?+\s*+(?:{_NAME}\s*+=\s*+({_STRING}|[^\s&;]+)|(.*))",
         # A comment may separate SET from PASSWORD.
         rf"password\s++for\s*+{_NAME}\s*+=\s*+({_STRING})",
         rf"password\s*+(?:[=:]\s*+)?({_STRING})",
@@ -69,7 +69,7 @@ _PARAMETER_VALUE = re.compile(r"[^& \t\r\n]++")
 _SECRET_NAME = re.compile(r"^(?:p|params)$|pass|pwd|token|secret|auth|api[_-]?key|signature|credential", re.IGNORECASE)
 _PLAIN_NAME = re.compile(r"[\w.\[\]-]++")
 _NON_ASCII = re.compile(r"[^\x00-\x7f]")
-_ESCAPES = re.compile(r"(?:%[0-9a-f]{2})++", re.IGNORECASE)
+_ESCAPES = re.compile(r"(?>%[0-9a-f]{2})++", re.IGNORECASE)
 
 _CLUES = re.compile(
     "pass|pwd|token|secret|auth|api|signature|credential|params|create|alter|:/|:%2f|(?<![g-z])p(?:=|%3d)"

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from dsdbd.text.bucket_address import BucketAddress
 
 _DEFAULT_REGION = "us-east-1"
-_ENDPOINT = re.compile(r"(?:(https?)://)?([^\s/@?#]++(?:/[^\s/@?#]++)*+)/?", re.IGNORECASE)
+_ENDPOINT = re.compile(r"(?:(https?)://)?([^\s/@?#]++(?>/[^\s/@?#]++)*+)/?", re.IGNORECASE)
 _COMMENT = re.compile(r"(?:^|\s)[#;].*")
 
 _Sections = dict[str, dict[str, str]]

@@ -10,21 +10,22 @@ from __future__ import annotations
 import re
 
 from dsdbd.text.redaction import REDACTED
+from dsdbd.text.scanning import match_token
 
 _TOKEN = re.compile(
     r"""
       (?P<space>[ \t\r\n]++)
-    | (?P<comment>--[^\r\n]*+(?=\r?\n|\Z) | /\*(?:(?!/\*|\*/).)*+\*/)
+    | (?P<comment>--[^\r\n]*+(?=\r?\n|\Z) | /\*(?>(?!/\*|\*/).)*+\*/)
     | (?P<unclear>--|/\*)
     | (?P<string>'[^']*+(?<!\\)' | (?P<tag>\$(?:[^\W\d]\w*+)?\$).*?(?P=tag))
     | (?P<name>"[^"]*+(?<!\\)" | [^\W\d][\w$]*+ | \$\w++(?![$\x80-\U0010ffff]))
-    | (?P<duration>(?:\d++(?:ns|ms|[uµsmhdw]))++(?!\w))
+    | (?P<duration>(?>\d++(?:ns|ms|[uµsmhdw]))++(?!\w))
     | (?P<number>\d[\w.]*+)
     | (?P<symbol>[-+*/%=<>!~^&|@?:;,.()\[\]{}])
     """,
     re.VERBOSE | re.DOTALL,
 )
-_REGEX = re.compile(r"""/(?:(?!--|\$\w*+\$)[^/'"])*+(?<!\\)/(?!\*)""")
+_REGEX = re.compile(r"""/(?>(?!--|\$\w*+\$)[^/'"])*+(?<!\\)/(?!\*)""")
 """Matches an InfluxQL regular expression, unless it would contain the start of a string or comment if read as SQL."""
 _BEFORE_REGEX = frozenset(("select", "distinct", "from", "into", "by", "where", "and", "or"))
 """The keywords after which a slash starts a regular expression rather than a division."""
@@ -46,10 +47,10 @@ def without_literals(statement: str) -> str:
     kept: list[str] = []
     position, after_operand, after_time = 0, False, False
     while position < len(text):
-        token = _TOKEN.match(text, position)
+        token = match_token(_TOKEN, text, position)
         kind = token.lastgroup if token else None
         if token and token[0] == "/" and not after_operand:
-            token, kind = _REGEX.match(text, position), "regex"
+            token, kind = match_token(_REGEX, text, position), "regex"
         if token is None or kind == "unclear":
             return "".join(kept) + "…"
         position, word = token.end(), token[0]

@@ -17,7 +17,7 @@ from dsdbd.config.sources import RANK_CLUSTER_FILE, Problem, Source
 from dsdbd.config.toml_file import parse_toml
 from dsdbd.text.typed_toml import repair_toml
 
-_QUOTED = r'"(?:\\.|[^"\\\n])*+"?'
+_QUOTED = r'"(?>\\.|[^"\\\n])*+"?'
 """Matches a quoted string. The closing quote is optional, so that an unterminated string is scanned only once."""
 _COMMENT = re.compile(rf"({_QUOTED}|/\*(?!.*?\*/).*)|//[^\n]*|/\*.*?\*/", re.DOTALL)
 _LAST_COMMA = re.compile(rf"({_QUOTED})|,(?=\s*[}}\]])")

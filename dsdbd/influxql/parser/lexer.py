@@ -16,6 +16,7 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from dsdbd.text.scanning import match_token
 from dsdbd.text.typed_text import SMART_QUOTED, plain_outside, unix_lines, visible
 
 if TYPE_CHECKING:
@@ -24,8 +25,8 @@ if TYPE_CHECKING:
 # A slash starts a regex wherever a division is impossible. An unterminated token matches the remaining input, because
 # searching repeatedly for its closing delimiter would take quadratic time.
 _QUOTED: Final = re.compile(
-    r"""'(?:\\.|[^'\\\n])*+'?|"(?:\\.|[^"\\\n])*+"?|--[^\n]*|/\*.*?(?:\*/|\Z)"""
-    r"""|(?P<before>(?:[~(,.]|\b(?:select|from|by)\b)[^'"/\w~(,.]*+)(?P<rest>/(?:\\.|[^/\\\n])++/?)|""" + SMART_QUOTED,
+    r"""'(?>\\.|[^'\\\n])*+'?|"(?>\\.|[^"\\\n])*+"?|--[^\n]*|/\*.*?(?:\*/|\Z)"""
+    r"""|(?P<before>(?:[~(,.]|\b(?:select|from|by)\b)[^'"/\w~(,.]*+)(?P<rest>/(?>\\.|[^/\\\n])++/?)|""" + SMART_QUOTED,
     re.DOTALL | re.IGNORECASE,
 )
 _KEYWORD_TEXT = (
@@ -180,7 +181,7 @@ class Lexer:
         if start >= len(text):
             return self._end(space)
         char = text[start]
-        if word := _WORD.match(text, start):
+        if word := match_token(_WORD, text, start):
             return self._word(word, space)
         if char in "'\"":
             return self._quoted(char, start, space)
@@ -188,7 +189,7 @@ class Lexer:
             return number
         if char == "$":
             return self._parameter(start, space)
-        if symbol := _SYMBOL.match(text, start):
+        if symbol := match_token(_SYMBOL, text, start):
             self._offset = symbol.end()
             kind = "!=" if symbol[0] == "<>" else symbol[0]
             return Token(kind, "", start, start, space)
@@ -219,7 +220,7 @@ class Lexer:
         text, space = self.text, ""
         while True:
             start = self._offset
-            if blank := _SPACE.match(text, start):
+            if blank := match_token(_SPACE, text, start):
                 space = blank[0]
                 self._advance_to(blank.end())
             elif text.startswith("--", start):
@@ -257,11 +258,11 @@ class Lexer:
         return Token("BADSTRING", body[0], start - 1, start, space)
 
     def _number(self, start: int, space: str) -> Token | None:
-        if match := _DECIMAL.match(self.text, start):
+        if match := match_token(_DECIMAL, self.text, start):
             kind, value = "NUMBER", match[0].removesuffix(".")
-        elif match := _DURATION.match(self.text, start):
+        elif match := match_token(_DURATION, self.text, start):
             kind, value = "DURATIONVAL", match[0]
-        elif match := _DIGITS.match(self.text, start):
+        elif match := match_token(_DIGITS, self.text, start):
             kind, value = "INTEGER", match[0]
         else:
             return None

@@ -16,7 +16,7 @@ try:
 except ImportError:
     read_bodies = line_reader.read_bodies
 
-_COMMENT_STRING_OR_RETURN = re.compile(rb'(?<![^\r])#[^\r]*+|"(?:\\.|[^"\\])*+"?|\r', re.DOTALL)
+_COMMENT_STRING_OR_RETURN = re.compile(rb'(?<![^\r])#[^\r]*+|"(?>\\.|[^"\\])*+"?|\r', re.DOTALL)
 IS_COMPILED = read_bodies is not line_reader.read_bodies
 """True if the compiled reader is available. Without it, writes use far more CPU."""
 

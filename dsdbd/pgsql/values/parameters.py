@@ -41,7 +41,7 @@ _MAX_NUMERIC_DIGITS = 2_000
 The exact value of any double fits within this limit.
 """
 _MAX_PADDING_DIGITS = 40
-_ESCAPED_BYTES = re.compile(rb"(?:[^\\]++|\\\\|\\[0-3][0-7]{2})*+")
+_ESCAPED_BYTES = re.compile(rb"(?>[^\\]++|\\\\|\\[0-3][0-7]{2})*+")
 
 
 def decode(data: bytes | None, kind: PostgresType, *, is_binary: bool, context: Context) -> Any:

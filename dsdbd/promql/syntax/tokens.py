@@ -8,12 +8,13 @@ from typing import TypeVar
 
 from dsdbd.errors import QueryParseError
 from dsdbd.promql.errors import parse_error
+from dsdbd.text.scanning import TokenizerStalled
 
 _Value = TypeVar("_Value")
 NUMBER, STRING, WORD, END = "number", "string", "word", "end"
-_PATTERN = r"""(?:[ \t\r\n]|\#[^\r\n]*+)*+(?:
-    (?P<number>0[xX]\w*|\.?[0-9](?:[eE][+-][0-9]|[\w.])*+)
-  | (?P<string>"(?:[^"\\\n]|\\.)*+"|'(?:[^'\\\n]|\\.)*+'|`[^`]*+`)
+_PATTERN = r"""(?>[ \t\r\n]|\#[^\r\n]*+)*+(?:
+    (?P<number>0[xX]\w*|\.?[0-9](?>[eE][+-][0-9]|[\w.])*+)
+  | (?P<string>"(?>[^"\\\n]|\\.)*+"|'(?>[^'\\\n]|\\.)*+'|`[^`]*+`)
   | (?P<word>[a-zA-Z_COLON][\wCOLON]*+)
   | (?P<end>\Z)
   | (?P<symbol>[=!<>]=|[=!]~|.)
@@ -43,6 +44,8 @@ class Tokens:
         self.kind = kind = found.lastgroup or ""
         self.text = found[kind]
         self.position, self._end = found.span(kind)
+        if not self.text and kind != END:
+            raise TokenizerStalled(self._end)
         return text
 
     def accept(self, *texts: str) -> str:

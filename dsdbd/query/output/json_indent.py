@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 
-_TOKENS = re.compile(rb'"(?:[^"\\]++|\\.)*+"?|[\[\]{},:]|[^\[\]{},:"]+')
+_TOKENS = re.compile(rb'"(?>[^"\\]++|\\.)*+"?|[\[\]{},:]|[^\[\]{},:"]+')
 
 
 class Indenter:

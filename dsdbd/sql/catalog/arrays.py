@@ -9,18 +9,19 @@ from typing import TypeAlias
 from dsdbd.sql.catalog.names import string_literal
 from dsdbd.sql.interface import SqlError
 from dsdbd.sql.statements.tokens import Kind, Token, Unterminated, tokens
+from dsdbd.text.scanning import match_token
 
 Array: TypeAlias = list["str | Array | None"]
 
 _MAX_DIMENSIONS = 6
 _MAX_TYPE_TOKENS = 12
-_SPACE = r"[ \t\n\r\v\f]"
+_SPACES = r"[ \t\n\r\v\f]*+"
 _PART = re.compile(
-    rf"""{_SPACE}*+(?:
+    rf"""{_SPACES}(?:
         (?P<symbol>[{{}},])
-        |"(?P<quoted>(?:[^"\\]++|\\.)*+)"
-        |(?P<plain>(?:{_SPACE}*+(?:[^{{}},"\\ \t\n\r\v\f]++|\\.))++)
-    ){_SPACE}*+""",
+        |"(?P<quoted>(?>[^"\\]++|\\.)*+)"
+        |(?P<plain>(?>{_SPACES}(?:[^{{}},"\\ \t\n\r\v\f]++|\\.))++)
+    ){_SPACES}""",
     re.VERBOSE | re.DOTALL,
 )
 _ARRAY_TYPE = re.compile(
@@ -86,7 +87,7 @@ def parse_array(text: str) -> Array:
     parts: deque[re.Match[str]] = deque()
     position = 0
     while position < len(text):
-        part = _PART.match(text, position)
+        part = match_token(_PART, text, position)
         if part is None:
             raise _malformed(text)
         parts.append(part)

@@ -5,7 +5,9 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 
-_ELEMENT = re.compile(r'\s*+(?:"((?:[^"\\]++|\\.)*+)"|((?:\s*+(?:[^",{}\\\s]++|\\.))++))\s*+([,}])', re.S | re.A)
+from dsdbd.text.scanning import match_token
+
+_ELEMENT = re.compile(r'\s*+(?:"((?>[^"\\]++|\\.)*+)"|((?>\s*+(?:[^",{}\\\s]++|\\.))++))\s*+([,}])', re.S | re.A)
 _ESCAPE = re.compile(r"\\(.)", re.S)
 
 
@@ -17,7 +19,7 @@ def array_items(text: str) -> Iterator[str | None]:
         return
     start, delimiter = 1, ","
     while delimiter == ",":
-        item = _ELEMENT.match(text, start)
+        item = match_token(_ELEMENT, text, start)
         if item is None:
             raise ValueError(text)
         quoted, plain, delimiter = item.groups()

@@ -5,6 +5,8 @@ from __future__ import annotations
 import re
 from typing import NamedTuple
 
+from dsdbd.text.scanning import match_token
+
 SECOND_US = 1_000_000
 DAY_US = 86_400 * SECOND_US
 _MONTH_DAYS = 30
@@ -33,21 +35,21 @@ _SPELLINGS = {
 UNITS = {word: unit for unit, words in _SPELLINGS.items() for word in (unit, *words.split())}
 _FIELD = re.compile(
     r"""[\s,@]*+(?:(?P<sign>[+-]?+)\s*+(?:
-        (?P<clock>\d++:\d++(?::\d++)?+(?:\.\d*+)?+)
+        (?P<clock>\d++:\d++(?>:\d++)?+(?>\.\d*+)?+)
         |(?P<years>\d++)-(?P<months>\d++)
-        |(?P<number>\d++(?:\.\d*+)?+|\.\d++)
-    )(?![.:\d+-])\s*+(?P<unit>(?!ago)[a-z]++)?+|(?P<ago>ago))[\s,]*+""",
+        |(?P<number>\d++(?>\.\d*+)?+|\.\d++)
+    )(?![.:\d+-])\s*+(?>(?P<unit>(?!ago)[a-z]++)?)|(?P<ago>ago))[\s,]*+""",
     re.VERBOSE | re.ASCII,
 )
-_ISO_NUMBER = r"(-?+(?:\d++(?:\.\d*+)?+|\.\d++))"
+_ISO_NUMBER = r"(-?+(?:\d++(?>\.\d*+)?+|\.\d++))"
 _ISO_UNITS = ("year", "month", "week", "day", "hour", "minute", "second")
 _ISO_DESIGNATORS = re.compile(
-    "P(?:{0}Y)?+(?:{0}M)?+(?:{0}W)?+(?:{0}D)?+(?:T(?:{0}H)?+(?:{0}M)?+(?:{0}S)?+)?+".format(_ISO_NUMBER),  # noqa: UP032
+    "P(?>{0}Y)?+(?>{0}M)?+(?>{0}W)?+(?>{0}D)?+(?>T(?>{0}H)?+(?>{0}M)?+(?>{0}S)?+)?+".format(_ISO_NUMBER),  # noqa: UP032
     re.ASCII,
 )
 _ISO_ALTERNATIVES = (
-    re.compile(r"P(?:(\d++)-(\d++)(?:-(\d++))?+)?+(?:T(\d++):(\d++)(?::(\d++(?:\.\d++)?+))?+)?+", re.ASCII),
-    re.compile(r"P(?:(\d{4})(\d\d)(\d\d))?+(?:T(\d\d)(\d\d)(\d\d))?+", re.ASCII),
+    re.compile(r"P(?>(\d++)-(\d++)(?>-(\d++))?+)?+(?>T(\d++):(\d++)(?>:(\d++(?>\.\d++)?+))?+)?+", re.ASCII),
+    re.compile(r"P(?>(\d{4})(\d\d)(\d\d))?+(?>T(\d\d)(\d\d)(\d\d))?+", re.ASCII),
 )
 
 
@@ -89,7 +91,7 @@ def _parse_fields(text: str) -> Interval:
     """Parse quantities with units, such as ``1 year -2 days 04:05:06 ago``."""
     fields: list[re.Match[str]] = []
     while not fields or fields[-1].end() < len(text):
-        field = _FIELD.match(text, fields[-1].end() if fields else 0)
+        field = match_token(_FIELD, text, fields[-1].end() if fields else 0)
         if field is None:
             raise ValueError(text)
         fields.append(field)

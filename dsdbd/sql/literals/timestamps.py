@@ -9,6 +9,7 @@ import msgspec
 
 from dsdbd.sql.literals.intervals import DAY_US, SECOND_US, clock_microseconds
 from dsdbd.sql.literals.zones import literal_offset_s, named_zone, zone_offset_s
+from dsdbd.text.scanning import match_token
 
 _EPOCH = datetime(1970, 1, 1)
 _EPOCH_JULIAN_DAY = 2_440_588
@@ -31,8 +32,8 @@ not.
 _MONTH = "(?:" + "|".join(sorted(_MONTHS, key=len, reverse=True)) + ")"
 _FIELD = re.compile(
     rf"""[\s,]*+(?:
-        t?+(?P<clock>\d++:\d++(?::\d++)?+(?:\.\d*+)?+)
-        |t(?P<compact>\d{{4}}(?:\d\d(?:\.\d++)?+)?+)
+        t?+(?P<clock>\d++:\d++(?>:\d++)?+(?>\.\d*+)?+)
+        |t(?P<compact>\d{{4}}(?>\d\d(?>\.\d++)?+)?+)
         |(?P<date>(?:\d++|{_MONTH})(?P<separator>[-/.])(?:\d++|{_MONTH})(?P=separator)(?:\d++|{_MONTH}))(?!-)
         |(?P<year>\d{{4}})[-.](?P<ordinal>\d{{3}})(?!-)
         |j(?P<julian>\d++)
@@ -128,7 +129,7 @@ class _Fields:
         self.clock_us: int | None = None
         text, start = text.lower(), 0
         while start < len(text):
-            field = _FIELD.match(text, start)
+            field = match_token(_FIELD, text, start)
             if field is None:
                 raise ValueError(text)
             self._add(field)

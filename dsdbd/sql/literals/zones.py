@@ -8,7 +8,7 @@ from datetime import datetime, timedelta
 from importlib import resources
 from zoneinfo import ZoneInfo, available_timezones
 
-_OFFSET = re.compile(r"([a-z]{3,}+)?+([+-])(\d{1,2}+(?::\d\d?+){0,2}+|\d{3,4}+)", re.ASCII)
+_OFFSET = re.compile(r"(?>([a-z]{3,}+)?)([+-])(\d{1,2}+(?>:\d\d?+){0,2}+|\d{3,4}+)", re.ASCII)
 _MAX_OFFSET_HOURS = 15
 
 

@@ -34,7 +34,7 @@ _CLOCK_US = (
 )
 _MONTHS = "date_part('year', {0}) * 12 + date_part('month', {0})"
 _CALENDAR_S = "(date_part('year', {0}) * 31557600 + date_part('month', {0}) * 2592000 + date_part('day', {0}) * 86400)"
-_ZONE = re.compile(r"(?i)UTC|GMT|[a-z]++(?:/[\w+-]++)++")
+_ZONE = re.compile(r"(?i)UTC|GMT|[a-z]++(?>/[\w+-]++)++")
 
 
 def define_datetimes(table: Signatures) -> None:

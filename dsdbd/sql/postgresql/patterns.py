@@ -22,13 +22,13 @@ _CLASSES = {
 }
 _ESCAPED_CLASSES = {"d": "digit", "s": "space", "w": "word"}
 _PART = re.compile(
-    r"""(?P<set>\[\^?+\]?+(?:\[:\w++:\]|\\.|[^\]\\])*+\])
+    r"""(?P<set>\[\^?+\]?+(?>\[:\w++:\]|\\.|[^\]\\])*+\])
     |(?P<repeat>(?:[*+?]|\{\d++(?:,\d*+)?\})\??)
     |\(\?[:=!<\#]?|\\.|.""",
     re.VERBOSE | re.DOTALL,
 )
 _SET_PART = re.compile(r"\[:\w++:\]|\[[.=]|\\.|.", re.DOTALL)
-_WORDS = re.compile(r"[\w -]++(?:\|[\w -]++)++(?=\)|\Z)", re.ASCII)
+_WORDS = re.compile(r"[\w -]++(?>\|[\w -]++)++(?=\)|\Z)", re.ASCII)
 
 
 class Pattern(msgspec.Struct, frozen=True):

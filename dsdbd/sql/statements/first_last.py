@@ -38,7 +38,7 @@ MACROS = tuple(
     for name, macro in _UNORDERED.items()
 )
 """The replacements for calls whose input has no order. They fail if the result would depend on the order."""
-_ADDED_ORDER = re.compile(r', coalesce\((?:"(?:[^"]|"")*+"\.|[^".,]++\.)?"?time(?:_ns)?(?:_\d+)?"?\)', re.IGNORECASE)
+_ADDED_ORDER = re.compile(r', coalesce\((?:"(?>[^"]|"")*+"\.|[^".,]++\.)?"?time(?:_ns)?(?:_\d+)?"?\)', re.IGNORECASE)
 
 
 def has_unordered_call(statement: Statement) -> bool:

@@ -7,19 +7,21 @@ from collections.abc import Iterator
 from enum import Enum, auto
 from typing import NamedTuple
 
+from dsdbd.text.scanning import TokenizerStalled
+
 _PATTERN = r"""
-    (?P<space>(?:\s++|--[^\n]*+)++)
+    (?P<space>(?>\s++|--[^\n]*+)++)
     |(?P<comment>/\*)
-    |(?P<escaped>[eE]'(?:[^'\\]++|\\.|'')*+')
-    |(?P<string>'(?:[^']++|'')*+')
-    |(?P<name>"(?:[^"]++|"")*+")
+    |(?P<escaped>[eE]'(?>[^'\\]++|\\.|'')*+')
+    |(?P<string>'(?>[^']++|'')*+')
+    |(?P<name>"(?>[^"]++|"")*+")
     |(?P<dollars>\$(?:[^\W\d]\w*+)?\$)
     |(?P<word>[^\W\d][\w$]*+)
     |(?P<number>\$?\d[\w.]*+|\.\d[\w.]*+)
     |(?P<symbol>.)
     """
 TOKEN = re.compile(_PATTERN, re.VERBOSE | re.DOTALL)
-_PLAIN = r"""(?P<plain>(?:[^'"$;/eE-]++|(?<=\w)[eE$]|[eE](?!')|-(?!-)|/(?!\*))++)|"""
+_PLAIN = r"""(?P<plain>(?>[^'"$;/eE-]++|(?<=\w)[eE$]|[eE](?!')|-(?!-)|/(?!\*))++)|"""
 TOKEN_OR_PLAIN = re.compile(_PLAIN + _PATTERN, re.VERBOSE | re.DOTALL)
 """A faster variant of the ``TOKEN`` regex for splitting large input into statements.
 
@@ -64,6 +66,8 @@ def tokens(text: str, start: int, end: int, pattern: re.Pattern[str] = TOKEN) ->
         match = pattern.match(text, place, end)
         assert match is not None, "the last alternative matches any character"
         kind, found, start, place = match.lastgroup, match[0], place, match.end()
+        if place <= start:
+            raise TokenizerStalled(start)
         if kind == "word":
             yield Token(Kind.WORD, found.lower(), start, place)
         elif kind == "comment":

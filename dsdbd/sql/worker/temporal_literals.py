@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from dsdbd.sql.worker.instance import Instance
 
 _COMMON = re.compile(
-    r"\d{1,5}+|\d{4}-\d\d-\d\d(?:[T ]\d\d:\d\d:[0-5]\d(?:\.\d{1,6}+)?+(?:Z|[+-]\d\d(?::\d\d)?+)?+)?+", re.ASCII
+    r"\d{1,5}+|\d{4}-\d\d-\d\d(?>[T ]\d\d:\d\d:[0-5]\d(?>\.\d{1,6}+)?+(?>Z|[+-]\d\d(?>:\d\d)?+)?+)?+", re.ASCII
 )
 """Matches common date and number strings that DuckDB and PostgreSQL interpret identically."""
 _COMMON_INTERVAL = re.compile(r"\d++ ?(?:[smhdw]|(?:second|minute|hour|day|week|month|year)s?)", re.ASCII)

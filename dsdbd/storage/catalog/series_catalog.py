@@ -43,7 +43,7 @@ _MAX_CACHED_LIST_COLUMNS = 1 << 16
 
 Longer lists would waste memory after their files are replaced.
 """
-_PLAIN_KEY = re.compile(rb"[^,\\]*+(?:,[^,=\\]++=[^,\\]++)*+")
+_PLAIN_KEY = re.compile(rb"[^,\\]*+(?>,[^,=\\]++=[^,\\]++)*+")
 """Matches valid series keys without escapes. ASCII keys that match do not need to be validated by ``parse_key``."""
 _changes = itertools.count(1)
 _catalog_ids = itertools.count(1)

@@ -32,7 +32,7 @@ from dsdbd.model.columns import Int64s
 WINDOWS = "cp1252"
 _HEAD_BYTES = 1 << 19
 _MAX_CELL_CHARS = 1 << 20
-_WRAPPED_ROW = re.compile(rb'^"((?:[^"\n]++|"")*+)";*(?=\r?$)', re.MULTILINE)
+_WRAPPED_ROW = re.compile(rb'^"((?>[^"\n]++|"")*+)";*(?=\r?$)', re.MULTILINE)
 _has_digit = re.compile(r"\d").search
 
 

@@ -13,7 +13,7 @@ from dsdbd.sql.catalog.formatting.templates import FormatError, Part, ordinal_su
 
 _LETTERS = {"9": "9", "0": "9", ".": ".", "D": ".", ",": ",", "G": ",", "S": "s", "PR": "p", "TH": "t"}
 _LETTERS |= {"MI": "m", "SG": "m", "PL": "+", "L": "_", "": "_"}
-_LAYOUT = re.compile(r"(?P<before>[_sm+]*+)(?P<digits>(?:[,_]*+9)++(?:\.9++)?|\.9++)(?P<after>[_smpt+]*+)")
+_LAYOUT = re.compile(r"(?P<before>[_sm+]*+)(?P<digits>(?>[,_]*+9)++(?:\.9++)?|\.9++)(?P<after>[_smpt+]*+)")
 """Matches the ``to_char`` number formats that DSDB supports.
 
 The input is an abbreviated format, in which ``_LETTERS`` has replaced each pattern, such as ``MI``, with one character.

@@ -19,7 +19,7 @@ _TIME_PATTERNS = (
     "MM MON MONTH MS OF P.M. PM Q RM SS SSSS SSSSS TZ TZH TZM US W WW Y Y,YYY YY YYY YYYY"
 )
 _NUMBER_PATTERNS = ", . 0 9 B C D EEEE FM G L MI PL PR RN S SG SP TH V"
-_LITERAL = r'"(?P<quoted>(?:\\.|[^"])*+)"?|\\(?P<quote>")|(?P<character>.)|\Z'
+_LITERAL = r'"(?P<quoted>(?>\\.|[^"])*+)"?|\\(?P<quote>")|(?P<character>.)|\Z'
 _MAX_FORMAT_CHARS = 1_000
 
 
