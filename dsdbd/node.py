@@ -297,6 +297,7 @@ async def _run_member(
         for work in (
             services.membership.sweep(),
             services.cluster_files.run(),
+            services.reader.health.metadata.run(),
             services.late_writes.run(),
             services.schema_changes.run(),
             RemovalWatch(node, services.detector, services.own_vote).run(),

@@ -98,7 +98,12 @@ class Metadata:
 
     def _take_published(self) -> None:
         state, self._published = self._published, None
-        if state is None:
+        if state is not None:
+            self.adopt(state)
+
+    def adopt(self, state: MetaState) -> None:
+        """Make a committed state visible immediately, unless a newer state has already arrived by another route."""
+        if state.index < self.state.index:
             return
         self.state = state
         for waiter, index in list(self._waiters.items()):

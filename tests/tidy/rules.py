@@ -33,6 +33,7 @@ PURE_MODULES = (
     "dsdbd/coordinator/writes/recent_points.py",
     "dsdbd/cluster/rpc/circuit_breaker.py",
     "dsdbd/cluster/membership/peer_state.py",
+    "dsdbd/cluster/membership/link_reports.py",
     "dsdbd/cluster/rpc/link_quality.py",
     "dsdbd/cluster/clocks/hybrid_logical_clock.py",
     "dsdbd/replication/handoff/coalesce.py",

@@ -17,12 +17,14 @@ import structlog
 
 from dsdbd.cluster.clocks.agreed_time import AgreedTime, agreed_time, correction_ns
 from dsdbd.cluster.disks.identity import RememberedPeer
+from dsdbd.cluster.membership.link_reports import LinkReport, LinkReports
 from dsdbd.cluster.membership.messages import ProbeResponse
 from dsdbd.cluster.membership.peer_state import (
     LAG_S,
     NOT_REPORTED_S,
     PROBE_PERIOD_S,
     UNKNOWN,
+    UNREACHABLE_S,
     WEDGED_S,
     PeerState,
     Ticks,
@@ -38,7 +40,7 @@ from dsdbd.meta.state import FEATURE_LEVEL
 from dsdbd.system.clock import elapsed_s, until_next_period_s
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
+    from collections.abc import Callable, Collection, Iterable
 
     from dsdbd.cluster.disks.marks import DiskMarks
     from dsdbd.cluster.local_node import LocalNode
@@ -105,6 +107,20 @@ class WatchedPeer(msgspec.Struct):
         """Whether the peer may reject writes that create new series; assumed until its first probe response."""
         return bool(self.restricts_series) or not (self.started_ns or self.state.is_down)
 
+    def note(self, answer: ProbeResponse) -> None:
+        """Store the state that the peer has reported."""
+        self.serves, self.settled = answer.serves, answer.settled
+        self.clear_index, self.kept_for_s = answer.clear_index, answer.kept_for_s
+        self.excludes_us, self.owes_writes = answer.left_out, answer.owes
+        self.recovered_ns, self.cluster_file = answer.recovered_ns, answer.cluster_file
+        self.is_full, self.restricts_series = answer.full, answer.restricts_series
+        self.accepts_batch_lists = answer.accepts_batch_lists
+        self.expects_leader, self.protections = answer.expects_leader, answer.protections
+
+    def is_silent(self, now_s: float) -> bool:
+        """Return True if writes may not reach the peer. A link can already be broken when this node starts."""
+        return self.state.is_down or now_s - self.state.seen_s > (UNREACHABLE_S if self.started_ns else PROBE_PERIOD_S)
+
     def figures(self, now_s: float) -> dict[str, float]:
         """Return the ``dsdb_peer`` metrics for this peer and its link."""
         return {
@@ -132,6 +148,13 @@ class FailureDetector:
         self._began_s = time.monotonic()
         self._is_excluded = self._misses_writes = False
         self._absences = 0
+        self._links = LinkReports(node.uuid)
+        self._silent: dict[str, float] = {}
+        """Maps each peer that this node cannot reach to the time of its last response."""
+        self._bypassing: set[str] = set()
+        self.has_broken_link = False
+        """Whether this node and a running peer cannot reach each other, in at least one direction."""
+        self._on_missed_writes: list[Callable[[], None]] = []
         self.protections = own_protections(node)
         self.counters = dict.fromkeys(("looks", "downs", "returns"), 0)
         self._on_up: list[Callable[[int], None]] = []
@@ -195,6 +218,25 @@ class FailureDetector:
     def may_have_missed_writes(self) -> bool:
         """Return True if peers may hold writes that have not reached this node yet. Thread-safe."""
         return self._is_excluded or self._misses_writes or self.was_paused()
+
+    def link_reports(self, prober: str, owed: Collection[int]) -> list[LinkReport]:
+        """Return the reports for a probe response. ``owed`` lists the data nodes with queued or lost hints."""
+        reports = self._links.to_relay(prober, time.monotonic())
+        if owed or self._silent:
+            uuids = tuple(self._by_data_id[one].uuid for one in owed if one in self._by_data_id)
+            reports.append(LinkReport(self._node.uuid, tuple(self._silent), uuids))
+        return reports
+
+    def is_bypassed_older_node(self, uuid: str) -> bool:
+        """Return True if a peer may be missing writes, and runs a release that cannot read ``link_reports``."""
+        return self._links.is_older_release(uuid) and (uuid in self._silent or bool(self._links.bypassing(uuid, {})))
+
+    def metadata_sources(self) -> list[str]:
+        """Return the address of one peer whose links are intact or, if there is none, of every reachable peer."""
+        reachable = [one for one in self._watched.values() if one.uuid not in self._silent]
+        ends = self._links.link_ends()
+        intact = [one.address for one in reachable if one.uuid not in ends and one.expects_leader]
+        return intact[:1] or [one.address for one in reachable]
 
     def counts_as_down(self, uuid: str) -> bool:
         """Return True if this node considers the peer ``uuid`` down and therefore sends it no writes."""
@@ -391,6 +433,13 @@ class FailureDetector:
         """
         self._on_process_lost.append(callback)
 
+    def on_missed_writes(self, callback: Callable[[], None]) -> None:
+        """Register a callback that is called on the event loop when hints will not deliver what this node missed.
+
+        That happens when a peer that wrote without this node disappears, or reconnects but keeps no hints.
+        """
+        self._on_missed_writes.append(callback)
+
     def on_version(self, callback: Callable[[int], None]) -> None:
         """Register a callback that receives the newest write version that a peer reports in a probe response.
 
@@ -424,6 +473,8 @@ class FailureDetector:
                     if watched.address in raft_ages_s:
                         watched.state.heard(now_s - raft_ages_s[watched.address])
                     self._tick(watched, now_s)
+                self._silent = {one.uuid: one.state.seen_s for one in self._watched.values() if one.is_silent(now_s)}
+                self._links.expire(now_s)
                 self._sum_up_reports()
                 self._correct_clock()
                 self.leaderless_s()
@@ -439,7 +490,14 @@ class FailureDetector:
         others = [one for one in self._watched.values() if not one.state.is_down]
         was_left_out, self._is_excluded = self._is_excluded, any(one.excludes_us for one in others)
         self._absences += self._is_excluded and not was_left_out
-        self._misses_writes = any(one.owes_writes for one in others)
+        bypassing = self._links.bypassing(self._node.uuid, self._silent)
+        if ended := self._bypassing - bypassing:
+            with_hints = {one.uuid for one in others if one.owes_writes is not None} - self._silent.keys()
+            if ended - with_hints:
+                _run_callbacks(self._on_missed_writes)
+        self._bypassing = bypassing
+        self._misses_writes = bool(bypassing) or any(one.owes_writes for one in others)
+        self.has_broken_link = self._links.has_broken_link(self._silent)
 
     def _correct_clock(self) -> None:
         """Correct this node's clock if a majority of the members agree on a different time.
@@ -570,13 +628,8 @@ class FailureDetector:
             if answer.uuid != watched.uuid:
                 self._note_other_node(watched, "a different node responds at its address")
                 return
-            was_open, watched.serves, watched.settled = watched.serves, answer.serves, answer.settled
-            watched.clear_index, watched.kept_for_s = answer.clear_index, answer.kept_for_s
-            watched.excludes_us, watched.owes_writes = answer.left_out, answer.owes
-            watched.recovered_ns, watched.cluster_file = answer.recovered_ns, answer.cluster_file
-            watched.is_full, watched.restricts_series = answer.full, answer.restricts_series
-            watched.accepts_batch_lists = answer.accepts_batch_lists
-            watched.expects_leader, watched.protections = answer.expects_leader, answer.protections
+            was_open = watched.serves
+            watched.note(answer)
             # This keeps the versions of a newly joined node above those that other nodes have already acknowledged.
             _run_callbacks([partial(callback, answer.version) for callback in self._on_version])
             # Do not read the wall clock again, because it may have been stepped during the probe.
@@ -589,6 +642,8 @@ class FailureDetector:
             self._remember(watched, answer)
             watched.started_ns, watched.feature_level = answer.started_ns, answer.feature_level
             is_up_again = state.record_response(time.monotonic(), ahead_s)
+            self._silent.pop(watched.uuid, None)
+            self._links.record(watched.uuid, answer.links, began_s, time.monotonic())
             self._sum_up_reports()
             if is_up_again:
                 log.info("node is up again", address=watched.address, data_id=watched.data_id)

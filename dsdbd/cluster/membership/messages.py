@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import msgspec
 
+from dsdbd.cluster.membership.link_reports import LinkReport
+
 PROTOCOL = 1
 """The version of the node-to-node API. A node cannot join through a member that uses a different version."""
 ADDRESS_TAKEN = "node already exists"
@@ -271,6 +273,8 @@ class ProbeResponse(msgspec.Struct, frozen=True):
 
     Earlier releases do not.
     """
+    links: list[LinkReport] | None = None
+    """The node's own and relayed reports of broken links. Releases before 0.4.0 omit this field."""
 
 
 def encode(message: msgspec.Struct) -> bytes:

@@ -17,6 +17,11 @@ if TYPE_CHECKING:
 PROBE_PERIOD_S = 0.5
 SILENT_S = 1.4
 """The time without a probe response after which a peer is considered down."""
+UNREACHABLE_S = 1.25
+"""The time without a response after which a peer is reported as unreachable, even if it still sends requests.
+
+The report takes up to one tick and two probe periods to reach that peer, which must learn of it within three seconds.
+"""
 HEARD_S = 1.0
 """How long after its last request a peer is assumed to be running. Every node probes twice a second."""
 WEDGED_S = 5.0

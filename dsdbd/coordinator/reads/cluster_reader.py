@@ -20,6 +20,7 @@ from dsdbd.coordinator.reads.read_options import parse_read_options
 from dsdbd.coordinator.reads.scatter_gather import ReadRequest, ScatterGather, ShardsRequest, WhenBehind
 from dsdbd.errors import ShardUnavailable, Unavailable
 from dsdbd.limits import MAX_CACHED_STATEMENT_CHARS
+from dsdbd.meta.state import lookups
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence
@@ -66,7 +67,16 @@ class ClusterReader:
         options = parse_read_options(params, can_warn=can_warn, is_query=is_query)
         if options.consistency == "linearizable":
             await self._node.metadata.barrier(_BARRIER_TIMEOUT_S)
+        elif self._health.metadata.is_needed:
+            options.outdated_metadata = await self._health.metadata.refresh()
         return options
+
+    def _report_outdated_metadata(self, request: ReadRequest, options: ReadOptions) -> None:
+        """Add the warning that a read may omit new shards, or raise StaleRead if it must not be stale."""
+        policy = lookups.policy(self._node.metadata.state, request.database, request.policy)
+        if options.needs_quorum(policy) or not options.may_read_stale():
+            raise options.stale_error(options.outdated_metadata)
+        options.unverified = options.unverified or options.outdated_metadata
 
     async def gather(
         self,
@@ -77,6 +87,8 @@ class ClusterReader:
         places: tuple[ShardPlace, ...] | None = None,
     ) -> list[OwnerResponse]:
         """Send a request to one owner of each shard, and return one response per owner."""
+        if cancelled.options.outdated_metadata:
+            self._report_outdated_metadata(request, cancelled.options)
         if places is None:
             if (shards := self._all_local(request, times, cancelled)) is not None:
                 points = cancelled.points.used
@@ -140,6 +152,8 @@ class ClusterReader:
         places: tuple[ShardPlace, ...] | None = None,
     ) -> FoundShards | None:
         """Return the shards of a read if this node may read all of them directly, and None otherwise."""
+        if cancelled.options.outdated_metadata:
+            self._report_outdated_metadata(request, cancelled.options)
         if cancelled.observer is not None:
             return None
         if places is None:

@@ -87,6 +87,8 @@ class ReadOptions(msgspec.Struct):
     """The measurements and time ranges that read repair has already covered, keyed by (owner, shard ID)."""
     unverified: str = ""
     """The reason why a possibly stale replica was read without read repair; empty if that did not happen."""
+    outdated_metadata: str = ""
+    """The reason why this node may not know the newest shards; empty if its metadata is current."""
     warning: str = ""
     """A warning about values that were omitted from the result because of their type; empty if there are none."""
     downsampled: str = ""

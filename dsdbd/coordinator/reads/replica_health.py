@@ -1,13 +1,15 @@
 """Chooses the replica that serves a read, so that results do not omit points that another replica has.
 
-A replica may be stale after a restart, an outage, corruption or a coordinator crash, and during a takeover. A stale
-replica rejects reads until the coordinator has requested a repair (``scatter_gather``).
+A replica may be stale after a restart, an outage, corruption or a coordinator crash, during a takeover, and while a
+coordinator cannot reach it. A stale replica rejects reads until the coordinator has requested a repair
+(``scatter_gather``).
 """
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from dsdbd.cluster.metadata_relay import MetadataRelay
 from dsdbd.errors import ReplicaBehind
 
 if TYPE_CHECKING:
@@ -41,6 +43,7 @@ class ReplicaHealth:
         self._handoff = handoff
         self._repair = repair
         self._takeovers = takeovers
+        self.metadata = MetadataRelay(node, detector)
         self._by_id: tuple[tuple[DataNode, ...], dict[int, DataNode]] = ((), {})
 
     def preferred_owners(self, place: ShardPlace, owners: Sequence[int]) -> Sequence[int]:

@@ -216,7 +216,8 @@ class ReplicaWriter:
         """Return True if an owner may be missing an in-flight or acknowledged batch that has no hint yet."""
         late_s = time.monotonic() - SLOW_STORE_S
         return owner in self._slow_owners or any(
-            owner in write.missed_by or (write.started_s < late_s and owner in (write.waiting_for or ()))
+            owner in write.missed_by
+            or (write.started_s < late_s and owner in write.sent_to and owner not in write.confirmed_by)
             for write in self._in_flight
         )
 

@@ -65,7 +65,7 @@ class MembershipHandlers:
             disk_number=services.marks.number,
             remembered=0 if prober_disk is None else prober_disk.number,
             left_out=services.detector.counts_as_down(sender),
-            owes=services.writer.owes(sender),
+            owes=services.detector.is_bypassed_older_node(sender) or services.writer.owes(sender),
             recovered_ns=node.metadata.state.recovered_ns,
             full=node.disks.is_short("data", "wal"),
             restricts_series=services.writer.admission.is_restricting,
@@ -74,6 +74,7 @@ class MembershipHandlers:
             expects_leader=node.metadata.raft is not None and services.detector.expects_leader(),
             protections=services.detector.protections,
             accepts_batch_lists=True,
+            links=services.detector.link_reports(sender, services.handoff.owed_nodes()),
         )
         return encode(reply)
 

@@ -43,8 +43,10 @@ class MetadataHandlers:
         """Long-poll for metadata newer than ``index``.
 
         The response contains the leader's address and a newline, followed by the encoded metadata if it is newer.
+        With the parameter ``relay``, a non-voter also responds (see ``cluster.metadata_relay``).
         """
-        self._require_vote()
+        if "relay" not in request.query:
+            self._require_vote()
         if not self._node.is_member:
             raise Unavailable(f"{self._node.addresses.tcp} is not a cluster member yet")
         text = request.query.get("index", "")

@@ -220,6 +220,10 @@ class HintedHandoff:
         """Return the hint queue size in bytes for each data node that has undelivered hints on this node."""
         return {owner: one.queue.size_bytes for owner, one in self._targets.items() if not one.queue.empty}
 
+    def owed_nodes(self) -> list[int]:
+        """Return the data nodes for which hints are queued or were lost."""
+        return [owner for owner in {*self._targets, *self._lost_hints} if self.may_miss_points(owner)]
+
     def wake(self, owner: int) -> None:
         """Retry delivery immediately, because the owner has just responded to a request."""
         target = self._targets.get(owner)

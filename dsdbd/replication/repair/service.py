@@ -122,6 +122,7 @@ class AntiEntropy:
         node.metadata.on_change(lambda _: self._changed.set())
         # The writes that a node accepted while it was unreachable are unknown until the replicas are compared.
         detector.on_up(self._on_node_up)
+        detector.on_missed_writes(self.suspect)
 
     # --- state of the replicas
 
@@ -130,10 +131,10 @@ class AntiEntropy:
 
         After a restart or a loss of contact with other owners, the result is False until the replica has been compared.
         """
-        if not self._enabled:
-            return True
         if self._detector.may_have_missed_writes():
             return False
+        if not self._enabled:
+            return True
         # Another thread may have found corruption that has not been reported to the schedule yet.
         damages = self._corruptions(shard_id)
         return (damages is None or damages == self._known_corruptions.get(shard_id)) and self._schedule.is_clean(

@@ -1,0 +1,78 @@
+"""Fetches the metadata through other nodes while one of this node's links is broken.
+
+Such a node may not receive changes from the leader, and coordinators do not wait for it to learn of new shards. Its
+reads would silently omit those shards. A peer with intact links knows every shard that has an acknowledged write
+(``coordinator.metadata_propagation``), and its metadata contains only committed changes.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from typing import TYPE_CHECKING
+
+from dsdbd.cluster.membership.peer_state import PROBE_PERIOD_S
+from dsdbd.cluster.metadata_follower import LONG_POLL_S
+from dsdbd.errors import DSDBError
+from dsdbd.meta.state import decode_state
+from dsdbd.system.clock import until_next_period_s
+
+if TYPE_CHECKING:
+    from dsdbd.cluster.local_node import LocalNode
+    from dsdbd.cluster.membership.failure_detector import FailureDetector
+
+_TIMEOUT_S = 1.0
+
+
+class MetadataRelay:
+    """Keeps the local metadata current during a partial partition. Use it on the event loop."""
+
+    def __init__(self, node: LocalNode, detector: FailureDetector) -> None:
+        self._node = node
+        self._detector = detector
+        self._awaits_leader = False
+        """Whether the leader has yet to confirm the metadata after a broken link. Raft reconnects after the probes."""
+
+    @property
+    def is_needed(self) -> bool:
+        """Whether a read must call ``refresh`` first."""
+        return self._detector.has_broken_link or self._awaits_leader
+
+    async def refresh(self) -> str:
+        """Fetch the newest metadata. Return the reason if it may still be outdated, and otherwise an empty string."""
+        sources = self._detector.metadata_sources()
+        if not sources and not self._detector.has_broken_link:
+            return ""  # As far as this node can tell, no other node is running.
+        if any(await asyncio.gather(*map(self._fetch, sources))) or await self._reaches_leader():
+            return ""
+        return "a network link of this node is broken, and no other node has confirmed its list of shards"
+
+    async def run(self) -> None:
+        """Follow a peer's metadata while a link is broken, so that peers can use new shards here; until cancelled."""
+        while True:
+            if self.is_needed:
+                self._awaits_leader = is_broken = self._detector.has_broken_link or not await self._reaches_leader()
+                sources = self._detector.metadata_sources()
+                if is_broken and sources and await self._fetch(sources[0], wait=True):
+                    continue
+            await asyncio.sleep(until_next_period_s(PROBE_PERIOD_S))
+
+    async def _reaches_leader(self) -> bool:
+        """Apply every committed change through the usual route, and return True on success."""
+        try:
+            async with asyncio.timeout(_TIMEOUT_S):
+                await self._node.metadata.barrier(_TIMEOUT_S)
+        except (DSDBError, TimeoutError):
+            return False
+        return True
+
+    async def _fetch(self, address: str, *, wait: bool = False) -> bool:
+        """Adopt a peer's metadata if it is newer, and return True if the peer responded. ``wait`` makes a long poll."""
+        metadata = self._node.metadata
+        path = f"/?index={metadata.state.index}&relay=1" + ("" if wait else "&leader=")
+        try:
+            raw = await self._node.peers.call(address, "GET", path, timeout_s=_TIMEOUT_S + wait * LONG_POLL_S)
+            if blob := raw.partition(b"\n")[2]:
+                metadata.adopt(await asyncio.to_thread(decode_state, blob))
+        except DSDBError:
+            return False
+        return True

@@ -1,0 +1,146 @@
+"""Default reads on every node while the link between two running nodes is broken, and after it heals."""
+
+from __future__ import annotations
+
+import itertools
+import time
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from dsdbd.errors import STALE_RESULT
+from tests.fault.marks import IN_SANDBOX
+from tests.live.daemons import META_ONLY, Daemon, wait_until
+from tests.live.links import DETECTION_S, LinkedCluster, linked_cluster
+from tests.live.released import released_environ
+
+pytestmark = [*IN_SANDBOX, pytest.mark.timeout(300)]
+DATA_ONLY = {"meta": ["enabled = false"]}
+SERIES = 12
+WEEK_NS = 7 * 86_400 * 10**9
+_numbers = itertools.count()
+
+
+class Points:
+    """A new database, and the number of acknowledged points in it."""
+
+    def __init__(self, cluster: LinkedCluster, writer: Daemon, replicas: int = 3) -> None:
+        self.cluster, self.writer, self.database = cluster, writer, f"d{next(_numbers)}"
+        self.count = 0
+        create = f"CREATE DATABASE {self.database} WITH REPLICATION {replicas}"
+        wait_until(lambda: "error" not in str(writer.query(create)), "the database is created")
+        self.write(0, consistency="all")
+        self.wait_exact()
+
+    def write(self, time_ns: int, field: str = "v", **params: str) -> None:
+        lines = "\n".join(f"m,s={series} {field}=1 {time_ns}" for series in range(SERIES))
+        wait_until(lambda: self.writer.write(lines, db=self.database, **params).status == 204, "the write")
+        self.count += SERIES
+
+    def is_exact(self, node: Daemon, **params: str) -> bool:
+        """Return False for a warning or an error, and fail on a silently wrong count."""
+        document = node.query("SELECT count(*) FROM m", db=self.database, **params)
+        if STALE_RESULT in str(document) or "error" in str(document):
+            return False
+        assert sum(document["results"][0]["series"][0]["values"][0][1:]) == self.count, node.root.name
+        return True
+
+    def wait_exact(self, **params: str) -> None:
+        """Wait until all nodes return the right count. A busy host can cause warnings first, but no silent errors."""
+        nodes = self.cluster.running()
+        wait_until(lambda: sum(self.is_exact(node, **params) for node in nodes) == len(nodes), "exact counts", 60)
+
+
+def cut(cluster: LinkedCluster, source: Daemon, target: Daemon, *, both: bool = True, reject: bool = False) -> None:
+    cluster.block(source, target, reject=reject)
+    if both:
+        cluster.block(target, source, reject=reject)
+    time.sleep(DETECTION_S)
+
+
+@pytest.fixture(scope="class")
+def shared(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LinkedCluster]:
+    with linked_cluster(tmp_path_factory.mktemp("links")) as cluster:
+        cluster.grow(3)
+        yield cluster
+
+
+class TestThreeVoters:
+    @pytest.mark.parametrize(
+        ("from_leader", "both", "reject"), [(False, True, False), (False, False, False), (True, True, True)]
+    )
+    def test_every_node_returns_the_right_result(
+        self, shared: LinkedCluster, from_leader: bool, both: bool, reject: bool
+    ) -> None:
+        shared.heal()
+        leader = shared.leader()
+        follower, target = (node for node in shared.daemons if node is not leader)
+        points = Points(shared, leader if from_leader else follower)
+        cut(shared, points.writer, target, both=both, reject=reject)
+        for time_ns, field in ((1, "v"), (2, "new"), (WEEK_NS, "v")):
+            points.write(time_ns, field, **({} if both else {"consistency": "quorum"}))
+            points.is_exact(target)
+            points.wait_exact()
+        points.writer.rows("DELETE FROM m WHERE time = 1", db=points.database)
+        points.count -= SERIES
+        points.wait_exact()
+        points.write(2 * WEEK_NS)
+        points.wait_exact(consistency="quorum")
+        points.write(3 * WEEK_NS)
+        shared.heal()
+        wait_until(lambda: points.is_exact(target) and not points.writer.metric("dsdb_hints_bytes"), "the hints", 60)
+
+    def test_two_replicas_warn_across_a_broken_link_but_not_for_a_dead_node(self, shared: LinkedCluster) -> None:
+        shared.heal()
+        leader = shared.leader()
+        target = next(node for node in shared.daemons if node is not leader)
+        points = Points(shared, leader, replicas=2)
+        cut(shared, leader, target, reject=True)
+        for week in range(3):
+            points.write(week * WEEK_NS + 1)
+        assert not points.is_exact(target)
+        for node in shared.daemons:
+            points.is_exact(node)
+        shared.heal()
+        points.wait_exact()
+
+        def is_settled(node: Daemon) -> bool:
+            (table,) = node.query("SHOW STATS FOR 'antiEntropy'")["results"][0]["series"]
+            return not table["values"][0][table["columns"].index("unequal")] and not node.metric("dsdb_hints_bytes")
+
+        wait_until(lambda: all(map(is_settled, shared.daemons)), "the replicas are equal", 60)
+        target.kill()
+        time.sleep(DETECTION_S)
+        points.write(5)
+        points.wait_exact()
+        target.start()
+
+
+def test_data_node_cut_off_from_the_only_meta_node_which_keeps_no_hints(tmp_path: Path) -> None:
+    with linked_cluster(tmp_path) as cluster:
+        meta = cluster.add(settings={**META_ONLY, "hinted-handoff": ["enabled = false"]}).start()
+        target, *_ = [cluster.add(join=[meta.meta_address], settings=DATA_ONLY).start() for _ in range(3)]
+        points = Points(cluster, meta, replicas=2)
+        cut(cluster, meta, target)
+        for time_ns in (1, WEEK_NS, 2):
+            points.write(time_ns)
+            points.is_exact(target)
+            points.wait_exact()
+        points.write(3)
+        cluster.heal()
+        until_s = time.monotonic() + DETECTION_S
+        wait_until(lambda: points.is_exact(target) and time.monotonic() > until_s, "the replica is repaired", 60)
+
+
+def test_link_to_a_node_of_the_previous_release(tmp_path: Path) -> None:
+    with linked_cluster(tmp_path) as cluster:
+        old = cluster.add(environ=released_environ("0.3.0")).start()
+        new, _ = [cluster.add(join=[old.meta_address]).start() for _ in range(2)]
+        cluster.wait_servers(3)
+        points = Points(cluster, old)
+        cut(cluster, old, new)
+        for time_ns, writer in enumerate((old, new), 1):
+            points.writer = writer
+            points.write(time_ns)
+            points.wait_exact()
