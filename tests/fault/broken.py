@@ -179,6 +179,13 @@ def _keep_peers_down() -> None:
     replace_part(PeerClient, "set_up", lambda _self, _address: None)
 
 
+def _ignore_link_reports() -> None:
+    """Learn of missed writes only directly from their coordinator."""
+    from dsdbd.cluster.membership.link_reports import LinkReports
+
+    replace_part(LinkReports, "record", lambda *_: None)
+
+
 def _leak_memory_and_files() -> None:
     """Leak mapped memory and open files on each write. The mappings share pages to limit real memory use."""
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
@@ -231,6 +238,7 @@ BREAKAGES: dict[str, Callable[[], None]] = {
     "wait-for-all": _require_all_acks,
     "first-wins": _first_write_wins,
     "grudge": _keep_peers_down,
+    "no-link-reports": _ignore_link_reports,
     "leak": _leak_memory_and_files,
     "blind": _report_nothing,
     "watchdog": _exit_after_pause,

@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Any
 
 from tests.fault.checks.health import check_health
+from tests.fault.checks.links import check_link_reads
 from tests.fault.checks.meta import check_declared, check_registers
 from tests.fault.checks.points import (
     check_deleted,
@@ -125,6 +126,7 @@ class Campaign:
             base_ns,
             self.arguments.seed + number,
             points_s=self.arguments.points_s,
+            has_broken_link=lambda: bool(cluster.network.blocked),
         )
         sampler, observer = Sampler(cluster, history), Observer(cluster.nodes, history)
         try:
@@ -203,6 +205,7 @@ class Campaign:
             check_lost(history, contents, everywhere=len(numbers) <= _COPIES),
             check_equal(contents, owners),
             check_hidden(history),
+            check_link_reads(history, self.arguments.stale_s),
             check_invented(load.base_ns, load.issued, load.shared_issued, contents),
             check_registers(history),
             check_declared(history, databases),
@@ -260,6 +263,7 @@ def parse(arguments: list[str]) -> argparse.Namespace:
     )
     parser.add_argument("--seen-s", type=float, default=2.0, help="longest time until health pages report a fault")
     parser.add_argument("--cleared-s", type=float, default=5.0, help="longest time after the heal until they clear it")
+    parser.add_argument("--stale-s", type=float, default=3.0, help="longest time of stale reads after a link breaks")
     parser.add_argument("--broken", default="", help="run a broken build: names of tests/fault/broken.py")
     parser.add_argument("--scenario", default="", help="run a scenario of faults/scenarios.py instead")
     parser.add_argument("--work", default="", help="directory for histories, logs and the report")

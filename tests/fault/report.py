@@ -70,6 +70,7 @@ def render(report: dict[str, Any], work: Path, took_s: float) -> str:
         f"lost {total['lost']}, missing on a replica {total['missing']}, diverged {total['diverged']}",
         f"answers that missed acknowledged points {total['hidden']} of {total['answers']}",
         f"results that missed acknowledged points and had a warning {total['warned']}",
+        _link_reads(rounds),
         f"registers {total['registers']}, operations on them {total['operations']}",
         f"longest unavailability with a healthy majority: {worst_s:.1f} s",
         "replicas equal after the heal: " + ", ".join(_settled(one) for one in rounds),
@@ -80,6 +81,14 @@ def render(report: dict[str, Any], work: Path, took_s: float) -> str:
         f"histories, logs and report.json: {work}",
     ]
     return "\n".join(lines)
+
+
+def _link_reads(rounds: list[dict[str, Any]]) -> str:
+    verdicts = [one["verdicts"]["silently stale"] for one in rounds]
+    names = ("verified", "stale", "warned", "failed", "skipped")
+    counts = ", ".join(f"{name} {sum(one[name] for one in verdicts)}" for name in names)
+    latest_s = max((one["latest_s"] for one in verdicts), default=0.0)
+    return f"default reads during a broken link: {counts}; last silently stale read {latest_s:.1f} s after a break"
 
 
 def _unsupported(report: dict[str, Any]) -> list[str]:

@@ -27,6 +27,8 @@ def test_no_fault_loses_data(tmp_path: Path) -> None:
         "120",
         "--unavailable-s",
         "60",
+        "--stale-s",
+        "5",
         "--seen-s",
         "60",
         "--cleared-s",

@@ -20,7 +20,7 @@ from tests.fault.nodes.observer import SILENT
 
 PAGES = ("health", "ready", "status")
 _STOPPED = frozenset({"kill", "kill_leader", "pause", "pause_leader", "power_cut", "rename"})
-_CUT = frozenset({"isolate", "isolate_leader", "one_way", "bridge"})
+_CUT = frozenset({"isolate", "isolate_leader", "one_way", "bridge", "link"})
 _SLOW = frozenset({"loss", "delay"})
 _DISK = frozenset({"disk_full", "disk_stall"})
 _UNREADY = _STOPPED | _DISK | {"isolate", "isolate_leader"}

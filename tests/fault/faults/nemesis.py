@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 
 from tests.fault.faults.changer import MembershipChanger
-from tests.fault.faults.schedule import ALONE, MEMBERSHIP, Fault
+from tests.fault.faults.schedule import ALONE, LINKS, MEMBERSHIP, Fault
 from tests.fault.machine.netns import Network, between
 from tests.fault.nodes.node import HTTP_PORT, READY_TIMEOUT_S, FaultNode
 from tests.fault.workload.history import History
@@ -107,7 +107,7 @@ class Nemesis:
                 second = next(faults)
                 if second.kind in MEMBERSHIP:
                     self.changer.request(second.kind, second.victims[0])
-                elif second.kind not in ALONE:
+                elif second.kind not in ALONE | LINKS:
                     group.append(second)
             time.sleep(group[0].pause_s)
             threads = [threading.Thread(target=self._inject_or_fail, args=(fault,), daemon=True) for fault in group]
@@ -135,7 +135,7 @@ class Nemesis:
             return
         numbers = [node.number for node in victims]
         links = self._links(fault, victims[0])
-        far = {number for pair in links for number in pair} if fault.kind == "bridge" else set()
+        far = {number for pair in links for number in pair} if fault.kind in {"bridge", *LINKS} else set()
         begun_s = struck_s = time.monotonic()
         try:
             struck_s = self._begin(fault, victims, links)
@@ -216,7 +216,9 @@ class Nemesis:
             case "one_way":
                 # Drop either all outgoing or all incoming packets of the node, with equal probability.
                 return {(victim, one) if fault.amount < 0.5 else (one, victim) for one in others}
-            case "bridge":
+            case "link_one_way":
+                return {(victim, other)}
+            case "bridge" | "link":
                 return between([victim], [other])
             case "loss":
                 return between([victim], others)
@@ -240,6 +242,8 @@ class Nemesis:
                 return self._cut_power(nodes)
             case "isolate" | "isolate_leader" | "one_way" | "bridge":
                 self.network.cut(links)
+            case "link" | "link_one_way":
+                self.network.block(links, reject=fault.amount > 2 / 3)
             case "loss":
                 self.network.lose(links, 0.1 + 0.3 * fault.amount)
             case "delay":
@@ -274,7 +278,7 @@ class Nemesis:
                     node.start()
             case "pause" | "pause_leader":
                 nodes[0].resume()
-            case "isolate" | "isolate_leader" | "one_way" | "bridge" | "loss":
+            case "isolate" | "isolate_leader" | "one_way" | "bridge" | "link" | "link_one_way" | "loss":
                 self.network.heal(links)
             case "delay":
                 self.network.undelay(nodes[0].number)

@@ -16,6 +16,8 @@ WEIGHTS = {
     "isolate_leader": 5,
     "one_way": 6,
     "bridge": 5,
+    "link": 5,
+    "link_one_way": 5,
     "loss": 6,
     "delay": 5,
     "disk_full": 5,
@@ -48,6 +50,8 @@ MEMBERSHIP = frozenset({"join", "replace", "drain", "secret", "concurrent_secret
 """
 ALONE = frozenset({"kill_all", "kill_zone", "power_cut_all", "rolling"})
 """Faults that affect all nodes or a whole zone. They never overlap other faults."""
+LINKS = frozenset({"link", "link_one_way"})
+"""Single broken links. They are not paired with other faults, because both ends must still reach a third node."""
 CLOCKS = frozenset({"clock", "clock_leader"})
 """Clock faults, during which a write is guaranteed to supersede only writes that are several seconds older."""
 LENGTH_S = {
@@ -63,6 +67,8 @@ LENGTH_S = {
     "join": (0.0, 0.0),
     "replace": (0.0, 0.0),
     "drain": (0.0, 0.0),
+    "link": (6.0, 10.0),
+    "link_one_way": (6.0, 10.0),
     "disk_stall": (0.5, 3.0),
 }
 _LENGTH_S = (0.5, 4.0)
@@ -102,5 +108,5 @@ def schedule(seed: int, kinds: Collection[str] = KINDS) -> Iterator[Fault]:
             length_s=round(chance.uniform(low, high), 2),
             pause_s=round(chance.uniform(*_PAUSE_S), 2),
             amount=chance.random(),
-            with_next=kind not in ALONE | MEMBERSHIP and chance.random() < _TWO_AT_ONCE,
+            with_next=kind not in ALONE | LINKS | MEMBERSHIP and chance.random() < _TWO_AT_ONCE,
         )

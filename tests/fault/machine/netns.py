@@ -18,6 +18,8 @@ _NET = "10.77.0"
 _JITTER = 0.25
 """The jitter as a fraction of the delay. It causes packet reordering."""
 
+_SERVER_PORTS = "1:32767"
+"""All ports below the ephemeral range."""
 _HOLD = ("-j", "NFQUEUE", "--queue-num", "0", "--queue-bypass")
 
 
@@ -31,11 +33,13 @@ class Network:
     """The links between nodes and their current faults.
 
     ``cuts`` holds the (from, to) pairs that drop all packets, and ``lossy`` the pairs that drop a fraction. ``slow``
-    maps each node with delayed traffic to the process (delay.py) that delays it.
+    maps each node with delayed traffic to the process (delay.py) that delays it. ``blocked`` holds the pairs
+    whose first node cannot connect to the second, and whether its packets are rejected instead of dropped.
     """
 
     nodes: int = 0
     cuts: set[tuple[int, int]] = field(default_factory=set)
+    blocked: dict[tuple[int, int], bool] = field(default_factory=dict)
     lossy: dict[tuple[int, int], float] = field(default_factory=dict)
     slow: dict[int, subprocess.Popen[str]] = field(default_factory=dict)
     _lock: threading.Lock = field(default_factory=threading.Lock)
@@ -77,6 +81,15 @@ class Network:
         """Drop all packets from the first node of each pair to the second."""
         with self._lock:
             self.cuts |= set(pairs)
+            self._apply()
+
+    def block(self, pairs: Iterable[tuple[int, int]], *, reject: bool) -> None:
+        """Break the connections from the first node of each pair to the second, as a firewall rule would.
+
+        Unlike with ``cut``, connections in the other direction still receive their responses.
+        """
+        with self._lock:
+            self.blocked |= dict.fromkeys(pairs, reject)
             self._apply()
 
     def lose(self, pairs: Iterable[tuple[int, int]], share: float) -> None:
@@ -124,8 +137,9 @@ class Network:
             for number in list(self.slow):
                 self.undelay(number)
         with self._lock:
-            gone = set(pairs) if pairs is not None else self.cuts | set(self.lossy)
+            gone = set(pairs) if pairs is not None else self.cuts | set(self.lossy) | set(self.blocked)
             self.cuts -= gone
+            self.blocked = {pair: reject for pair, reject in self.blocked.items() if pair not in gone}
             self.lossy = {pair: share for pair, share in self.lossy.items() if pair not in gone}
             self._apply()
 
@@ -133,6 +147,10 @@ class Network:
         for number in range(1, self.nodes + 1):
             rules = ["*filter", ":INPUT ACCEPT [0:0]", ":OUTPUT ACCEPT [0:0]"]
             rules += [f"-A INPUT -s {address(source)} -j DROP" for source, to in sorted(self.cuts) if to == number]
+            for (source, to), reject in sorted(self.blocked.items()):
+                if to == number:
+                    action = "REJECT --reject-with tcp-reset" if reject else "DROP"
+                    rules.append(f"-A INPUT -s {address(source)} -p tcp --dport {_SERVER_PORTS} -j {action}")
             for (source, to), share in sorted(self.lossy.items()):
                 if to == number:
                     chance = f"-m statistic --mode random --probability {share:.3f}"

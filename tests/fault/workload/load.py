@@ -15,7 +15,7 @@ from dataclasses import dataclass
 from tests.fault.nodes.node import HTTP_PORT, FaultNode
 from tests.fault.workload.counting import AT_QUORUM, STALE, WAYS, single
 from tests.fault.workload.history import OK, REFUSED, UNKNOWN, History
-from tests.fault.workload.points import doomed_lines, shared_lines, unique_lines
+from tests.fault.workload.points import DAY_NS, doomed_lines, shared_lines, unique_lines
 
 _TIMEOUT_S = 4.0
 _PROBE_S = 0.2
@@ -111,6 +111,7 @@ class Load:
     writers: int = 4
     rows: int = 300
     points_s: float = 3000.0
+    has_broken_link: Callable[[], bool] = lambda: False
 
     def __post_init__(self) -> None:
         self._ending = threading.Event()
@@ -133,6 +134,7 @@ class Load:
         jobs += [(self._probe, node.number) for node in self.nodes]
         jobs += [(self._register, number) for number in range(3)]
         jobs += [(self._delete, 200), (self._declare, 201), (self._read, 202), (self._count, 203)]
+        jobs += [(self._read_after_write, 204 + number) for number in range(2)]
         for job, number in jobs:
             name = f"{job.__name__}{number}"
             thread = threading.Thread(target=self._run, args=(job, number), name=name, daemon=True)
@@ -309,6 +311,46 @@ class Load:
             )
             self._ending.wait(chance.uniform(0.1, 0.4))
         client.close()
+
+    def _read_after_write(self, writer: int) -> None:
+        """While a link is broken, write points and read them at once on every node, all at the default level."""
+        chance, client, number = self._random(writer), Client(self.nodes), 0
+        written_s: dict[int, float] = {}
+        while not self._ending.wait(0.1):
+            if not self.has_broken_link():
+                written_s.clear()
+                continue
+            number += 1
+            # The day changes regularly, so that some shard groups are created during a fault.
+            time_ns = self.base_ns - (number // 15 % 20) * DAY_NS + number * 1000
+            line, begun_s = f"probe,node=w{writer} value={number}i {time_ns}".encode(), time.monotonic()
+            if self._send(client, chance.choice(self._numbers()), line, "", kind="link write") != OK:
+                continue
+            written_s[number] = round(begun_s, 4)
+            text = f"SELECT time, value FROM probe WHERE node = 'w{writer}' AND value >= {min(written_s)}"
+            for node in sorted(self._numbers(), key=lambda _: chance.random()):
+                way, begun_s = chance.choice(("InfluxQL", "SQL")), time.monotonic()
+                outcome, found = self._values(client, node, way, text)
+                self.history.add(
+                    "link read",
+                    node=node,
+                    way=way,
+                    begun=round(begun_s, 4),
+                    outcome=outcome,
+                    warned=client.is_warned,
+                    missed=[at_s for value, at_s in written_s.items() if outcome == OK and value not in found],
+                )
+        client.close()
+
+    def _values(self, client: Client, node: int, way: str, text: str) -> tuple[str, set[int]]:
+        """Return the outcome of a query and the values in its second column."""
+        if way == "SQL":
+            outcome, _, content = client.request(node, "POST", "/sql", text.encode(), db=self.database)
+            document = json.loads(content) if outcome == OK else {}
+            return UNKNOWN if "error" in document else outcome, {row[1] for row in document.get("rows", ())}
+        outcome, content = client.statement(node, text, db=self.database)
+        series = json.loads(content)["results"][0].get("series", ()) if outcome == OK else ()
+        return outcome, {row[1] for one in series for row in one["values"]}
 
     def _count(self, number: int) -> None:
         """Run count queries, whose results must include every previously acknowledged point exactly once.
