@@ -265,7 +265,7 @@ def _witnesses(fault: dict[str, Any], page: str, nodes: list[int]) -> list[int]:
         return list(victims)
     if kind in _STOPPED | _DISK:
         return [node for node in nodes if node not in victims]
-    return list(fault["touched"]) if kind == "bridge" and page == "health" else nodes
+    return list(fault["touched"]) if kind in ("bridge", "link") and page == "health" else nodes
 
 
 def _is_hit(node: int, touched: list[int], others: list[dict[str, Any]], begun_s: float, healed_s: float) -> bool:
