@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 import hashlib
 import re
 from dataclasses import replace
@@ -19,6 +20,7 @@ from dsdb_cli.importing.source import Countable, Points, Source
 from dsdb_cli.importing.totals import compare, holds_earlier_part
 from dsdb_cli.output.table import counted
 from dsdb_cli.server.client import Client
+from dsdb_cli.shell.command_parser import quote_identifier
 from dsdb_cli.terminal import shown_lines
 
 _POSITIONS_DIRECTORY = "~/.dsdb_imports"
@@ -42,9 +44,20 @@ def import_source(client: Client, location: str, options: SourceOptions, copy: C
         )
     saved = SavedPosition(_positions_directory(), _key(client, name, options))
     start = saved.load()
-    source = open_source(location, replace(options, now_ns=start.started_ns))
+    table = replace(options.table, is_string_field=functools.partial(_is_string_field, client, options))
+    source = open_source(location, replace(options, now_ns=start.started_ns, table=table))
     with Ledger() as ledger:
         return _Run(client, name, source, saved, ledger).run(start, copy)
+
+
+def _is_string_field(client: Client, options: SourceOptions, measurement: str, key: str) -> bool:
+    source = ".".join(quote_identifier(name) for name in (options.retention_policy, measurement) if name)
+    try:
+        response = client.query(f"SHOW FIELD KEYS FROM {source}", database=options.database)
+    except ShellError:  # an import needs only the WRITE privilege, and its writes report other failures
+        return False
+    rows = (row for result in response.results for series in result.series for row in series.values)
+    return {row[1] for row in rows if row[0] == key} == {"string"}
 
 
 def _positions_directory() -> Path:

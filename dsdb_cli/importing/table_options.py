@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 
 
@@ -23,6 +23,7 @@ class TableOptions:
         delimiter: The column delimiter. A space stands for any run of spaces and tabs.
         time_format: A format for ``strptime``, or ``excel``.
         missing: Additional cell contents that mean "no value".
+        is_string_field: Returns whether the destination stores only strings in a field, given its measurement and key.
 
     """
 
@@ -38,3 +39,4 @@ class TableOptions:
     delimiter: str = ""
     time_format: str = ""
     missing: tuple[str, ...] = ()
+    is_string_field: Callable[[str, str], bool] | None = field(default=None, repr=False)

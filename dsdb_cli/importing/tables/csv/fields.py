@@ -49,6 +49,9 @@ class Fields:
                     f"{self._path}: column {key} has {problem}, so it cannot be {wanted}. Change "
                     "-types, or list the values to omit with -missing."
                 )
+            is_string_field = self._options.is_string_field
+            if column.extracts_numbers and is_string_field and is_string_field(measurement, key):
+                column.keep_as_strings()
             if column.word_count:
                 self._word_fields[measurement, key] = unused_name(f"{key}_text", (name for _, name in self._columns))
             if key in unnamed_first_columns and column.kind == "integer" and not wanted:

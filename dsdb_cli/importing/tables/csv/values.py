@@ -163,6 +163,15 @@ class ColumnValues:
                 return f'values such as "{examples.get("fraction") or examples.get("long") or min(self._numbers)}"'
         return ""
 
+    @property
+    def extracts_numbers(self) -> bool:
+        """Whether the column was inferred to be numeric, although not all of its cells are plain numbers."""
+        return self.kind in ("float", "integer") and not self._wanted and not self._is_simple
+
+    def keep_as_strings(self) -> None:
+        """Override the inferred type, so that the column continues an existing string field."""
+        self.kind, self.word_count, self._remarks = "string", 0, ["like the existing field"]
+
     def _decide_numbers(self) -> str:
         """Determine the units of a numeric CSV column, such as kW, and count its non-numeric cells.
 
