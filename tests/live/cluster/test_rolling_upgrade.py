@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import http.client
+import re
 import threading
 from collections import Counter
 from functools import partial
@@ -247,7 +248,7 @@ def test_rolling_upgrade_keeps_all_points_and_raises_feature_level(cluster: Clus
 
     identity = cluster.daemons[0].root / "meta" / "node.json"
     wait_until(
-        lambda: '"format": 3' in identity.read_text(), "the directories have a format that the first release rejects"
+        lambda: '"format": 4' in identity.read_text(), "the directories have a format that the first release rejects"
     )
     assert cluster.daemons[0].write(f"m v=1i {written}", db="d").status == 204
     wait_until(lambda: "us" in stored_units(cluster.daemons[0]), "a file of the new format")
@@ -263,24 +264,25 @@ def test_rolling_upgrade_keeps_all_points_and_raises_feature_level(cluster: Clus
     files = sorted((back.root / "data").rglob("*.parquet"))
     back.environ = {**back.environ, **environ}
     back.start(wait=False)
-    wait_until(lambda: "node.json has format 3" in back.log, "the first release rejects the directories")
+    wait_until(lambda: "node.json has format 4" in back.log, "the first release rejects the directories")
     assert files and sorted((back.root / "data").rglob("*.parquet")) == files
     names = {row[0] for row in cluster.daemons[0].rows("SHOW DATABASES")}
     assert names == {"d", "live", "after_0", "after_1", "after_2"}
 
 
-def test_second_release_can_return_only_until_the_last_node_is_upgraded(cluster: Cluster) -> None:
-    released = released_environ("0.2.0")
+@pytest.mark.parametrize("version", list(RELEASES)[1:])
+def test_release_can_return_only_until_the_last_node_is_upgraded(cluster: Cluster, version: str) -> None:
+    released = released_environ(version)
     first, last = cluster.grow(2, environ=released)
     for node, environ in ((first, {}), (first, released), (first, {}), (last, {})):
         node.stop()
         node.environ = environ
         node.start()
-    wait_until(lambda: '"format": 3' in (first.root / "meta" / "node.json").read_text(), "the upgrade is complete")
+    wait_until(lambda: '"format": 4' in (first.root / "meta" / "node.json").read_text(), "the upgrade is complete")
     first.stop()
     first.environ = released
     assert first.start(wait=False).wait_exit(60) != 0
-    assert "node.json has format 3" in first.log
+    assert re.search(r"node\.json (has|uses) format 4", first.log)
 
 
 def test_time_conditions_work_in_mixed_version_cluster(cluster: Cluster) -> None:

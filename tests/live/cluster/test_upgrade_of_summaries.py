@@ -1,0 +1,87 @@
+"""Downsampled data and Prometheus histograms of a release stay the same during an upgrade and after a restore."""
+
+import math
+import os
+import random
+import subprocess
+
+import pytest
+
+from tests.inputs.prometheus.requests import series
+from tests.live.backup.programs import must_run
+from tests.live.daemons import wait_until
+from tests.live.downsampling import history
+from tests.live.downsampling.history import DAY, END, HOUR, RAW_FROM, START
+from tests.live.preloaded import DSDBD
+from tests.live.promql.test_metrics import write_exponential, write_native
+from tests.live.released import RELEASES, released_environ
+from tests.reference.promql.api import STALE
+from tests.reference.promql.servers import database_api
+
+pytestmark = pytest.mark.slow
+TIMES_MS = range((RAW_FROM - HOUR) * 1000, (RAW_FROM + HOUR) * 1000, 600_000)
+"""Scrapes on both sides of the boundary between summaries and raw points."""
+PROMQL = ("histogram_quantile(0.9, sum by (le) (rate(rpc_bucket[1h])))", "rpc_count", "rate(classic_bucket[1h])", "up")
+
+
+def write_metrics(node):
+    api, rng, observed = database_api(node.url(""), "d"), random.Random(1), []
+    for number, time_ms in enumerate(TIMES_MS):
+        observed.append(rng.lognormvariate(0, 2))
+        write_native(node, api, "native", time_ms, observed, 2 - number // 5)
+        write_exponential(node, api, "otlp", time_ms, observed, 1)
+        for bound in ("1", "+Inf"):
+            count = sum(value <= float(bound) for value in observed)
+            api.write_encoded(series({"__name__": "classic_bucket", "le": bound}, (time_ms, count)))
+    api.write_encoded(series({"__name__": "up"}, *zip(TIMES_MS, [1.0] * 10 + [math.inf, STALE], strict=True)))
+
+
+def aggregates(node):
+    calls = "count(v), mean(v), stddev(v), min(v), first(total), last(total)"
+    text = f"SELECT {calls} FROM m WHERE time >= {START}s AND time < {END}s GROUP BY time(6h), host"
+    sql = node.get("/sql", db="d", q="SELECT host, count(v), sum(total) FROM m GROUP BY 1 ORDER BY 1")
+    return [node.rows(text, db="d"), sql.json["rows"]]
+
+
+def results(node):
+    api, found = database_api(node.url(""), "d"), aggregates(node)
+    for text in PROMQL:
+        samples = [one for time_ms in TIMES_MS[1::3] for one in sorted(api.instant(text, time_ms).series)]
+        assert samples, text
+        found.append([[labels, value] for labels, ((_, value),) in samples])
+    return [*found, node.rows(f"SELECT v FROM m WHERE host = 'a' AND time < {START + DAY}s", db="d")]
+
+
+@pytest.mark.parametrize("version", list(RELEASES)[2:])
+def test_results_are_unchanged(cluster, tmp_path, version):
+    environ = released_environ(version)
+    nodes = cluster.grow(3, environ=environ, settings=history.SETTINGS)
+    history.create(nodes[0], replication=2)
+    history.write_regular(nodes[0])
+    write_metrics(nodes[0])
+    history.downsample(*nodes)
+    expected = results(nodes[0])
+    assert len(expected[-1]) == 24, "one row per hour"
+    backup = [DSDBD.with_name("dsdb"), "backup", "-host", nodes[0].address, tmp_path / "backup"]
+    subprocess.run(backup, cwd=tmp_path, env=os.environ | environ, check=True)
+
+    new_clause = "ALTER RETENTION POLICY autogen ON d READ CONSISTENCY quorum"
+    for node in nodes:
+        node.kill()
+        node.environ = {}
+        node.start()
+        wait_until(lambda: not any(b"is down" in one.get("/health").body for one in nodes), "all nodes are up")
+        for reader in nodes:
+            assert history.is_close(results(reader), expected)
+        if node is not nodes[-1]:
+            assert "upgrade" in str(node.query(new_clause))
+    wait_until(lambda: "error" not in str(nodes[0].query(new_clause)), "the feature level is raised")
+
+    nodes[0].rows("ALTER RETENTION POLICY autogen ON d DOWNSAMPLE TO 1h AFTER 30d")
+    history.wait_finished(*nodes)
+    assert history.is_close(aggregates(nodes[0]), expected[:2])
+    cluster.close()
+
+    restored = cluster.add().start()
+    must_run("restore", "-host", restored.address, tmp_path / "backup")
+    assert history.is_close(results(restored), expected)
