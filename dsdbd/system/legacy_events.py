@@ -1,4 +1,4 @@
-"""The names that log events had in version 0.1.0. Log lines include them, so that existing searches still match."""
+"""The names that log events had in earlier releases. Log lines include them, so that old searches still match."""
 
 LEGACY_EVENTS = {
     "address not served": "the alias address is not served",
@@ -54,6 +54,7 @@ LEGACY_EVENTS = {
     "old Raft data cannot be removed; it is not used any more": (
         "cannot remove the Raft data of a former meta node; nobody reads it"
     ),
+    "opening the storage": "storage: …",
     "owner does not report its recent writes": "an owner does not say what it took",
     "owner has not synced a moved shard yet": "an owner did not take over a shard yet",
     "partial files of former copies not removed yet": "what is left of former copies stays for now",
@@ -67,7 +68,9 @@ LEGACY_EVENTS = {
         "a read does not wait longer for what a lost coordinator may have left"
     ),
     "repair after lost hints failed": "an owner is not repaired yet",
-    "replica comparison failed": "a copy could not be compared",
+    "replica comparison failed": (
+        "a copy cannot be compared | a copy could not be compared | copies could not be compared"
+    ),
     "replica is missing points and no hint exists": "an owner lacks points nobody keeps for it",
     "replica repair failed": "a copy could not be repaired",
     "replicas assigned": "copies of shards ordered",
@@ -88,7 +91,8 @@ LEGACY_EVENTS = {
     "stored continuous query is invalid": "a continuous query cannot be run",
     "subscription started": "subscription begins",
     "the meta role of this node was dropped, so [meta] enabled has no effect": (
-        "this node has no vote any more; to give it one, drop it, empty its directories and join again"
+        "this node has no vote any more; to give it one, drop it, empty its directories and join again | "
+        "this node has no vote any more; another one can get it by joining as a new node"
     ),
     "unreadable hints dropped": "kept writes that cannot be read are given up",
     "version ceiling cannot be read": "the newest version given before cannot be read",
@@ -96,6 +100,8 @@ LEGACY_EVENTS = {
     "version ceiling not stored in time, continuing without it": (
         "the disk does not take the newest version; it is used all the same"
     ),
+    "vote gained": "… now …",
+    "vote lost": "… now …",
     "vote of a removed node cannot be removed yet": "cannot take away the vote of a removed node",
     "vote of a removed node removed": "vote without a registration taken away",
     "write re-versioned: a replica has newer timestamps": (

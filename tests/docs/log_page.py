@@ -53,8 +53,8 @@ def texts_of(event: ast.expr) -> list[str]:
     return []
 
 
-def events(package: Path) -> list[Event]:
-    """The events of a package from WARNING up, each once."""
+def events(package: Path, levels: dict[str, str] = LEVELS) -> list[Event]:
+    """The events of a package at the given levels, by default from WARNING up, each once."""
     found = set()
     for path in package.rglob("*.py"):
         source = path.read_text(encoding="utf-8")
@@ -65,8 +65,8 @@ def events(package: Path) -> list[Event]:
         for node in ast.walk(module):
             match node:
                 case ast.Call(ast.Attribute(ast.Name(logger), method), [event, *_]) if logger in known:
-                    if method in LEVELS:
-                        found |= {Event(known[logger], text, LEVELS[method]) for text in texts_of(event)}
+                    if method in levels:
+                        found |= {Event(known[logger], text, levels[method]) for text in texts_of(event)}
                 case ast.Call(ast.Name("ConfigWarning"), [event, *_]):
                     found |= {Event("daemon", text, "warning") for text in texts_of(event)}
     return sorted(found)

@@ -28,7 +28,7 @@ def released_environ(version: str = "0.1.0") -> dict[str, str]:
     The optional compiled modules are not built, so the release runs their Python equivalents. If the commit is not
     available, as in a shallow clone, the test fails in CI and is skipped elsewhere.
     """
-    command = ["git", "archive", RELEASES[version], "dsdb*"]
+    command = ["git", "archive", RELEASES[version], "dsdb*", *([] if version == "0.1.0" else ["client"])]
     try:
         found = subprocess.run(command, cwd=_ROOT, capture_output=True, check=True)
     except (OSError, subprocess.CalledProcessError) as error:
