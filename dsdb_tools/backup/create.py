@@ -8,10 +8,12 @@ import time
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, NamedTuple
 
+import msgspec
 import pyarrow.parquet as pq
 from msgspec.structs import replace
 
 from dsdb_cli.errors import BadResponse, ConnectionFailed, RequestRejected, ShellError
+from dsdb_tools.backup.concurrent_changes import rewritten_databases, stored_ids
 from dsdb_tools.backup.directory import BackupDirectory, Removal, manifest_name
 from dsdb_tools.backup.files.destination import open_destination
 from dsdb_tools.backup.retention import BackupAge, expendable, newest_whole
@@ -21,8 +23,10 @@ from dsdbd.coordinator.backup.manifest import (
     FORMAT,
     Contents,
     FileRecord,
+    History,
     Manifest,
     OpenedShard,
+    RetiredRecord,
     ShardEntry,
     ShardRecord,
     differing,
@@ -41,6 +45,10 @@ if TYPE_CHECKING:
 
 _MAX_SHARD_ATTEMPTS = 3
 """The maximum number of attempts to back up a shard. Each attempt reopens the shard, possibly on a different owner."""
+_MAX_PASSES = 10
+"""The maximum number of passes over the shards. Each pass copies what was rewritten during the previous pass."""
+_SCHEMA_CHANGE_WAIT_S = 120.0
+_POLL_S = 0.5
 
 
 class _FileIdentity(NamedTuple):
@@ -70,6 +78,10 @@ class Backup:
         self._stored: dict[_FileIdentity, FileRecord] = {}
         self._earlier: dict[int, ShardRecord] = {}
         """The record of each shard in the newest earlier backup that contains it, by shard ID."""
+        self._first_ns = 0
+        """The start time of the oldest earlier backup, or 0 if there is none."""
+        self._copied: dict[int, ShardRecord] = {}
+        """The shards that this backup has copied so far, by ID."""
         self._rate = RateLimiter(options.rate_bytes)
         self._copied_files = 0
         self._copied_bytes = 0
@@ -82,11 +94,17 @@ class Backup:
         that this backup would have superseded are removed early. A crash leaves files without a manifest, which the
         next backup removes.
         """
-        scope = self._options.scope
-        parameters = {"database": scope.database, "retention": scope.retention, "shard": scope.shard}
-        contents = self._contents({**parameters, "stale": "true" if self._options.stale else ""})
+        contents = self._contents()
+        if self._options.stale:
+            self._report(
+                f"using the local metadata of {self._client.url}: recently created databases, users and shards "
+                "may be missing"
+            )
         if self._options.after_ns is not None:
             self._require_backup_of(self._options.after_ns)
+        # Never lock or clean up the destination of another cluster, such as the origin of a detached copy.
+        for number in self._directory.numbers()[-1:]:
+            self._require_cluster(self._directory.read(number), contents.cluster_id)
         with self._directory.files.locked():
             shards = self._write_freeing_space(contents)
             if self._options.keep:
@@ -112,8 +130,9 @@ class Backup:
         self._stored, self._earlier, self._copied_files, self._copied_bytes = {}, {}, 0, 0
         self._read_earlier_manifests(contents.cluster_id)
         try:
-            shards = self._copy_shards(contents.shards)
-            self._finish(contents, shards)
+            final, shards = self._copy_consistently(contents)
+            history = History(final.finished_changes, self._copy_retired(final))
+            self._finish(replace(final, taken_ns=contents.taken_ns), shards, history)
         except BaseException:
             self._discard()
             raise
@@ -186,10 +205,11 @@ class Backup:
         earlier = "the remaining" if self._has_freed_space else "earlier"
         self._report(f"no backup was made: {copied}, and {earlier} backups are unchanged")
 
-    def _contents(self, parameters: dict[str, object]) -> Contents:
+    def _contents(self) -> Contents:
         """Fetch the cluster's metadata and its list of shards. Raises the errors of ``BackupClient``."""
+        parameters = {**msgspec.structs.asdict(self._options.scope), "stale": "true" if self._options.stale else ""}
         try:
-            contents = self._client.call("GET", "/cluster/backup", Contents, parameters)
+            return self._client.call("GET", "/cluster/backup", Contents, parameters)
         except RequestRejected as error:
             if error.error_code != NoLeader.code:
                 raise
@@ -197,14 +217,8 @@ class Backup:
                 error.status,
                 f"{error.message}; pass -stale to back up the local metadata of {self._client.url}",
             ) from error
-        if self._options.stale:
-            self._report(
-                f"using the local metadata of {self._client.url}: recently created databases, users and shards "
-                "may be missing"
-            )
-        return contents
 
-    def _finish(self, contents: Contents, shards: list[ShardRecord]) -> None:
+    def _finish(self, contents: Contents, shards: list[ShardRecord], history: History) -> None:
         """Write the manifest. Raises ShellError if the backup contains no points."""
         scope = self._options.scope
         if not any(file.rows for shard in shards for file in shard.files):
@@ -221,6 +235,7 @@ class Backup:
             contents.users,
             shards,
             self._options.stale,
+            msgspec.UNSET if history == History() else history,
         )
         self._report(f"backing up metastore to {self._directory.shown(self._number)}")
         self._directory.finish(self._number, manifest)
@@ -235,16 +250,87 @@ class Backup:
         sizes = self._directory.files.sizes()
         for number in self._directory.numbers():
             manifest = self._directory.read(number)
-            if manifest.cluster_id != cluster_id:
-                raise ShellError(
-                    f"{self._directory.files.place} holds backups of cluster {manifest.cluster_id}, but this is "
-                    f"cluster {cluster_id}: use another directory"
-                )
-            for shard in manifest.shards:
+            self._require_cluster(manifest, cluster_id)
+            self._first_ns = min(self._first_ns or manifest.taken_ns, manifest.taken_ns)
+            for shard in manifest.stored_shards:
                 self._earlier[shard.id] = shard
                 for file in shard.files:
                     if file.path and sizes.get(file.path) == file.size_bytes and not self._options.full:
                         self._stored[_identity_of(shard, file)] = file
+
+    def _require_cluster(self, manifest: Manifest, cluster_id: str) -> None:
+        if manifest.cluster_id != cluster_id:
+            raise ShellError(
+                f"{self._directory.files.place} holds backups of cluster {manifest.cluster_id}, but this is "
+                f"cluster {cluster_id}: use another directory"
+            )
+
+    def _copy_consistently(self, contents: Contents) -> tuple[Contents, list[ShardRecord]]:
+        """Copy the shards until no rewrite has overlapped their copies. Return them with the matching metadata."""
+        self._copied = {}
+        rewritten: set[str] = set()
+        for _ in range(_MAX_PASSES):
+            settled = self._wait_for_schema_changes(contents)
+            rewritten |= rewritten_databases(contents, settled, ())
+            listed = {(one.id, one.database, one.policy) for one in settled.shards}
+            for record in list(self._copied.values()):
+                if (record.id, record.database, record.policy) not in listed:
+                    self._forget(record.id)
+            pending = [one for one in settled.shards if one.id not in self._copied or one.database in rewritten]
+            copied = self._copy_shards(pending)
+            self._copied |= {one.id: one for one in copied}
+            contents = self._contents()
+            rewritten, stored = rewritten_databases(settled, contents, copied), stored_ids(contents)
+            changed = ", ".join(sorted(rewritten | {one.database for one in pending if one.id not in stored}))
+            if not changed:
+                return settled, [self._copied[one.id] for one in settled.shards if one.id in self._copied]
+            self._report(
+                f"a schema change, a drop or downsampling changed {changed}; copying the affected shards again"
+            )
+        raise ShellError(f"schema changes, drops or downsampling kept changing {changed}; repeat the backup afterwards")
+
+    def _wait_for_schema_changes(self, contents: Contents) -> Contents:
+        """Return metadata in which no schema change is rewriting rows. Raises ShellError if that takes too long."""
+        for change in contents.running_changes:
+            effect = "warning: the backup has old and new names" if self._options.stale else "waiting"
+            self._report(f"{effect}, because {change.statement} is in progress in database {change.database}")
+        deadline_s = time.monotonic() + _SCHEMA_CHANGE_WAIT_S
+        while contents.running_changes and not self._options.stale:
+            if time.monotonic() > deadline_s:
+                change = contents.running_changes[0]
+                raise ShellError(
+                    f"{change.statement} is still in progress in database {change.database}; repeat the backup when "
+                    "it has finished, or pass -stale to back up the partly changed data"
+                )
+            time.sleep(_POLL_S)
+            contents = self._contents()
+        return contents
+
+    def _copy_retired(self, contents: Contents) -> list[RetiredRecord]:
+        """Copy the shards that were dropped or downsampled since an earlier backup, for point-in-time restores."""
+        if not self._first_ns or self._options.since_ns is not None:
+            return []
+        policies = {(one.database, one.policy) for one in self._earlier.values()}
+        policies |= {(database.name, one.name) for database in contents.databases for one in database.policies}
+        records = []
+        for one in contents.retired:
+            if (one.shard.database, one.shard.policy) in policies and (
+                one.dropped_ns or self._first_ns
+            ) >= self._first_ns:
+                try:
+                    record = self._back_up_shard(one.shard, self._directory.shard_directory(one.shard, self._number))
+                except (RequestRejected, CorruptData) as error:
+                    # A shard may have been dropped because it is unreadable, which must not prevent backups.
+                    self._report(f"warning: some dropped or downsampled shards were not copied: {error.message}")
+                    break
+                if record is not None:
+                    records.append(RetiredRecord(record, one.dropped_ns))
+        return records
+
+    def _forget(self, shard_id: int) -> None:
+        """Remove the copy of a shard that an earlier pass of this backup has made, if there is one."""
+        if (record := self._copied.pop(shard_id, None)) is not None:
+            self._directory.files.remove_tree(self._directory.shard_directory(record, self._number))
 
     def _copy_shards(self, shards: list[ShardEntry]) -> list[ShardRecord]:
         records: list[ShardRecord] = []
@@ -282,7 +368,7 @@ class Backup:
         next attempt copies all of the shard's files.
         """
         resource = f"/cluster/backup/shards/{entry.id}"
-        earlier = self._earlier.get(entry.id)
+        earlier = self._copied.get(entry.id) or self._earlier.get(entry.id)
         tries = 0
         while True:
             tries += 1
@@ -295,6 +381,10 @@ class Backup:
                     raise
                 self._report(f"shard {entry.id} was dropped during the backup; skipped")
                 return None
+            if entry.id in self._copied and _is_copy_of(self._copied[entry.id], opened):
+                self._release(resource, {"owner": opened.owner, "token": opened.token})
+                return replace(self._copied[entry.id], tombstones=opened.tombstones)
+            self._forget(entry.id)
             try:
                 record = self._copy_shard(entry, opened, name)
                 self._verify(record)
@@ -450,6 +540,12 @@ def _identity_of(shard: ShardRecord, file: FileRecord) -> _FileIdentity:
 
 def _listed(file: FileRecord | ListedFile) -> tuple[str, str, int, int, int]:
     return file.measurement, file.name, file.size_bytes, file.rows, file.modified_ns
+
+
+def _is_copy_of(record: ShardRecord, opened: OpenedShard) -> bool:
+    """Return True if a replica still has the files and the points that were copied."""
+    has_files = record.uuid == opened.uuid and [*map(_listed, record.files)] == [*map(_listed, opened.files)]
+    return has_files and record.digests == opened.digests
 
 
 def _is_unchanged(record: ShardRecord, earlier: ShardRecord | None) -> bool:

@@ -3,8 +3,9 @@
 This module performs no I/O.
 
 The versions of rows and tombstones are timestamps. Rows written after the target time are omitted from the later
-backup, and that backup's tombstones from before the target time are applied to the earlier backup. A value that was
-written after the earlier backup, and overwritten or deleted before the later backup, cannot be restored.
+backup, and that backup's tombstones from before the target time are applied to the earlier backup. Later schema
+changes are undone, and shards that were dropped or downsampled later come from the later backup's retired shards.
+``gaps`` reports what neither backup has.
 """
 
 from __future__ import annotations
@@ -14,6 +15,7 @@ from typing import TYPE_CHECKING, NamedTuple
 import numpy as np
 from msgspec.structs import replace
 
+from dsdb_tools.backup.schema_history import Change, originals
 from dsdbd.coordinator.backup.manifest import DatabaseEntry, Policy, Scope, chosen_shards
 from dsdbd.storage.blocks.tombstone import Tombstone, decode_tombstones
 from dsdbd.storage.digest.diff import deleted_points
@@ -29,11 +31,26 @@ class ShardPart(NamedTuple):
     """A backed-up shard, and the limits that select which of its rows a point-in-time restore writes.
 
     A row is restored if its version (its write time) is at most ``newest`` and no tombstone in ``deleted`` covers it.
+    ``applied`` holds the schema changes up to ``newest`` that the shard's rows predate, and ``undone`` holds the later
+    changes that have rewritten them.
     """
 
     record: ShardRecord
     newest: int | None = None
     deleted: tuple[Tombstone, ...] = ()
+    applied: tuple[Change, ...] = ()
+    undone: tuple[Change, ...] = ()
+
+    def restored(self, points: Points) -> list[Points]:
+        """Return the rows to write for a batch of the shard's rows."""
+        # Tombstones usually remove the originals of a schema change, but they expire.
+        parts = [self.chosen(points)]
+        for change in self.applied:
+            rest = self._replace(deleted=tuple(one for one in self.deleted if one.version > change.entry.version))
+            parts = [rest.chosen(edited) for part in parts if len(part) for edited in change.applied(part)]
+        if self.newest is not None:
+            parts += originals(points, self.undone, self.newest)
+        return [part for part in parts if len(part)]
 
     def chosen(self, points: Points) -> Points:
         """Return the points that were written up to the restore's target time and had not been deleted by then."""
@@ -84,48 +101,89 @@ def find_restore_point(
     return None
 
 
-def parts_at(moment: RestorePoint, scope: Scope, at_ns: int | None) -> list[ShardPart]:
+def parts_at(
+    moment: RestorePoint,
+    scope: Scope,
+    at_ns: int | None,
+    has_later_rows: Callable[[ShardRecord], bool] = lambda _: True,
+) -> list[ShardPart]:
     """Return the shards to restore from the backups before and after ``at_ns``, each with a filter for its rows.
 
     If ``at_ns`` is None, the whole earlier backup is restored. Raises NotFound if the earlier backup does not contain
-    ``scope``, the database, retention policy or shard to restore.
+    ``scope``, the database, retention policy or shard to restore. ``has_later_rows`` tells whether a downsampled shard
+    was written after ``at_ns``.
     """
     earlier = chosen_shards(moment.earlier, scope)
     if at_ns is None:
         return [ShardPart(record) for record in earlier]
-    known = {record.id: record for record in earlier}
-    later = {record.id: record for record in _later_shards(moment, scope)}
-    new = [record for record in later.values() if record.id not in known]
-    parts = [ShardPart(record, at_ns, _tombstones_until(later.get(record.id), at_ns)) for record in earlier]
-    omitted = {record.id for record in new if any(_replaces(record, one) for one in earlier)}
-    omitted |= {number for number in later.keys() & known.keys() if known[number].files == later[number].files}
-    return [*parts, *(ShardPart(record, at_ns) for record in later.values() if record.id not in omitted)]
+    dropped = _dropped_until(moment, at_ns)
+    known = {record.id: record for record in earlier if record.id not in dropped}
+    later, changes = later_shards(moment, scope, at_ns), changes_between(moment)
+    omitted = _other_resolution(known, later, has_later_rows)
+    unchanged = {number for number in later.keys() & known.keys() if known[number].files == later[number].files}
+    parts = []
+    for record in known.values():
+        applied = tuple(one for one in changes.get(record.database, ()) if one.entry.version <= at_ns)
+        deleted = _tombstones_until(later.get(record.id), at_ns)
+        parts.append(ShardPart(record, at_ns, deleted, () if record.id in unchanged else applied))
+    for record in later.values():
+        if record.id not in unchanged:
+            undone = tuple(one for one in changes.get(record.database, ()) if one.entry.version > at_ns)
+            parts.append(ShardPart(record, at_ns, undone=undone))
+    return [part for part in parts if part.record.id not in omitted]
 
 
-def resolution_changes(moment: RestorePoint, scope: Scope, at_ns: int | None) -> list[ShardRecord]:
-    """Return the shards of the later backup that a restore may omit, because of downsampling or its reversal.
+def _other_resolution(
+    known: dict[int, ShardRecord], later: dict[int, ShardRecord], has_later_rows: Callable[[ShardRecord], bool]
+) -> set[int]:
+    """Return the IDs of the shards to omit, because summaries cannot be combined with other data in their range."""
+    shards = {**known, **later}
+    groups: dict[tuple[str, str, int, bool], list[ShardRecord]] = {}
+    for one in shards.values():
+        if one.downsampled_ns:
+            groups.setdefault((one.database, one.policy, one.start_ns, one.id in known), []).append(one)
+    omitted: set[int] = set()
+    for (*_, is_known), group in groups.items():
+        own = {one.id for one in group}
+        others = {one.id for one in shards.values() if replaces(one, group[0])} - own - omitted
+        # Summaries have higher shard IDs than their raw points, and as many shards.
+        has_raw = sum(number < min(own) for number in others & later.keys()) >= len(own)
+        if is_known:
+            is_used = not has_raw or own <= later.keys()
+        else:
+            is_used = own.isdisjoint(omitted) and not has_raw and not any(map(has_later_rows, group))
+        omitted |= others if is_used else own
+    return omitted
 
-    Summaries cannot be combined with raw points, and do not record when their points were written.
-    """
-    if at_ns is None:
-        return []
-    known = {record.id for record in moment.earlier.shards}
-    return [
-        record
-        for record in _later_shards(moment, scope)
-        if record.id not in known
-        and (
-            any(_replaces(record, one) for one in moment.earlier.shards)
-            or (record.downsampled_ns and any(file.modified_ns > at_ns for file in record.files))
-        )
+
+def changes_between(moment: RestorePoint) -> dict[str, list[Change]]:
+    """Return the schema changes between the two backups by database, oldest first."""
+    entries = set() if moment.later is None else set(moment.later.past.schema_changes)
+    found: dict[str, list[Change]] = {}
+    for entry in sorted(entries - set(moment.earlier.past.schema_changes), key=lambda one: one.version):
+        found.setdefault(entry.database, []).append(Change(entry))
+    return found
+
+
+def later_shards(moment: RestorePoint, scope: Scope, at_ns: int) -> dict[int, ShardRecord]:
+    """Return the later backup's shards by ID, including the retired shards that may have been live at ``at_ns``."""
+    if moment.later is None:
+        return {}
+    policies = {(database.name, policy.name) for database in databases_at(moment) for policy in database.policies}
+    retired = [one for one in moment.later.past.retired if (one.shard.database, one.shard.policy) in policies]
+    shards = [*moment.later.shards, *(one.shard for one in retired if (one.dropped_ns or 0) > at_ns)]
+    shards += [
+        one.shard for one in retired if one.dropped_ns is None and any(replaces(live, one.shard) for live in shards)
     ]
+    return {one.id: one for one in shards if _covers(scope, _scope_of(one))}
 
 
-def _later_shards(moment: RestorePoint, scope: Scope) -> list[ShardRecord]:
-    return [] if moment.later is None else [one for one in moment.later.shards if _covers(scope, _scope_of(one))]
+def _dropped_until(moment: RestorePoint, at_ns: int) -> set[int]:
+    retired = [] if moment.later is None else moment.later.past.retired
+    return {one.shard.id for one in retired if one.dropped_ns is not None and one.dropped_ns <= at_ns}
 
 
-def _replaces(later: ShardRecord, earlier: ShardRecord) -> bool:
+def replaces(later: ShardRecord, earlier: ShardRecord) -> bool:
     """Return True if two different shards overlap in time and at least one of them is downsampled."""
     overlap = later.start_ns < earlier.end_ns and earlier.start_ns < later.end_ns
     is_same_policy = (later.database, later.policy) == (earlier.database, earlier.policy)
@@ -173,6 +231,8 @@ def _newest_ns(manifest: Manifest) -> int:
     """
     return max(
         manifest.taken_ns,
+        *(one.version for one in manifest.past.schema_changes),
+        *(one.dropped_ns or 0 for one in manifest.past.retired),
         *(file.modified_ns for shard in manifest.shards for file in shard.files),
         *(one.version for shard in manifest.shards for one in decode_tombstones(bytes(shard.tombstones))),
         0,

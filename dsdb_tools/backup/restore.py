@@ -9,13 +9,13 @@ from typing import TYPE_CHECKING, NamedTuple
 import msgspec
 
 from dsdb_cli.errors import ShellError
-from dsdb_tools.backup.point_in_time import databases_at, parts_at, resolution_changes
+from dsdb_tools.backup.gaps import Gap, Gaps
+from dsdb_tools.backup.point_in_time import databases_at, parts_at
 from dsdb_tools.backup.shard import open_stored, paths_of
 from dsdb_tools.backup.verify import checked_digests, open_backup, open_directory
 from dsdbd.coordinator.backup.manifest import DatabaseEntry, add_digests, differing
 from dsdbd.coordinator.backup.restore_plan import OTHER_RESOLUTION, Compared, Preparation, Prepared
 from dsdbd.errors import CorruptData
-from dsdbd.meta.show_tables import time_text
 from dsdbd.model.columns import Batch
 from dsdbd.model.encoding.batch_codec import encode_batch
 from dsdbd.text.counts import quantity
@@ -71,18 +71,20 @@ class Restore:
         Rows that were stored before an error are kept. Rerunning an interrupted restore completes it.
         """
         with open_backup(self._directory, self._options, self._report) as moment:
-            self._restore(moment)
+            parts, gaps = self._plan(moment)
+            for gap in gaps:
+                self._report(gap.warning)
+            self._restore(moment, parts)
+        if errors := [gap.message for gap in gaps if gap.is_error]:
+            raise ShellError("\n  ".join(["the restored rows are kept, but the backups cannot supply:", *errors]))
+        self._report("restore complete")
 
-    def _restore(self, moment: RestorePoint) -> None:
-        options = self._options
-        parts = parts_at(moment, options.scope, options.at_ns)
+    def _restore(self, moment: RestorePoint, parts: list[ShardPart]) -> None:
         shards = [part.record for part in parts]
-        self._warn_of_downsampling(moment)
         if not any(file.rows for shard in shards for file in shard.files if file.path):
             raise ShellError(
                 f"{self._directory.shown(moment.number)} holds no points in the selected scope; nothing was restored"
             )
-        self._check_files(shards)
         self._prepare(moment, shards)
         self._report(f"Restoring from backup {self._pattern()}")
         sent: dict[tuple[str, str], list[Digests]] = defaultdict(list)
@@ -120,20 +122,16 @@ class Restore:
                 "because the data was deleted in this cluster after it was written. To recover deleted rows, "
                 "restore under a new name with -newdb."
             )
-        self._report("restore complete")
 
     # --- preparation
 
-    def _warn_of_downsampling(self, moment: RestorePoint) -> None:
-        changed = resolution_changes(moment, self._options.scope, self._options.at_ns)
-        for database, policy in sorted({(one.database, one.policy) for one in changed}):
-            own = [one for one in changed if (one.database, one.policy) == (database, policy)]
-            self._report(
-                f"warning: downsampling of {database}.{policy} changed between the two backups. For timestamps from "
-                f"{time_text(min(one.start_ns for one in own))} to {time_text(max(one.end_ns for one in own))}, "
-                f"changes after {self._directory.shown(moment.number)} may be missing. To get them, restore the "
-                "following backup to another database"
-            )
+    def _plan(self, moment: RestorePoint) -> tuple[list[ShardPart], list[Gap]]:
+        """Select the rows to restore, check their files, and find out what is missing."""
+        scope, at_ns = self._options.scope, self._options.at_ns
+        gaps = Gaps(self._directory.files, moment, scope, at_ns or 0)
+        parts = parts_at(moment, scope, at_ns, gaps.has_later_rows)
+        self._check_files([part.record for part in parts])
+        return parts, gaps.find(parts)
 
     def _check_files(self, shards: list[ShardRecord]) -> None:
         """Checksum every file. Raises CorruptData, which lists all missing and corrupt files."""
@@ -245,5 +243,5 @@ def _encoded_rows(replica: Replica, part: ShardPart, measurement: str) -> Iterat
     """Yield a measurement's rows to restore, with their versions and without deleted rows, in request batches."""
     start_ns, end_ns = part.record.start_ns, part.record.end_ns
     for exported in replica.export(measurement, None, min_ns=start_ns, max_ns=end_ns - 1, below=None):
-        if len(points := part.chosen(exported)):
+        for points in part.restored(exported):
             yield _EncodedRows(len(points), encode_batch(Batch(points.newest_version(0), (points,))))

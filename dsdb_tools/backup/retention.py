@@ -76,4 +76,6 @@ def newest_whole(backups: Mapping[int, BackupAge], scope: Scope) -> int | None:
 
 def referenced_paths(manifests: Iterable[Manifest]) -> set[str]:
     """Return the paths of the files that the backup manifests reference, relative to the backup destination."""
-    return {file.path for manifest in manifests for shard in manifest.shards for file in shard.files if file.path}
+    return {
+        file.path for manifest in manifests for shard in manifest.stored_shards for file in shard.files if file.path
+    }

@@ -12,6 +12,7 @@ from dsdb_cli.importing.influxdb_files.directories import find_files
 from dsdb_cli.importing.node_directories import is_node_directory
 from dsdb_tools.backup.directory import BackupDirectory, manifest_name
 from dsdb_tools.backup.files.destination import open_destination
+from dsdb_tools.backup.gaps import Gaps
 from dsdb_tools.backup.point_in_time import RestorePoint, find_restore_point, parts_at
 from dsdb_tools.backup.shard import open_shard, paths_of
 from dsdbd.coordinator.backup.manifest import Scope, differing, grid_digests
@@ -132,7 +133,11 @@ def verify_backup(options: RestoreOptions, report: Callable[[str], None]) -> Non
     """
     directory = open_directory(options)
     with open_backup(directory, options, report) as moment:
-        _verify_shards(directory, [part.record for part in parts_at(moment, options.scope, options.at_ns)], report)
+        gaps = Gaps(directory.files, moment, options.scope, options.at_ns or 0)
+        parts = parts_at(moment, options.scope, options.at_ns, gaps.has_later_rows)
+        _verify_shards(directory, [part.record for part in parts], report)
+        for gap in gaps.find(parts):
+            report(gap.warning)
 
 
 def _verify_shards(directory: BackupDirectory, shards: list[ShardRecord], report: Callable[[str], None]) -> None:

@@ -15,13 +15,13 @@ import numpy as np
 
 from dsdbd.decoding import decode_json
 from dsdbd.errors import CorruptData, NotFound, RequestError
-from dsdbd.meta.state import Privilege, SubscriptionMode, lookups
+from dsdbd.meta.state import DroppedKind, Privilege, SubscriptionMode, lookups
 from dsdbd.model.field_type import FieldType
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping
+    from collections.abc import Iterable, Iterator, Mapping
 
-    from dsdbd.meta.state import Database, MetaState, RetentionPolicy, User
+    from dsdbd.meta.state import Database, MetaState, RetentionPolicy, SchemaChange, User
     from dsdbd.model.digest import Grid
 
     Digests = dict[str, str]
@@ -62,6 +62,7 @@ class Policy(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_defau
     """
     downsample: tuple[int, int] | None = None
     """The interval and the threshold of the DOWNSAMPLE clause."""
+    read_consistency: str | None = None
 
 
 class ContinuousQuery(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -101,6 +102,23 @@ class ShardEntry(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown
     """The downsampling interval, or 0 if the shard has raw points."""
 
 
+class ChangeEntry(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """An ALTER MEASUREMENT statement in a database; ``SchemaChange`` describes the versions."""
+
+    database: str
+    statement: str
+    version: int
+    newest_copied: int
+    newest_dropped: int
+
+
+class RetiredEntry(msgspec.Struct, frozen=True):
+    """A shard that is kept for UNDROP. ``dropped_ns`` is None for raw points that downsampling has replaced."""
+
+    shard: ShardEntry
+    dropped_ns: int | None
+
+
 class Scope(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """The data to back up or restore: the whole cluster, a database, a retention policy or a shard."""
 
@@ -124,6 +142,9 @@ class Contents(msgspec.Struct, frozen=True):
     """The shard ID ranges that ``dsdbd recover`` skipped when it rebuilt the metadata, each with an exclusive end."""
     stored_names: dict[int, tuple[str, str]] = {}
     """The original on-disk database and retention policy names of shards that were renamed by UNDROP … AS."""
+    running_changes: list[ChangeEntry] = []
+    finished_changes: list[ChangeEntry] = []
+    retired: list[RetiredEntry] = []
 
     def never_knew(self, shard_id: int) -> bool:
         """Return True if the cluster metadata never contained this shard ID, so the shard cannot have been dropped."""
@@ -198,6 +219,20 @@ class ShardRecord(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknow
         return all(file.path for file in self.files)
 
 
+class RetiredRecord(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """The manifest entry for a ``RetiredEntry``."""
+
+    shard: ShardRecord
+    dropped_ns: int | None
+
+
+class History(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """The part of a backup that only a restore to an earlier point in time uses."""
+
+    schema_changes: list[ChangeEntry] = []
+    retired: list[RetiredRecord] = []
+
+
 class Manifest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """A backup's manifest (the ``meta.NN`` file), which lists the cluster metadata, the shards and their files."""
 
@@ -212,8 +247,20 @@ class Manifest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     shards: list[ShardRecord]
     stale: bool = False
     """True if the metadata was read from a single node, without confirming with a majority that it was current."""
+    history: History | msgspec.UnsetType = msgspec.UNSET
+    """Unset if it is empty, because releases before 0.4.0 reject the key."""
     sha256: str = ""
     """The checksum of the manifest file, computed with this field empty. Set by ``encode_manifest``."""
+
+    @property
+    def past(self) -> History:
+        """The history, which is empty if the manifest has none."""
+        return self.history if isinstance(self.history, History) else History()
+
+    @property
+    def stored_shards(self) -> list[ShardRecord]:
+        """The live and the retired shards."""
+        return [*self.shards, *(one.shard for one in self.past.retired)]
 
 
 def encode_manifest(manifest: Manifest) -> bytes:
@@ -270,14 +317,7 @@ def describe(state: MetaState, scope: Scope, version: str, now_ns: int) -> Conte
     databases = [lookups.database(state, scope.database)] if scope.database else list(state.databases.values())
     policy = lookups.policy(state, scope.database, scope.retention).name if scope.retention else ""
     shards = [
-        ShardEntry(
-            place.shard.id,
-            place.database.name,
-            place.policy.name,
-            place.group.start_ns,
-            place.group.end_ns,
-            place.group.downsampled_ns,
-        )
+        _shard(place)
         for place in lookups.all_shards(state)
         if place.database in databases and policy in ("", place.policy.name) and scope.shard in (0, place.shard.id)
     ]
@@ -298,7 +338,38 @@ def describe(state: MetaState, scope: Scope, version: str, now_ns: int) -> Conte
         state.max_shard_id,
         [(recovery.first_shard, recovery.end_shard) for recovery in state.recoveries],
         {place.shard.id: place.policy.stored_as for place in lookups.all_shards(state) if place.policy.stored_as},
+        [_change(one, change) for one in databases for change in one.schema_changes if change.version],
+        [
+            _change(one, change)
+            for one in (*databases, *_dropped_databases(state, scope))
+            for change in one.finished_changes
+        ],
+        list(_retired(state, Scope(scope.database, policy, scope.shard))),
     )
+
+
+def _shard(place: lookups.ShardPlace) -> ShardEntry:
+    group = place.group
+    return ShardEntry(
+        place.shard.id, place.database.name, place.policy.name, group.start_ns, group.end_ns, group.downsampled_ns
+    )
+
+
+def _change(database: Database, change: SchemaChange) -> ChangeEntry:
+    return ChangeEntry(database.name, change.statement, change.version, change.newest_copied, change.newest_dropped)
+
+
+def _dropped_databases(state: MetaState, scope: Scope) -> list[Database]:
+    return [one.content for one in state.dropped if scope.database in ("", one.content.name)]
+
+
+def _retired(state: MetaState, scope: Scope) -> Iterator[RetiredEntry]:
+    for entry in state.dropped:
+        if entry.kind is not DroppedKind.SUMMARIES and scope.database in ("", entry.content.name):
+            dropped_ns = None if entry.kind is DroppedKind.RAW_POINTS else entry.dropped_ns
+            for place in lookups.shards_of(entry.content):
+                if scope.retention in ("", place.policy.name) and scope.shard in (0, place.shard.id):
+                    yield RetiredEntry(_shard(place), dropped_ns)
 
 
 def _database(database: Database, only_policy: str) -> DatabaseEntry:
@@ -328,6 +399,7 @@ def _policy(policy: RetentionPolicy, *, default: bool) -> Policy:
         ],
         policy.consistency,
         None if policy.downsampling is None else (policy.downsampling.interval_ns, policy.downsampling.after_ns),
+        policy.read_consistency,
     )
 
 

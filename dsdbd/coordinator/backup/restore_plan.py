@@ -87,6 +87,7 @@ def needed_policy(
     """
     found = find_policy(state, name, policy.name)
     level = policy.consistency if state.feature_level >= 1 else None
+    read_level = policy.read_consistency if state.feature_level >= 4 else None
     if found is None:
         return commands.CreateRetentionPolicy(
             name,
@@ -96,10 +97,18 @@ def needed_policy(
             policy.shard_group_duration_ns,
             policy.default and fresh,
             level,
+            read_consistency=read_level,
         )
-    if fresh and (differs(found, policy) or level):
+    if fresh and (differs(found, policy) or level or read_level):
         return commands.UpdateRetentionPolicy(
-            name, found.name, policy.duration_ns, None, policy.shard_group_duration_ns, policy.default, level
+            name,
+            found.name,
+            policy.duration_ns,
+            None,
+            policy.shard_group_duration_ns,
+            policy.default,
+            level,
+            read_consistency=read_level,
         )
     return None
 

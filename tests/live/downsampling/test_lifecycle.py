@@ -8,8 +8,6 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from tests.live.backup.programs import must_run
-from tests.live.backup.test_point_in_time import now
 from tests.live.daemons import request, wait_until
 from tests.live.downsampling import history
 from tests.live.downsampling.history import DAY, HOUR, OLD_DAYS, RAW_FROM, START, is_close, result
@@ -228,21 +226,6 @@ def test_row_count_after_dropping_a_field_is_exact_or_an_error(cluster):
     assert count("*", "m")["rows"] == count("total", "m")["rows"] == [[2 * history.DAYS * 1440]]
     assert count("a", "sparse")["rows"] == [[5]]
     assert "after DROP FIELD" in count("*", "sparse")["error"]
-
-
-def test_point_in_time_restore_across_downsampling_uses_the_earlier_backup(cluster, tmp_path):
-    (node,) = loaded(cluster)
-    scope = ("-host", node.address, "-database", "d")
-    must_run("backup", *scope, tmp_path / "backups")
-    history.write(node, [f"m,host=a v=1 {START + 1}"])
-    before = now()
-    history.downsample(node)
-    moments = {"before": before, "after": now()}
-    must_run("backup", *scope, tmp_path / "backups")
-    for name, moment in moments.items():
-        output = must_run("restore", *scope, "-at", moment, "-newdb", name, tmp_path / "backups")
-        assert "warning: downsampling of d.autogen changed between the two backups" in output
-        assert is_close(result(node, TOTALS, name), result(node, TOTALS, "raw"))
 
 
 def test_undrop_never_merges_summaries_with_raw_points(cluster):

@@ -1,0 +1,255 @@
+"""Backups that overlap, and point-in-time restores around, each statement that rewrites or drops stored points."""
+
+from __future__ import annotations
+
+import itertools
+import re
+
+import msgspec
+import pytest
+from msgspec.structs import replace
+
+from dsdb_cli.errors import ShellError
+from dsdb_tools.backup.client import BackupClient
+from dsdb_tools.backup.create import Backup
+from dsdb_tools.backup.flags import parse_backup
+from dsdbd.coordinator.backup.manifest import decode_manifest, encode_manifest
+from dsdbd.storage.blocks.tombstone import encode_tombstones
+from tests.live.backup.programs import must_run, run
+from tests.live.backup.test_point_in_time import now
+from tests.live.daemons import Cluster, wait_until
+from tests.live.downsampling import history
+
+pytestmark = pytest.mark.slow
+WEEK_S = 7 * 86_400
+RENAMES = [
+    "ALTER MEASUREMENT m RENAME TO n",
+    "ALTER MEASUREMENT m RENAME FIELD w TO x",
+    "ALTER MEASUREMENT m RENAME TAG host TO server",
+    "ALTER MEASUREMENT m RENAME TAG host VALUE 'a' TO 'c'",
+]
+SWAP = "; ".join(f"ALTER MEASUREMENT m RENAME FIELD {old} TO {new}" for old, new in ("vx", "wv", "xw"))
+CHAIN = "; ".join(reversed(RENAMES))
+DROP_FIELD = "ALTER MEASUREMENT m DROP FIELD w"
+DOWNSAMPLE = "ALTER RETENTION POLICY p ON {db} DOWNSAMPLE TO 1h AFTER 1d"
+DROP_POLICY = "DROP RETENTION POLICY p ON {db}"
+DROP_SHARD = "DROP SHARD {shard}"
+_names = (f"d{number}" for number in itertools.count())
+
+
+@pytest.fixture(scope="module")
+def node(tmp_path_factory):
+    cluster = Cluster(tmp_path_factory.mktemp("rewrites"))
+    yield cluster.add(settings=history.SETTINGS).start()
+    cluster.close()
+
+
+class Source:
+    """A database with two shard groups in the retention policy ``p``, and the directory of its backups."""
+
+    def __init__(self, node, path):
+        self.node, self.path, self.name = node, path, next(_names)
+        self.scope = ("-host", node.address, "-database", self.name)
+        self.execute("CREATE DATABASE {db} WITH NAME p; CREATE RETENTION POLICY q ON {db} DURATION INF REPLICATION 1")
+        self.write(0)
+        assert node.write("other v=1 1", db=self.name, rp="q").status == 204
+
+    def write(self, second, weeks=(0, 1), fields="v={0},w={0}i"):
+        values = fields.format(second)
+        lines = [f"m,host={host} {values} {week * WEEK_S + second}" for week in weeks for host in "ab"]
+        assert self.node.write("\n".join(lines), db=self.name, precision="s").status == 204
+
+    def execute(self, statements):
+        shard = next((row[0] for row in self.shards()[1:]), 0)
+        for statement in statements.format(db=self.name, shard=shard).split("; "):
+            self.node.rows(statement, db=self.name)
+            if "DOWNSAMPLE" in statement:
+                wait_until(
+                    lambda: not any(one["pending"] for one in self.node.status()["downsampling"]),
+                    "downsampling has finished",
+                    60,
+                    0.1,
+                )
+
+    def shards(self):
+        series = self.node.query("SHOW SHARDS")["results"][0].get("series", [])
+        return [row for one in series for row in one.get("values", []) if row[1:3] == [self.name, "p"]]
+
+    def points(self, name=None, fields="*"):
+        result = history.result(self.node, f"SELECT {fields} FROM p././ GROUP BY *", name or self.name)
+        assert "error" not in result or "retention policy not found" in result["error"]
+        return result.get("series", [])
+
+    def back_up(self):
+        must_run("backup", *self.scope, self.path)
+
+    def restore(self, moment=None, fields="*"):
+        name = next(_names)
+        done = run("restore", *self.scope, *(("-at", moment) if moment else ()), "-newdb", name, self.path)
+        return done, self.points(name, fields)
+
+    def restored(self, moment=None, fields="*"):
+        done, points = self.restore(moment, fields)
+        assert (done.code, "warning" in done.output) == (0, False), done.output
+        return points
+
+    def around(self, statement, fields="*"):
+        """Back up before and after new writes and a statement. Return the time and the points between these two."""
+        self.back_up()
+        self.write(1, (1, 2))
+        self.write(0, (0,), "v=7")
+        before = now(), self.points(fields=fields)
+        self.execute(statement)
+        self.after = now()
+        self.back_up()
+        return before
+
+    def edit_later_manifest(self, change):
+        path = self.path / "meta.01"
+        path.write_bytes(encode_manifest(change(decode_manifest(path.read_bytes()))))
+
+    def back_up_during(self, statements):
+        """Take a backup that executes the next statement between the two shards of ``p`` in each pass."""
+        statements, second = iter(statements), self.shards()[1][0]
+
+        def report(line):
+            if f" shard={second} " in line and (statement := next(statements, None)):
+                self.execute(statement)
+
+        options = parse_backup([*self.scope, str(self.path)], {})
+        client = BackupClient(options.server, report)
+        try:
+            Backup(options, client, report).run()
+        finally:
+            client.close()
+
+
+@pytest.fixture
+def source(node, tmp_path):
+    return Source(node, tmp_path / "backups")
+
+
+@pytest.mark.parametrize("statement", [*RENAMES, SWAP, CHAIN, DROP_POLICY, DROP_SHARD, f"{RENAMES[1]}; {DOWNSAMPLE}"])
+def test_restore_before_and_after_a_rewrite_is_exact(source, statement):
+    moment, before = source.around(statement)
+    assert source.restored(moment) == before != source.points()
+    assert source.restored(source.after, "sum(*)") == source.points(fields="sum(*)")
+    assert source.restored() == source.points()
+
+
+def test_restore_before_drop_database_has_the_newest_points(cluster, tmp_path):
+    node = cluster.add().start()
+    source, _ = Source(node, tmp_path / "backups"), Source(node, None)
+    source.back_up = lambda: must_run("backup", "-host", node.address, source.path)
+    moment, before = source.around(RENAMES[0] + "; DROP DATABASE {db}")
+    assert source.restored(moment) == before
+
+
+def test_dropped_field_is_missing_only_if_it_was_written_after_the_backup(node, source, tmp_path):
+    moment, before = source.around(DROP_FIELD, "v")
+    done, points = source.restore(moment, "v")
+    assert (done.code, points) == (1, before)
+    assert 'values of the dropped field "w" of "m" written after meta.00' in done.output
+    assert source.restored(source.after) == source.points()
+
+    other = Source(node, tmp_path / "other")
+    other.back_up()
+    other.write(1, fields="v=1")
+    moment, before = now(), other.points()
+    other.execute(DROP_FIELD)
+    other.write(2)
+    other.back_up()
+    assert other.restored(moment) == before
+
+
+def test_writes_between_the_time_and_a_rename_fail_with_a_time_that_works(source):
+    source.back_up()
+    oldest = source.points()
+    source.write(1)
+    moment = now()
+    source.write(2)
+    newest = source.points()
+    source.execute(RENAMES[0])
+    source.back_up()
+    done, points = source.restore(moment)
+    assert (done.code, points) == (1, oldest)
+    assert source.restored(re.search(r"with -at (\S+)", done.output)[1]) == newest
+
+
+@pytest.mark.parametrize(
+    ("statement", "code", "reason"),
+    [
+        ("DROP MEASUREMENT m", 1, "dropped or rewritten"),
+        (f"{DROP_POLICY} NOW", 1, "shards that were dropped"),
+        ("DROP SERIES FROM m WHERE host = 'a'", 0, "and deleted"),
+        ("DELETE FROM m WHERE time > 0", 0, "and deleted"),
+        (RENAMES[3], 1, "dropped or rewritten"),
+        (DROP_FIELD, 1, "dropped or rewritten"),
+        (DOWNSAMPLE, 1, "downsampling changed"),
+    ],
+)
+def test_backups_without_a_history_report_what_is_missing(source, statement, code, reason):
+    oldest = source.points(fields="w")
+    moment, _ = source.around(statement)
+    source.edit_later_manifest(lambda manifest: replace(manifest, history=msgspec.UNSET))
+    done, points = source.restore(moment, "w")
+    assert (done.code, reason in done.output, points[0]) == (code, True, oldest[0]), done.output
+    if "NOW" not in statement:
+        assert source.restored(source.after) == source.points()
+
+
+def test_renames_and_deletes_are_noticed_after_their_tombstones_have_expired(source):
+    def compacted(manifest):
+        def without_deleted(shard):
+            files = [one for one in shard.files if one.path.split("/")[0].endswith(".01")]
+            return replace(shard, files=files, tombstones=msgspec.Raw(encode_tombstones([])))
+
+        return replace(manifest, shards=[without_deleted(one) if one.policy == "p" else one for one in manifest.shards])
+
+    moment, before = source.around(RENAMES[2])
+    source.edit_later_manifest(compacted)
+    assert (source.restored(moment), source.restored(source.after)) == (before, source.points())
+    source.edit_later_manifest(lambda manifest: replace(manifest, history=msgspec.UNSET))
+    assert "at an unknown time" in source.restore(moment)[0].output
+
+
+@pytest.mark.parametrize("statement", [*RENAMES, DROP_FIELD, "DROP MEASUREMENT m", f"{DROP_POLICY} NOW"])
+def test_backup_copies_rewritten_shards_again(source, statement):
+    before = source.points()
+    source.back_up_during([statement])
+    assert source.restored() == source.points() != before
+
+
+@pytest.mark.parametrize("statement", [DOWNSAMPLE, DROP_POLICY, DROP_SHARD])
+def test_backup_completes_from_shards_that_are_kept_for_undrop(source, statement):
+    source.write(1)
+    before = source.points()
+    source.back_up_during([statement])
+    assert source.restored() == before != source.points()
+
+
+def test_backup_copies_the_summaries_if_the_raw_points_are_gone(cluster, tmp_path):
+    node = cluster.add(settings={**history.SETTINGS, "data": ['keep-dropped = "0s"']}).start()
+    source = Source(node, tmp_path / "backups")
+
+    def downsample():
+        source.execute(DOWNSAMPLE)
+        wait_until(lambda: not node.get("/cluster/backup").json["retired"], "the raw points are gone", 60, 0.2)
+        yield ""
+
+    source.back_up_during(downsample())
+    assert source.restored() == source.points() != []
+
+
+@pytest.mark.parametrize(("statement", "reason"), [(SWAP, "kept changing"), ("DROP DATABASE {db} NOW", "not found")])
+def test_backup_fails_if_it_cannot_be_complete(source, statement, reason):
+    with pytest.raises(ShellError, match=reason):
+        source.back_up_during(itertools.repeat(statement))
+    assert not list(source.path.glob("meta.*"))
+
+
+def test_read_consistency_is_restored(node, source):
+    source.execute("ALTER RETENTION POLICY p ON {db} READ CONSISTENCY quorum")
+    source.back_up()
+    must_run("restore", *source.scope, "-newdb", "consistent", source.path)
+    assert node.rows("SHOW RETENTION POLICIES ON consistent")[0][-1] == "quorum"
