@@ -50,6 +50,7 @@ def _extract(archive: bytes) -> str:
     directory = tempfile.mkdtemp(prefix="dsdb-release-")
     atexit.register(shutil.rmtree, directory, ignore_errors=True)
     with tarfile.open(fileobj=io.BytesIO(archive)) as files:
-        files.extractall(directory, filter="data")
+        files.extraction_filter = getattr(tarfile, "data_filter", None)  # added in Python 3.11.4
+        files.extractall(directory)
     RELEASE_DIRECTORIES.add(directory)
     return directory

@@ -41,7 +41,7 @@ class Constant(NamedTuple):
     use: str
 
 
-def may_be_interval(node: Node, parameters: Collection[str]) -> bool:
+def _may_be_interval(node: Node, parameters: Collection[str]) -> bool:
     """Return whether a node may create an interval. ``parameters`` names the parameters whose values may be one."""
     match node.get("class"):
         case "CAST":
@@ -55,6 +55,34 @@ def may_be_interval(node: Node, parameters: Collection[str]) -> bool:
         case "PARAMETER":
             return node["identifier"].lower() in parameters
     return False
+
+
+def may_have_several(typed_nodes: Sequence[Node], parameters: Collection[str]) -> bool:
+    """Return False if a statement has at most one interval besides its time range, like most dashboard queries."""
+    found = {id(node): node for node in typed_nodes if _may_be_interval(node, parameters)}
+    if len(found) < 2:
+        return False
+    ignored = {id(node.get("child")) for node in found.values()}
+    for comparison in _bounds(typed_nodes):
+        for key in ("right", "lower", "upper"):
+            match comparison.get(key):
+                case {"arguments": [{"expression": {"function_name": "now"}}, {"expression": shift}]}:
+                    ignored.add(id(shift))
+    return len(found.keys() - ignored) > 1
+
+
+def _bounds(typed_nodes: Sequence[Node]) -> Iterator[Node]:
+    """Yield the comparisons in ``WHERE time > now() - INTERVAL '1 day' AND …``.
+
+    DuckDB computes their constant operands before it compares expressions, and only constants are pushed down.
+    """
+    left = [node["where_clause"] for node in typed_nodes if node.get("where_clause")]
+    while left:
+        node = left.pop()
+        if node["type"] == "CONJUNCTION_AND":
+            left += node["children"]
+        elif node["class"] in ("COMPARISON", "BETWEEN"):
+            yield node
 
 
 def _children(node: Node) -> Iterator[Node]:
@@ -106,7 +134,7 @@ class Constants:
                     self._candidates.add(id(node))
             elif node.get("class", "SUBQUERY") in _VARIABLE or not self._variable.isdisjoint(below):
                 self._variable.add(id(node))
-            elif may_be_interval(node, self._parameters) or (
+            elif _may_be_interval(node, self._parameters) or (
                 node.get("function_name", "").lower() in _ARITHMETIC and not self._candidates.isdisjoint(below)
             ):
                 self._candidates.add(id(node))
@@ -123,24 +151,11 @@ class Constants:
                 else:
                     yield Constant(node, parent, _USES.get(parent.get("function_name", "").lower(), ""))
 
-    def _time_bounds(self) -> Iterator[int]:
-        """Yield the IDs of the comparisons in ``WHERE time > now() - INTERVAL '1 day' AND …``.
-
-        DuckDB computes these bounds before it compares expressions, and they must remain constant to be pushed down.
-        """
-        left = [node["where_clause"] for node in self._nodes if node.get("where_clause")]
-        while left:
-            node = left.pop()
-            if node["type"] == "CONJUNCTION_AND":
-                left += node["children"]
-            elif node["class"] in ("COMPARISON", "BETWEEN"):
-                yield id(node)
-
     def confusable(
         self, evaluate: Callable[[Constant, Mapping[int, Node]], Value | None]
     ) -> list[tuple[Constant, int]]:
         """Return the constants that DuckDB could confuse, each with a number that identifies its value."""
-        bounds = set(self._time_bounds())
+        bounds = set(map(id, _bounds(self._nodes)))
         left = [one for one in self._outermost(self._tree) if id(one.parent) not in bounds]
         by_length: dict[int, list[tuple[Constant, Value]]] = {}
         while left:

@@ -108,6 +108,8 @@ def _is_time(node: Node) -> bool:
 def _has_time(item: Input) -> bool:
     """Return False if a FROM item certainly has no column ``time``."""
     for query, aliases, _ in item.levels():
+        if query.get("setop_type") == "UNION_BY_NAME":
+            return True
         select = query
         while "select_list" not in select:  # the first operand of a UNION names its columns
             select = select.get("left") or select["children"][0]
@@ -120,7 +122,7 @@ def _has_time(item: Input) -> bool:
             return True
         if all("time" in map(str.lower, one["exclude_list"]) for one in stars):
             return False
-    return item.table["type"] != "TABLE_FUNCTION"
+    return bool(item.table["type"] != "TABLE_FUNCTION")
 
 
 def _one_argument_edits(

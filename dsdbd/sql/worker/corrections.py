@@ -28,10 +28,9 @@ class Corrections:
         named = parameters.items() if isinstance(parameters, Mapping) else enumerate(parameters, 1)
         self._values = {str(name).lower(): value for name, value in named}
         self._intervals = {name for name, value in self._values.items() if _may_be_interval(value)}
-        sources = sum(equal_intervals.may_be_interval(node, self._intervals) for node in bound.statement.typed_nodes)
-        self._has_equal_intervals = sources > 1 and bool(
-            equal_intervals.Constants(bound.statement.tree, self._intervals).confusable(self._evaluate)
-        )
+        self._has_equal_intervals = equal_intervals.may_have_several(
+            bound.statement.typed_nodes, self._intervals
+        ) and bool(equal_intervals.Constants(bound.statement.tree, self._intervals).confusable(self._evaluate))
         self.are_needed = self._has_equal_intervals or bound.reads_sorted_rows
 
     def apply(self, text: str) -> str:
@@ -74,6 +73,9 @@ class Corrections:
         return self._parse(text)["statements"][0]["node"]
 
     def _evaluate(self, constant: equal_intervals.Constant, aliased: Mapping[int, Any]) -> equal_intervals.Value | None:
+        given = self._values.get(constant.node.get("identifier", "").lower())
+        if not constant.use and (constant.node["class"] == "CONSTANT" or isinstance(given, str)):
+            return None  # an ordinary string, such as a tag value
         used: dict[str, object] = {}
 
         def standalone(node: Any) -> Any:

@@ -88,7 +88,8 @@ def test_first_and_last_follow_the_subquery(session, text):
         ("SELECT to_char(min(time), '%-d %b YYYY %H:%M %Z') FROM m", [("1 Jan 2026 13:00 Europe/Berlin",)]),
         ("SELECT bool_and(to_char(time, '%c') = strftime(time, '%c')) FROM m", [(True,)]),
         ("SELECT to_char(DATE '2026-02-03', unnest(['%j', 'DD%MM \"%d\"', NULL]))", [("034",), ("03%02 %d",), (None,)]),
-        ("SELECT to_char(50, '99%')", [(" 50%",)]),
+        ("SELECT to_char(50, '99%'), to_char(min(time), '%Hh') FROM m", [(" 50%", "13h")]),
+        ("SELECT last(v) FROM (SELECT 0 AS v UNION ALL BY NAME FROM s)", [(1,)]),
         ("SELECT name, column_types[2:3] FROM (SHOW ALL TABLES) WHERE name = 'm'", [("m", ["VARCHAR", "BIGINT"])]),
         ("/* list */ SHOW TABLES FROM d.public;", [("m",), ("s",)]),
     ],
@@ -137,6 +138,10 @@ def test_equal_intervals_give_the_same_results_together_as_alone(session, dialec
         "SELECT count(*) FROM {m} WHERE time + {0} > '2026-02-09' AND time + {1} > '2026-02-09'",
         "SELECT count(*) FROM {m} WHERE time > DATE '2026-01-09' + {0} AND time > DATE '2026-01-09' + {1}",
         "SELECT count(*) FROM {m} WHERE time < DATE '2026-01-09' + {0} OR time < DATE '2026-01-09' + {1}",
+        (
+            "SELECT count(*) FROM {m} WHERE time < DATE '2026-01-09' + {0} UNION ALL "
+            "SELECT count(*) FROM {m} WHERE time < DATE '2026-01-09' + {1}"
+        ),
         "SELECT time_bucket({0}, time), time_bucket({1}, time), count(*) FROM {m} GROUP BY 1, 2",
         "SELECT time_bucket({0}, time), sum(v) FROM {m} GROUP BY time_bucket({0}, time), time_bucket({1}, time)",
         "SELECT time + {0} AS x, time + {1} AS y, x = y FROM {m} WHERE x != y",

@@ -19,7 +19,7 @@ _EQUIVALENTS = {
 }  # fmt: skip
 _WORD = re.compile("|".join(sorted(_EQUIVALENTS, key=len, reverse=True)))
 _QUOTED = re.compile(r'"[^"]*"')
-_PATTERN = re.compile(rf"%(?!(?i:{_WORD.pattern}))(?:-[dmyHIMSj]|[aAwudbBhmyYGHIpMSnfgzZjUWVcxXT])")
+_PATTERN = re.compile(rf"%(?!{_WORD.pattern})(?:-[dmyHIMSj]|[aAwudbBhmyYGHIpMSnfgzZjUWVcxXT])")
 
 
 def is_strftime_format(template: str, kind: Any) -> bool:
