@@ -58,6 +58,7 @@ nav:
       - Recover from failures:
           - guides/troubleshoot.md
           - guides/disks.md
+          - guides/copy-a-volume.md
           - guides/undo-a-drop.md
           - guides/recover-data.md
   - Reference:

@@ -64,6 +64,10 @@ def _dispatch(args: Sequence[str]) -> int:
                 with quick_imports():
                     from dsdbd.startup import recover
                 return recover.run(invocation, os.environ)
+            case command_line.Command.DETACH:
+                with quick_imports():
+                    from dsdbd.startup import detach
+                return detach.run(invocation, os.environ)
             case command_line.Command.RUN:
                 require_minimum_memory()
                 config = load_config(invocation.config_path, os.environ, invocation.flags)

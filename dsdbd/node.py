@@ -26,6 +26,7 @@ from dsdbd.cluster.membership.failure_detector import FailureDetector
 from dsdbd.cluster.membership.meta_role import follow_setting
 from dsdbd.cluster.membership.removal_watch import RemovalWatch
 from dsdbd.cluster.membership.renaming.announcement import reject_second_process
+from dsdbd.cluster.membership.renaming.copies import confirm_move, reject_replaced_original, report_step
 from dsdbd.cluster.membership.renaming.member import Renaming
 from dsdbd.cluster.membership.voters import Voters
 from dsdbd.cluster.own_vote import OwnVote
@@ -193,7 +194,7 @@ async def serve(read_config: Callable[[], Config], config: Config, marks: DiskMa
     """
     if not IS_COMPILED:
         log.warning("compiled reader of line protocol is missing, writes take many times the processor time")
-    node = await create_local_node(config)
+    node = await create_local_node(config, marks)
     provisioning = Provisioning(node, os.environ)
     node.health.register_warnings("compiled", cache(compiled_module_warnings))
     subscriptions = Subscriptions(node) if config.subscriber.enabled else None
@@ -252,7 +253,9 @@ async def _open_directories(services: Services) -> None:
         await asyncio.to_thread(marks.load, node.identity)
         memory = await query_peer_memory(node, marks)
         await reject_second_process(node, memory.addresses)
-        await asyncio.to_thread(marks.open, node.identity, memory.number)
+        if memory.addresses and node.addresses.tcp not in memory.addresses:
+            await reject_replaced_original(node, marks)
+        await asyncio.to_thread(marks.open, node.identity, 0 if node.awaited_peers else memory.number)
         await services.own_vote.yield_to_recovery(memory.recovered_ns)
     await asyncio.to_thread(ensure_temp_dir, node.config.meta.dir / ".temp")
     if Kind.HH not in marks.problems:
@@ -284,6 +287,7 @@ async def _run_member(
         log.info(
             "-join is ignored: this node belongs to a cluster", cluster_id=node.cluster_id, join=",".join(node.join)
         )
+    await confirm_move(node, marks)
     async with asyncio.TaskGroup() as group:
         # Run these concurrently: WAL recovery can be slow, and a failure to open the store must not wait for an
         # election.
@@ -311,7 +315,7 @@ async def _run_member(
             provisioning.create_missing_admin(),
             watch_authentication(node),
             use_new_formats(node),
-            Renaming(node, services.own_vote, bootstrap).run(),
+            Renaming(node, marks, services.own_vote, bootstrap).run(),
             follow_setting(node, services.membership),
             monitor_disks(services),
             catch_up(node, marks),
@@ -381,6 +385,7 @@ async def _stop(
         task.cancel()
     await asyncio.gather(*tasks, return_exceptions=True)
     await services.writer.finish()
+    await report_step(node, services.marks)
     if subscriptions is not None:
         await subscriptions.stop()
     if services.handoff.is_open:

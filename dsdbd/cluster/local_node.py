@@ -63,6 +63,8 @@ class LocalNode(msgspec.Struct, dict=True):
     warnings: tuple[str, ...] = ()
     creates_admin: bool = False
     """Whether this node may still have to create the first administrator from its variables."""
+    awaited_peers: tuple[str, ...] = ()
+    """The peers of which one must confirm this node's changed address before the node acts as a member."""
     refused_peers: RefusedPeers = msgspec.field(default_factory=lambda: RefusedPeers(time.monotonic))
     statistics: Statistics = msgspec.field(default_factory=Statistics)
     health: HealthRegistry = msgspec.field(default_factory=HealthRegistry)
@@ -91,7 +93,7 @@ class LocalNode(msgspec.Struct, dict=True):
     @property
     def is_member(self) -> bool:
         """Whether the node has finished bootstrapping or joining a cluster."""
-        return self.identity is not None and self.identity.phase is Phase.MEMBER
+        return self.identity is not None and self.identity.phase is Phase.MEMBER and not self.awaited_peers
 
     @property
     def may_found(self) -> bool:

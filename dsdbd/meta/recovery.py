@@ -168,7 +168,8 @@ def notices(state: MetaState, now_ns: int) -> list[str]:
             "dropped users and databases, revoked privileges and old passwords may have reappeared"
         )
         for one in state.recoveries
-        if now_ns - one.at_ns < _NOTICE_DURATION_NS
+        # ``dsdbd detach`` records a recovery in which no voter was lost.
+        if one.given_up and now_ns - one.at_ns < _NOTICE_DURATION_NS
     ]
 
 

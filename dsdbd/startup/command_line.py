@@ -27,6 +27,7 @@ commands:
   run         start this node (the default command)
   config      print the effective configuration as a TOML file
   recover     let this stopped node continue alone after most meta nodes are permanently lost
+  detach      turn a stopped copy of a node into an independent cluster, for example for staging
   backup      back up a running cluster to a directory; see dsdbd backup -h
   restore     restore a backup into a running cluster; see dsdbd restore -h
   report      collect diagnostics into an archive for a bug report; see dsdbd report -h
@@ -34,7 +35,7 @@ commands:
   version     print the version
   help        print this help
 
-flags for run, config and recover:
+flags for run, config, recover and detach:
   -config FILE     read the settings from FILE; for root, the default is the service's /etc/dsdb/dsdb.conf
   -join ADDRESSES  join the cluster through these members: a comma-separated list of host:8091
   -invitation TOKEN
@@ -47,8 +48,8 @@ flags for run:
   -accept-lost-data NUMBER
                    start without the points that were on a lost disk; the startup error shows the NUMBER
 
-flags for recover:
-  -yes             recover without confirmation; by default, print the plan and prompt if run in a terminal
+flags for recover and detach:
+  -yes             proceed without confirmation; by default, print the plan and prompt if run in a terminal
 
 flags for config:
   -packaged        print the configuration that the packages install, with directories under /var/lib/dsdb
@@ -67,6 +68,7 @@ class Command(StrEnum):
     RUN = "run"
     CONFIG = "config"
     RECOVER = "recover"
+    DETACH = "detach"
     VERSION = "version"
     HELP = "help"
 
@@ -75,10 +77,15 @@ _TEXT_FLAGS: Mapping[Command, tuple[str, ...]] = {
     Command.RUN: ("config", "join", "invitation", "hostname", "cluster", "pidfile", "accept-lost-data"),
     Command.CONFIG: ("config", "join", "invitation", "hostname", "cluster"),
     Command.RECOVER: ("config", "join", "invitation", "hostname", "cluster"),
+    Command.DETACH: ("config", "join", "invitation", "hostname", "cluster"),
     Command.VERSION: (),
     Command.HELP: (),
 }
-_SWITCHES: Mapping[Command, tuple[str, ...]] = {Command.CONFIG: ("packaged",), Command.RECOVER: ("yes",)}
+_SWITCHES: Mapping[Command, tuple[str, ...]] = {
+    Command.CONFIG: ("packaged",),
+    Command.RECOVER: ("yes",),
+    Command.DETACH: ("yes",),
+}
 
 
 class Invocation(msgspec.Struct, frozen=True):
@@ -153,9 +160,9 @@ def with_discovered_config(invocation: Invocation, environ: MutableMapping[str, 
 
     The service's environment variables are added to ``environ``. Raises ConfigError.
     """
-    if invocation.command not in (Command.RUN, Command.CONFIG, Command.RECOVER) or invocation.packaged:
+    if invocation.command in (Command.VERSION, Command.HELP) or invocation.packaged:
         return invocation
-    sources = discover(invocation.config_path, environ, for_start=invocation.command is not Command.RECOVER)
+    sources = discover(invocation.config_path, environ, for_start=invocation.command in (Command.RUN, Command.CONFIG))
     is_discovered = sources.path is not None and config_path(invocation.config_path, environ) is None
     environ.update(sources.variables)
     flags = invocation.flags.completed(sources.flags)

@@ -12,6 +12,7 @@ import structlog
 from dsdbd.cluster.join_progress import JoinProgress
 from dsdbd.cluster.local_node import LocalNode
 from dsdbd.cluster.membership.advertised_addresses import advertise, misleading_names
+from dsdbd.cluster.membership.renaming.copies import reject_outdated_copy
 from dsdbd.cluster.membership.renaming.start import read_alone, take_address
 from dsdbd.cluster.rpc.client import PeerClient
 from dsdbd.cluster.rpc.secret import link_security, resolve_secret
@@ -21,6 +22,7 @@ from dsdbd.errors import ConfigError, IdentityError
 from dsdbd.meta.identity import Phase, load_identity
 from dsdbd.meta.metadata import Metadata
 from dsdbd.startup.invitation import accept_invitation
+from dsdbd.startup.origin import load_origin
 from dsdbd.startup.single_node_cluster import adopt_cluster_file
 from dsdbd.system import directories
 from dsdbd.system.clock import SystemClock
@@ -28,13 +30,14 @@ from dsdbd.system.durable_files import make_dirs
 from dsdbd.system.free_space import Disks
 
 if TYPE_CHECKING:
+    from dsdbd.cluster.disks.marks import DiskMarks
     from dsdbd.config import Config
     from dsdbd.meta.identity import Identity
 
 log = structlog.get_logger("daemon")
 
 
-async def create_local_node(config: Config) -> LocalNode:
+async def create_local_node(config: Config, marks: DiskMarks) -> LocalNode:
     """Create the ``LocalNode`` with its directories, identity, addresses and cluster secret."""
     meta_dir = config.meta.dir
     directories.reject_unmounted([meta_dir])
@@ -45,7 +48,8 @@ async def create_local_node(config: Config) -> LocalNode:
     # A slow name lookup in the main thread would delay signal handlers.
     addresses, notes = await asyncio.to_thread(advertise, config, socket.gethostname())
     identity, file = load_identity(meta_dir), config.cluster_file
-    identity = identity if file is None else adopt_cluster_file(identity, file, config)
+    join, is_detached = _join_list(config, identity)
+    identity = identity if file is None or is_detached else adopt_cluster_file(identity, file, config)
     warnings = misleading_names(config)
     for warning in (*notes, *warnings, *readable_secret_warnings(config)):
         log.warning(warning)
@@ -58,11 +62,9 @@ async def create_local_node(config: Config) -> LocalNode:
             "server not set to join existing cluster must run also as a meta node: set [meta] enabled = true, or "
             "list members with -join"
         )
-    identity = await accept_invitation(config, identity)
+    identity = identity if is_detached and join != tuple(config.join) else await accept_invitation(config, identity)
     secret = resolve_secret(config, lambda: not config.join if identity is None else read_alone(identity, meta_dir))
     security = link_security(config, secret)
-    if identity is not None:
-        identity = await take_address(identity, addresses.tcp, meta_dir, security, config.join)
     node_uuid = identity.uuid if identity is not None else uuid.uuid4().hex
     clock = SystemClock()
     holder: list[LocalNode] = []
@@ -76,7 +78,7 @@ async def create_local_node(config: Config) -> LocalNode:
         clock=clock,
         uuid=node_uuid,
         addresses=addresses,
-        join=tuple(config.join),
+        join=join,
         peers=peers,
         metadata=Metadata(clock),
         progress=JoinProgress(),
@@ -87,7 +89,37 @@ async def create_local_node(config: Config) -> LocalNode:
     )
     holder.append(node)
     register_checks(node)
+    await _take_address(node, marks)
     return node
+
+
+async def _take_address(node: LocalNode, marks: DiskMarks) -> None:
+    """Load the state of a member's directories, and handle a changed address. Raises IdentityError."""
+    if node.identity is None:
+        return
+    await asyncio.to_thread(marks.load, node.identity)
+    if node.identity.tcp_addr != node.addresses.tcp:
+        await reject_outdated_copy(node, marks)
+    node.identity = await take_address(
+        node.identity,
+        node.addresses.tcp,
+        node.config.meta.dir,
+        node.peers.security,
+        node.join,
+        marks.announced_generation,
+    )
+
+
+def _join_list(config: Config, identity: Identity | None) -> tuple[tuple[str, ...], bool]:
+    """Return the join list, and whether the node is a detached copy, whose settings may name the original cluster."""
+    origin = load_origin(config.meta.dir)
+    if identity is None or origin is None:
+        return tuple(config.join), False
+    if origin.cluster_id == identity.cluster_id:
+        raise IdentityError('detaching this copy was interrupted: run "dsdbd detach" again, then start the node')
+    if read_alone(identity, config.meta.dir):
+        return (), True
+    return tuple(one for one in config.join if one not in origin.addresses), True
 
 
 def _check_data_role(identity: Identity, config: Config) -> None:

@@ -55,12 +55,12 @@ def run(invocation: Invocation, environ: Mapping[str, str]) -> int:
     # Drop privileges only now, because the service account may be unable to load what the steps above need.
     become_owner(meta_dir / FILE_NAME)
     with locked(meta_dir / "raft"):
-        survey = asyncio.run(_survey_cluster(config, identity))
+        survey = asyncio.run(survey_cluster(config, identity))
         reason = refusal(survey)
         if reason:
             raise IdentityError(reason)
         write_output(consequences(survey, _written_ns(meta_dir)))
-        if not invocation.yes and not _is_confirmed():
+        if not invocation.yes and not is_confirmed("Continue with this node as the only voter?"):
             write_output("Nothing was changed. Pass -yes to run the recovery.\n")
             return 1
         _recover(meta_dir, identity, survey)
@@ -97,7 +97,7 @@ async def _is_running(config: Config, identity: Identity) -> bool:
         await peers.close()
 
 
-async def _survey_cluster(config: Config, identity: Identity) -> Survey:
+async def survey_cluster(config: Config, identity: Identity) -> Survey:
     """Read the local metadata, and request the state of every other member."""
     try:
         stored = read_metadata(config.meta.dir)
@@ -135,9 +135,10 @@ def _written_ns(meta_dir: Path) -> int:
     return max((file.stat().st_mtime_ns for file in files if file.exists()), default=0)
 
 
-def _is_confirmed() -> bool:
+def is_confirmed(question: str) -> bool:
+    """Ask a question in a terminal, and return True if the operator agrees."""
     if not sys.stdin.isatty():
         return False
-    sys.stdout.write("Continue with this node as the only voter? Type yes: ")
+    sys.stdout.write(f"{question} Type yes: ")
     sys.stdout.flush()
     return sys.stdin.readline().strip().lower() in ("y", "yes")

@@ -11,6 +11,7 @@ import structlog
 
 from dsdbd.cluster.disks.identity import Kind
 from dsdbd.cluster.disks.lost import drop_replicas, hold_older_copy
+from dsdbd.cluster.membership.renaming.copies import report_steps
 from dsdbd.errors import ConfigError, DSDBError, StorageFailed
 from dsdbd.meta.identity import NEW_SEGMENTS_FORMAT
 from dsdbd.storage import Store, StoreSettings
@@ -109,6 +110,7 @@ async def monitor_disks(services: Services) -> None:
     """
     node, marks, storage = services.node, services.marks, services.storage
     async with asyncio.TaskGroup() as group:
+        group.create_task(report_steps(node, marks, lambda: services.versions.last))
         delivering, counted, counted_s = False, (0, 0), time.monotonic()
         while True:
             if not delivering and Kind.HH not in marks.problems:

@@ -80,11 +80,11 @@ _dsdb_describe() {
         values=([-config]='<path>' [-join]='' [-hostname]='' [-format]='text json')
         ;;
     'dsdbd')
-        operands='run config recover version help backup restore report doctor'
+        operands='run config recover detach version help backup restore report doctor'
         switches='-help'
         values=([-config]='<path>' [-join]='' [-invitation]='' [-hostname]='' [-cluster]='<path>' [-pidfile]='<path>' [-accept-lost-data]='')
         ;;
-    'dsdbd recover')
+    'dsdbd recover' | 'dsdbd detach')
         operands=''
         switches='-yes -help'
         values=([-config]='<path>' [-join]='' [-invitation]='' [-hostname]='' [-cluster]='<path>')

@@ -30,6 +30,7 @@ RECORD_FILE = "disks.json"
 Version 0.1.0 ignores both this file and the marker files.
 """
 FLAG = "-accept-lost-data"
+DETACH_ADVICE = 'To use a copy as an independent cluster, run "dsdbd detach" on the copy, never on the original'
 
 
 class Kind(StrEnum):
@@ -82,6 +83,15 @@ class Record(msgspec.Struct, frozen=True):
     others: dict[str, RememberedPeer] = {}
     old_metadata: bool = False
     published: int = 0
+    step: int = 0
+    """A finer counter than ``published``, which is compared only when the node's address changes.
+
+    Snapshots of all nodes that were taken seconds apart can therefore still be restored at their addresses.
+    """
+    generations: dict[str, tuple[int, int]] = {}
+    """The number and the step that each peer has last reported, by UUID."""
+    superseded: int = 0
+    """The number for ``-accept-lost-data`` if the directories were rejected as a copy at another address, or 0."""
 
     @property
     def number(self) -> int:

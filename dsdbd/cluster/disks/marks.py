@@ -44,7 +44,7 @@ from dsdbd.system.directories import is_locked, lock_until_exit, refusal
 from dsdbd.text.import_command import import_command
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Collection, Mapping
     from pathlib import Path
 
     from dsdbd.config import Config
@@ -80,6 +80,9 @@ class DiskMarks:
         self.problems: dict[str, str] = {}
         self.unwritable: dict[str, str] = {}
         self.others: dict[str, RememberedPeer] = {}
+        self.generations: dict[str, tuple[int, int]] = {}
+        self.is_accepted_copy = False
+        self._abstains = False
         self.is_confirmed = False
         self.is_refuted = False
         self._seen_marks: set[Kind] = set()
@@ -167,6 +170,7 @@ class DiskMarks:
         self._record = self._load(identity)
         if self._record is not None:
             self.others.update(self._record.others)
+            self.generations.update(self._record.generations)
 
     def open(self, identity: Identity, remembered: int = 0) -> None:
         """Check the storage directories, and list the unusable ones in ``problems``.
@@ -182,7 +186,7 @@ class DiskMarks:
         record = self._record
         had_points = record is None and self._owns_shards(identity)
         record = record or Record(identity.cluster_id, identity.uuid)
-        record = msgspec.structs.replace(record, published=record.public_number)
+        record = msgspec.structs.replace(record, published=record.public_number, superseded=0)
         self.is_confirmed |= remembered > 0
         if remembered > record.published:
             # The metadata directory is itself an old copy, so treat every directory as older than the generation that
@@ -210,7 +214,7 @@ class DiskMarks:
             if situation is Situation.OWN and seen[kind].mark is not None:
                 self._seen_marks.add(kind)
         old_metadata = record.old_metadata or Situation.NEWER in situations.values()
-        old_metadata = old_metadata and not self._accepted.intersection(numbers.values())
+        old_metadata = old_metadata and (self._abstains or not self._accepted.intersection(numbers.values()))
         self._record_problems({kind: situations[kind] for kind in refused}, seen, numbers, identity.uuid)
         self._record = msgspec.structs.replace(
             record, numbers=numbers, refill=refill, older=older, old_metadata=old_metadata
@@ -295,7 +299,9 @@ class DiskMarks:
     def _with_news(self, record: Record) -> Record:
         is_current = self.is_confirmed and not self.is_refuted
         published = max(record.number, record.published) if is_current else record.public_number
-        return msgspec.structs.replace(record, others=dict(self.others), published=published)
+        return msgspec.structs.replace(
+            record, others=dict(self.others), generations=dict(self.generations), published=published
+        )
 
     def gone(self) -> str:
         """Return an error message if a directory has disappeared while the node is running, otherwise ""."""
@@ -323,6 +329,73 @@ class DiskMarks:
     def caught_up(self) -> None:
         """Record that the local metadata has caught up with the cluster. Raises OSError."""
         self._end(old_metadata=False)
+
+    @property
+    def generation(self) -> tuple[int, int]:
+        """The public number and the step, which are compared when the node's address changes. Does not block."""
+        record = self._record
+        return (0, 0) if record is None else (record.public_number, record.step)
+
+    @property
+    def announced_generation(self) -> tuple[int, int] | None:
+        """The generation that peers check in an address change, or None if the operator has accepted an old copy."""
+        return None if self.is_accepted_copy else self.generation
+
+    def step(self) -> bool:
+        """Advance the generation durably. Return False if that fails, or if no peer has confirmed the directories."""
+        with self._lock:
+            if self._record is None or not self._taken or not self.is_confirmed or self.is_refuted or self._gone():
+                return False
+            record = self._with_news(msgspec.structs.replace(self._record, step=self._record.step + 1))
+            try:
+                self._save(record)
+            except OSError:
+                return False
+            self._record = record
+            return True
+
+    def is_in_use(self) -> bool:
+        """Return True if a running node has locked the directories."""
+        return any(map(is_locked, (self._meta_dir / "raft" / "raft.lock", *self._paths.values())))
+
+    @property
+    def is_superseded(self) -> bool:
+        """Whether an earlier startup at another address found that these directories are a copy."""
+        return self._record is not None and self._record.superseded > 0
+
+    def mark_superseded(self, remembered: int) -> int:
+        """Remember that these directories are a copy, and return the number with which an operator can accept them."""
+        with self._lock:
+            if self._record is None:
+                return remembered
+            number = max(remembered, self._record.number + 1, self._record.superseded)
+            self._record = msgspec.structs.replace(self._record, superseded=number)
+            # A second process may have been started on the original's own directories.
+            if self._taken or not self.is_in_use():
+                with contextlib.suppress(OSError):
+                    self._save(self._record)
+            return number
+
+    def accept_copy(self, number: int, *, abstains: bool) -> bool:
+        """Return True if the operator has accepted the copy. With ``abstains``, it votes only after catching up."""
+        self.is_accepted_copy, self._abstains = number in self._accepted, abstains
+        return self.is_accepted_copy
+
+    def require_directories_of(self, uuids: Collection[str]) -> None:
+        """Raise IdentityError unless the data and WAL directories exist, and no directory is another node's."""
+        for kind, path in self._paths.items():
+            mark = _read_mark(path)
+            if kind is not Kind.HH if mark is None else mark.uuid not in uuids:
+                raise IdentityError(f"{SETTINGS[kind]} {path} is not this node's directory: mount its copy there")
+
+    def reassign(self, former: Identity, identity: Identity) -> None:
+        """Give the directories to a new identity, and forget the peers; idempotent. Raises OSError."""
+        for path in self._paths.values():
+            if (mark := _read_mark(path)) is not None:
+                renewed = Mark(identity.cluster_id, identity.uuid, mark.directory, mark.number)
+                durable_files.write_atomic(path / MARK_FILE, msgspec.json.encode(renewed))
+        if (record := self._load(former)) is not None:
+            self._save(Record(identity.cluster_id, identity.uuid, record.numbers, record.refill, record.older))
 
     def _end(self, **flags: bool) -> None:
         with self._lock:

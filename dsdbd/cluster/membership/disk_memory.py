@@ -63,11 +63,13 @@ async def catch_up(node: LocalNode, marks: DiskMarks) -> None:
             await asyncio.sleep(_RETRY_DELAY_S)
 
 
-async def probe(node: LocalNode, address: str) -> ProbeResponse | None:
+async def probe(node: LocalNode, address: str, *, raises: tuple[type[DSDBError], ...] = ()) -> ProbeResponse | None:
     """Probe the node at ``address`` once, and return None if it does not respond as a member of this cluster."""
     try:
         async with asyncio.timeout(_ASK_TIMEOUT_S):
             raw = await node.peers.call(address, "GET", "/cluster/pulse", timeout_s=_ASK_TIMEOUT_S)
         return decode_json(raw, ProbeResponse)
+    except raises:
+        raise
     except (DSDBError, msgspec.MsgspecError, TimeoutError):
         return None

@@ -91,6 +91,8 @@ class AddressChange(msgspec.Struct, frozen=True):
     uuid: str
     former: tuple[str, ...]
     address: str
+    generation: tuple[int, int] | None = None
+    """The generation of the member's directories. If ``former`` is empty, the message only reports this value."""
 
 
 class AddressChangeResponse(msgspec.Struct, frozen=True):
@@ -257,6 +259,8 @@ class ProbeResponse(msgspec.Struct, frozen=True):
     feature_level: int = 0
     disk_number: int = 0
     remembered: int = 0
+    remembered_generation: tuple[int, int] = (0, 0)
+    """The generation that the probing node has last reported with ``AddressChange``."""
     left_out: bool = False
     owes: bool | None = None
     cluster_file: str = ""

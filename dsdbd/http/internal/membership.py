@@ -64,6 +64,7 @@ class MembershipHandlers:
             feature_level=FEATURE_LEVEL,
             disk_number=services.marks.number,
             remembered=0 if prober_disk is None else prober_disk.number,
+            remembered_generation=services.marks.generations.get(sender, (0, 0)),
             left_out=services.detector.counts_as_down(sender),
             owes=services.detector.is_bypassed_older_node(sender) or services.writer.owes(sender),
             recovered_ns=node.metadata.state.recovered_ns,
@@ -90,7 +91,9 @@ class MembershipHandlers:
 
     async def moved(self, _: web.Request, body: bytes) -> web.StreamResponse:
         """Record the new address that a cluster member has announced."""
-        return web.Response(body=encode(await announcement.note(self._node, body)), content_type=JSON)
+        return web.Response(
+            body=encode(await announcement.note(self._node, self._services.marks, body)), content_type=JSON
+        )
 
     async def vote(self, _: web.Request, body: bytes) -> web.StreamResponse:
         """Accept an offer to become a Raft voter, and start following the Raft group as a learner in preparation."""

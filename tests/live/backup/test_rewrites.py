@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import itertools
 import re
+from concurrent.futures import ThreadPoolExecutor
 
 import msgspec
 import pytest
@@ -253,3 +254,13 @@ def test_read_consistency_is_restored(node, source):
     source.back_up()
     must_run("restore", *source.scope, "-newdb", "consistent", source.path)
     assert node.rows("SHOW RETENTION POLICIES ON consistent")[0][-1] == "quorum"
+
+
+def test_backup_waits_for_a_running_schema_change(node, source):
+    source.write(1, range(60))
+    with ThreadPoolExecutor() as pool:
+        rename = pool.submit(source.execute, RENAMES[0])
+        wait_until(lambda: rename.done() or node.get("/cluster/backup").json["running_changes"], "it runs", pause_s=0)
+        source.back_up()
+        rename.result()
+    assert source.restored() == source.points()

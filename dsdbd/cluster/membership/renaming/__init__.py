@@ -16,6 +16,8 @@ step 1 or, in the phase ``joining``, continues to join.
 Peers tell a starting node which address they have for it. If a process with the same identity runs at that address,
 such as a copy that was started first, the starting node exits.
 
+Before step 1, ``copies`` makes sure that the directories are not an outdated copy of the member.
+
 A sole voter changes its Raft address offline before it starts. Until that is done, ``node.json`` lists every address
 that the voter may have.
 """

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
+from dsdbd.cluster.disks.identity import DETACH_ADVICE
 from dsdbd.cluster.membership.bootstrap import hello
 from dsdbd.cluster.membership.messages import AddressChange, AddressChangeResponse, encode
 from dsdbd.decoding import decode_json
@@ -18,6 +19,7 @@ from dsdbd.errors import DSDBError, IdentityError, MembershipRejected
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable
 
+    from dsdbd.cluster.disks.marks import DiskMarks
     from dsdbd.cluster.local_node import LocalNode
     from dsdbd.cluster.rpc.client import PeerClient
     from dsdbd.meta.state import MetaState
@@ -49,11 +51,12 @@ async def announce(
     return {address: answer for address, answer in zip(told, answers, strict=True) if answer is not None}
 
 
-async def note(node: LocalNode, body: bytes) -> AddressChangeResponse:
+async def note(node: LocalNode, marks: DiskMarks, body: bytes) -> AddressChangeResponse:
     """Handle an announced address change by redirecting requests. Raises MembershipRejected."""
     change = decode_json(body, AddressChange)
     state = node.metadata.state
     reject_taken_address(state, change)
+    _check_generation(node, marks, change)
     for former in change.former:
         if former == node.addresses.tcp or holder(state, former, change.uuid):
             continue
@@ -62,6 +65,20 @@ async def note(node: LocalNode, body: bytes) -> AddressChangeResponse:
         node.peers.follow(former, change.address)
     known = addresses_by_uuid(state).get(change.uuid) == {change.address}
     return AddressChangeResponse(known, state.index)
+
+
+def _check_generation(node: LocalNode, marks: DiskMarks, change: AddressChange) -> None:
+    """Record a member's generation, or raise MembershipRejected for an older generation at another address."""
+    known = marks.others.get(change.uuid)
+    if known is None or change.generation is None:
+        return
+    if node.peers.current(known.address) == change.address:
+        if not change.former:
+            marks.generations[change.uuid] = change.generation
+    elif change.generation < max((known.number, 0), marks.generations.get(change.uuid, (0, 0))):
+        raise MembershipRejected(
+            f"the directories of {change.address} are an outdated copy of node {known.address}. {DETACH_ADVICE}"
+        )
 
 
 def addresses_by_uuid(state: MetaState) -> dict[str, set[str]]:
@@ -105,7 +122,8 @@ async def reject_duplicate(peers: PeerClient, change: AddressChange, former: str
         raise MembershipRejected(
             f"node {former} (uuid {change.uuid}) is running, and a second node with the same identity is "
             f"configured as {change.address}: if the second node uses a copy of the first node's directories, "
-            "give it separate directories; to move the first node to the new address, stop it first"
+            "give it separate directories; to move the first node to the new address, stop it first. "
+            f"{DETACH_ADVICE}"
         )
 
 

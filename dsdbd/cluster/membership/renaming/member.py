@@ -6,6 +6,7 @@ import asyncio
 from typing import TYPE_CHECKING
 
 import structlog
+from msgspec.structs import replace
 
 from dsdbd.cluster.membership.messages import PROTOCOL, AddressChange, JoinRequest, PrepareResponse, encode
 from dsdbd.cluster.membership.renaming import announcement
@@ -17,6 +18,7 @@ from dsdbd.meta.raft import NotCommitted
 from dsdbd.version import VERSION
 
 if TYPE_CHECKING:
+    from dsdbd.cluster.disks.marks import DiskMarks
     from dsdbd.cluster.local_node import LocalNode
     from dsdbd.cluster.membership.bootstrap import Bootstrap
     from dsdbd.cluster.own_vote import OwnVote
@@ -32,8 +34,9 @@ _LONGEST_PAUSE_S = 1.0
 class Renaming:
     """Updates the cluster with the addresses and roles that this node was started with."""
 
-    def __init__(self, node: LocalNode, own_vote: OwnVote, bootstrap: Bootstrap) -> None:
+    def __init__(self, node: LocalNode, marks: DiskMarks, own_vote: OwnVote, bootstrap: Bootstrap) -> None:
         self._node = node
+        self._marks = marks
         self._own_vote = own_vote
         self._bootstrap = bootstrap
         self._reason = "no other member has responded yet"
@@ -61,6 +64,7 @@ class Renaming:
                 node.peers.follow(self._vote, change.address)
                 knowing.clear()
             others = {*addresses_of_others(node.metadata.state, node.uuid), *node.join} - {change.address}
+            change = replace(change, generation=self._marks.announced_generation)
             try:
                 answers = await announcement.announce(node.peers, change, others - knowing)
             except MembershipRejected as error:

@@ -43,7 +43,7 @@ def is_alone(identity: Identity, stored: StoredMetadata) -> bool:
 
 def read_alone(identity: Identity, meta_dir: Path) -> bool:
     """Return True if a stopped node's metadata shows a single-node cluster. Raises StorageCorrupt."""
-    return identity.phase is not Phase.JOINING and is_alone(identity, _read(meta_dir))
+    return identity.phase is not Phase.JOINING and is_alone(identity, read_stopped(meta_dir))
 
 
 async def take_address(
@@ -52,6 +52,7 @@ async def take_address(
     meta_dir: Path,
     security: LinkSecurity,
     join: Sequence[str] = (),
+    generation: tuple[int, int] | None = None,
 ) -> Identity:
     """Handle a changed node address at startup, and return the node identity to use at ``tcp_addr``.
 
@@ -60,7 +61,7 @@ async def take_address(
     """
     if identity.tcp_addr == tcp_addr and not is_being_renamed(identity):
         return identity
-    stored = await asyncio.to_thread(_read, meta_dir)
+    stored = await asyncio.to_thread(read_stopped, meta_dir)
     if identity.meta_id is None and identity.data_id is None and identity.phase is Phase.JOINING:
         raise IdentityError(
             f"this node started to join its cluster as {identity.tcp_addr} but is now configured as {tcp_addr}: "
@@ -75,7 +76,7 @@ async def take_address(
         )
     peers = PeerClient(security, lambda: (identity.cluster_id, identity.uuid), write_connections=1)
     peers.security.follow(stored.state.feature_level)
-    await _introduce(identity, tcp_addr, stored.state, peers, join)
+    await _introduce(identity, tcp_addr, stored.state, peers, join, generation)
     if votes_alone(identity, stored):
         with locked(meta_dir / "raft"):
             return await asyncio.to_thread(_rename, identity, tcp_addr, meta_dir)
@@ -83,7 +84,8 @@ async def take_address(
     return msgspec.structs.replace(identity, phase=Phase.MEMBER)
 
 
-def _read(meta_dir: Path) -> StoredMetadata:
+def read_stopped(meta_dir: Path) -> StoredMetadata:
+    """Read the metadata of a stopped node. Raises StorageCorrupt or StorageFailed."""
     try:
         return read_metadata(meta_dir)
     except (CorruptData, OSError) as error:
@@ -102,10 +104,15 @@ def _rename(identity: Identity, tcp_addr: str, meta_dir: Path) -> Identity:
 
 
 async def _introduce(
-    identity: Identity, tcp_addr: str, state: MetaState, peers: PeerClient, join: Sequence[str]
+    identity: Identity,
+    tcp_addr: str,
+    state: MetaState,
+    peers: PeerClient,
+    join: Sequence[str],
+    generation: tuple[int, int] | None,
 ) -> None:
     """Announce this node's new address to its peers. Raises IdentityError if they reject it."""
-    change = AddressChange(identity.uuid, (identity.tcp_addr,), tcp_addr)
+    change = AddressChange(identity.uuid, (identity.tcp_addr,), tcp_addr, generation)
     others = addresses_of_others(state, identity.uuid)
     try:
         await announcement.reject_duplicate(peers, change, identity.tcp_addr)

@@ -1,0 +1,128 @@
+"""Distinguishes a member that has moved from an outdated copy of its directories at another address.
+
+A running member advances its generation on disk, and only then reports it to peers. The directories of a member that
+has moved therefore have the newest generation that any peer remembers, even after a crash, unlike an earlier copy.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from typing import TYPE_CHECKING
+
+from dsdbd.cluster.disks.identity import DETACH_ADVICE, FLAG
+from dsdbd.cluster.membership.disk_memory import probe
+from dsdbd.cluster.membership.messages import AddressChange
+from dsdbd.cluster.membership.renaming.announcement import addresses_of_others, announce, reject_duplicate
+from dsdbd.cluster.membership.renaming.start import read_stopped, votes_alone
+from dsdbd.errors import IdentityError, MembershipRejected, NodeRemoved, RemovedError
+from dsdbd.system.clock import until_next_period_s
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterable
+
+    from dsdbd.cluster.disks.marks import DiskMarks
+    from dsdbd.cluster.local_node import LocalNode
+    from dsdbd.cluster.membership.messages import ProbeResponse
+
+_PERIOD_S = 1.0
+_RETRY_DELAY_S = 0.3
+_WITNESSES = 4
+"""The number of peers to which a node reports each step, so that the cost does not grow with the cluster."""
+
+
+async def reject_outdated_copy(node: LocalNode, marks: DiskMarks) -> None:
+    """Raise IdentityError if a node with a changed address is an outdated copy. Peers are only probed.
+
+    If no peer responds, the node must wait in ``confirm_move``, unless it is the only voter.
+    """
+    identity = node.identity
+    assert identity is not None
+    stored = await asyncio.to_thread(read_stopped, node.config.meta.dir)
+    node.peers.security.follow(stored.state.feature_level)
+    others = addresses_of_others(stored.state, node.uuid)
+    asked = {*others, *marks.addresses, *node.join} - {node.addresses.tcp} if others else set()
+    await _reject_running_original(node, marks)
+    answers = await _probe_peers(node, asked)
+    await _judge(node, marks, answers, abstains=len(stored.voters) > 2)
+    if not answers and not votes_alone(identity, stored) and not marks.is_accepted_copy:
+        node.awaited_peers = tuple(sorted(asked))
+
+
+async def confirm_move(node: LocalNode, marks: DiskMarks) -> None:
+    """Wait until a peer has confirmed that this node is not an outdated copy. Raises IdentityError."""
+    assert node.identity is not None
+    while node.awaited_peers:
+        node.progress.say(
+            f"this node's address was {node.identity.tcp_addr}, and another member must confirm that its directories "
+            f"are current: start one, and list new addresses with -join. {DETACH_ADVICE}"
+        )
+        await _reject_running_original(node, marks)
+        answers = await _probe_peers(node, node.awaited_peers)
+        await _judge(node, marks, answers)
+        if answers:
+            node.awaited_peers = ()
+        else:
+            await asyncio.sleep(_RETRY_DELAY_S)
+
+
+async def reject_replaced_original(node: LocalNode, marks: DiskMarks) -> None:
+    """Raise IdentityError if the member has continued at another address, and left these directories behind."""
+    await _judge(node, marks, await _probe_peers(node, marks.addresses))
+
+
+async def _probe_peers(node: LocalNode, addresses: Iterable[str]) -> list[ProbeResponse]:
+    try:
+        answers = await asyncio.gather(*(probe(node, one, raises=(NodeRemoved,)) for one in addresses))
+    except NodeRemoved as error:
+        raise RemovedError(error.message) from error
+    return [one for one in answers if one is not None and one.uuid != node.uuid]
+
+
+async def _reject_running_original(node: LocalNode, marks: DiskMarks) -> None:
+    assert node.identity is not None
+    former = node.identity.tcp_addr
+    try:
+        await reject_duplicate(node.peers, AddressChange(node.uuid, (former,), node.addresses.tcp), former)
+    except MembershipRejected as error:
+        await asyncio.to_thread(marks.mark_superseded, 0)
+        raise IdentityError(error.message) from error
+
+
+async def _judge(node: LocalNode, marks: DiskMarks, answers: list[ProbeResponse], *, abstains: bool = False) -> None:
+    """Raise IdentityError if the original is known to have continued, unless the operator has accepted its loss."""
+    newest = max((max((one.remembered, 0), one.remembered_generation) for one in answers), default=(0, 0))
+    if marks.is_accepted_copy or (newest <= marks.generation and not marks.is_superseded):
+        return
+    number = await asyncio.to_thread(marks.mark_superseded, newest[0])
+    if not node.awaited_peers and marks.accept_copy(number, abstains=abstains):
+        return
+    assert node.identity is not None
+    original = next((one.known_at for one in answers if one.known_at), node.identity.tcp_addr)
+    raise IdentityError(
+        f"these directories are an outdated copy of node {original}, which kept running after they were copied, so "
+        f"they cannot join its cluster as {node.addresses.tcp}. To move that node, stop it and use its current "
+        f"directories. {DETACH_ADVICE}. Only if the original is permanently lost, and this copy must replace it in "
+        f"its cluster, start once with {FLAG}={number}"
+    )
+
+
+async def report_steps(node: LocalNode, marks: DiskMarks, last_version: Callable[[], int]) -> None:
+    """Advance the generation in each second in which points or metadata have changed; runs until cancelled."""
+    reported = None
+    while True:
+        stored = (node.metadata.state.index, last_version())
+        if stored != reported and await report_step(node, marks):
+            reported = stored
+        await asyncio.sleep(until_next_period_s(_PERIOD_S))
+
+
+async def report_step(node: LocalNode, marks: DiskMarks) -> bool:
+    """Make all existing copies of this node's directories outdated. Return True if a peer has been told."""
+    live = sorted(one for one in addresses_of_others(node.metadata.state, node.uuid) if not node.peers.is_down(one))
+    if live and node.metadata.state.feature_level >= 4 and await asyncio.to_thread(marks.step):
+        report = AddressChange(node.uuid, (), node.addresses.tcp, marks.generation)
+        with contextlib.suppress(TimeoutError, MembershipRejected):
+            async with asyncio.timeout(_PERIOD_S):
+                return bool(await announce(node.peers, report, live[:_WITNESSES]))
+    return False

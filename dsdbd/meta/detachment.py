@@ -1,0 +1,56 @@
+"""Computes the metadata with which a copy of one data node continues as an independent cluster."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from msgspec.structs import replace
+
+from dsdbd.meta.apply.dropped import with_shards
+from dsdbd.meta.recovery import Survey, recovered, utc
+from dsdbd.meta.state import Shard, lookups
+
+if TYPE_CHECKING:
+    from dsdbd.meta.state import Database, DataNode, MetaNode, MetaState
+
+
+def missing_shards(state: MetaState, data_id: int) -> dict[int, str]:
+    """Return a description of each live shard that a data node does not own, by shard ID."""
+    return {
+        one.shard.id: (
+            f"shard {one.shard.id} of {one.database.name}.{one.policy.name}, {utc(one.group.start_ns)} to "
+            f"{utc(one.group.end_ns)} (data nodes: {', '.join(map(str, one.shard.owners)) or 'none'})"
+        )
+        for one in lookups.all_shards(state)
+        if data_id not in one.shard.owners
+    }
+
+
+def detached(
+    state: MetaState, last_index: int, cluster_id: str, meta: MetaNode, data: DataNode, now_ns: int
+) -> MetaState:
+    """Return ``state`` as a new cluster of one node, which owns every live shard and has no subscriptions."""
+
+    def alone(database: Database, *, is_live: bool) -> Database:
+        database = with_shards(
+            database, lambda shard, _: Shard(shard.id, (data.id,) if is_live or data.id in shard.owners else ())
+        )
+        policies = {name: replace(one, subscriptions=(), replica_n=1) for name, one in database.policies.items()}
+        return replace(database, policies=policies)
+
+    state = replace(
+        state,
+        cluster_id=cluster_id,
+        meta_nodes=(meta,),
+        data_nodes=(data,),
+        query_nodes=(),
+        tombstones=(),
+        databases={name: alone(one, is_live=True) for name, one in state.databases.items()},
+        dropped=tuple(
+            replace(one, content=alone(one.content, is_live=False)) for one in state.dropped if not one.replaces
+        ),
+        authentication=replace(state.authentication, nodes=()),
+        backup=None,
+    )
+    # As after a lost quorum, the data directory may have shards that are newer than this metadata.
+    return recovered(Survey(data.tcp_addr, state, frozenset(), last_index, {}), now_ns)

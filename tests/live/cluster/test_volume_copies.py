@@ -1,0 +1,184 @@
+"""Copies of a node's directories at another address: their rejection, accepting them, and `dsdbd detach`."""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+import select
+import shutil
+import signal
+import socket
+
+import pytest
+
+from tests.live.backup.programs import must_run, run
+from tests.live.cluster.test_renaming import wait_known
+from tests.live.daemons import free_port, wait_until
+from tests.live.preloaded import start_dsdbd
+
+pytestmark = pytest.mark.slow
+DATA_ONLY = {"meta": ["enabled = false"]}
+
+
+def snapshot(cluster, node):
+    """Copy the directories of a running or stopped node to a new daemon with other ports."""
+    copy, is_running = cluster.add(settings=node.settings), node in cluster.running()
+    if is_running:
+        os.kill(node.process.pid, signal.SIGSTOP)
+    for name in ("meta", "data", "wal", "hh"):
+        shutil.copytree(node.root / name, copy.root / name)
+    if is_running:
+        os.kill(node.process.pid, signal.SIGCONT)
+    return copy
+
+
+def record(node):
+    return json.loads((node.root / "meta/disks.json").read_text())
+
+
+def write_past(witness, *copies):
+    """Write until ``witness`` knows that the originals have continued."""
+
+    def knows():
+        witness.write("m v=2 2", db="d")
+        known = record(witness)["generations"]
+        return all(known.get(one["uuid"], []) > [one["published"], one["step"]] for one in map(record, copies))
+
+    wait_until(knows, "the copies are outdated", pause_s=0.2)
+
+
+def rejection(copy):
+    copy.log_path.unlink(missing_ok=True)
+    assert copy.start(wait=False).wait_exit() == 12, copy.log
+    assert "dsdbd detach" in copy.log
+    assert '"ready"' not in copy.log
+    return copy.log
+
+
+def detach(node, *flags):
+    config, path = node.write_config(), node.root / "detach.log"
+    with path.open("wb") as output:
+        code = start_dsdbd(["detach", "-config", str(config), *flags], os.environ, output).wait(30)
+    return code, path.read_text()
+
+
+def test_outdated_copies_are_rejected_and_current_directories_move(cluster):
+    first, second, third = cluster.grow(3)
+    data = cluster.add(join=[first.meta_address], settings=DATA_ONLY).start()
+    first.rows("CREATE DATABASE d")
+    assert first.write("m v=1 1", db="d", consistency="all").status == 204
+    for node in (third, data):
+        running = snapshot(cluster, node)
+        write_past(first, running)
+        node.kill()
+        assert "outdated copy" in rejection(running)
+        stopped = snapshot(cluster, node)
+        node.start()
+        write_past(first, stopped)
+        idle = snapshot(cluster, node)
+        node.stop()
+        assert "outdated copy" in rejection(stopped)
+        assert "outdated copy" in rejection(idle)
+        node.start()
+    wait_known(cluster)
+
+    # Without a peer, a rejected copy stays rejected, and another copy waits.
+    waiting, spare = snapshot(cluster, third), snapshot(cluster, third)
+    write_past(first, waiting, spare)
+    for node in (first, second, third, data):
+        node.kill()
+    assert "outdated copy" in rejection(idle)
+    waiting.start(wait=False)
+    wait_until(lambda: "must confirm" in waiting.log, "the copy waits")
+    assert waiting.write("m v=9 9", db="d", consistency="any").status == 503
+    first.start(wait=False)
+    assert waiting.wait_exit() == 12
+    second.start()
+    data.start()
+
+    # The directories of the crashed node move, and the directories that they leave behind are outdated.
+    moved = snapshot(cluster, third).start()
+    wait_known(cluster)
+    write_past(first, third)
+    moved.kill()
+    assert "outdated copy" in rejection(third)
+
+    spare.arguments = re.findall(r"-accept-lost-data=\d+", rejection(spare))[:1]
+    spare.start()
+    wait_known(cluster)
+    wait_until(lambda: not record(spare)["old_metadata"], "the accepted copy votes")
+    assert spare.rows("SELECT v FROM m", db="d", epoch="ns") == [[1, 1], [2, 2]]
+
+
+def test_copies_of_all_nodes_stay_rejected_when_the_originals_stop(cluster):
+    nodes = cluster.grow(2)
+    copies = [snapshot(cluster, node) for node in nodes]
+    for copy in copies:
+        copy.join = [one.meta_address for one in copies]
+        assert "is running" in rejection(copy)
+    for node in nodes:
+        node.kill()
+    for copy in copies:
+        assert "outdated copy" in rejection(copy)
+    # Only one of the moved nodes knows the other's address.
+    for node in nodes:
+        node.http_port, node.meta_port, node.join = free_port(), free_port(), []
+    nodes[0].join = [nodes[1].meta_address]
+    for node in nodes:
+        node.start(wait=False)
+    for node in nodes:
+        node.wait_ready()
+    wait_known(cluster)
+
+
+@pytest.mark.parametrize("source", [0, 1], ids=["voter", "data only"])
+def test_detached_copy_is_independent(cluster, tmp_path, source):
+    first = cluster.add().start()
+    nodes = [first, cluster.add(join=[first.meta_address], settings=DATA_ONLY).start()]
+    original, other = nodes[source], nodes[1 - source]
+    for name, replicas in (("d", 2), ("split", 1)):
+        first.rows(f"CREATE DATABASE {name} WITH REPLICATION {replicas} NAME p")
+        lines = "\n".join(f"m,k={key} v=1 1" for key in range(20))
+        assert first.write(lines, db=name, consistency="all").status == 204
+    must_run("backup", "-host", first.address, tmp_path / "backups")
+    original.rows(f"CREATE SUBSCRIPTION s ON d.p DESTINATIONS ALL 'http://{other.address}'")
+    assert "only a stopped copy" in detach(first, "-yes")[1]
+    first.stop()
+    assert "may be the original" in detach(first, "-yes")[1]
+    first.start()
+    other.stop()
+    assert original.write("m,k=hinted v=1 1", db="d", consistency="any").status == 204
+    original.stop()
+
+    copy = snapshot(cluster, original)
+    copy.settings, copy.join = {}, [other.address]
+    secret, identity = copy.root / "meta/cluster.secret", copy.root / "meta/node.json"
+    secret.touch(0o600)
+    secret.write_text("the original cluster's secret")
+    before = identity.read_bytes()
+    assert (detach(copy)[0], identity.read_bytes()) == (1, before)
+    assert detach(copy, "-yes")[0] == 0
+    identity.write_bytes(before)  # the state after a crash before the last step
+    assert "interrupted" in rejection(copy)
+    code, output = detach(copy, "-yes")
+    assert (code, re.findall(r"shard \d+ of (\S+),", output)) == (0, ["split.p"]), output
+    assert "already been detached" in detach(copy, "-yes")[1]
+    assert "original" not in secret.read_text()
+
+    with socket.create_server((other.host, other.http_port)) as production:
+        copy.start()
+        assert copy.write("m,k=staging v=1 1", db="d", consistency="all").status == 204
+        assert copy.rows("SELECT count(v) FROM m", db="d")[0][1] == 22
+        assert 0 < copy.rows("SELECT count(v) FROM m", db="split")[0][1] < 20
+        assert "points are lost" in copy.get("/health").body.decode()
+        assert copy.rows("SHOW SUBSCRIPTIONS") == []
+        assert (
+            "use another directory" in run("backup", "-host", copy.address, "-keep", "1", tmp_path / "backups").output
+        )
+        must_run("restore", "-host", copy.address, "-database", "split", tmp_path / "backups")
+        assert copy.rows("SELECT count(v) FROM m", db="split")[0][1] == 20
+        cluster.add(join=[copy.meta_address]).start()
+        cluster.wait_servers(2)
+        assert copy.stop() == 0
+        assert not select.select([production], [], [], 0)[0], "the copy contacted the original cluster"
