@@ -8,6 +8,8 @@ import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 
+from tests.tidy.regexes import possessive_groups
+
 PRODUCT_MODULES = ("dsdbd/**/*.py", "dsdb_cli/**/*.py", "dsdb_tools/**/*.py", "client/**/*.py")
 MAX_FUNCTION_LINES = 60
 
@@ -167,14 +169,16 @@ def violations(root: Path) -> Iterator[str]:
 
     product, pure, tests = matching(*PRODUCT_MODULES), matching(*PURE_MODULES), matching("tests/**/test_*.py")
     decoder_users = matching("dsdbd/**/*.py") - {root / "dsdbd/decoding.py"}
+    modules = product | matching("tests/**/*.py", "benchmarks/**/*.py", "packaging/**/*.py", "*.py")
     rules = [
+        (modules - matching("tests/tidy/test_*.py"), possessive_groups, "possessive group must be atomic, (?>...)"),
         (product, long_functions, f"function is longer than {MAX_FUNCTION_LINES} lines"),
         (product, dangers, "unpickling or evaluation"),
         (product, aiohttp_internals, "private attribute that may belong to aiohttp"),
         (decoder_users, unguarded_decoders, "typed decoder outside dsdbd/decoding.py"),
         (pure, impure_imports, "pure module imports an I/O module"),
     ]
-    for path in sorted(product | tests):
+    for path in sorted(modules):
         tree, name = ast.parse(path.read_text(encoding="utf-8")), path.relative_to(root)
         for paths, check, problem in rules:
             if path in paths:

@@ -29,6 +29,12 @@ def write(root: Path, name: str, source: str) -> None:
         ("dsdbd/a.py", "import aiohttp\nrequest.protocol._waiter", "may belong to aiohttp: _waiter in line 2"),
         ("dsdbd/a.py", "from aiohttp import web\nclass A(web.B):\n  def f(self): self._close", "aiohttp: _close"),
         ("dsdbd/model/a.py", "import os.path", "pure module imports an I/O module: os"),
+        ("client/a.py", "re.compile(rb'(?:a[)]|b)*+')", "must be atomic"),
+        ("tests/a.py", "P = '(?>(ab){1,2}+)'", "(ab){1,2}+ in line 1"),
+        ("dsdbd/a.py", "P = f'x{GROUP}++'", "must be atomic"),
+        ("dsdbd/a.py", "P = GROUP + '?+'", "must be atomic"),
+        ("dsdbd/a.py", "P = '(?:' + BODY + ')*+'", "must be atomic"),
+        ("dsdbd/a.py", "P = 'x{0}++'.format(GROUP)", "must be atomic"),
         ("tests/test_a.py", "def test_x():\n    f()", "no assertion"),
         ("docs/a.md", "TO" + "DO: later", "unfinished work"),
     ],
@@ -47,6 +53,7 @@ def test_violation_fails_the_step(
 def test_permitted_code_passes(tmp_path: Path) -> None:
     write(tmp_path, "dsdbd/a.py", "def f():\n" + "    pass\n" * 59)
     write(tmp_path, "dsdbd/b.py", "import os\nconnection.exec('x')\nmsgspec.json.decode(data)\ndecode_json(data, X)")
+    write(tmp_path, "dsdbd/c.py", r"P = rf'(?>a|(b){C})*+[)*+]++\)?+\d{{1,2}}+'")
     write(tmp_path, "dsdbd/decoding.py", "msgspec.msgpack.Decoder(X)")
     write(tmp_path, "dsdbd/model/a.py", "from dsdbd.model import time")
     write(tmp_path, "tests/test_a.py", "def test_x():\n    with pytest.raises(ValueError):\n        f()")
