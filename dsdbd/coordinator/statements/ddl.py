@@ -13,7 +13,7 @@ from dsdbd.influxql import ast
 from dsdbd.meta import commands
 from dsdbd.meta.error_wording import for_display
 from dsdbd.meta.refusals import policy_named_by_alias
-from dsdbd.meta.state import lookups
+from dsdbd.meta.state import DroppedKind, lookups
 from dsdbd.meta.state.lookups import find_policy
 
 if TYPE_CHECKING:
@@ -54,6 +54,13 @@ async def change(statement: ast.Statement, context: StatementContext) -> None:
     command = await command_of(statement, context)
     if command is not None:
         await context.node.metadata.propose(command)
+    state = context.node.metadata.state
+    keeps_raw_points = state.feature_level < 4 and any(one.kind is DroppedKind.RAW_POINTS for one in state.dropped)
+    if keeps_raw_points and getattr(statement, "now", False):
+        context.cancelled.options.warning = (
+            "the raw points of downsampled data may remain, because not every node runs DSDB 0.4.0 or later; see "
+            "SHOW DROPPED"
+        )
     log.info("metadata changed", statement=type(statement).__name__, name=getattr(statement, "name", ""))
 
 

@@ -48,9 +48,32 @@ def undrop_period_ns(node: LocalNode, *, now: bool) -> int:
 
 
 def free_command(statement: ast.Statement, state: MetaState) -> commands.FreeDropped | None:
-    """Return the command that purges the already dropped objects matching a DROP … NOW, or None if none match."""
-    found = _matching_entries(statement, state)
+    """Return the command that purges the already dropped objects matching a DROP … NOW, or None if none match.
+
+    Raises RequestError for a shard that can only be purged together with other data.
+    """
+    found = [entry for entry in lookups.restorable_objects(state) if _is_purged(entry, statement)]
     return commands.FreeDropped(tuple(entry.id for entry in found)) if found else None
+
+
+def _is_purged(entry: DroppedObject, statement: ast.Statement) -> bool:
+    content = entry.content
+    match statement:
+        case ast.DropDropped(dropped_id):
+            return entry.id == dropped_id
+        case ast.DropDatabase(name):
+            return content.name == name
+        case ast.DropRetentionPolicy(name, database):
+            return entry.kind is not DroppedKind.DATABASE and content.name == database and name in content.policies
+        case ast.DropShard(shard_id):
+            shards = [place.shard.id for place in lookups.shards_of(content)]
+            if shard_id in shards and (len(shards) > 1 or entry.kind in (DroppedKind.DATABASE, DroppedKind.POLICY)):
+                raise RequestError(
+                    f"nothing was deleted: shard {shard_id} is part of dropped object {entry.id}, which can only be "
+                    "purged as a whole; see SHOW DROPPED"
+                )
+            return shard_id in shards
+    return False
 
 
 async def show_dropped(node: LocalNode) -> SeriesRows:
@@ -225,14 +248,14 @@ def _matching_entries(statement: ast.Statement, state: MetaState) -> list[Droppe
     def matches(entry: DroppedObject) -> bool:
         content, kind = entry.content, entry.kind
         match statement:
-            case ast.Undrop(dropped_id) | ast.DropDropped(dropped_id):
+            case ast.Undrop(dropped_id):
                 return entry.id == dropped_id
-            case ast.UndropDatabase(name) | ast.DropDatabase(name):
+            case ast.UndropDatabase(name):
                 return kind is DroppedKind.DATABASE and content.name == name
-            case ast.UndropRetentionPolicy(name, database) | ast.DropRetentionPolicy(name, database):
+            case ast.UndropRetentionPolicy(name, database):
                 of_policy = kind in (DroppedKind.POLICY, DroppedKind.GROUPS, DroppedKind.RAW_POINTS)
                 return of_policy and content.name == database and name in content.policies
-            case ast.UndropShard(shard_id) | ast.DropShard(shard_id):
+            case ast.UndropShard(shard_id):
                 return kind is DroppedKind.SHARD and next(lookups.shards_of(content)).shard.id == shard_id
         return False
 

@@ -9,6 +9,7 @@ from msgspec.structs import replace
 from dsdbd.meta.apply.downsampling import with_rule
 from dsdbd.meta.apply.dropped import is_retained, retain_database, retain_policy
 from dsdbd.meta.apply.handler import check_name, require_database, require_policy
+from dsdbd.meta.apply.raw_points import without_parts
 from dsdbd.meta.refusals import policy_named_by_alias, refusal
 from dsdbd.meta.state import AUTOGEN, INTERNAL_DATABASE, Database, RetentionPolicy, ShortenedDuration
 from dsdbd.meta.state.changes import with_database, with_policy
@@ -73,7 +74,8 @@ def drop_database(state: MetaState, command: DropDatabase, context: Context) -> 
         else user
         for name, user in state.users.items()
     }
-    return replace(state, databases=databases, users=users), None
+    state = replace(state, databases=databases, users=users)
+    return (state if is_retained(state, command.keep_ns) else without_parts(state, command.name)), None
 
 
 def create_retention_policy(state: MetaState, command: CreateRetentionPolicy, context: Context) -> Applied:
@@ -162,7 +164,8 @@ def drop_retention_policy(state: MetaState, command: DropRetentionPolicy, contex
     if is_retained(state, command.keep_ns):
         state = retain_policy(state, context, command.keep_ns, database, policy)
     policies = {name: other for name, other in database.policies.items() if name != policy.name}
-    return with_database(state, replace(database, policies=policies)), None
+    state = with_database(state, replace(database, policies=policies))
+    return (state if is_retained(state, command.keep_ns) else without_parts(state, database.name, policy.name)), None
 
 
 def _shortened(state: MetaState, policy: RetentionPolicy, duration_ns: int, now_ns: int) -> ShortenedDuration | None:

@@ -5,11 +5,13 @@ Nodes retain the files of every shard in the list, so DROP and UNDROP change onl
 
 from __future__ import annotations
 
+from functools import reduce
 from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
 from dsdbd.limits import MAX_DROPPED_OBJECT_ITEMS, MAX_DROPPED_OBJECTS
+from dsdbd.meta.apply.raw_points import without_raw_points_of
 from dsdbd.meta.apply.schema_changes import require_no_schema_change
 from dsdbd.meta.state import Database, DroppedKind, DroppedObject
 from dsdbd.meta.state.changes import without_moves, without_node
@@ -138,7 +140,8 @@ def sole_replica_shards(state: MetaState, node_id: int) -> list[int]:
 def free_dropped(state: MetaState, command: FreeDropped, _context: Context) -> Applied:
     """Make dropped objects unavailable to UNDROP, after which the nodes delete their files."""
     left = tuple(entry for entry in state.dropped if entry.id not in command.ids)
-    return (state if len(left) == len(state.dropped) else replace(state, dropped=left)), None
+    freed = [entry for entry in state.dropped if entry.id in command.ids]
+    return (reduce(without_raw_points_of, freed, replace(state, dropped=left)) if freed else state), None
 
 
 def with_groups_only(policy: RetentionPolicy, groups: tuple[ShardGroup, ...]) -> RetentionPolicy:

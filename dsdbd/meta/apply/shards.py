@@ -11,6 +11,7 @@ from msgspec.structs import replace
 from dsdbd.limits import MAX_SHARD_GROUPS_PER_WRITE
 from dsdbd.meta.apply.dropped import is_retained, retain_group, retain_shard
 from dsdbd.meta.apply.handler import change_shard, require_policy
+from dsdbd.meta.apply.raw_points import without_raw_shard
 from dsdbd.meta.placement import shard_owners, zones
 from dsdbd.meta.refusals import refusal, shards_not_replicated, too_many_groups
 from dsdbd.meta.results import CoveringShardGroups
@@ -130,17 +131,23 @@ def drop_shard(state: MetaState, command: DropShard, context: Context) -> Applie
     if found is None:
         return state, None
     database, policy, group, shard = found
+    position = group.shards.index(shard) if len(group.shards) > 1 else -1
     if is_retained(state, command.keep_ns):
-        position = group.shards.index(shard) if len(group.shards) > 1 else -1
         alone = replace(group, shards=(shard,))
         state = retain_shard(state, context, command.keep_ns, database, policy, alone, position)
+        return _without_shard(state, found, context), None
+    return without_raw_shard(_without_shard(state, found, context), group.source_id, position, shard.id), None
+
+
+def _without_shard(state: MetaState, place: lookups.ShardPlace, context: Context) -> MetaState:
+    database, policy, group, shard = place
     if len(group.shards) == 1:
-        return _set_policy(state, database, _without_group(policy, group, context.now_ns)), None
+        return _set_policy(state, database, _without_group(policy, group, context.now_ns))
     fresh = Shard(state.max_shard_id + 1, _owners_after_moves(shard))
     policy = _with_shard(policy, group, shard, fresh)
     dropped = replace(group, shards=(without_moves(shard),), deleted_at_ns=context.now_ns)
     policy = replace(policy, deleted_groups=(*policy.deleted_groups, dropped))
-    return _set_policy(replace(state, max_shard_id=fresh.id), database, policy), None
+    return _set_policy(replace(state, max_shard_id=fresh.id), database, policy)
 
 
 def add_shard_owner(state: MetaState, command: AddShardOwner, _context: Context) -> Applied:

@@ -14,6 +14,7 @@ from msgspec.structs import replace
 from dsdbd.meta.apply.downsampling import make_room_for_raw_points
 from dsdbd.meta.apply.dropped import overlaps, with_groups_only, with_shards
 from dsdbd.meta.apply.handler import check_name, require_database
+from dsdbd.meta.apply.raw_points import with_current_names
 from dsdbd.meta.apply.schema_changes import require_no_schema_change
 from dsdbd.meta.placement import shard_owners
 from dsdbd.meta.refusals import Refusal, name_taken, refusal
@@ -106,7 +107,7 @@ def _restore_database(
             both = Privilege(held | user.privileges.get(restored.name, Privilege.NONE))
             users[name] = replace(user, privileges={**user.privileges, restored.name: both})
     state = with_database(replace(state, users=users), restored)
-    return state, Undropped(restored.name, tuple(content.policies), beside)
+    return with_current_names(state), Undropped(restored.name, tuple(content.policies), beside)
 
 
 def _merge_databases(old: Database, live: Database) -> tuple[Database, Database]:
@@ -147,7 +148,7 @@ def _restore_policy(
             newer = replace(_renamed_policy(database.name, live, beside), subscriptions=())
             database = with_policy(database, newer)
     state = with_database(state, with_policy(database, restored))
-    return state, Undropped(database.name, (restored.name,), beside)
+    return with_current_names(state), Undropped(database.name, (restored.name,), beside)
 
 
 def _restore_groups(
