@@ -114,6 +114,7 @@ class Client:
         chunk_size: int = 0,
         timeout_s: float | None = None,
         markers: bool = False,
+        consistency: str = "",
     ) -> Response:
         """Run InfluxQL statements and return the response, which includes any server errors.
 
@@ -125,6 +126,7 @@ class Client:
             "rp": retention_policy,
             "epoch": epoch or "",
             "markers": "true" if markers else "",
+            "consistency": consistency,
         }
         if chunked:
             parameters["chunked"] = "true"

@@ -28,6 +28,7 @@ from dsdb_cli.shell.command_parser import (
     parse_command,
     quote_identifier,
 )
+from dsdb_cli.shell.statements import has_delete
 from dsdb_cli.terminal import shown_lines
 
 PRECISIONS = ("rfc3339", "h", "m", "s", "ms", "u", "ns")
@@ -139,6 +140,8 @@ class Session:
             epoch=self._epoch(),
             chunked=settings.chunked,
             chunk_size=settings.chunk_size,
+            # The shell's default, any, must not weaken the level of a retention policy.
+            consistency=settings.consistency if settings.consistency != "any" and has_delete(text) else "",
         )
         self._show(response)
 

@@ -36,6 +36,7 @@ _AWAITS_STATEMENT = re.compile(
     r"(?:\b(?:begin|explain|analyze|union|union\s+all|except|intersect)|^sql(?:\s+with\b(?>(?!\bselect\b).)*+)?)\s*+$",
     re.DOTALL | re.IGNORECASE,
 )
+_DELETE = re.compile(r"(?:^|;)\s*+(?:delete|drop\s++(?:series|measurement))\b", re.IGNORECASE)
 _BRACKETS = re.compile(r"\([^()]*\)")
 # Matches strings, identifiers, comments and regular expressions, in which quotes and parentheses have no effect. An
 # unterminated token is matched to the end of the text, so that it is scanned only once.
@@ -92,6 +93,11 @@ def group_lines(lines: Iterable[str]) -> Iterator[str]:
             pending = ""
     if pending:
         yield pending
+
+
+def has_delete(text: str) -> bool:
+    """Return whether any of the InfluxQL statements in ``text`` deletes points."""
+    return _DELETE.search(_QUOTED.sub(" ", text)) is not None
 
 
 def _continues(pending: str, line: str) -> bool:

@@ -239,6 +239,12 @@ class DropSeries(Statement, frozen=True):
     condition: Expr | None = None
 
 
+class ExplainDelete(Statement, frozen=True):
+    """EXPLAIN DELETE or EXPLAIN DROP SERIES."""
+
+    statement: Delete | DropSeries
+
+
 class DropMeasurement(Statement, frozen=True):
     """DROP MEASUREMENT name."""
 

@@ -53,7 +53,7 @@ def required_privileges(statement: ast.Statement) -> tuple[RequiredPrivilege, ..
             return _select(select)
         case ast.CreateContinuousQuery():
             return _continuous_query(statement)
-        case ast.Delete() | ast.DropSeries():
+        case ast.Delete() | ast.DropSeries() | ast.ExplainDelete():
             return (_ALL_REQUEST_DATABASE,)
         case ast.DropContinuousQuery(_, database) | ast.BackfillContinuousQuery(_, database):
             return (RequiredPrivilege(ast.Privilege.ALL, database),)

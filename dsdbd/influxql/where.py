@@ -154,7 +154,7 @@ def _split_expr(expr: Expr, now_ns: int | None, zone: tzinfo | None) -> tuple[Ex
             if left is None or right is None:
                 return (right if left is None else left), times
             return join_conditions(op, left, right), times
-        if _is_time(lhs):
+        if is_time(lhs):
             return None, _time_range(op, time_value(rhs, now_ns, zone))
         if type(lhs) is VarRef and type(rhs) in _CONSTANTS:
             return expr, ALL_TIMES  # nothing to fold
@@ -164,7 +164,7 @@ def _split_expr(expr: Expr, now_ns: int | None, zone: tzinfo | None) -> tuple[Ex
             return None, times
         return (ParenExpr(remaining) if type(remaining) is BinaryExpr else remaining), times
     match expr:
-        case BinaryExpr(op, lhs, rhs) if _is_time(rhs):
+        case BinaryExpr(op, lhs, rhs) if is_time(rhs):
             return None, _time_range(mirrored(op), time_value(lhs, now_ns, zone))
         case BinaryExpr():
             reduced = fold_constants(expr, now_ns, zone)
@@ -289,9 +289,10 @@ def _join_steps(op: str, left: _Steps, right: _Steps) -> _Steps:
                 at[side] += 1
 
 
-def _is_time(expr: Expr) -> bool:
+def is_time(expr: Expr) -> bool:
+    """Return whether an expression is the ``time`` column."""
     if type(expr) is ParenExpr:
-        return _is_time(expr.expr)
+        return is_time(expr.expr)
     return type(expr) is VarRef and expr.name.lower() == "time"
 
 
@@ -356,9 +357,9 @@ def _advice(value: Expr) -> str:
         case VarRef(name) if looks_like_time(name):
             return f"double quotes denote an identifier; use '{name}'"
         case VarRef(name):
-            return "it is a column name, not a timestamp"
+            return _TIME_FORMS if name[:1].isdigit() else "it is a column name, not a timestamp"
         case StringLiteral(text) if text.isdecimal():
-            return f"use an unquoted number with a unit: {text}{_unit_of(text)}"
+            return f"use an unquoted number with a unit: {text}{unit_of(text)}"
         case StringLiteral(text) if _DURATION.fullmatch(text):
             return f"use {text} without quotes"
         case Call():
@@ -366,7 +367,7 @@ def _advice(value: Expr) -> str:
     return _TIME_FORMS
 
 
-def _unit_of(digits: str) -> str:
+def unit_of(digits: str) -> str:
     """Guess the unit of an epoch timestamp from its number of digits, assuming a date in this century."""
     return {10: "s", 13: "ms", 16: "u"}.get(len(digits), "ns")
 

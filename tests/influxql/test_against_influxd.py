@@ -25,6 +25,8 @@ OWN_WORDS = (
 OWN_STATEMENTS = (
     "ALTER MEASUREMENT",
     "DOWNSAMPLE",
+    "EXPLAIN DELETE",
+    "EXPLAIN DROP",
     "time(1y",
     "BACKFILL",
     "SERVER",

@@ -29,6 +29,7 @@ def long_text(prefix: str, unit: str, suffix: str = "") -> str:
         ("dsdbd.config.cluster_file.document._COMMENT", "findall", ("", "/* "), 1),
         ("dsdbd.config.cluster_file.document._LAST_COMMA", "findall", ('"', '\\"'), 1),
         ("dsdb_tools.diagnosis.report.log_file._HUMAN_REQUEST", "match", ("", "[info]"), 0),
+        ("dsdbd.influxql.parser.advice._IN_TEXT", "search", ("time >", " ("), 0),
         ("dsdbd.query.output.json_indent._TOKENS", "findall", ('"', '\\"'), 1),
         ("dsdbd.sql.statements.first_last._ADDED_ORDER", "findall", ("", ", coalesce(a"), 0),
         ("dsdb_cli.importing.definitions._WITH_POLICY", "fullmatch", ("CREATE DATABASE d WITH NAME p", " ", "x"), 0),

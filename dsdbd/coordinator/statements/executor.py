@@ -13,16 +13,20 @@ from dsdbd.coordinator.statements.calendar_support import check_calendar_support
 from dsdbd.coordinator.statements.context import StatementContext, rows_of
 from dsdbd.coordinator.statements.continuous_queries import with_full_names
 from dsdbd.coordinator.statements.ddl import CHANGES, change
+from dsdbd.coordinator.statements.explain_delete import explain_delete
 from dsdbd.coordinator.statements.explain_downsampling import explain_downsampling
 from dsdbd.coordinator.statements.select_into import SelectInto, default_policy, qualified_select, written_rows
 from dsdbd.coordinator.statements.show_queries import kill_query, show_queries
 from dsdbd.coordinator.statements.show_repairs import show_repairs
 from dsdbd.coordinator.statements.show_schema import show_schema
 from dsdbd.coordinator.statements.show_stats import show_diagnostics, show_stats
+from dsdbd.coordinator.statements.time_bounds import check_date
 from dsdbd.coordinator.statements.undrop import UNDROPS, show_dropped, undrop
 from dsdbd.coordinator.statements.visibility import may_see_continuous_query
+from dsdbd.coordinator.writes.consistency import delete_level
 from dsdbd.errors import RequestError
 from dsdbd.influxql import ast, ast_show
+from dsdbd.influxql.unquoted_dates import unquoted_date
 from dsdbd.meta import show_tables
 from dsdbd.meta.state import Privilege, lookups
 from dsdbd.query import ResultPart, SeriesBlock, SeriesRows
@@ -44,6 +48,16 @@ async def execute(statement: ast.Statement, context: StatementContext) -> Series
     result parts, which the caller must close if it is not exhausted. Raises DSDBError, or more specifically
     RequestError for an unsupported statement.
     """
+    date = unquoted_date(statement)
+    warning = "" if date is None else await check_date(date, statement, context)
+    series = await _execute(statement, context)
+    if warning:
+        options = context.cancelled.options
+        options.warning = "; ".join(filter(None, (warning, options.warning)))
+    return series
+
+
+async def _execute(statement: ast.Statement, context: StatementContext) -> Series:
     if isinstance(statement, ast.Select):
         check_calendar_support(context.node.metadata.state, statement)
         if statement.target is not None:
@@ -60,12 +74,11 @@ async def execute(statement: ast.Statement, context: StatementContext) -> Series
     if isinstance(statement, UNDROPS):
         with context.services.deleter.in_flight.track():
             return iter(await undrop(statement, context))
-    if isinstance(statement, ast.Delete | ast.DropSeries):
-        await context.services.deleter.delete(context.database, statement, context.now_ns, cancelled=context.cancelled)
+    if isinstance(statement, ast.Delete | ast.DropSeries | ast.DropMeasurement):
+        await _delete(statement, context)
         return iter(())
-    if isinstance(statement, ast.DropMeasurement):
-        await context.services.deleter.drop_measurement(context.database, statement.name)
-        return iter(())
+    if isinstance(statement, ast.ExplainDelete):
+        return iter(await explain_delete(statement.statement, context))
     if isinstance(statement, Alteration):
         await context.services.schema_changes.alter(context.database_or(None), statement, context.cancelled)
         return iter(())
@@ -101,6 +114,14 @@ def needs_post(statement: ast.Statement, context: StatementContext) -> ast.State
 def _qualified(statement: ast.Select, context: StatementContext) -> ast.Select:
     policy_of = default_policy(context.node, context.database, context.policy)
     return qualified_select(statement, context.database, policy_of)
+
+
+async def _delete(statement: ast.Delete | ast.DropSeries | ast.DropMeasurement, context: StatementContext) -> None:
+    deleter, level = context.services.deleter, delete_level(context.cancelled.options.consistency)
+    if isinstance(statement, ast.DropMeasurement):
+        await deleter.drop_measurement(context.database, statement.name, level)
+    else:
+        await deleter.delete(context.database, statement, context.now_ns, level=level, cancelled=context.cancelled)
 
 
 async def _explain(statement: ast.Explain, context: StatementContext) -> SeriesRows:

@@ -30,6 +30,11 @@ def parse_consistency(text: str) -> Consistency | None:
         raise RequestError("invalid consistency level") from None
 
 
+def delete_level(text: str) -> Consistency | None:
+    """Parse the level of a delete. Every delete uses the latest metadata, so ``linearizable`` adds no requirement."""
+    return None if text.lower() == "linearizable" else parse_consistency(text)
+
+
 def waits_for_all_owners(level: Consistency | None) -> bool:
     """Return True if a write also waits for all reachable owners, so that it is visible on each of them.
 

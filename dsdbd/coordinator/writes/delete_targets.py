@@ -8,12 +8,13 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from dsdbd import query
 from dsdbd.coordinator.reads.read_options import ReadLevel, ReadOptions
 from dsdbd.coordinator.writes.downsampled_deletes import by_value_error, cut_intervals, partial_interval_error
-from dsdbd.coordinator.writes.matching_points import MatchingPoints
+from dsdbd.coordinator.writes.matching_points import MatchingPoints, PointCount
 from dsdbd.influxql import ast
 from dsdbd.influxql.where import split_condition
 from dsdbd.meta.state import lookups
 from dsdbd.model.field_type import field_of
 from dsdbd.model.metric_storage import is_marker
+from dsdbd.model.predicate import EVERY_SERIES
 from dsdbd.model.summary_fields import may_have_summaries
 from dsdbd.query.logical_plan import MeasurementPlan, Ref, SelectPlan, SourcePlan, predicate_to_wire
 from dsdbd.query.plan.conditions import RowCondition
@@ -52,6 +53,44 @@ class DeleteTargets(NamedTuple):
 
         Raises RequestError or any error of a SELECT.
         """
+        targets = []
+        with self.cancelled.reading(ReadOptions(ReadLevel.QUORUM)):
+            for policy, found, plan in await self._plan(policies, statement, now_ns):
+                await self._check_summaries(policy, found, plan)
+                deletions = []
+                for one in plan:
+                    if isinstance(one, query.ValueDeletion):
+                        deletions += await self._look_up(policy, found[one.measurement], one)
+                    else:
+                        deletions.append(one)
+                targets.append((policy, deletions))
+        return targets
+
+    async def count_points(
+        self, policies: Sequence[RetentionPolicy], statement: ast.Delete | ast.DropSeries, now_ns: int
+    ) -> list[tuple[RetentionPolicy, PointCount]]:
+        """Count what a delete would remove from each measurement, using the read options of the request."""
+        counted = []
+        for policy, _, plan in await self._plan(policies, statement, now_ns):
+            if not plan:
+                continue
+            low, high = min(one.min_ns for one in plan), max(one.max_ns for one in plan)
+            schemas = await self._schemas(policy, sorted({one.measurement for one in plan}), low, high)
+            counts = {name: PointCount(name, schemas[name]) for name in sorted(schemas)}
+            for one in (one for one in plan if one.measurement in schemas):
+                schema, count = schemas[one.measurement], counts[one.measurement]
+                if isinstance(one, query.ValueDeletion):
+                    rows = one.condition
+                else:
+                    rows = RowCondition(one.predicate or EVERY_SERIES, None, tuple(schema.fields))
+                wanted = query.ValueDeletion(one.measurement, rows, one.min_ns, one.max_ns)
+                await self._scan(policy, schema, wanted, count.add, count.row_counts)
+            counted += [(policy, count) for count in counts.values() if count.series]
+        return counted
+
+    async def _plan(
+        self, policies: Sequence[RetentionPolicy], statement: ast.Delete | ast.DropSeries, now_ns: int
+    ) -> list[tuple[RetentionPolicy, dict[str, MeasurementSchema], list[Deletion | ValueDeletion]]]:
         _, span = split_condition(statement.condition, now_ns)
         low = query.MIN_NS if span.min_ns is None else span.min_ns
         high = query.MAX_NS if span.max_ns is None else span.max_ns
@@ -62,18 +101,8 @@ class DeleteTargets(NamedTuple):
                 for policy, found in zip(policies, schemas, strict=True):
                     found.update(await self._schemas(policy, list(found), low, high))
                     field_names.update(name for schema in found.values() for name in schema.fields)
-            plans = [query.plan_deletions(statement, found, field_names, now_ns) for found in schemas]
-            targets = []
-            for policy, found, plan in zip(policies, schemas, plans, strict=True):
-                await self._check_summaries(policy, found, plan)
-                deletions = []
-                for one in plan:
-                    if isinstance(one, query.ValueDeletion):
-                        deletions += await self._look_up(policy, found[one.measurement], one)
-                    else:
-                        deletions.append(one)
-                targets.append((policy, deletions))
-        return targets
+        plans = [query.plan_deletions(statement, found, field_names, now_ns) for found in schemas]
+        return list(zip(policies, schemas, plans, strict=True))
 
     async def _check_summaries(
         self,
@@ -149,8 +178,9 @@ class DeleteTargets(NamedTuple):
         schema: MeasurementSchema,
         wanted: ValueDeletion,
         consume: Callable[[Sequence[Any]], None],
+        integers: Sequence[str] = (),
     ) -> None:
-        """Pass the timestamps and tags of the matching points to ``consume``, in a query thread."""
+        """Pass the timestamps, tags and ``integers`` fields of matching points to ``consume``, in a query thread."""
         rows = wanted.condition
         # A point that has only markers can match the tags in a condition, but is read only if its markers are named.
         fields = sorted({*rows.fields, *filter(is_marker, schema.fields)})
@@ -160,7 +190,7 @@ class DeleteTargets(NamedTuple):
             max_ns=wanted.max_ns,
             sources=[SourcePlan(self.database.name, policy.name, [measurement])],
             columns=[],
-            refs=[Ref(key, "tag") for key in sorted(schema.tags)],
+            refs=[Ref(key, "tag") for key in sorted(schema.tags)] + [Ref(key, "integer") for key in integers],
             calls=[],
         )
         places = lookups.shards_overlapping(self.database, policy, wanted.min_ns, wanted.max_ns)

@@ -1,9 +1,9 @@
 """Executes DELETE, DROP SERIES and DROP MEASUREMENT on every owner of the affected shards.
 
 A tombstone masks all points with an older version, whenever they arrive, so replicas converge regardless of the order
-in which they receive writes and deletes. A delete succeeds when a majority of each shard's owners, or all of its
-reachable owners, have applied it, and hints are stored for the remaining owners. One owner is not enough in general,
-because the delete and its hints could be lost with a single host.
+in which they receive writes and deletes. A delete succeeds when as many owners of each shard as its consistency level
+requires have applied it, and hints are stored for the remaining owners. Without a level, it needs a majority or all of
+the reachable owners, because the delete and its hints could otherwise be lost with a single host.
 """
 
 from __future__ import annotations
@@ -25,8 +25,9 @@ from dsdbd.cluster.rpc.message_codec import decode_request, encode
 from dsdbd.cluster.shard_map import key_of
 from dsdbd.coordinator.clock_agreement import clock_problem
 from dsdbd.coordinator.reads.cancellation import Cancellation
+from dsdbd.coordinator.writes.consistency import Consistency, parse_consistency, required_acks
 from dsdbd.coordinator.writes.delete_targets import DeleteTargets
-from dsdbd.coordinator.writes.downsampled_deletes import delete_despite_downsampling
+from dsdbd.coordinator.writes.downsampled_deletes import after_deleting, delete_despite_downsampling
 from dsdbd.coordinator.writes.in_flight import InFlight
 from dsdbd.decoding import decode_json
 from dsdbd.errors import DSDBError, NoLeader, NotOwner, OutcomeUnknown, RequestError, ShardUnavailable, Unavailable
@@ -48,7 +49,7 @@ if TYPE_CHECKING:
     from dsdbd.cluster.membership.failure_detector import FailureDetector
     from dsdbd.coordinator.reads.select_executor import SelectExecutor
     from dsdbd.coordinator.writes.field_types import FieldTypes
-    from dsdbd.meta.state.meta_state import RetentionPolicy
+    from dsdbd.meta.state.meta_state import MetaState, RetentionPolicy
     from dsdbd.query import Deletion
     from dsdbd.replication.handoff.service import HintedHandoff
     from dsdbd.replication.repair.service import AntiEntropy
@@ -104,19 +105,21 @@ class Deleter:
         now_ns: int,
         *,
         policy: str | None = None,
+        level: Consistency | None = None,
         cancelled: Cancellation | None = None,
     ) -> None:
         """Execute DELETE or DROP SERIES.
 
         On return, the points are deleted on reachable owners, and other owners will delete them when they recover.
         ``policy`` is the retention policy to delete from: empty for the default, or None for all of them, as in
-        InfluxQL. ``cancelled`` cancels the search for points that match a condition on field values.
+        InfluxQL. ``cancelled`` cancels the search for points that match a condition on field values. If ``level`` is
+        None, the write consistency level of each retention policy applies.
 
         Raises RequestError, NotFound or Unavailable if nothing was deleted. Raises OutcomeUnknown if some owners may
         have applied the delete, in which case the statement is safe to retry.
         """
         async with self._deleting(database, statement.sources):
-            delete = partial(self._delete, database, statement, now_ns, policy, cancelled or Cancellation())
+            delete = partial(self._delete, database, statement, now_ns, policy, level, cancelled or Cancellation())
             await delete_despite_downsampling(self._node.metadata, delete)
 
     @contextlib.asynccontextmanager
@@ -140,6 +143,7 @@ class Deleter:
         statement: ast.Delete | ast.DropSeries,
         now_ns: int,
         policy: str | None,
+        level: Consistency | None,
         cancelled: Cancellation,
     ) -> Collection[int]:
         split = [split_by_time(statement.condition, time_ns) for time_ns in (now_ns, now_ns + 1)]
@@ -149,7 +153,7 @@ class Deleter:
         owner = lookups.database(state, database)
         only = None if policy is None else lookups.policy(state, database, policy).name
         policies = [one for one in lookups.policies_with_dropped(state, owner) if only in (None, one.name)]
-        await self._observe_versions()
+        reached = await self._observe_versions()
         # Choose the version before looking up the points, so that points written from now on are not deleted.
         version = await self._clock.next_reserved()
         targets = DeleteTargets(self._reader, owner, cancelled)
@@ -162,7 +166,8 @@ class Deleter:
         work: dict[int, list[Tombstone]] = {}
         for one, found in deletions:
             add_tombstones(work, one, found, version)
-        await self._delete_at_owners(work, version)
+        await self._require_owners(work, level, reached)
+        await self._delete_at_owners(work, version, level)
         return work
 
     async def choose_version(self) -> int:
@@ -174,14 +179,16 @@ class Deleter:
         await self._observe_versions()
         return await self._clock.next_reserved()
 
-    async def delete_older(self, policy: RetentionPolicy, deletion: Deletion, version: int) -> None:
+    async def delete_older(
+        self, policy: RetentionPolicy, deletion: Deletion, version: int, level: Consistency | None = None
+    ) -> None:
         """Delete the selected points whose write version is older than ``version``.
 
         Raises the same errors as ``delete``.
         """
         work: dict[int, list[Tombstone]] = {}
         add_tombstones(work, policy, [deletion], version)
-        await self._delete_at_owners(work, version)
+        await self._delete_at_owners(work, version, level)
 
     async def restore(self, policy: RetentionPolicy, tombstones: Sequence[Tombstone]) -> None:
         """Apply the tombstones of a shard that the metadata lost to the current shards of a retention policy.
@@ -198,60 +205,83 @@ class Deleter:
             self._clock.observe(version)
             await self._delete_at_owners(work, version)
 
-    async def drop_measurement(self, database: str, name: str) -> None:
+    async def drop_measurement(self, database: str, name: str, level: Consistency | None = None) -> None:
         """Execute DROP MEASUREMENT, which removes points and field types. Raises the same errors as ``delete``."""
         async with self._deleting(database, [ast.Measurement(name)]):
-            await self._drop_measurement(database, name)
+            await self._drop_measurement(database, name, level)
 
-    async def _drop_measurement(self, database: str, name: str) -> None:
+    async def _drop_measurement(self, database: str, name: str, level: Consistency | None) -> None:
         state = self._node.metadata.state
         owner = lookups.database(state, database)
         targets = DeleteTargets(self._reader, owner, Cancellation())
         if not await targets.policies_with(name, lookups.policies_with_dropped(state, owner)):
             return
-        await delete_despite_downsampling(self._node.metadata, partial(self._delete_measurement, database, name))
+        await delete_despite_downsampling(self._node.metadata, partial(self._delete_measurement, database, name, level))
         # Delete again, so that concurrently written points do not outlive their field types. Points written with new
         # types have higher versions and survive.
-        await self._observe_versions()
-        version = await self._clock.next_reserved()
-        await self._node.metadata.propose(DropMeasurementSchema(database, name))
-        await self._delete_measurement(database, name, version)
+        with after_deleting():
+            await self._observe_versions()
+            version = await self._clock.next_reserved()
+            await self._node.metadata.propose(DropMeasurementSchema(database, name))
+            await self._delete_at_owners(self._measurement_tombstones(database, name, version), version, level)
 
-    async def _observe_versions(self) -> None:
-        """Advance the version clock past the newest version that any reachable data node has seen.
+    async def _observe_versions(self) -> set[int]:
+        """Advance the version clock past the newest version of any reachable data node, and return those nodes.
 
         A delete masks only lower versions. Clocks can be skewed, and a node that has just joined has not seen recently
         acknowledged points. If a majority of the owners acknowledged a point, at least one reachable node is expected
         to know its version.
         """
-        down = self._detector.down()
-        peers = [
-            peer
-            for peer in self._node.metadata.state.data_nodes
-            if peer.id != self._node.data_id and peer.id not in down
-        ]
-        asked = (
-            self._node.peers.call(peer.tcp_addr, "GET", "/cluster/pulse", timeout_s=_OBSERVE_TIMEOUT_S)
-            for peer in peers
-        )
+        everyone = {peer.id for peer in self._node.metadata.state.data_nodes}
+        return await self._probe(everyone.difference(self._detector.down()), _OBSERVE_TIMEOUT_S)
+
+    async def _probe(self, node_ids: Collection[int], timeout_s: float) -> set[int]:
+        """Observe the newest versions of the given data nodes, and return the nodes that responded."""
+        reached = {one for one in node_ids if one == self._node.data_id}
+        peers = [one for one in self._node.metadata.state.data_nodes if one.id in node_ids and one.id not in reached]
+        asked = (self._node.peers.call(peer.tcp_addr, "GET", "/cluster/pulse", timeout_s=timeout_s) for peer in peers)
         for peer, answer in zip(peers, await asyncio.gather(*asked, return_exceptions=True), strict=True):
             try:
                 if isinstance(answer, BaseException):
                     raise answer
+                reached.add(peer.id)
                 self._clock.observe(decode_json(answer, ProbeResponse).version)
             except (DSDBError, msgspec.MsgspecError) as error:
                 log.info("newest version of a data node unknown", address=peer.tcp_addr, reason=str(error))
+        return reached
 
-    async def _delete_measurement(self, database: str, name: str, version: int | None = None) -> Collection[int]:
-        """Delete a measurement's points below a version, by default a new one. Return the IDs of the shards."""
+    async def _require_owners(self, shards: Collection[int], level: Consistency | None, reached: set[int]) -> None:
+        """Raise Unavailable if a shard has too few reachable owners. The nodes in ``reached`` have just responded."""
         state = self._node.metadata.state
-        if version is None:
-            await self._observe_versions()
-            version = await self._clock.next_reserved()
+        for place in (one for one in lookups.stored_shards(state) if one.shard.id in shards):
+            owners, effective = set(place.shard.owners), _level_of(state, place, level)
+            required = required_acks(effective, len(owners))
+            if len(owners & reached) < required:
+                # An owner may be slow, or may have returned before the failure detector has noticed it.
+                reached |= await self._probe(owners - reached, self._node.config.cluster.shard_writer_timeout_s)
+            if len(owners & reached) < required:
+                needs = "a delete" if effective is None else f"consistency={effective.value}"
+                origin = "" if effective is level else f" (the CONSISTENCY of retention policy {place.policy.name})"
+                missing = ", ".join(f"data node {one}" for one in sorted(owners - reached))
+                raise Unavailable(
+                    f"nothing was deleted: {missing} cannot be reached, and {needs}{origin} needs {required} of the "
+                    f"{len(owners)} owners of shard {place.shard.id}; check the nodes with `dsdb status`, then retry"
+                )
+
+    async def _delete_measurement(self, database: str, name: str, level: Consistency | None = None) -> Collection[int]:
+        """Delete a measurement's points, and return the IDs of the shards."""
+        reached = await self._observe_versions()
+        version = await self._clock.next_reserved()
+        work = self._measurement_tombstones(database, name, version)
+        await self._require_owners(work, level, reached)
+        await self._delete_at_owners(work, version, level)
+        return work
+
+    def _measurement_tombstones(self, database: str, name: str, version: int) -> dict[int, list[Tombstone]]:
+        state = self._node.metadata.state
         work: dict[int, list[Tombstone]] = {}
         for policy in lookups.policies_with_dropped(state, lookups.database(state, database)):
             add_tombstones(work, policy, [query.Deletion(name, None, query.MIN_NS, query.MAX_NS)], version)
-        await self._delete_at_owners(work, version)
         return work
 
     async def receive(self, body: bytes) -> None:
@@ -299,7 +329,9 @@ class Deleter:
             if shard_id in elsewhere:
                 raise self._node.shards.not_owner(shard_id)
 
-    def _plan_round(self, work: Mapping[int, Sequence[Tombstone]], version: int) -> DeletionRound:
+    def _plan_round(
+        self, work: Mapping[int, Sequence[Tombstone]], version: int, level: Consistency | None
+    ) -> DeletionRound:
         """Build the delete request for each data node.
 
         Owners receive the tombstones. Other nodes receive only the delete's write version, which ensures that writes
@@ -316,6 +348,8 @@ class Deleter:
                 continue
             found.keys[shard.id] = key_of(place)
             found.owners[shard.id] = shard.owners
+            if (effective := _level_of(state, place, level)) is not None:
+                found.required[shard.id] = required_acks(effective, len(shard.owners))
             deleted = found.encoded[shard.id] = encode_tombstones(work[shard.id])
             for writer in lookups.write_targets(shard):
                 request = found.requests.get(writer)
@@ -327,7 +361,9 @@ class Deleter:
                 request.shards.append((shard.id, places.setdefault(deleted, len(places))))
         return found
 
-    async def _delete_at_owners(self, work: Mapping[int, Sequence[Tombstone]], version: int) -> None:
+    async def _delete_at_owners(
+        self, work: Mapping[int, Sequence[Tombstone]], version: int, level: Consistency | None = None
+    ) -> None:
         """Send a delete to every owner, and write hints for owners that failed if another owner succeeded.
 
         Shards may move concurrently, and a node with stale metadata may acknowledge a delete for a shard that it no
@@ -338,7 +374,7 @@ class Deleter:
         Anti-entropy repair then propagates the delete in every shard where at least one owner has it.
         """
         self._field_types.forget()
-        found = self._plan_round(work, version)
+        found = self._plan_round(work, version, level)
         found.targets = list(found.requests)
         stale: NoLeader | None = None
         for _ in range(_MAX_ROUNDS):
@@ -349,7 +385,7 @@ class Deleter:
             except NoLeader as error:
                 stale = error
                 break
-            newer = self._plan_round(work, version)
+            newer = self._plan_round(work, version, level)
             newer.continue_from(found)
             found = newer
             if not found.targets:
@@ -365,6 +401,7 @@ class Deleter:
             without_hint,
             may_have_deleted=found.may_have_deleted,
             below_majority=below_majority,
+            required=found.required,
         )
         if stale is not None:
             raise OutcomeUnknown(
@@ -385,7 +422,7 @@ class Deleter:
                 raise result
 
     async def _retry(self, found: DeletionRound) -> None:
-        """Retry the delete on reachable owners until a majority has applied it or the shard writer timeout expires."""
+        """Retry the delete on reachable owners until enough have applied it or the shard writer timeout expires."""
         deadline_s = self._node.clock.monotonic_s() + self._node.config.cluster.shard_writer_timeout_s
         while (again := found.below_majority(self._detector.down())) and self._node.clock.monotonic_s() < deadline_s:
             await asyncio.sleep(_RETRY_DELAY_S)
@@ -432,6 +469,12 @@ class Deleter:
         await self._node.peers.call(peer.tcp_addr, "POST", "/internal/delete", encode(request), timeout_s=timeout_s)
 
 
+def _level_of(state: MetaState, place: lookups.ShardPlace, level: Consistency | None) -> Consistency | None:
+    """Return the requested level, or else the current write consistency level of a shard's retention policy."""
+    policy = state.databases.get(place.database.name, place.database).policies.get(place.policy.name, place.policy)
+    return level or parse_consistency(policy.consistency or "")
+
+
 def add_tombstones(
     work: dict[int, list[Tombstone]], policy: RetentionPolicy, found: Sequence[Deletion], version: int
 ) -> None:
@@ -468,6 +511,8 @@ class DeletionRound(msgspec.Struct):
     failures: dict[int, DSDBError] = msgspec.field(default_factory=dict)
     targets: list[int] = msgspec.field(default_factory=list)
     may_have_deleted: bool = False
+    required: dict[int, int] = msgspec.field(default_factory=dict)
+    """The acknowledgements needed for each shard that has a consistency level. They take the place of a majority."""
 
     def continue_from(self, earlier: DeletionRound) -> None:
         """Carry over the results of the previous attempt to send this delete.
@@ -505,7 +550,7 @@ class DeletionRound(msgspec.Struct):
         found: dict[int, list[int]] = {}
         for shard_id, owners in self.owners.items():
             failed = [owner for owner in owners if owner in self.failures]
-            if 0 < len(owners) - len(failed) <= len(owners) // 2:
+            if 0 < len(owners) - len(failed) < self.required.get(shard_id, len(owners) // 2 + 1):
                 for owner in failed:
                     if owner not in down and not isinstance(self.failures[owner], NotOwner | RequestError):
                         found.setdefault(owner, []).append(shard_id)
@@ -530,16 +575,23 @@ def raise_failures(
     *,
     may_have_deleted: bool = False,
     below_majority: Mapping[int, Sequence[int]] | None = None,
+    required: Mapping[int, int] | None = None,
 ) -> None:
     """Raise an error unless a delete has enough acknowledgements per shard and a hint for every failed owner.
 
     ``owners`` maps each shard ID to its owners. ``failures`` holds the nodes that did not acknowledge, and
     ``without_hint`` is the subset that has no hint. ``may_have_deleted`` indicates that an earlier attempt may have
-    deleted points. ``below_majority`` maps failed nodes that are up to their shards that lack a majority. Raises
-    Unavailable if nothing was deleted, and OutcomeUnknown otherwise.
+    deleted points. ``below_majority`` maps failed nodes that are up to their shards that lack a majority.
+    ``required`` maps shards to the acknowledgements that their consistency level needs. Raises Unavailable if nothing
+    was deleted, and OutcomeUnknown otherwise.
     """
     undeleted = [shard_id for shard_id, those in owners.items() if all(owner in failures for owner in those)]
-    if not undeleted and not without_hint and not below_majority:
+    short = [
+        f"{confirmed} of {needed} required owners of shard {shard_id}"
+        for shard_id, needed in (required or {}).items()
+        if (confirmed := sum(owner not in failures for owner in owners[shard_id])) < needed
+    ]
+    if not (undeleted or without_hint or below_majority or short):
         return
     reasons = "; ".join(f"data node {owner}: {error.message}" for owner, error in failures.items())
     nothing = not may_have_deleted and not any(map(_may_have_deleted, failures.values()))
@@ -549,6 +601,11 @@ def raise_failures(
         raise OutcomeUnknown(
             f"the points were deleted in {len(owners) - len(undeleted)} of {len(owners)} shards, but no owner of "
             f"the remaining shards confirmed: {reasons}; repeat the statement when those owners are available"
+        )
+    if short:
+        raise OutcomeUnknown(
+            f"the points were deleted, but only {short[0]} confirmed: {reasons}; queries may return the points until "
+            "the other owners have received the delete; it is safe to repeat the statement"
         )
     if not without_hint:
         shards = ", ".join(map(str, sorted({shard for those in (below_majority or {}).values() for shard in those})))

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+import contextlib
 from typing import TYPE_CHECKING
 
-from dsdbd.errors import RequestError
+from dsdbd.errors import OutcomeUnknown, RequestError, Unavailable
 from dsdbd.influxql.durations import format_duration
 from dsdbd.meta.commands import FreeDropped
 from dsdbd.meta.show_tables import time_text
@@ -44,6 +45,18 @@ def by_value_error(measurement: str) -> RequestError:
     )
 
 
+@contextlib.contextmanager
+def after_deleting() -> Iterator[None]:
+    """Turn Unavailable, which promises that nothing has changed, into OutcomeUnknown in the later steps of a delete."""
+    try:
+        yield
+    except Unavailable as error:
+        reason = error.message.removeprefix("nothing was deleted: ")
+        raise OutcomeUnknown(
+            f"points were deleted, but the statement did not finish: {reason}; it is safe to repeat the statement"
+        ) from error
+
+
 async def delete_despite_downsampling(metadata: Metadata, delete: Callable[[], Awaitable[Collection[int]]]) -> None:
     """Run a delete, and make sure that summaries that were computed before it do not bring the points back.
 
@@ -52,13 +65,15 @@ async def delete_despite_downsampling(metadata: Metadata, delete: Callable[[], A
     shards = await delete()
     outdated = [one.id for one in attempts(metadata.state) if any(shard.id in shards for shard in one.source.shards)]
     if outdated:
-        await metadata.propose(FreeDropped(tuple(outdated)))
+        with after_deleting():
+            await metadata.propose(FreeDropped(tuple(outdated)))
     groups = {place.group.id for place in lookups.stored_shards(metadata.state) if place.shard.id in shards}
     missed = (one for one in lookups.all_shards(metadata.state) if one.shard.id not in shards)
     if any(place.group.source_id in groups for place in missed):
         # Any later attempt starts from the remaining points, so one repetition is enough.
         try:
-            await delete()
+            with after_deleting():
+                await delete()
         except RequestError as error:
             raise RequestError(
                 f"the delete may be incomplete, because a shard group was downsampled while it ran: {error.message}"

@@ -1,4 +1,4 @@
-"""Converts the points found by a delete by value into per-series time ranges. Performs no I/O.
+"""Converts the points that a delete finds into per-series time ranges, or counts them. Performs no I/O.
 
 Points arrive as record batches in any order. The first column is the timestamp, followed by one column for each tag
 key.
@@ -13,7 +13,8 @@ import numpy as np
 from dsdbd.errors import RequestError
 from dsdbd.limits import MAX_DELETED_RANGES
 from dsdbd.model.predicate import AllOf, TagEquals
-from dsdbd.query import Deletion
+from dsdbd.model.summary_fields import interval_of
+from dsdbd.query import MAX_NS, MIN_NS, Deletion, MeasurementSchema
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -85,6 +86,39 @@ class MatchingPoints:
             spans = zip(firsts.tolist(), lasts.tolist(), strict=True)
             deletions += [Deletion(self._measurement, predicate, first, last) for first, last in spans]
         return deletions
+
+
+class PointCount:
+    """The points, series and time range that a delete would remove from one measurement.
+
+    A downsampled row counts as the points that it stands for, from the start of its interval. ``series`` holds hashes,
+    which need much less memory than tags.
+    """
+
+    def __init__(self, measurement: str, schema: MeasurementSchema) -> None:
+        self.measurement = measurement
+        self.points, self.first_ns, self.last_ns = 0, MAX_NS, MIN_NS
+        self.series: set[int] = set()
+        self.is_lower_bound = False
+        self.row_counts = sorted(filter(interval_of, schema.fields))
+        self._tag_keys = sorted(schema.tags)
+
+    def add(self, batches: Sequence[Any]) -> None:
+        """Count rows, whose tags are followed by the fields in ``row_counts``."""
+        width = 1 + len(self._tag_keys)
+        for batch in filter(len, batches):
+            for values, _ in _runs([batch.select(range(width))]):
+                tags = (pair for pair in zip(self._tag_keys, values, strict=True) if pair[1])
+                self.series.add(hash((self.measurement, *tags)))
+            times = batch.column(0).to_numpy()
+            self.points += len(times)
+            self.last_ns = max(self.last_ns, int(times.max()))
+            for field, column in zip(self.row_counts, batch.columns[width:], strict=True):
+                counts = column.fill_null(1).to_numpy()
+                self.points += int(np.abs(counts).sum()) - len(times)
+                self.is_lower_bound |= bool(counts.min() < 0)
+                times = times - times % interval_of(field) * (counts != 1)
+            self.first_ns = min(self.first_ns, int(times.min()))
 
 
 def _runs(batches: Sequence[Any]) -> Iterator[tuple[_TagValues, Int64s]]:

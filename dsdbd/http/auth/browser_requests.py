@@ -172,7 +172,7 @@ def _only_reads(statement: ast.Statement) -> bool:
     if isinstance(statement, ast.Select):
         return statement.target is None
     # Statement types added in the future are treated as changes unless they are SHOW statements.
-    return isinstance(statement, ast.Explain) or type(statement).__module__ == ast_show.__name__
+    return isinstance(statement, ast.Explain | ast.ExplainDelete) or type(statement).__module__ == ast_show.__name__
 
 
 def cross_site_middleware(auth: Authorizer) -> Callable[[web.Request, Handler], Awaitable[web.StreamResponse]]:

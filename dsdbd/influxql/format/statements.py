@@ -38,7 +38,7 @@ def _downsample_clause(clause: ast.Downsample | None) -> str:
 
 
 @to_text.register
-def _(node: ast.ExplainDownsampling) -> str:
+def _(node: ast.ExplainDelete | ast.ExplainDownsampling) -> str:
     return f"EXPLAIN {to_text(node.statement)}"
 
 

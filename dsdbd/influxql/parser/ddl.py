@@ -25,6 +25,7 @@ from dsdbd.influxql.ast import (
     DropShard,
     DropSubscription,
     Explain,
+    ExplainDelete,
     ExplainDownsampling,
     Expr,
     Grant,
@@ -470,8 +471,13 @@ def parse_kill_query(cursor: Cursor) -> KillQuery:
     return KillQuery(query_id, cursor.identifier() if cursor.accept("ON") else None)
 
 
-def parse_explain(cursor: Cursor) -> Explain | ExplainDownsampling:
+def parse_explain(cursor: Cursor) -> Explain | ExplainDelete | ExplainDownsampling:
     """Parse an EXPLAIN or EXPLAIN ANALYZE statement."""
+    if cursor.accept("DELETE"):
+        return ExplainDelete(parse_delete(cursor))
+    if cursor.accept("DROP"):
+        cursor.expect("SERIES")
+        return ExplainDelete(parse_drop_series(cursor))
     if cursor.kind in ("ALTER", "CREATE"):
         first = cursor.take()
         if not cursor.accept("RETENTION"):

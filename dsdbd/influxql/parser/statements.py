@@ -11,6 +11,7 @@ from dsdbd.influxql import ast_show as show
 from dsdbd.influxql.ast import DropDropped, DropMeasurement, DropUser, ServerRole, Statement
 from dsdbd.influxql.parser import ddl
 from dsdbd.influxql.parser import show as parser_show
+from dsdbd.influxql.parser.advice import syntax_advice
 from dsdbd.influxql.parser.cursor import PREFIX, Cursor
 from dsdbd.influxql.parser.select import parse_select
 from dsdbd.limits import MAX_QUERY_CHARS
@@ -45,7 +46,15 @@ def parse(text: str, params: Mapping[str, object] | None = None) -> tuple[Statem
         text.encode()
     except UnicodeEncodeError as error:
         raise QueryParseError(f"{PREFIX}the query contains invalid Unicode at character {error.start + 1}") from None
-    cursor = Cursor(text, params if params is not None else MappingProxyType({}))
+    try:
+        return _statements(Cursor(text, params if params is not None else MappingProxyType({})))
+    except QueryParseError as error:
+        if advice := syntax_advice(text):
+            raise QueryParseError(error.message + advice) from None
+        raise
+
+
+def _statements(cursor: Cursor) -> tuple[Statement, ...]:
     statements: list[Statement] = []
     while True:
         while cursor.accept(";"):

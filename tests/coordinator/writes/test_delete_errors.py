@@ -72,3 +72,11 @@ def test_tombstones_go_to_overlapping_shards_and_have_size_limit() -> None:
     assert {one.version for many in work.values() for one in many} == {7}
     with pytest.raises(RequestError, match=r"the delete condition is [0-9]+ bytes, which exceeds the limit of 16384"):
         add_tombstones({}, policy, [Deletion("m", TagEquals("k", "x" * 20_000), 0, 1)], 7)
+
+
+def test_an_owner_that_fails_during_the_delete_counts_against_the_level() -> None:
+    owners, failures = {10: (1, 2, 3)}, {3: AWAY}
+    raise_failures(owners, failures, (), required={10: 2})
+    assert DeletionRound({}, owners=owners, failures=failures, required={10: 3}).below_majority(()) == {3: [10]}
+    with pytest.raises(OutcomeUnknown, match="only 2 of 3 required owners of shard 10 confirmed"):
+        raise_failures(owners, failures, (), required={10: 3})

@@ -40,6 +40,7 @@ ALLOWED = {
         "DELETE FROM m",
         "DROP CONTINUOUS QUERY c ON d",
         "BACKFILL CONTINUOUS QUERY c ON d FROM 0",
+        "EXPLAIN DELETE FROM m",
         "DROP SERIES FROM m",
         "SELECT v INTO n FROM m",
     ],

@@ -20,6 +20,7 @@ TABLE = {
     "SHOW CONTINUOUS QUERIES": "reader owner admin",
     "SHOW QUERIES": "reader owner admin",
     "DELETE FROM m": "owner admin",
+    "EXPLAIN DELETE FROM m": "owner admin",
     "DROP SERIES FROM m": "owner admin",
     "DROP CONTINUOUS QUERY c ON d": "owner admin",
     "DROP MEASUREMENT m": "admin",

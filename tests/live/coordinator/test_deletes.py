@@ -104,9 +104,8 @@ def test_delete_fails_if_only_owner_is_down(cluster: Cluster) -> None:
     first = next(node for node in nodes if node is not victim)
     victim.kill()
     answer = first.get("/query", db="d", q="DROP MEASUREMENT cpu")
-    assert (answer.status, answer.json["code"]) == (504, "outcome_unknown")
-    assert "shards, but no owner of the remaining shards confirmed: data node " in answer.json["error"]
-    assert f"cannot reach {victim.address}" in answer.json["error"]
+    assert answer.status == 503
+    assert answer.json["error"].startswith("nothing was deleted: data node ")
     victim.start()
     wait_until(lambda: first.query("DROP MEASUREMENT cpu", db="d") == DONE, "the owner takes part again")
     for node in nodes:

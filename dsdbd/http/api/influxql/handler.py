@@ -48,8 +48,9 @@ _params_decoder = json_decoder(dict[str, object] | None)
 log = structlog.get_logger("query")
 _INLINE_CHARS = 2000
 """The maximum length of a query that is parsed on the event loop, which takes a millisecond or two."""
-_QUERIES = (ast.Select, ast.Explain, ast.BackfillContinuousQuery, ast_show.SchemaStatement)
+_QUERIES = (ast.Select, ast.Explain, ast.ExplainDelete, ast.BackfillContinuousQuery, ast_show.SchemaStatement)
 """The statements for which ``consistency`` is a read consistency level."""
+_DELETES = (ast.Delete, ast.DropSeries, ast.DropMeasurement)
 
 
 class Query(msgspec.Struct, frozen=True):
@@ -137,7 +138,10 @@ class QueryHandler:
 
     async def _context(self, query: Query) -> StatementContext:
         form = query.form
-        is_query = "consistency" not in form or any(isinstance(one, _QUERIES) for one in query.statements)
+        is_query = "consistency" not in form or (
+            any(isinstance(one, _QUERIES) for one in query.statements)
+            and not any(isinstance(one, _DELETES) for one in query.statements)
+        )
         options = await self._reader.cluster.begin(form, can_warn=form.get("async") != "true", is_query=is_query)
         options.lists_markers = form.get("markers") == "true"
         return StatementContext(

@@ -32,7 +32,7 @@ _GRACE_S = 1.0
 """How long a cancelled query may take to send the rest of its response."""
 _UNLIMITED = (ast_show.ShowQueries, ast.KillQuery)
 """Statements exempt from ``[cluster] max-concurrent-queries``, because they list and kill other queries."""
-_READS = (ast.Select, ast.Explain, ast_show.SchemaStatement)
+_READS = (ast.Select, ast.Explain, ast.ExplainDelete, ast_show.SchemaStatement)
 
 
 def log_statement(text: str, database: str, user: str | None, remote: str, request_id: str) -> None:

@@ -12,6 +12,7 @@ from aiohttp import web
 
 from dsdbd.coordinator.reads.cancellation import Cancellation
 from dsdbd.coordinator.statements import StatementContext
+from dsdbd.coordinator.writes.consistency import delete_level
 from dsdbd.decoding import decode_json
 from dsdbd.errors import NotFound, RequestError
 from dsdbd.http.api.influxql.query_tracking import audit_statement, log_statement
@@ -154,7 +155,8 @@ class V2Routes:
         self._authorize(request, user, statement, database)
         audit_statement(request, statement, database)
         now_ns = self._node.clock.now_ns()
-        await self._services.deleter.delete(database, statement, now_ns, policy=policy)
+        level = delete_level(request.query.get("consistency", ""))
+        await self._services.deleter.delete(database, statement, now_ns, policy=policy, level=level)
         return no_content(request)
 
     # --- statements

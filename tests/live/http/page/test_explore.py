@@ -106,6 +106,14 @@ def test_csv_escapes_formulas(daemon: Daemon, page: Page) -> None:
     page.until("""window.saved?.includes("m,,1,'=1+1,-1.5")""", "the saved file is escaped")
 
 
+def test_a_delete_is_previewed(daemon: Daemon, page: Page) -> None:
+    daemon.query("CREATE DATABASE preview")
+    assert daemon.write("m v=1 1", db="preview").status == 204
+    page.open(daemon.url("/#explore?db=preview&q=EXPLAIN+DELETE+FROM+m"))
+    page.wait_text("1970-01-01T00:00:00.000000001Z")
+    assert len(daemon.rows("SELECT v FROM m", db="preview")) == 1
+
+
 def test_search_among_ten_thousand_measurements(daemon: Daemon, page: Page) -> None:
     page.open(daemon.url("/#explore?db=many"))
     page.wait_text("Showing the first 200. Type to search.")

@@ -5,7 +5,7 @@ import {identifier, literal} from "../quoting.js";
 const STATEMENTS = ["SELECT", "SHOW DATABASES", "SHOW MEASUREMENTS", "SHOW FIELD KEYS", "SHOW TAG KEYS",
   "SHOW TAG VALUES WITH KEY =", "SHOW SERIES", "SHOW RETENTION POLICIES", "SHOW CONTINUOUS QUERIES", "SHOW SHARDS",
   "SHOW SERVERS", "SHOW QUERIES", "SHOW USERS", "SHOW STATS", "CREATE DATABASE", "CREATE RETENTION POLICY", "CREATE USER",
-  "EXPLAIN ANALYZE", "DELETE FROM", "DROP MEASUREMENT"];
+  "EXPLAIN ANALYZE", "EXPLAIN DELETE FROM", "DELETE FROM", "DROP MEASUREMENT"];
 const CLAUSES = ["FROM", "WHERE", "GROUP BY", "ORDER BY time DESC", "LIMIT", "OFFSET", "SLIMIT", "AND", "OR", "AS", "ON",
   "fill(none)", "fill(previous)", "fill(linear)", "tz('UTC')", "time($interval)", "$timeFilter"];
 export const FUNCTIONS = ["count", "distinct", "integral", "mean", "median", "mode", "spread", "stddev", "sum", "bottom",

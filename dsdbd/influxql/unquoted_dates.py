@@ -1,0 +1,95 @@
+"""Finds time bounds that were meant as dates, but evaluate to a moment in 1970 because they are numbers."""
+
+from __future__ import annotations
+
+import re
+from typing import Final, NamedTuple
+
+from dsdbd.errors import RequestError
+from dsdbd.influxql import ast
+from dsdbd.influxql.format.expressions import to_text
+from dsdbd.influxql.parser.advice import DATE_ADVICE
+from dsdbd.influxql.where import is_time, time_value, unit_of
+from dsdbd.model.timestamps import format_rfc3339nano
+
+EARLY_NS: Final = 3652 * 86_400 * 10**9
+"""The start of 1980. A mistyped bound is earlier than this, even if a duration was added to it."""
+_YEAR, _MONTH, _DAY = r"(?:19|20|21)\d\d", r"(?:0[1-9]|1[0-2])", r"(?:0[1-9]|[12]\d|3[01])"
+# The pattern is applied to formatted expressions, whose numbers have no leading zeros.
+_SPELLING: Final = re.compile(
+    rf"""(?:^|\+)(?:
+        (?P<date>
+            \d{{1,5}}[-/]\d\d?[-/]\d{{1,5}}
+          | {_YEAR}[-/](?:1[0-2]|[1-9]) | (?:1[0-2]|[1-9])[-/]{_YEAR}
+          | {_YEAR}{_MONTH}{_DAY}(?:[0-2]\d[0-5]\d(?:[0-5]\d)?)?(?:\.\d+)?
+        )
+      | (?P<epoch>(?!10+\b)[1-4]\d{{9}}(?:\d{{3}}){{0,2}})(?:\.\d+)?
+      | {_YEAR}(?:{_MONTH}(?:{_DAY}\d+)?|\.\d+)?
+      | [1-9]\d?[-/.]\d+
+      | \d?\d{_DAY}(?:{_YEAR}|\d\d)
+    )(?![\w.*])""",
+    re.VERBOSE,
+)
+_NUMERIC: Final = frozenset({ast.IntegerLiteral, ast.NumberLiteral, ast.BinaryExpr, ast.ParenExpr})
+_COMPARISONS: Final = frozenset({"=", "<", "<=", ">", ">="})
+
+
+class UnquotedDate(NamedTuple):
+    """A suspicious time bound. It is not certain if it could be a small timestamp, such as ``2000``."""
+
+    is_certain: bool
+    message: str
+
+
+def unquoted_date(statement: ast.Statement) -> UnquotedDate | None:
+    """Return the most suspicious time bound of a statement and its subqueries, or None if there is none."""
+    bounds: list[ast.Expr] = []
+    _add_statement(statement, bounds)
+    return max(filter(None, map(_classify, bounds)), default=None) if bounds else None
+
+
+def _add_statement(statement: ast.Statement, bounds: list[ast.Expr]) -> None:
+    _add_condition(getattr(statement, "condition", None), bounds)
+    if type(statement) is ast.Select:
+        for source in statement.sources:
+            if type(source) is ast.SubQuery:
+                _add_statement(source.statement, bounds)
+    elif isinstance(statement, ast.Explain | ast.ExplainDelete):
+        _add_statement(statement.statement, bounds)
+    elif isinstance(statement, ast.BackfillContinuousQuery):
+        bounds += filter(None, (statement.start, statement.end))
+
+
+def _add_condition(expr: ast.Expr | None, bounds: list[ast.Expr]) -> None:
+    while type(expr) is ast.BinaryExpr:
+        lhs, rhs = expr.lhs, expr.rhs
+        if expr.op not in _COMPARISONS:
+            _add_condition(rhs, bounds)
+        elif type(rhs) in _NUMERIC and is_time(lhs):
+            if type(rhs) is not ast.BinaryExpr or type(rhs.lhs) is not ast.Call:  # skips now() - 1h
+                bounds.append(rhs)
+        elif type(lhs) in _NUMERIC and is_time(rhs):
+            bounds.append(lhs)
+        expr = lhs
+    if type(expr) is ast.ParenExpr:
+        _add_condition(expr.expr, bounds)
+
+
+def _classify(bound: ast.Expr) -> UnquotedDate | None:
+    try:
+        time_ns = bound.value if type(bound) is ast.IntegerLiteral else time_value(bound, None, None)
+    except RequestError:
+        return None
+    if abs(time_ns) >= EARLY_NS:
+        return None
+    text = to_text(bound)
+    found = _SPELLING.search(re.sub(r"[ ()]", "", text))
+    if found is None:
+        return None
+    epoch = found["epoch"]
+    advice = f"give the timestamp a unit, as in {epoch}{unit_of(epoch)}" if epoch else DATE_ADVICE
+    return UnquotedDate(
+        found["date"] is not None,
+        f"the time bound {text} means {format_rfc3339nano(time_ns)}, because an unquoted number without a unit counts "
+        f"nanoseconds; {advice}",
+    )
