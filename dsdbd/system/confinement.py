@@ -21,6 +21,7 @@ _PR_SET_PDEATHSIG, _PR_SET_NO_NEW_PRIVS = 1, 38
 _CAPABILITY_VERSION, _FILE_CAPABILITIES = 0x20080522, 0b110
 _CREATE_RULESET, _ADD_RULE, _RESTRICT_SELF = 444, 445, 446
 """Landlock's system calls, which have the same numbers on all common architectures."""
+_O_PATH = getattr(os, "O_PATH", 0o10000000)  # missing if Python was built for old kernels, as by conda-forge
 _ABI_VERSION, _PATH_BENEATH = 1, 1
 _EXECUTE, _WRITE_FILE, _READ_FILE, _READ_DIR, _TRUNCATE = 1, 2, 4, 8, 1 << 14
 _FILE_RIGHTS = _EXECUTE | _WRITE_FILE | _READ_FILE | _TRUNCATE
@@ -96,7 +97,7 @@ def _everything_except(hidden: set[Path]) -> Iterator[Path]:
 def _allow(ruleset: int, path: Path, rights: int) -> None:
     # A path may have disappeared, or be on a file system that Landlock does not govern.
     with contextlib.suppress(OSError):
-        descriptor = os.open(path, os.O_PATH | os.O_NOFOLLOW)
+        descriptor = os.open(path, _O_PATH | os.O_NOFOLLOW)
         try:
             is_directory = stat.S_ISDIR(os.fstat(descriptor).st_mode)
             rule = struct.pack("=Qi", rights if is_directory else rights & _FILE_RIGHTS, descriptor)

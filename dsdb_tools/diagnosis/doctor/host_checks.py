@@ -83,7 +83,7 @@ def _open_files(config: Config | None, pid: int | None) -> float:
     If the node is not running, use this process's soft limit, or its hard limit if the node runs as a service.
     """
     limit, most = resource.getrlimit(resource.RLIMIT_NOFILE)
-    if pid is not None:
+    if pid is not None and hasattr(resource, "prlimit"):
         with contextlib.suppress(PermissionError):  # access may be denied even to root in a container
             limit, most = resource.prlimit(pid, resource.RLIMIT_NOFILE)
     if pid is None and is_of_service(config):
