@@ -74,7 +74,9 @@ def test_every_flag_of_the_daemon_is_described_for_the_commands_that_take_it() -
     in_help = set(re.findall(r"^  -([\w-]+)", command_line.HELP, re.MULTILINE))
     assert described.keys() == in_help
     for flag, takers in described.items():
-        assert takers == {word for word in ("run", "config", "recover", "version") if daemon_takes(word, flag)}, flag
+        assert takers == {
+            word for word in ("run", "config", "recover", "detach", "version") if daemon_takes(word, flag)
+        }, flag
 
 
 @pytest.mark.parametrize(

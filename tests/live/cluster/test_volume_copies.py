@@ -9,13 +9,14 @@ import select
 import shutil
 import signal
 import socket
+import subprocess
 
 import pytest
 
 from tests.live.backup.programs import must_run, run
 from tests.live.cluster.test_renaming import wait_known
 from tests.live.daemons import free_port, wait_until
-from tests.live.preloaded import start_dsdbd
+from tests.live.preloaded import DSDBD, start_dsdbd
 
 pytestmark = pytest.mark.slow
 DATA_ONLY = {"meta": ["enabled = false"]}
@@ -176,7 +177,8 @@ def test_detached_copy_is_independent(cluster, tmp_path, source):
         assert (
             "use another directory" in run("backup", "-host", copy.address, "-keep", "1", tmp_path / "backups").output
         )
-        must_run("restore", "-host", copy.address, "-database", "split", tmp_path / "backups")
+        command = [DSDBD.with_name("dsdb"), "import", "-host", copy.address, "-database", "split", other.root]
+        subprocess.run(command, check=True)
         assert copy.rows("SELECT count(v) FROM m", db="split")[0][1] == 20
         cluster.add(join=[copy.meta_address]).start()
         cluster.wait_servers(2)
