@@ -1,0 +1,71 @@
+"""This version responds to the recorded requests, statements and commands of each release as that release did."""
+
+import json
+import tomllib
+
+import pytest
+
+from tests.live.released import RELEASES
+from tests.live.replay.record import steps_of
+from tests.live.replay.session import RECORDINGS, Session
+
+EXCEPTIONS = tomllib.loads(RECORDINGS.with_name("exceptions.toml").read_text())["exception"]
+
+
+def is_compatible(recorded, found):
+    """Compare two outcomes. An object can gain keys other than ``error``."""
+    if isinstance(recorded, dict) and isinstance(found, dict):
+        keys = recorded.keys() | (found.keys() & {"error", "series"})
+        return all(key in recorded and key in found and is_compatible(recorded[key], found[key]) for key in keys)
+    if isinstance(recorded, list) and isinstance(found, list):
+        return len(recorded) == len(found) and all(map(is_compatible, recorded, found))
+    return recorded == found and isinstance(recorded, bool) == isinstance(found, bool)
+
+
+def problems_of(outcomes, exceptions):
+    """Yield the differences that no exception explains, and the unused exceptions."""
+    unused = list(exceptions)
+    for step, recorded, found in outcomes:
+        if recorded and "names" in recorded:
+            differences = [{"missing": name} for name in recorded["names"] if name not in found["names"]]
+        else:
+            differences = [] if is_compatible(recorded, found) else [found]
+        for difference in differences:
+            if used := [one for one in unused if one["step"] == step and is_compatible(one["now"], difference)]:
+                unused.remove(used[0])
+            else:
+                before = "" if "missing" in difference else f"\n  recorded: {json.dumps(recorded)}"
+                yield f"{step}{before}\n  now: {json.dumps(difference)}"
+    yield from (f"unused exception: {one['step']}: {one['now']}" for one in unused)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("release", RELEASES)
+def test_replay(cluster, release):
+    recording = list(map(json.loads, (RECORDINGS / f"{release}.jsonl").read_text().splitlines()))
+    assert [step for step, _ in recording] == list(steps_of(release)), f"run tests.live.replay.record {release}"
+    session = Session(cluster, release, is_recording=False)
+    outcomes = [(step, recorded, session(step)) for step, recorded in recording]
+    exceptions = [one | {"now": json.loads(one["now"])} for one in EXCEPTIONS if release in one["releases"]]
+    if problems := list(problems_of(outcomes, exceptions)):
+        pytest.fail("\n".join(problems), pytrace=False)
+
+
+def test_every_exception_has_a_reason():
+    for one in EXCEPTIONS:
+        (reason,) = one.keys() - {"step", "releases", "now"}
+        assert reason in ("wrong_result", "security_hole") or (reason, one["step"]) == ("removed_code", "log_events")
+        assert one[reason] and one["releases"] and set(one["releases"]) <= set(RELEASES)
+
+
+def test_differences_and_unused_exceptions_are_reported():
+    exception = {"step": "s", "now": {"exit": 1}}
+    for recorded, found, exceptions, count in [
+        ({"exit": 0}, {"exit": 0, "more": 1}, [], 0),
+        ({"exit": 0}, {"exit": 0, "error": ""}, [], 1),
+        ({"exit": 0}, {"exit": 1}, [exception], 0),
+        ({"exit": 0}, {"exit": 2}, [exception], 2),
+        ({"exit": 1}, {"exit": 1}, [exception], 1),
+        ({"names": ["a", "b"]}, {"names": ["b", "c"]}, [], 1),
+    ]:
+        assert len(list(problems_of([("s", recorded, found)], exceptions))) == count
