@@ -9,6 +9,7 @@ from collections.abc import Generator, Iterable, Mapping, Sequence
 from typing import Any
 
 import pyarrow as pa
+import pyarrow.compute as pc
 
 from dsdb.column_types import is_time
 from dsdb.connection import Answer
@@ -16,6 +17,8 @@ from dsdb.errors import Error
 
 _UNNAMED_LEVEL = re.compile(r"__index_level_\d+__")
 """Matches Arrow's name for a pandas index level that is unnamed or has the same name as a column."""
+_MIN_INDEX_TIME_NS = 10**17
+"""The value from which an unnamed integer index holds timestamps (March 1973) instead of row numbers."""
 _FIELD_TYPES = {pa.string(): (1, "_string"), pa.bool_(): (2, "_boolean")}
 """The priority and column name suffix of each non-numeric type, for fields that have values of several types.
 
@@ -171,6 +174,8 @@ def resolve_index(table: Any, time: str, tags: Sequence[str]) -> tuple[Any, str 
         dated = [field.name for field in levels if is_time(field.type) and not pa.types.is_integer(field.type)]
         dated = [name for name in dated if name not in tags]
         time = dated[0] if len(dated) == 1 else ""
+    if not time and len(levels) == len(unnamed) == 1 and pa.types.is_integer(levels[0].type):
+        time = unnamed[0] if (pc.min(table[unnamed[0]]).as_py() or 0) >= _MIN_INDEX_TIME_NS else ""
     dropped = [name for name in unnamed if name != time]
     labels = [name for name in dropped if not pa.types.is_integer(table.schema.field(name).type)]
     if labels and not time:
