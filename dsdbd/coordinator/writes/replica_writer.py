@@ -214,10 +214,17 @@ class ReplicaWriter:
 
     def may_miss_writes(self, owner: int) -> bool:
         """Return True if an owner may be missing an in-flight or acknowledged batch that has no hint yet."""
-        late_s = time.monotonic() - SLOW_STORE_S
+        late_s, stuck_s = time.monotonic() - SLOW_STORE_S, time.monotonic() - _SLOW_OWNER_TIMEOUT_S
         return owner in self._slow_owners or any(
             owner in write.missed_by
-            or (write.started_s < late_s and owner in write.sent_to and owner not in write.confirmed_by)
+            or (write.started_s < late_s and owner in (write.waiting_for or ()))
+            # After a link heals, an acknowledged quorum write can wait seconds for its TCP retransmission.
+            or (
+                write.started_s < stuck_s
+                and not write.client_waits
+                and owner in write.sent_to
+                and owner not in write.confirmed_by
+            )
             for write in self._in_flight
         )
 
