@@ -18,6 +18,7 @@ from dsdbd.http.api.loss_admin import LossAdmin
 from dsdbd.http.api.prometheus.query_api import QueryApi
 from dsdbd.http.api.prometheus.remote_read import RemoteReadHandler
 from dsdbd.http.api.prometheus.remote_write import RemoteWriteHandler
+from dsdbd.http.api.rewrites import RewritesHandler
 from dsdbd.http.api.sql.handler import SqlHandler
 from dsdbd.http.api.v2.handlers import V2Routes, reject_unsupported
 from dsdbd.http.api.writes.formats import V2Format
@@ -71,6 +72,7 @@ class Applications:
         self._remote_write = RemoteWriteHandler(self._write, self._write.max_body_bytes, node.memory)
         self._remote_read = RemoteReadHandler(services, self.auth, catch_up)
         self._promql = QueryApi(services, self.auth, catch_up)
+        self._rewrites = RewritesHandler(node.metadata, self.auth, catch_up)
         self._v2 = V2Routes(services, self.auth, catch_up)
         self._page = PageFiles()
         self._health = HealthPages(services, self.auth)
@@ -184,6 +186,8 @@ class Applications:
             web.post("/query", self._query),
             web.get("/sql", self._sql, allow_head=False),
             web.post("/sql", self._sql),
+            web.get("/rewrites", self._rewrites, allow_head=False),
+            web.post("/rewrites", self._rewrites),
             web.route("*", "/api/{generation:v[23]}/{path:.*}", reject_unsupported),
         ]
 

@@ -382,6 +382,13 @@ class RecordSchemaChange(_Command, frozen=True):
     change: SchemaChange | None
 
 
+class RecordDrop(_Command, frozen=True):
+    """Log that series of the given measurements (empty for all) are being dropped; feature level 4."""
+
+    database: str
+    measurements: tuple[str, ...]
+
+
 # --- users
 class CreateUser(_Command, frozen=True):
     """Create a user; repeating the command with the same name, hash and admin flag is not an error.
@@ -524,6 +531,7 @@ Command = (
     | CreateFields
     | DropMeasurementSchema
     | RecordSchemaChange
+    | RecordDrop
     | CreateUser
     | UpdateUser
     | DropUser

@@ -15,12 +15,14 @@ from dsdbd.cluster.rpc.message_codec import decode_request
 from dsdbd.coordinator.reads.local.executor import LocalExecutor, encode_response, requested_plan
 from dsdbd.coordinator.reads.local.shards import LocalShards
 from dsdbd.coordinator.reads.owner_response import MAX_INLINE_BYTES, size_bytes
-from dsdbd.coordinator.reads.queried_shards import requested_shards, shards_between
+from dsdbd.coordinator.reads.queried_shards import WITH_MIXED_FIELDS, requested_shards, shards_between
 from dsdbd.coordinator.reads.read_options import parse_read_options
+from dsdbd.coordinator.reads.rewrite_guard import ReadScope, RewriteGuard
 from dsdbd.coordinator.reads.scatter_gather import ReadRequest, ScatterGather, ShardsRequest, WhenBehind
 from dsdbd.errors import ShardUnavailable, Unavailable
 from dsdbd.limits import MAX_CACHED_STATEMENT_CHARS
 from dsdbd.meta.state import lookups
+from dsdbd.model.summary_fields import field_of_state
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence
@@ -59,6 +61,7 @@ class ClusterReader:
         self._health = health
         self._threads = threads
         self.local_shards = LocalShards(node, storage, health)
+        self.rewrites = RewriteGuard(node.metadata)
         self._executor = LocalExecutor(node, storage)
         self._scatter = ScatterGather(node, health, repair, self._read_locally)
 
@@ -87,6 +90,21 @@ class ClusterReader:
         places: tuple[ShardPlace, ...] | None = None,
     ) -> list[OwnerResponse]:
         """Send a request to one owner of each shard, and return one response per owner."""
+        if self.rewrites.is_needed(request.database, cancelled.options):
+            await self.rewrites.wait(_scope(request, plan, times), cancelled)
+        responses = await self._gather(request, plan, times, cancelled, places)
+        if self.rewrites.is_needed(request.database, cancelled.options):
+            await self.rewrites.wait(_scope(request, plan, times), cancelled)
+        return responses
+
+    async def _gather(
+        self,
+        request: ReadRequest,
+        plan: SelectPlan | None,
+        times: tuple[int, int],
+        cancelled: Cancellation,
+        places: tuple[ShardPlace, ...] | None,
+    ) -> list[OwnerResponse]:
         if cancelled.options.outdated_metadata:
             self._report_outdated_metadata(request, cancelled.options)
         if places is None:
@@ -116,13 +134,18 @@ class ClusterReader:
         self, request: ReadRequest, times: tuple[int, int], cancelled: Cancellation
     ) -> dict[str, MeasurementSchema] | None:
         """Return the result of ``schemas`` if it needs no other node, and None otherwise."""
+        if self.rewrites.is_needed(request.database, cancelled.options):
+            await self.rewrites.wait(_scope(request, None, times), cancelled)
         if (shards := self._all_local(request, times, cancelled)) is None:
             return None
         read = partial(self._executor.schema, request, shards)
         try:
-            return await self._threads.step(read, cancelled, may_be_small=_has_few_measurements(request))
+            found = await self._threads.step(read, cancelled, may_be_small=_has_few_measurements(request))
         except Unavailable:
             return None
+        if self.rewrites.is_needed(request.database, cancelled.options):
+            await self.rewrites.wait(_scope(request, None, times), cancelled)
+        return found
 
     def scan(
         self,
@@ -136,13 +159,25 @@ class ClusterReader:
         The iterator blocks, so consume it in a thread. It raises ScanInterrupted instead of failing over.
         """
         shards = self._all_local(request, (plan.min_ns, plan.max_ns), cancelled, places)
-        return None if shards is None else self._scan(plan, shards, cancelled)
+        return None if shards is None else self._scan(request, plan, shards, cancelled)
 
-    def _scan(self, plan: SelectPlan, shards: FoundShards, cancelled: Cancellation) -> Iterator[Any]:
+    def _scan(
+        self, request: ReadRequest, plan: SelectPlan, shards: FoundShards, cancelled: Cancellation
+    ) -> Iterator[Any]:
+        def check() -> None:
+            if self.rewrites.is_needed(request.database, cancelled.options) and (
+                scope := _scope(request, plan, (plan.min_ns, plan.max_ns))
+            ):
+                self.rewrites.check(scope, cancelled.options)
+
         try:
-            yield from self._executor.stream(plan, shards, cancelled)
+            for batch in self._executor.stream(plan, shards, cancelled):
+                check()
+                yield batch
+            check()
         except Unavailable as error:
-            raise ScanInterrupted(f"{error.message}; retry the query") from error
+            advice = "" if "; retry" in error.message else "; retry the query"
+            raise ScanInterrupted(error.message + advice) from error
 
     def _all_local(
         self,
@@ -211,6 +246,23 @@ class ClusterReader:
             is_small = request.kind in ("query", "select") and query.is_small_plan(plan)
         read = partial(self._executor.run, request, shards, cancelled, plan)
         return await self._threads.step(read, cancelled, may_be_small=is_small)
+
+
+def _scope(request: ReadRequest, plan: SelectPlan | None, times: tuple[int, int]) -> ReadScope | None:
+    """Return the data that a query reads, or None if the request only lists names."""
+    if request.kind in ("show", "labels"):
+        return None
+    if request.kind == "schema" and (request.argument != WITH_MIXED_FIELDS or request.patterns == [""]):
+        return None
+    names = ShardsRequest(request, (), plan).measurements()
+    patterns = request.patterns or ([""] if names is None else [])
+    fields: list[str] | None = [] if request.kind == "schema" else None
+    if plan is not None and not plan.parts:
+        fields = [field_of_state(ref.name) or ref.name for ref in (*plan.refs, *(call.ref for call in plan.calls))]
+        fields += [name for source in plan.sources for one in source.measurements for name in one.filter_fields]
+        fields += [name for call in plan.calls for name in call.apart]
+    is_sql = request.kind in ("rows", "aggregates")
+    return ReadScope(request.database, request.policy, names or request.names, patterns, times, fields, is_sql)
 
 
 def _has_few_measurements(request: ReadRequest) -> bool:

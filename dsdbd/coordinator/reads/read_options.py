@@ -93,11 +93,18 @@ class ReadOptions(msgspec.Struct):
     """A warning about values that were omitted from the result because of their type; empty if there are none."""
     downsampled: str = ""
     """A warning that downsampling has changed the result; empty if it has not."""
+    watches_rewrites: bool = False
+    """Whether ``RewriteGuard`` checks the reads. Deletes and schema changes exclude each other by other means."""
+    first_index: int = 0
+    """The metadata index at which the statement began to read, or 0 before that."""
+    schema_change: str = ""
+    """A warning that the statement has read rows during a schema change; empty if it has not."""
 
     def begin_statement(self, *, stores_result: bool) -> None:
         """Reset the per-statement state, because the next statement reads different shards and time ranges."""
         self.missing = {}
-        self.warning = self.downsampled = ""
+        self.warning = self.downsampled = self.schema_change = ""
+        self.first_index = 0
         self.repaired = {}
         self.unverified = ""
         self.answer_begun = False
@@ -147,10 +154,12 @@ class ReadOptions(msgspec.Struct):
 
     def message(self) -> str:
         """Return the warning about missing shards, stale replicas and omitted values; empty if there is none."""
-        if not (self.unverified or self.missing or self.downsampled):
+        if not (self.unverified or self.missing or self.downsampled or self.schema_change):
             return self.warning
         stale = self.unverified and f"{_stale_text(self.unverified)}; retry, or check the nodes with `dsdb status`"
-        return "; ".join(filter(None, (stale, self._missing_text(), self.warning, self.downsampled)))
+        return "; ".join(
+            filter(None, (stale, self.schema_change, self._missing_text(), self.warning, self.downsampled))
+        )
 
     def stale_error(self, reason: str) -> StaleRead:
         """Return the error for a stale replica that must not be read, given the reason why its repair failed."""
@@ -199,4 +208,11 @@ def parse_read_options(params: Mapping[str, str], *, can_warn: bool, is_query: b
         level = ReadLevel.ONE
     elif not (can_warn or is_partial):
         allows_stale = False
-    return ReadOptions(level, is_partial, skips_slow_repair=True, allows_stale=allows_stale, consistency=consistency)
+    return ReadOptions(
+        level,
+        is_partial,
+        skips_slow_repair=True,
+        allows_stale=allows_stale,
+        consistency=consistency,
+        watches_rewrites=True,
+    )

@@ -7,7 +7,9 @@ from functools import partial
 from typing import TYPE_CHECKING, NamedTuple
 
 from dsdbd import query
+from dsdbd.coordinator.reads.rewrite_guard import scope_of
 from dsdbd.coordinator.reads.scatter_gather import ReadRequest
+from dsdbd.influxql import ast_show
 from dsdbd.influxql.format.expressions import to_text
 from dsdbd.meta.state import lookups
 from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
@@ -19,8 +21,9 @@ if TYPE_CHECKING:
     from dsdbd.coordinator.reads.cancellation import Cancellation
     from dsdbd.coordinator.reads.cluster_reader import ClusterReader
     from dsdbd.coordinator.reads.query_threads import QueryThreads
-    from dsdbd.influxql import ast_show
     from dsdbd.query import Listing, SeriesBlock, SeriesRows
+
+_NAME_LISTS = (ast_show.ShowMeasurements, ast_show.ShowTagKeys, ast_show.ShowFieldKeys, ast_show.ShowTagValues)
 
 
 class ShowScope(NamedTuple):
@@ -44,6 +47,8 @@ class ShowExecutor:
     ) -> list[SeriesRows | SeriesBlock]:
         """Return the result of a statement. Raises RequestError, NotFound, ShardUnavailable, QueryCancelled."""
         await self._threads.wait_for_turn(cancelled)
+        scopes = list(scopes)
+        await self._check_rewrites(scopes, cancelled)
         state = self._node.metadata.state
         requests = [
             ReadRequest("show", database, name, [], to_text(scoped).encode(), now_ns=now_ns)
@@ -58,8 +63,18 @@ class ShowExecutor:
             if isinstance(result, BaseException):
                 raise result
             parts += [part for part in result if isinstance(part, query.Listing | bytes)]
+        await self._check_rewrites(scopes, cancelled)
         is_small = query.are_small_listings(statement, parts)
         return await self._threads.step(partial(_rows, statement, parts, cancelled), cancelled, may_be_small=is_small)
+
+    async def _check_rewrites(self, scopes: Sequence[ShowScope], cancelled: Cancellation) -> None:
+        """Keep series and cardinalities from being counted twice. Lists of names may show the old and the new name."""
+        guard = self._cluster.rewrites
+        for database, policy, statement in scopes:
+            if not isinstance(statement, _NAME_LISTS) and guard.is_needed(database, cancelled.options):
+                await guard.wait(
+                    scope_of(database, policy or "", statement.sources, (MIN_TIME_NS, MAX_TIME_NS)), cancelled
+                )
 
 
 def _rows(

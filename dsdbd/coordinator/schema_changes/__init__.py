@@ -3,7 +3,7 @@
 The copies and the tombstones use one write version, which is chosen in advance. A tombstone therefore deletes the
 originals, but neither the copies nor the points that clients write during the change. Both steps are idempotent.
 
-1. ``service`` records the statement in the metadata, which blocks deletes and other changes of the measurement.
+1. ``service`` records the statement in the metadata, which blocks queries, deletes and changes of the measurement.
 2. ``fence`` chooses the version, and waits until every older write and delete has reached a shard owner.
 3. ``rewriter`` checks the stored rows (``stored_rows``). Up to here, a failure cancels the change.
 4. ``service`` adds the version to the record. From here on, the change is never undone, and any node can complete it.

@@ -10,6 +10,7 @@ from msgspec.structs import replace
 
 from dsdbd import query
 from dsdbd.coordinator.schema_changes.edits import DropField, FieldEdit, RenameMeasurement
+from dsdbd.coordinator.writes.consistency import delete_level
 from dsdbd.coordinator.writes.delete_targets import DeleteTargets
 from dsdbd.coordinator.writes.field_types import split_fields
 from dsdbd.errors import NotFound, RequestError, Unavailable
@@ -119,7 +120,7 @@ class Rewriter(NamedTuple):
     async def delete_originals(self, one: Group) -> None:
         """Delete the rows that ``copy`` has copied."""
         deletion = query.Deletion(self.edit.source, self.edit.predicate, one.group.start_ns, one.group.end_ns - 1)
-        await self.deleter.delete_older(replace(one.policy, shard_groups=(one.group,)), deletion, self.version)
+        await self._delete(replace(one.policy, shard_groups=(one.group,)), deletion, self.version)
 
     async def delete_renamed_measurement(self) -> None:
         """Delete the copies of a renamed measurement, but not the newer points that clients wrote to the new name."""
@@ -149,7 +150,10 @@ class Rewriter(NamedTuple):
             await metadata.propose(DropMeasurementSchema(self.database, old))
 
     async def _delete_measurement(self, policy: RetentionPolicy, name: str, version: int) -> None:
-        await self.deleter.delete_older(policy, query.Deletion(name, None, query.MIN_NS, query.MAX_NS), version)
+        await self._delete(policy, query.Deletion(name, None, query.MIN_NS, query.MAX_NS), version)
+
+    async def _delete(self, policy: RetentionPolicy, deletion: query.Deletion, version: int) -> None:
+        await self.deleter.delete_older(policy, deletion, version, delete_level(self.cancelled.options.consistency))
 
     async def _has_points(self, name: str, below: int, matches: Callable[[Points], object] = len) -> bool:
         for one in await self._groups(name):

@@ -6,10 +6,11 @@ import asyncio
 from typing import TYPE_CHECKING
 from zoneinfo import ZoneInfo
 
-from dsdbd.coordinator.continuous.definition import Definition, check_no_schema_change, definitions
+from dsdbd.coordinator.continuous.definition import Definition, check_no_schema_change, definitions, policy_key
 from dsdbd.coordinator.continuous.recomputation import Recomputation, Step
 from dsdbd.coordinator.continuous.schedule import select_for_range
 from dsdbd.coordinator.reads.cancellation import Cancellation
+from dsdbd.coordinator.reads.rewrite_guard import scope_of
 from dsdbd.coordinator.statements.calendar_support import check_calendar_support
 from dsdbd.coordinator.statements.select_into import SelectInto
 from dsdbd.errors import DSDBError, Forbidden, NotFound, RequestError
@@ -31,7 +32,9 @@ async def backfill(statement: ast.BackfillContinuousQuery, context: StatementCon
     """
     node, cancelled, options = context.node, context.cancelled, context.cancelled.options
     definition = _definition(statement, context)
-    work = Recomputation(definition, [_windows(statement, definition, context.now_ns)])
+    start_ns, end_ns = _windows(statement, definition, context.now_ns)
+    work = Recomputation(definition, [(start_ns, end_ns)])
+    options.first_index = node.metadata.state.index
     options.stores_result, total = True, 0
     while (step := work.next_step(node.metadata.state, node.clock.now_ns())) is not None:
         try:
@@ -50,6 +53,10 @@ async def backfill(statement: ast.BackfillContinuousQuery, context: StatementCon
             raise
         work.complete(step, written)
         total += written
+    # The steps omit time ranges without shards, so no read may have noticed a drop.
+    for source in definition.sources:
+        scope = scope_of(*policy_key(source), [source], (start_ns, end_ns - 1))
+        await context.services.reader.cluster.rewrites.wait(scope, cancelled)
     if work.skipped:
         warning = (
             f"windows between {time_text(work.skipped[0][0])} and {time_text(work.skipped[-1][1])} were skipped, "

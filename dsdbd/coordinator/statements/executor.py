@@ -15,6 +15,7 @@ from dsdbd.coordinator.statements.continuous_queries import with_full_names
 from dsdbd.coordinator.statements.ddl import CHANGES, change
 from dsdbd.coordinator.statements.explain_delete import explain_delete
 from dsdbd.coordinator.statements.explain_downsampling import explain_downsampling
+from dsdbd.coordinator.statements.recorded_drops import recorded_drop
 from dsdbd.coordinator.statements.select_into import SelectInto, default_policy, qualified_select, written_rows
 from dsdbd.coordinator.statements.show_queries import kill_query, show_queries
 from dsdbd.coordinator.statements.show_repairs import show_repairs
@@ -118,10 +119,11 @@ def _qualified(statement: ast.Select, context: StatementContext) -> ast.Select:
 
 async def _delete(statement: ast.Delete | ast.DropSeries | ast.DropMeasurement, context: StatementContext) -> None:
     deleter, level = context.services.deleter, delete_level(context.cancelled.options.consistency)
-    if isinstance(statement, ast.DropMeasurement):
-        await deleter.drop_measurement(context.database, statement.name, level)
-    else:
-        await deleter.delete(context.database, statement, context.now_ns, level=level, cancelled=context.cancelled)
+    async with recorded_drop(context.node, context.services.detector, context.database, statement):
+        if isinstance(statement, ast.DropMeasurement):
+            await deleter.drop_measurement(context.database, statement.name, level)
+        else:
+            await deleter.delete(context.database, statement, context.now_ns, level=level, cancelled=context.cancelled)
 
 
 async def _explain(statement: ast.Explain, context: StatementContext) -> SeriesRows:

@@ -73,11 +73,15 @@ class SelectInto(msgspec.Struct, frozen=True):
 
         Raises:
             RequestError, NotFound, ShardUnavailable, QueryCancelled: The read or a write failed.
+            Unavailable: The source was downsampled, altered or dropped during the copy. Earlier points remain.
             PartialWrite: Some points could not be stored. Earlier points remain. Uses InfluxDB's message.
         """
         named = qualified_select(statement, database, default_policy(self.node, database, policy))
         target = named.target
         assert target is not None
+        options = cancelled.options
+        options.watches_rewrites = options.stores_result = True
+        options.first_index = options.first_index or self.node.metadata.state.index
         written = 0
         has_many = len(named.sources) > 1 or any(
             isinstance(one, ast.Measurement) and one.regex for one in named.sources

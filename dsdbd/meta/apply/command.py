@@ -20,6 +20,7 @@ from dsdbd.meta.apply import (
     dropped,
     moves,
     nodes,
+    rewrites,
     schema,
     schema_changes,
     shards,
@@ -81,6 +82,7 @@ HANDLERS: dict[type, Handler] = {
     commands.CreateFields: schema.create_fields,
     commands.DropMeasurementSchema: schema.drop_measurement_schema,
     commands.RecordSchemaChange: schema_changes.record_schema_change,
+    commands.RecordDrop: rewrites.record_drop,
     commands.CreateContinuousQuery: schema.create_continuous_query,
     commands.DropContinuousQuery: schema.drop_continuous_query,
     commands.RecordContinuousQueryRuns: schema.record_continuous_query_runs,
@@ -120,6 +122,7 @@ def apply(state: MetaState, index: int, envelope: bytes) -> tuple[MetaState, byt
 def _execute(state: MetaState, index: int, request: Envelope) -> tuple[MetaState, Result]:
     try:
         changed, value = HANDLERS[type(request.command)](state, request.command, Context(index, request.now_ns))
+        changed = rewrites.with_rewrites(state, changed, request.command, value, index)
     except Refusal as refusal:
         return state, Result(index, Failure(refusal.code, refusal.message))
     except MemoryError:

@@ -15,6 +15,7 @@ import msgspec
 
 from dsdbd.meta.state.persistent_map import PersistentMap
 from dsdbd.model.field_type import FieldType
+from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
 
 FEATURE_LEVEL = 4
 """The highest version of the state machine's rules that this release supports.
@@ -297,6 +298,35 @@ class DroppedObject(msgspec.Struct, frozen=True, array_like=True):
     """The ID of the live shard group that is being downsampled into this object, or 0."""
 
 
+class RewriteKind(enum.Enum):
+    """The cause of a rewrite."""
+
+    DOWNSAMPLING = "downsampling"
+    SCHEMA_CHANGE = "schema_change"
+    DROP = "drop"
+    UNDROP = "undrop"
+    SEVERAL = "several"
+    """Old entries that were merged to limit the size of the log."""
+
+
+class Rewrite(msgspec.Struct, frozen=True, array_like=True):
+    """A change that replaced, removed or restored stored points in an inclusive time range.
+
+    An empty ``database``, ``policy`` or ``measurements`` stands for all of them. ``index`` is the Raft index of the
+    change, or 0 while it is running.
+    """
+
+    kind: RewriteKind
+    database: str
+    policy: str = ""
+    measurements: tuple[str, ...] = ()
+    min_ns: int = MIN_TIME_NS
+    max_ns: int = MAX_TIME_NS
+    index: int = 0
+    statement: str = ""
+    """The text of a schema change."""
+
+
 class User(msgspec.Struct, frozen=True, array_like=True):
     """A user account. ``hash`` is opaque to the state machine, and ``privileges`` is in insertion order."""
 
@@ -401,6 +431,8 @@ class MetaState(msgspec.Struct, frozen=True, array_like=True):
     query_nodes: tuple[QueryNode, ...] = ()
     backup: BackupRun | None = None
     """The latest scheduled backup, or None until a node with ``[backup] destination`` has started one."""
+    rewrites: tuple[Rewrite, ...] = ()
+    """The rewrites since feature level 4, oldest first, by which a running copy or query notices them."""
 
     @property
     def nodes(self) -> tuple[Node, ...]:

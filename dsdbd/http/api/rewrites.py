@@ -1,0 +1,64 @@
+"""Serves ``/rewrites``, which tells a client whether data was rewritten or dropped while the client was copying it."""
+
+from __future__ import annotations
+
+import contextlib
+from typing import TYPE_CHECKING
+
+from aiohttp import web
+
+from dsdbd.errors import DSDBError, Forbidden, RequestError
+from dsdbd.meta.state import lookups
+from dsdbd.meta.state.rewrites import describe, rewrites_since
+from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
+
+if TYPE_CHECKING:
+    from dsdbd.cluster.metadata_catch_up import MetadataCatchUp
+    from dsdbd.http.auth.authorizer import Authorizer
+    from dsdbd.meta.metadata import Metadata
+
+_BARRIER_TIMEOUT_S = 2.0
+
+
+class RewritesHandler:
+    """Returns a marker for the present, and the rewrites that are running or followed the marker ``since``."""
+
+    def __init__(self, metadata: Metadata, auth: Authorizer, catch_up: MetadataCatchUp) -> None:
+        self._metadata = metadata
+        self._auth = auth
+        self._catch_up = catch_up
+
+    async def __call__(self, request: web.Request) -> web.StreamResponse:
+        """Respond with the rewrites in the requested part of the databases that the user may read."""
+        await self._catch_up.catch_up()
+        user = await self._auth.user_of(request, {})
+        database, policy, measurement = (request.query.get(name, "") for name in ("db", "rp", "measurement"))
+        if database and not self._auth.may_read(user, database):
+            raise Forbidden(
+                f'permission denied for database "{database}": it was dropped, or the user does not have the READ '
+                "privilege"
+            )
+        # The client may have read from other nodes. Without a leader, no rewrite can start.
+        if self._metadata.has_leader():
+            with contextlib.suppress(DSDBError):
+                await self._metadata.barrier(_BARRIER_TIMEOUT_S)
+        state = self._metadata.state
+        if policy and (owner := state.databases.get(database)) and (named := lookups.resolve_policy(owner, policy)):
+            policy = named.name
+        times = _integer(request, "start", MIN_TIME_NS), _integer(request, "end", MAX_TIME_NS + 1) - 1
+        found = [
+            {"kind": one.kind.value, "message": describe(one)}
+            for one in rewrites_since(state, _integer(request, "since", state.index), database, policy, times)
+            if (not one.database or self._auth.may_read(user, one.database))
+            # SQL accepts the name of a measurement in any case.
+            and (not measurement or not one.measurements or measurement.lower() in map(str.lower, one.measurements))
+        ]
+        marker = str(state.index) if state.feature_level >= 4 else ""
+        return web.json_response({"marker": marker, "rewrites": found}, headers={"Cache-Control": "no-store"})
+
+
+def _integer(request: web.Request, name: str, default: int) -> int:
+    try:
+        return int(request.query.get(name) or default)
+    except ValueError:
+        raise RequestError(f'invalid {name} "{request.query[name]}" (use an integer)') from None
