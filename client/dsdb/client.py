@@ -5,10 +5,12 @@ from __future__ import annotations
 import copy
 import datetime
 import json
+import re
 import time as clock
 import warnings
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
+from urllib.parse import urlencode
 
 from dsdb.connection import form
 from dsdb.errors import AccessDenied, Error, StatementError
@@ -43,15 +45,22 @@ class Client:
         self._shard = ""
 
     def sql(self, text: str, /, *parameters: object, **named: object) -> Result:
-        """Run a SQL statement. Positional arguments bind to ``$1``, ``$2`` …, and keyword arguments to ``$name``."""
+        """Run a SQL statement. Positional arguments bind to ``$1``, ``$2`` …, and keyword arguments to ``$name``.
+
+        ``consistency`` and ``allow_stale`` are request options, unless the statement has a parameter of that name.
+        """
+        options = _take_options(text, named)
         if parameters and named:
             raise TypeError("parameters must be either all positional ($1) or all named ($host)")
         fields = {"q": text, "db": self._database(), "tz": self.time_zone, "params": _json(parameters or named)}
         fields["shards"] = self._shard
-        return self._result("/sql", fields, is_repeatable=True)
+        return self._result("/sql", fields | options, is_repeatable=True)
 
     def influxql(self, text: str, /, **named: object) -> Result:
-        """Run InfluxQL statements, binding keyword arguments to ``$name``. Their rows are concatenated in order."""
+        """Run InfluxQL statements, binding keyword arguments to ``$name``. Their rows are concatenated in order.
+
+        ``consistency`` and ``allow_stale`` are request options, as for ``sql``. The level also applies to deletes.
+        """
         return self._influxql(text, self._database(), named)
 
     def write(
@@ -95,6 +104,25 @@ class Client:
             raise Error(f'database "{database}" does not exist; {self._choice()}')
         return found
 
+    def check_unchanged(self, since: str = "", **scope: str | int) -> str:
+        """Raise Error if data was downsampled, altered or dropped after the marker ``since``. Return a new marker.
+
+        ``scope`` has further parameters of ``/rewrites``. The marker is empty if the cluster is older than 0.4.0.
+        """
+        target = "/rewrites?" + urlencode({"since": since, "db": self._chosen_database(), **scope})
+        answer = self._nodes.ask(form(target, {}, "application/json", is_repeatable=True))
+        document = answer.document("marker")
+        if "marker" not in document:
+            if answer.status in (404, 405) and not since:
+                return ""
+            raise (AccessDenied if answer.status in (401, 403) else Error)(document["error"])
+        for rewrite in document["rewrites"]:
+            raise Error(
+                f"the rows may be incomplete, because {rewrite['message']} during the read; load the data again when "
+                "that change has finished"
+            )
+        return str(document["marker"])
+
     def twin(self) -> Client:
         """Return a copy of this client whose ``interrupt`` cancels only the copy's requests."""
         made = copy.copy(self)
@@ -125,7 +153,8 @@ class Client:
         self.close()
 
     def _influxql(self, text: str, database: str, named: dict[str, object]) -> Result:
-        fields = {"q": text, "db": database, "params": _json(named)}
+        options = _take_options(text, named)
+        fields = {"q": text, "db": database, "params": _json(named), **options}
         # Never resend the request: InfluxQL statements may modify the cluster, so a second execution could fail.
         return self._result("/query", fields, is_repeatable=False)
 
@@ -156,6 +185,13 @@ class Client:
         if names:
             return f"pass one of these to connect(…, database=…): {', '.join(names)}"
         return 'create one with influxql("CREATE DATABASE weather")'
+
+
+def _take_options(text: str, named: dict[str, object]) -> dict[str, str]:
+    """Remove the request options from the keyword arguments of a statement, and return them as form fields."""
+    names = [name for name in ("consistency", "allow_stale") if name in named]
+    options = {name: named.pop(name) for name in names if not re.search(rf'\$"?{name}\b', text, re.IGNORECASE)}
+    return {name: str(value).lower() for name, value in options.items() if value is not None}
 
 
 def _names(result: Result) -> list[str]:

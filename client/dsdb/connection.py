@@ -85,13 +85,13 @@ class Answer:
             self._end(was_read=True)
         return not self._ahead
 
-    def document(self) -> dict[str, Any]:
-        """Return the JSON object of an error response. Any other body is wrapped as ``{"error": text}``."""
+    def document(self, key: str = "error") -> dict[str, Any]:
+        """Return the JSON object if it has ``key`` or an error. Wrap any other body as ``{"error": text}``."""
         text = (self._ahead + self._read(None)).decode(errors="replace").strip()
         self._end(was_read=True)
         with contextlib.suppress(ValueError):
             document = json.loads(text)
-            if isinstance(document, dict) and "error" in document:
+            if isinstance(document, dict) and (key in document or "error" in document):
                 return document
         return {"error": text or f"{self.url} returned status {self.status}"}
 

@@ -26,6 +26,8 @@ class Result:
     """
 
     def __init__(self, answer: Answer) -> None:
+        self.warning = answer.warning
+        """The warning that the server sent with the result, or an empty string."""
         self._answer = answer
         self._table: Any = None
         self._is_taken = False

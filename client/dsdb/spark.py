@@ -12,7 +12,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from typing import Any
 
 import pyarrow as pa
@@ -21,6 +21,7 @@ from pyspark.sql import datasource as api
 
 import dsdb
 from dsdb.client import Client
+from dsdb.result import Result
 
 _TYPES = {
     "timestamp[us, tz=UTC]": "timestamp",
@@ -35,6 +36,8 @@ SELECT shard_id, http_addrs FROM system.shards
 WHERE database = current_database() AND retention_policy = $1 AND end_time > $2 AND start_time < $3
 """
 _EARLIEST, _LATEST = datetime.min.replace(tzinfo=UTC), datetime.max.replace(tzinfo=UTC)
+_EPOCH = datetime.fromtimestamp(0, UTC)
+_STALE_RESULT = "may be out of date"
 _QUOTED = re.compile(r"""'[^']*+'?|"[^"]*+"?""")
 _SUBQUERY = re.compile(r"\bselect\b|\(\s*+(?:from|table)\b", re.IGNORECASE)
 
@@ -56,7 +59,7 @@ class DataSource(api.DataSource):  # type: ignore[misc]
         """Return the measurement's columns as a Spark DDL string."""
         place = _Target(self.options)
         with place.connect() as client:
-            columns = client.sql(f"SELECT * FROM {place.table} LIMIT 0").arrow().schema  # noqa: S608
+            columns = place.read(client, f"SELECT * FROM {place.table} LIMIT 0").arrow().schema  # noqa: S608
         return ", ".join(f"`{column.name.replace('`', '``')}` {_TYPES[str(column.type)]}" for column in columns)
 
     def reader(self, schema: Any) -> _Reader:
@@ -100,6 +103,16 @@ class _Target:
         database, user, password = (self._options.get(name, "") for name in ("database", "user", "password"))
         return dsdb.connect(*self._options.get("url", "").split(), database=database, user=user, password=password)
 
+    def read(self, client: Client, statement: str) -> Result:
+        """Run a query. A stale result is an error unless the options allow it, because Spark shows no warnings."""
+        level, stale = (self._options.get(name, "").lower() for name in ("consistency", "allow_stale"))
+        # Jobs share their options between reads and writes, and a quorum read sees every write at the level "all".
+        result = client.sql(statement, consistency="quorum" if level == "all" else level, allow_stale=stale or "false")
+        if stale != "true" and _STALE_RESULT in result.warning:  # Versions before 0.4.0 only warn.
+            result.close()
+            raise dsdb.Unavailable(result.warning)
+        return result
+
     def write(self, client: Client, rows: Any) -> None:
         """Write rows to the measurement."""
         consistency = self._options.get("consistency", "")
@@ -127,7 +140,7 @@ class _Reader(api.DataSourceReader):  # type: ignore[misc]
             )
 
     def partitions(self) -> list[Any]:
-        """Return one partition per shard, with the shard's ID and owners."""
+        """Return one partition per shard, with the shard's ID and owners and the state in which they were listed."""
         with self._place.connect() as client:
             policies = {row["name"]: row["default"] for row in client.influxql("SHOW RETENTION POLICIES").rows()}
             policy = self._place.policy or next((name for name, is_default in policies.items() if is_default), "")
@@ -135,26 +148,36 @@ class _Reader(api.DataSourceReader):  # type: ignore[misc]
                 raise ValueError(
                     f"retention policy {policy!r} does not exist; the retention policies are {', '.join(policies)}"
                 )
+            marker = self._check_unchanged(client, policy, "")
             shards = client.sql(_SHARDS, policy, self._since or _EARLIEST, self._until or _LATEST).rows()
-        return [api.InputPartition((shard["shard_id"], shard["http_addrs"])) for shard in shards]
+            self._check_unchanged(client, policy, marker)
+        return [api.InputPartition((shard["shard_id"], shard["http_addrs"], policy, marker)) for shard in shards]
 
     def read(self, partition: Any) -> Iterator[Any]:
         """Yield a shard's record batches. If the response is interrupted, Spark retries the task with another owner."""
         if partition.value is None:
             return  # Spark's placeholder partition if there are no shards
-        number, owners = partition.value
+        number, owners, policy, marker = partition.value
         first = number % max(len(owners), 1)  # spread the shards across their owners
         with self._place.connect().of_shard(number, owners[first:] + owners[:first]) as client:
-            yield from client.sql(self._statement()).batches()
+            self._check_unchanged(client, policy, marker)
+            table = f"{_quoted(policy)}.{_quoted(self._place.name)}"  # The default retention policy may have changed.
+            yield from self._place.read(client, self._statement(table)).batches()
+            self._check_unchanged(client, policy, marker)
 
-    def _statement(self) -> str:
+    def _check_unchanged(self, client: Client, policy: str, marker: str) -> str:
+        bounds = self._since or _EARLIEST, self._until or _LATEST
+        start, end = ((bound - _EPOCH) // timedelta(microseconds=1) * 1000 for bound in bounds)
+        return client.check_unchanged(marker, rp=policy, measurement=self._place.name, start=start, end=end)
+
+    def _statement(self, table: str) -> str:
         bounds = ((">=", self._since), ("<", self._until))
         conditions = [f"time {operator} TIMESTAMPTZ '{bound.isoformat()}'" for operator, bound in bounds if bound]
         if self._where:
             # The newline terminates any SQL comment at the end of the user's condition.
             conditions.append(f"({self._where}\n)")
         where = f" WHERE {' AND '.join(conditions)}" if conditions else ""
-        return f"SELECT {', '.join(map(_quoted, self._columns))} FROM {self._place.table}{where}"  # noqa: S608
+        return f"SELECT {', '.join(map(_quoted, self._columns))} FROM {table}{where}"  # noqa: S608
 
 
 @dataclass

@@ -17,13 +17,15 @@ from dsdb_cli.exporting.parquet_files import ParquetFiles
 from dsdb_cli.exporting.ranges import TimeRange
 from dsdb_cli.exporting.stale_results import StaleResults
 from dsdb_cli.exporting.target import Target
-from dsdb_cli.exporting.target_path import new_directory, new_file
+from dsdb_cli.exporting.target_path import is_stream, new_directory, new_file
 from dsdb_cli.flags import Kind, Parsed, Value, parse_flags
 from dsdb_cli.importing.options import parse_time_flag
 from dsdb_cli.importing.report import Report
 from dsdb_cli.output.table import counted
+from dsdb_cli.server.client import Client
 from dsdb_cli.server.connect import open_client
 from dsdb_cli.server.options import SERVER_FLAGS, ServerOptions, server_options
+from dsdb_cli.server.rewrites import RewriteWatch, SourceRewritten
 from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
 
 EXPORT_FLAGS: Mapping[str, Kind] = {
@@ -34,6 +36,7 @@ EXPORT_FLAGS: Mapping[str, Kind] = {
     "to": Kind.TEXT,
     "overwrite": Kind.SWITCH,
     "allow-stale": Kind.SWITCH,
+    "consistency": Kind.TEXT,
     "no-escape": Kind.SWITCH,
 }
 FORMATS = ("lines", "csv", "parquet")
@@ -55,12 +58,15 @@ Exports all or some of the cluster's points to TARGET. The output is renamed to 
   -overwrite                  replace an existing file
   -no-escape                  in CSV, do not put an apostrophe before strings that a spreadsheet would evaluate
   -allow-stale                also export replicas that may have missed writes, if their other owners are unreachable
+  -consistency 'one|quorum'   read consistency level (default: the READ CONSISTENCY of each retention policy)
   -host, -port, -username, -password, -ssl, -unsafeSsl
                               connection flags, as for the shell; connect to any node
 
 Exit status: 0 success, 1 failure or an incomplete export, 2 invalid command line.
 """
 _MAX_REPORTED_CAUSES = 20
+_MAX_RESTARTS = 2
+_REWRITTEN = "The export is incomplete, because {} during the export. Run it again when that change has finished."
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,6 +81,7 @@ class ExportOptions:
     whole: TimeRange
     overwrite: bool
     allow_stale: bool
+    consistency: str
     escape_formulas: bool
     show_help: bool
 
@@ -103,6 +110,11 @@ def parse_export(args: Sequence[str], environ: Mapping[str, str]) -> ExportOptio
         raise UsageError(f'invalid value "{output_format}" for flag -format: must be one of {", ".join(FORMATS)}')
     if parsed.switch("no-escape") and output_format != "csv":
         raise UsageError("-no-escape applies only to -format csv")
+    consistency = parsed.text("consistency").lower()
+    if consistency not in ("", "one", "quorum"):
+        raise UsageError(f'invalid value "{consistency}" for flag -consistency: must be one or quorum')
+    if consistency == "quorum" and parsed.switch("allow-stale"):
+        raise UsageError("-allow-stale contradicts -consistency quorum: remove one of them")
     now_ns = time.time_ns()
     first, last = parsed.text("from"), parsed.text("to")
     return ExportOptions(
@@ -117,6 +129,7 @@ def parse_export(args: Sequence[str], environ: Mapping[str, str]) -> ExportOptio
         ),
         overwrite=parsed.switch("overwrite"),
         allow_stale=parsed.switch("allow-stale"),
+        consistency=consistency,
         escape_formulas=not parsed.switch("no-escape"),
         show_help=show_help,
     )
@@ -129,14 +142,27 @@ def run_export(args: Sequence[str], environ: Mapping[str, str]) -> int:
         print(USAGE, end="")
         return 0
     client, _ = open_client(options.server)
-    report, stale = Report(), StaleResults(options.allow_stale)
+    report = Report()
     try:
-        with _target(options) as target:
-            catalog = read_catalog(client, options.database, options.policy, stale)
-            exporter = Exporter(client.copy, target, report, stale)
-            points = exporter.export(catalog, options.whole)
+        for _ in range(0 if is_stream(options.target) else _MAX_RESTARTS):
+            try:
+                return _export(client, options, report)
+            except SourceRewritten as error:
+                if not error.is_routine:
+                    raise
+                report.say("Some of the data was downsampled during the export, so the export starts again.")
+        return _export(client, options, report)
     finally:
         client.close()
+
+
+def _export(client: Client, options: ExportOptions, report: Report) -> int:
+    stale = StaleResults(options.allow_stale, options.consistency)
+    with _target(options) as target:
+        watch = RewriteWatch(client, *options.whole, _REWRITTEN).started(options.database, options.policy)
+        catalog = read_catalog(client, options.database, options.policy, stale)
+        watch.check(options.database, options.policy)
+        points = Exporter(client.copy, target, report, stale, watch).export(catalog, options.whole)
     measurements = sum(len(policy.measurements) for policies in catalog.values() for policy in policies)
     skipped = target.skipped if isinstance(target, LineFile) else Counter()
     points -= skipped.total()
@@ -144,6 +170,8 @@ def run_export(args: Sequence[str], environ: Mapping[str, str]) -> int:
         f"{counted(points, 'point')} from {counted(measurements, 'measurement')} {('was' if points == 1 else 'were')}"
     )
     report.say(f"{options.target}: {written} written.")
+    if not watch.marker:
+        report.say("The export was not checked for concurrent rewrites and drops, which needs DSDB 0.4.0 on all nodes.")
     if stale.warning:
         report.say(f"The export may be incomplete: {stale.warning}.")
     for cause, count in skipped.most_common(_MAX_REPORTED_CAUSES):
@@ -160,7 +188,12 @@ def run_export(args: Sequence[str], environ: Mapping[str, str]) -> int:
 def _target(options: ExportOptions) -> Iterator[Target]:
     if options.output_format == "lines":
         with new_file(options.target, overwrite=options.overwrite) as file:
-            yield LineFile(file, packed=options.target.endswith(".gz"))
+            lines = LineFile(file, packed=options.target.endswith(".gz"))
+            try:
+                yield lines
+            except BaseException:
+                lines.mark_incomplete()
+                raise
     else:
         with new_directory(options.target) as directory:
             yield (

@@ -110,13 +110,15 @@ def _policies(client: Client, database: str) -> list[Policy]:
     """
     rows = sorted(_rows(client, f"SHOW RETENTION POLICIES ON {quote_identifier(database)}"), key=lambda row: not row[4])
     found: list[Policy] = []
-    for name, duration, shard_duration, replicas, _, *consistency in rows:
+    for name, duration, shard_duration, replicas, _, *optional in rows:
         options = (
             f"DURATION {'INF' if duration == '0s' else _literal(duration)} REPLICATION {replicas} "
             f"SHARD DURATION {_literal(shard_duration)}"
         )
-        if any(consistency[:1]):
-            options += f" CONSISTENCY {consistency[0]}"
+        if any(optional[:1]):
+            options += f" CONSISTENCY {optional[0]}"
+        if any(optional[3:4]):
+            options += f" READ CONSISTENCY {optional[3]}"
         found.append(Policy(database, name, options, not found, _nanoseconds(shard_duration)))
     return found
 
@@ -158,7 +160,10 @@ def _shard_groups(client: Client) -> dict[tuple[str, str], list[TimeRange]] | No
 
 def _measurements(client: Client, database: str, policy: str, stale: StaleResults) -> Iterator[Measurement]:
     source = f"ON {quote_identifier(database)} FROM {quote_identifier(policy)}./.*/"
-    tag_keys, field_keys = (_query(client, f"SHOW {kind} KEYS {source}") for kind in ("TAG", "FIELD"))
+    tag_keys, field_keys = (
+        _query(client, f"SHOW {kind} KEYS {source}", stale.consistency, allow_stale=stale.are_allowed)
+        for kind in ("TAG", "FIELD")
+    )
     for warning in (*tag_keys.warnings(), *field_keys.warnings()):
         stale.check(warning)
     tags = {one.name: tuple(row[0] for row in one.values) for one in _series(tag_keys)}
@@ -174,12 +179,12 @@ def _rows(client: Client, statement: str) -> Iterator[list[str]]:
         yield from one.values
 
 
-def _query(client: Client, statement: str) -> Response:
+def _query(client: Client, statement: str, consistency: str = "", *, allow_stale: bool = False) -> Response:
     """Run a statement and return the response. Raise ShellError with the server's message if it fails.
 
     An export contains every stored point, so the field listings include marker fields.
     """
-    response = retry(lambda: client.query(statement, markers=True))
+    response = retry(lambda: client.query(statement, markers=True, consistency=consistency, allow_stale=allow_stale))
     error = response.first_error()
     if error is not None:
         raise ShellError(f"{statement}: {error}" + (f"\n{response.hint}" if response.hint else ""))

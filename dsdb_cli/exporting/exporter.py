@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import threading
+import time
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor, as_completed
+from functools import partial
 from typing import Any
 
 from dsdb_cli.errors import ShellError
@@ -17,18 +19,29 @@ from dsdb_cli.exporting.target import Target
 from dsdb_cli.importing.report import Report
 from dsdb_cli.server.client import Client
 from dsdb_cli.server.retry import retry
+from dsdb_cli.server.rewrites import RewriteWatch
 
 MAX_CONCURRENT_QUERIES = 4
 MAX_MEASUREMENTS_PER_QUERY = 100
 MAX_FIELDS = 1_000
 """The maximum number of fields per query. The server's limit is a few thousand."""
+_CHECK_INTERVAL_S = 10.0
+"""How often a long export checks for rewrites, so that it stops early."""
 Task = tuple[Policy, Sequence[Measurement], Sequence[TimeRange]]
 
 
 class Exporter:
     """Runs one export. Each worker thread calls ``open_client`` to open its own connection to the cluster."""
 
-    def __init__(self, open_client: Callable[[], Client], target: Target, report: Report, stale: StaleResults) -> None:
+    def __init__(
+        self,
+        open_client: Callable[[], Client],
+        target: Target,
+        report: Report,
+        stale: StaleResults,
+        watch: RewriteWatch,
+    ) -> None:
+        self._watch = watch
         self._stale = stale
         self._open_client = open_client
         self._target = target
@@ -53,10 +66,15 @@ class Exporter:
         try:
             # A heading in a line protocol file applies to all later lines, so only tasks with the same retention policy
             # and shard duration run concurrently.
-            for of_policy in tasks:
+            for of_policy in filter(None, tasks):
+                policy, checked_s = of_policy[0][0], time.monotonic()
                 for future in as_completed([pool.submit(self._write, *task) for task in of_policy]):
+                    if future.exception() or time.monotonic() > checked_s + _CHECK_INTERVAL_S:
+                        self._watch.check_once(policy.database, policy.name)
+                        checked_s = time.monotonic()
                     points += future.result()
-                    self._report.progress(points, self._done / self._ranges, 0)
+                    self._report.progress(points, self._done / max(self._ranges, 1), 0)
+                self._watch.check(policy.database, policy.name)
         finally:
             self._stopped.set()
             pool.shutdown(cancel_futures=True)
@@ -84,9 +102,9 @@ class Exporter:
         if not hasattr(self._thread_local, "client"):
             self._thread_local.client = self._open_client()
             self._clients.append(self._thread_local.client)
-        points = 0
+        points, on_retry = 0, partial(self._before_retry, policy)
         for span in ranges:
-            points += retry(lambda span=span: self._write_range(policy, group, span), self._report_retry)  # type: ignore[misc]
+            points += retry(lambda span=span: self._write_range(policy, group, span), on_retry)  # type: ignore[misc]
             self._done += 1
         return points
 
@@ -104,7 +122,8 @@ class Exporter:
         self._target.write(policy, group, span, counted())
         return points
 
-    def _report_retry(self, error: ShellError) -> None:
+    def _before_retry(self, policy: Policy, error: ShellError) -> None:
+        self._watch.check_once(policy.database, policy.name)
         self._report.say(f"{error.message}\nRetrying this part of the export.")
 
 

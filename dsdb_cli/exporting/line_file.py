@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import threading
 import zlib
 from collections import Counter
@@ -38,6 +39,7 @@ class LineFile:
         self._policy: Policy | None = None
         self._periods: dict[tuple[str, str], Sequence[Period]] = {}
         self._shard_duration_ns = 0
+        self._has_begun = False
 
     def begin(self, catalog: Catalog) -> None:
         """Write the statements that create the databases and retention policies at the start of the export file."""
@@ -48,11 +50,14 @@ class LineFile:
             for policy in policies:
                 self._periods[database, policy.name] = policy.periods
                 statements.append(policy.definition)
-                options, has_consistency, _ = policy.options.partition(" CONSISTENCY ")
-                # InfluxDB rejects the CONSISTENCY clause, so repeat the statement without it. The repetition has no
-                # effect in DSDB.
-                if has_consistency:
-                    statements.append(replace(policy, options=options).definition)
+                # InfluxDB rejects both clauses and DSDB 0.3.0 the first, so repeat the statement without them. The
+                # repetitions have no effect if an earlier statement has succeeded.
+                options = policy.options
+                for clause in (" READ CONSISTENCY ", " CONSISTENCY "):
+                    options, has_clause, _ = options.partition(clause)
+                    if has_clause:
+                        statements.append(replace(policy, options=options).definition)
+        self._has_begun = True
         self._file.write(self._encoded("\n".join(["# DDL", *statements, "# DML\n"]).encode()))
 
     def write(
@@ -81,6 +86,14 @@ class LineFile:
         """Write a heading that makes an import reset the last retention policy's shard duration, if it was changed."""
         if self._policy is not None:
             self._enter(self._policy, self._policy.shard_duration_ns)
+
+    def mark_incomplete(self) -> None:
+        """End a failed export with a line that every importer rejects, because a pipe cannot take its output back."""
+        if self._has_begun:
+            with contextlib.suppress(OSError):
+                self.finish()
+                self._file.write(self._encoded(b"ERROR: this export is incomplete\n"))
+                self._file.flush()
 
     def _enter(self, policy: Policy, shard_duration_ns: int) -> None:
         """Write the ``# CONTEXT-…`` lines that switch an import to another retention policy or shard duration."""

@@ -34,7 +34,7 @@ def read_points(
         f"SELECT {', '.join(columns)} FROM {', '.join(sources)} "  # noqa: S608 - names are quoted
         f"WHERE time >= {span.start} AND time < {span.stop}"
     )
-    warning, batches = query_batches(client, statement)
+    warning, batches = query_batches(client, statement, consistency=stale.consistency, allow_stale=stale.are_allowed)
     try:
         stale.check(warning)
     except StaleResult:

@@ -16,6 +16,8 @@ class StaleResults:
     """
 
     are_allowed: bool
+    consistency: str = ""
+    """The read consistency level, or "" for the level of each retention policy."""
     warning: str = ""
 
     def check(self, warning: str) -> None:

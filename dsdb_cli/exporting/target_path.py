@@ -19,6 +19,12 @@ from dsdb_cli.errors import ShellError
 STANDARD_OUTPUT = "-"
 
 
+def is_stream(target: str) -> bool:
+    """Return whether the target is standard output, a pipe or a device, whose output cannot be taken back."""
+    path = Path(target).expanduser()
+    return target == STANDARD_OUTPUT or (path.exists() and not path.is_file() and not path.is_dir())
+
+
 @contextlib.contextmanager
 def new_file(target: str, *, overwrite: bool) -> Iterator[BinaryIO]:
     """Yield a temporary file that is renamed to ``target`` on success and removed on error.
@@ -30,7 +36,7 @@ def new_file(target: str, *, overwrite: bool) -> Iterator[BinaryIO]:
         yield sys.stdout.buffer
         sys.stdout.buffer.flush()
         return
-    if path.exists() and not path.is_file() and not path.is_dir():
+    if is_stream(target):
         with path.open("wb") as stream:
             yield stream
         return

@@ -17,7 +17,7 @@ from dsdb_cli.terminal import shown_lines
 _NAME = r'("(?:\\.|[^"\\])+"|[^\s";]+)'
 _WITH_POLICY = re.compile(
     rf"\s*CREATE\s+DATABASE\s+{_NAME}\s+WITH(?:\s+DURATION\s+(\w+))?(?:\s+REPLICATION\s+(\d+))?"
-    rf"(?:\s+SHARD\s+DURATION\s+(\w+))?(\s+CONSISTENCY\s+\w+)?\s+NAME\s+{_NAME}\s*+;?\s*",
+    rf"(?:\s+SHARD\s+DURATION\s+(\w+))?((?:\s+(?:READ\s+)?CONSISTENCY\s+\w+){{0,2}})\s+NAME\s+{_NAME}\s*+;?\s*",
     re.IGNORECASE,
 )
 _POLICY = re.compile(rf"(CREATE RETENTION POLICY {_NAME} ON {_NAME} DURATION \w+)( SHARD DURATION \w+)?")

@@ -17,13 +17,16 @@ from dsdb_cli.server.client import Client
 ARROW = "application/vnd.apache.arrow.stream"
 
 
-def query_batches(client: Client, statements: str) -> tuple[str, Iterator[Any]]:
+def query_batches(
+    client: Client, statements: str, *, consistency: str = "", allow_stale: bool = False
+) -> tuple[str, Iterator[Any]]:
     """Return the server's warning and the record batches of all statements.
 
     A caller that does not read the batches must close the client. Raises ShellError, also while batches are read.
     """
     # The server's row limit does not apply to chunked responses.
-    body = urlencode({"q": statements, "chunked": "true"}).encode()
+    fields = {"q": statements, "chunked": "true", "consistency": consistency, "allow_stale": allow_stale and "true"}
+    body = urlencode({name: value for name, value in fields.items() if value}).encode()
     headers = {
         "Accept": ARROW,
         "Accept-Encoding": "identity",

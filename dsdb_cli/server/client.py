@@ -115,6 +115,7 @@ class Client:
         timeout_s: float | None = None,
         markers: bool = False,
         consistency: str = "",
+        allow_stale: bool = False,
     ) -> Response:
         """Run InfluxQL statements and return the response, which includes any server errors.
 
@@ -127,6 +128,7 @@ class Client:
             "epoch": epoch or "",
             "markers": "true" if markers else "",
             "consistency": consistency,
+            "allow_stale": "true" if allow_stale else "",
         }
         if chunked:
             parameters["chunked"] = "true"

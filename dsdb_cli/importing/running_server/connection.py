@@ -37,6 +37,7 @@ class Server:
     """
 
     def __init__(self, client: Client) -> None:
+        self.client = client
         self._clients = ClientPool(client)
         self.recoded = ""
 

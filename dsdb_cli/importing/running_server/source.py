@@ -17,6 +17,7 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import NamedTuple
 
+from dsdb_cli.errors import ShellError
 from dsdb_cli.importing.names import recoding_note
 from dsdb_cli.importing.options import SourceOptions
 from dsdb_cli.importing.running_server.catalog import read_databases, read_measurements, read_users
@@ -39,6 +40,7 @@ from dsdb_cli.output.table import counted
 from dsdb_cli.server.client import Credentials
 from dsdb_cli.server.connect import connect
 from dsdb_cli.server.endpoint import split_address
+from dsdb_cli.server.rewrites import RewriteWatch
 from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
 
 _EXPIRY_MARGIN_NS = 60_000_000_000
@@ -48,6 +50,10 @@ _CLOCK_MARGIN_NS = 60_000_000_000
 
 Verification ignores points up to this far in the future, because clients may still be writing them.
 """
+_REWRITTEN = (
+    "On the source, {} during the import. When that change has finished, import into an empty database, because the "
+    "points that were already copied do not reflect it."
+)
 
 
 def policy_totals(
@@ -103,7 +109,7 @@ class _Position(NamedTuple):
 
     Retention policies are copied in ``target`` order, and each is copied in stages that have one shard duration.
     ``finished`` contains the time ranges of the completed stages of the current retention policy. ``stage`` is the time
-    range of the current stage, and ``done`` is the progress within it.
+    range of the current stage, and ``done`` is the progress within it. ``marker`` is that of ``RewriteWatch``.
     """
 
     started_ns: int
@@ -111,16 +117,18 @@ class _Position(NamedTuple):
     finished: tuple[Span, ...]
     stage: Span
     done: CopyProgress
+    marker: str
 
     def text(self) -> str:
-        return json.dumps([*self[:4], self.done.span, self.done.measurement, self.done.time_ns])
+        return json.dumps([*self[:4], self.done.span, self.done.measurement, self.done.time_ns, self.marker])
 
     @staticmethod
     def parse(text: str) -> _Position:
         """Parse a saved resume position. Raise ValueError or TypeError if another DSDB version wrote it."""
-        started_ns, (database, policy), finished, stage, span, name, time_ns = json.loads(text)
+        started_ns, (database, policy), finished, stage, span, name, time_ns, *marker = json.loads(text)
         spans = tuple(Span(*one) for one in finished)
-        return _Position(started_ns, (database, policy), spans, Span(*stage), CopyProgress(Span(*span), name, time_ns))
+        done = CopyProgress(Span(*span), name, time_ns)
+        return _Position(started_ns, (database, policy), spans, Span(*stage), done, "".join(marker))
 
     def copied(self, measurement: str) -> list[Span]:
         """Return the time ranges that have already been copied for a measurement in the current retention policy."""
@@ -153,12 +161,17 @@ class RunningServer:
         self._server = server
         self._options = options
         self._started_ns = time.time_ns()
+        self._watch = RewriteWatch(server.client, options.since_ns, options.to_ns + 1, _REWRITTEN)
+        self._selection = options.database, options.retention_policy
         self._reported: set[InputProblem] = set()
 
     def read(self, after: str = "") -> Iterator[Item]:
         """Read everything that was written until now, including points with future timestamps."""
         try:
             yield from self._read(_Position.parse(after) if after else None)
+        except ShellError:
+            self._watch.check_once(*self._selection)
+            raise
         finally:
             self._server.close()
 
@@ -178,6 +191,7 @@ class RunningServer:
     def totals_before(self, position: str) -> Iterator[Total]:
         """Return the counts and sums of the values that an interrupted import had copied when it saved ``position``."""
         end = _Position.parse(position)
+        replace(self._watch, marker=end.marker).check(*self._selection)
         try:
             for database, policy in _policies(self._selected(read_databases(self._server))):
                 if (database, policy.name) <= end.target:
@@ -189,7 +203,12 @@ class RunningServer:
 
     def _read(self, after: _Position | None) -> Iterator[Item]:
         self._started_ns = after.started_ns if after else time.time_ns()
+        if marker := (after.marker if after else self._watch.marker):
+            self._watch = replace(self._watch, marker=marker)
+        else:
+            self._watch = self._watch.started(*self._selection)
         listed = read_databases(self._server)
+        self._watch.check(*self._selection)
         databases = self._selected(listed)
         yield from define_databases(databases)
         yield Note(f"Counting the values on {self._server.url} …")
@@ -203,6 +222,7 @@ class RunningServer:
                 resumed = after if after and content.target == after.target else None
                 for item in self._policy(content, resumed):
                     yield replace(item, read=(before + item.read) / total) if isinstance(item, Points) else item
+                self._watch.check(*content.target)
             before += content.values
         users = [] if self._options.database else read_users(self._server)
         yield from define_queries_and_users(databases, users)
@@ -261,7 +281,9 @@ class RunningServer:
                 # Resume from the saved position, unless the server has gained shard groups before the time range in
                 # which the import was interrupted.
                 resumes = after and after.stage.start_ns <= stage.span.start_ns < after.stage.end_ns
-                start = _Position(self._started_ns, content.target, finished, stage.span, CopyProgress(stage.span))
+                start = _Position(
+                    self._started_ns, content.target, finished, stage.span, CopyProgress(stage.span), self._watch.marker
+                )
                 yield from durations.switch_to(stage.shard_duration_ns)
                 for item in self._stage(
                     content, reader, stage, start, share, after.done if after and resumes else None

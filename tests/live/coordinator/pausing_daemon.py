@@ -6,11 +6,14 @@ import asyncio
 import contextlib
 import os
 import sys
+from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
 import dsdbd.main
 import dsdbd.node
+from dsdbd.coordinator.reads.cluster_reader import ClusterReader
+from dsdbd.coordinator.reads.row_reader import RowReader
 from dsdbd.coordinator.schema_changes.rewriter import Rewriter
 from dsdbd.coordinator.schema_changes.stored_rows import StoredRows
 from dsdbd.coordinator.writes.deletes import Deleter
@@ -32,10 +35,12 @@ def _count_arrival(flag: Path) -> None:
         file.write(".")
 
 
-def _add_pause(owner: type, method: str, flag: Path) -> None:
+def _add_pause(owner: type, method: str, flag: Path, applies: Callable[..., bool] = lambda *_: True) -> None:
     original = getattr(owner, method)
 
     async def pausing(*args: Any, **options: Any) -> Any:
+        if not applies(*args):
+            return await original(*args, **options)
         await asyncio.to_thread(_count_arrival, flag)
         while await asyncio.to_thread(flag.exists):
             await asyncio.sleep(0.01)
@@ -48,4 +53,8 @@ def main() -> int:
     root = Path(sys.argv[sys.argv.index("-config") + 1]).parent
     for step, (owner, method) in _STEPS.items():
         _add_pause(owner, method, root / f"pause-{step}")
+    # A reader stops when it knows the shards and the columns, and asks for rows.
+    flag = root / "pause-read-rows"
+    _add_pause(ClusterReader, "_gather", flag, lambda _, request, *__: request.kind not in ("schema", "show"))
+    _add_pause(RowReader, "scan", flag)
     return dsdbd.main.main()

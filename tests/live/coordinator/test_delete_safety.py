@@ -9,6 +9,7 @@ import sys
 from collections.abc import Iterator
 from pathlib import Path
 
+import dsdb
 import pytest
 
 from dsdbd.model.timestamps import format_rfc3339nano
@@ -126,6 +127,11 @@ def test_a_delete_without_enough_owners_removes_nothing(nodes: list[Daemon]) -> 
     victim.kill()
     try:
         assert "nothing was deleted" in shell(node, *arguments, "/* old */ delete FROM m")
+        with (
+            dsdb.connect(node.address, database="three") as client,
+            pytest.raises(dsdb.Error, match="nothing was deleted"),
+        ):
+            client.influxql("DELETE FROM m", consistency="all")
         body = json.dumps({"start": "2000-01-01T00:00:00Z", "stop": "2100-01-01T00:00:00Z"}).encode()
         statements = ("DELETE FROM m", "DELETE WHERE v = 1", "DROP SERIES FROM m", "DROP MEASUREMENT m")
         for name, (_, strong, weak) in cases.items():

@@ -121,7 +121,10 @@ def test_a_quorum_read_needs_a_quorum(nodes: list[Daemon]) -> None:
 
 
 def test_read_consistency_is_set_shown_and_cleared(cluster: Cluster) -> None:
-    node, create = cluster.add().start(), "CREATE RETENTION POLICY p ON levels DURATION 1d REPLICATION 1 READ CONSISTENCY"
+    node, create = (
+        cluster.add().start(),
+        "CREATE RETENTION POLICY p ON levels DURATION 1d REPLICATION 1 READ CONSISTENCY",
+    )
 
     def optional_cells() -> list[list[str]]:
         return [row[5:] for row in node.rows("SHOW RETENTION POLICIES ON levels")]
