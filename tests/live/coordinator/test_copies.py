@@ -10,6 +10,7 @@ import re
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from typing import TYPE_CHECKING, Any, NamedTuple
+from urllib.request import urlopen
 
 import dsdb
 import pyarrow as pa
@@ -25,6 +26,7 @@ from tests.live.coordinator.test_schema_change_faults import Node
 from tests.live.daemons import Cluster, Daemon, request, wait_until
 from tests.live.preloaded import module_starter, run_cli
 from tests.live.released import released_environ
+from tests.live.replication.test_stale_reads import start_stale_replica
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -126,12 +128,12 @@ class Source(NamedTuple):
         (result,) = messages.ReadResponse.FromString(bytes(decompress_snappy(response.body, 1 << 20))).results
         return sum(len(messages.TimeSeries.FromString(one).samples) for one in result.timeseries)
 
-    def spark(self, **options: str) -> int | str:
+    def spark(self, column: str = "value", **options: str) -> int | str:
         from dsdb.spark import DataSource
         from pyspark.sql.types import StructType
 
-        options |= {"url": f"{self.reader.address}/{self.db}", "path": "m"}
-        reader = DataSource(options).reader(StructType().add("value", "double"))
+        options = {"url": f"{self.reader.address}/{self.db}", "path": "m", **options}
+        reader = DataSource(options).reader(StructType().add(column, "double"))
         try:
             (partition,) = reader.partitions()
             partition.value[1][:] = [self.reader.address]
@@ -291,3 +293,31 @@ def test_every_copier_reads_the_previous_release(source: Source, cluster: Cluste
     source = source._replace(reader=old, rewriter=old)
     source.fill()
     assert {copy() for copy in source.copiers().values()} == {POINTS}
+
+
+def test_a_response_that_has_started_ends_with_an_error(source: Source) -> None:
+    """The client reads nothing during the change, so the node stops with most of the pages still unread."""
+    for part in range(8):
+        lines = "\n".join(f"big,host={'a' * 100} v={at} {at}" for at in range(part * 60_000, (part + 1) * 60_000))
+        assert source.rewriter.write(lines, db=source.db, consistency="all").status == 204
+    with urlopen(source.reader.url("/query", q="SELECT * FROM big", db=source.db, chunked="true")) as response:
+        source.rewrite("ALTER MEASUREMENT big RENAME TO large")
+        assert b'"error":"ALTER MEASUREMENT changed' in response.read()[-300:]
+
+
+def test_spark_reads_a_stale_replica_only_on_request(cluster: Cluster, tmp_path: Path) -> None:
+    pytest.importorskip("pyspark", reason="pyspark is not installed; .ci/run shows how")
+    stale, *_ = start_stale_replica(cluster)
+    source = Source(stale, stale, stale, "d", tmp_path)
+    assert "may be out of date" in source.spark("v", path="m0")
+    with pytest.warns(match="may be out of date"):
+        assert source.spark("v", path="m0", allow_stale="true") > 0
+
+
+def test_users_see_only_the_rewrites_of_their_databases(cluster: Cluster) -> None:
+    node = cluster.add(settings={"http": ["auth-enabled = true"]}).start()
+    node.rows("CREATE USER admin WITH PASSWORD 'secret' WITH ALL PRIVILEGES")
+    admin, user = {"u": "admin", "p": "secret"}, {"u": "ann", "p": "secret"}
+    node.rows("CREATE USER ann WITH PASSWORD 'secret'; CREATE DATABASE d; DROP DATABASE d", **admin)
+    assert [len(node.get("/rewrites", since="1", **one).json["rewrites"]) for one in (admin, user)] == [1, 0]
+    assert [node.get("/rewrites", db="d", **one).status for one in ({}, user)] == [401, 403]
