@@ -1,0 +1,164 @@
+"""One table of failures against every reader, at every level: the result is complete, has a warning, or is an error."""
+
+from __future__ import annotations
+
+import time
+from typing import NamedTuple
+
+import pytest
+
+from dsdbd.errors import STALE_RESULT
+from tests.live.daemons import free_port, wait_until
+from tests.live.links import DETECTION_S, linked_cluster
+from tests.live.replication.readers import READERS, ReadFailed
+
+pytestmark = pytest.mark.slow
+POINTS = 200
+# Neither hints nor background repair bring a stale replica up to date during a test.
+SETTINGS = {
+    "data": ['cache-snapshot-write-cold-duration = "1s"', "read-cache-size = 1"],
+    "hinted-handoff": ["enabled = false"],
+    "anti-entropy": ["max-throughput = 1"],
+    "continuous_queries": ['run-interval = "100ms"'],
+}
+WARNED_BY_DEFAULT = ("influxql", "sql_scan", "sql_aggregate", "postgresql")
+
+
+class Case(NamedTuple):
+    """A reader at a level. Each case has its own database, so that no other case repairs its replica."""
+
+    reader: str
+    level: str
+
+    @property
+    def database(self):
+        return f"{self.reader}_{self.level}"
+
+    def outcome(self, node, **options):
+        if self.level == "request":
+            options = {"consistency": "quorum", **options}
+        try:
+            total, warning = READERS[self.reader](node, self.database, options)
+        except ReadFailed as error:
+            kinds = {STALE_RESULT: "stale error", "consistency=quorum": "no quorum", "cannot be read": "unavailable"}
+            return next((kind for text, kind in kinds.items() if text in str(error)), str(error))
+        if warning:
+            return "warning" if STALE_RESULT in warning else "partial" if "partial result" in warning else warning
+        return "complete" if total == 2 * POINTS else f"silently returned {total}"
+
+
+CASES = [
+    Case(reader, level)
+    for reader in READERS
+    for level in ("default", "request", "policy")
+    if (reader, level) != ("continuous_query", "request")
+]
+
+
+class Owners:
+    """Three owners of every database. ``reader`` receives the reads. Two meta nodes keep a majority of the nodes up."""
+
+    def __init__(self, cluster):
+        self.reader = cluster.add(settings=SETTINGS, pgsql_port=free_port()).start()
+        roles = [{"meta": ["enabled = false"]}] * 2 + [{"data": ["enabled = false"]}] * 2
+        others = [cluster.add(join=[self.reader.meta_address], settings=SETTINGS | role) for role in roles]
+        for node in [node.start(wait=False) for node in others]:
+            node.wait_ready()
+        self.writer, self.third, *_ = others
+        self._start_ms = (int(time.time()) // 60 - 1) * 60_000
+        for case in CASES:
+            clause = "READ CONSISTENCY quorum" if case.level == "policy" else ""
+            self.reader.rows(f"CREATE DATABASE {case.database} WITH REPLICATION 3 {clause}")
+        self.write("all")
+
+    def write(self, level):
+        """Write the next half of the points."""
+        lines = "\n".join(f"m value=1 {self._start_ms + number}" for number in range(POINTS))
+        self._start_ms += POINTS
+        for case in CASES:
+            params = {"db": case.database, "consistency": level, "precision": "ms"}
+            wait_until(lambda params=params: self.writer.write(lines, **params).status == 204, "the write", 60)
+
+    def outcomes(self, cases=CASES, **options):
+        return {case: case.outcome(self.reader, **options) for case in cases}
+
+
+def dead_owner(owners):
+    owners.write("all")
+    owners.third.kill()
+
+
+def stale_owner(owners):
+    owners.reader.kill()
+    owners.write("quorum")
+    owners.reader.start()
+
+
+def damaged_file(owners):
+    owners.write("all")
+    for case in CASES:
+        directory = owners.reader.root / "data" / case.database
+        for path in wait_until(lambda directory=directory: list(directory.rglob("*.parquet")), "the flush", 60):
+            with path.open("r+b") as file:
+                file.write(bytes(path.stat().st_size))
+
+
+@pytest.mark.parametrize("fail", [dead_owner, stale_owner, damaged_file])
+def test_every_reader_is_complete_after_one_failure(cluster, fail):
+    owners = Owners(cluster)
+    fail(owners)
+    assert owners.outcomes() == dict.fromkeys(CASES, "complete")
+
+
+@pytest.mark.root
+@pytest.mark.debian
+def test_every_reader_is_complete_with_a_broken_link(tmp_path):
+    with linked_cluster(tmp_path) as cluster:
+        owners = Owners(cluster)
+        cluster.block(owners.writer, owners.reader, reject=True)
+        cluster.block(owners.reader, owners.writer, reject=True)
+        time.sleep(DETECTION_S)  # the guarantee starts after this time
+        owners.write("quorum")
+        assert owners.outcomes() == dict.fromkeys(CASES, "complete")
+
+
+def test_every_reader_warns_or_fails_without_a_majority(cluster):
+    owners = Owners(cluster)
+    owners.reader.kill()
+    owners.write("quorum")
+    owners.writer.kill()
+    owners.third.kill()
+    owners.reader.start()
+
+    defaults = [case for case in CASES if case.level == "default"]
+    expected = {case: "warning" if case.reader in WARNED_BY_DEFAULT else "stale error" for case in defaults}
+    assert owners.outcomes() == dict.fromkeys(CASES, "no quorum") | expected
+
+    requests = [case for case in CASES if case.level != "request" and case.reader != "continuous_query"]
+    assert owners.outcomes(requests, allow_stale="true") == dict.fromkeys(requests, "warning")
+    assert owners.outcomes(requests, consistency="one", allow_stale="false") == dict.fromkeys(requests, "stale error")
+
+    wait_until(lambda: "so queries fail" in str(owners.reader.status()["problems"]), "the status reports the failure")
+    assert owners.reader.status()["failures_tolerated"]["reads"] == -1
+
+
+def test_every_reader_honours_or_rejects_its_options(cluster):
+    node = cluster.add(pgsql_port=free_port()).start()
+    other = cluster.add(join=[node.meta_address], settings={"meta": ["enabled = false"]}).start()
+    cases = [Case(reader, "default") for reader in READERS if reader != "continuous_query"]
+    lines = "\n".join(f"m,host=h{number} value=1" for number in range(2 * POINTS))
+    for case in cases:
+        node.rows(f"CREATE DATABASE {case.database} WITH REPLICATION 1")
+        assert node.write(lines, db=case.database).status == 204
+    for case in cases:
+        for level in ("most", "all"):
+            assert "invalid" in case.outcome(node, consistency=level), case
+        assert "invalid" in case.outcome(node, allow_stale="perhaps"), case
+        assert "stale" in case.outcome(node, consistency="quorum", allow_stale="true"), case
+
+    other.kill()
+    for case in cases:
+        assert case.outcome(node) == case.outcome(node, allow_stale="true") == "unavailable", case
+        if case.reader != "export":
+            expected = "unavailable" if case.reader == "select_into" else "partial"
+            assert case.outcome(node, partial="true", consistency="linearizable") == expected, case
