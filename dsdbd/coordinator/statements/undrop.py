@@ -6,6 +6,7 @@ import asyncio
 from typing import TYPE_CHECKING
 
 import structlog
+from msgspec.structs import replace
 
 from dsdbd.coordinator.metadata_propagation import propagate_metadata
 from dsdbd.coordinator.reads.read_options import ReadOptions
@@ -80,7 +81,8 @@ async def show_dropped(node: LocalNode) -> SeriesRows:
     """Return the SHOW DROPPED table, with sizes summed over all reachable nodes."""
     state = node.metadata.state
     shards = [place.shard.id for entry in state.dropped for place in lookups.shards_of(entry.content)]
-    return rows_of(show_tables.show_dropped(state, await shard_sizes(node, shards)))
+    table = show_tables.show_dropped(state, await shard_sizes(node, shards))
+    return replace(rows_of(table), omits_empty_values=False)
 
 
 async def shard_sizes(node: LocalNode, shards: Sequence[int]) -> dict[int, int]:

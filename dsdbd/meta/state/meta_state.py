@@ -23,7 +23,8 @@ FEATURE_LEVEL = 4
 A cluster adopts a level once all of its nodes support it. Level 0 is version 0.1.0. Level 2 adds zones, pauses and
 non-voting meta nodes, and guarantees support for encryption, scheduled backups, secret renewal and address changes.
 Level 3 adds downsampling, and guarantees support for calendar buckets and for changes to fields and tags.
-Level 4 is version 0.4.0.
+Level 4 adds the read consistency of retention policies and the history of rewrites, and purges retained raw points
+together with their database or retention policy.
 
 Every node applies the log independently, so any new command, and any change to a command's effect, must be gated on
 ``MetaState.feature_level``. Otherwise the replicas of the metadata diverge.

@@ -113,7 +113,7 @@ def encode_series(rows: SeriesRows | SeriesBlock, unit_ns: int | None) -> Iterat
         tail = b',"partial":true}' if rows.partial else b"}"
         head = series_header(rows.name, rows.tags, rows.columns)
         if len(rows) == 0:
-            yield head + tail
+            yield head + (b"" if rows.omits_empty_values else b',"values":[]') + tail
             return
         tail = b"]" + tail
         heads = [head + b',"values":[']

@@ -22,6 +22,7 @@ class SeriesRows(msgspec.Struct, frozen=True):
         time_column: The index of the timestamp column (int64 nanoseconds since the epoch), or None.
         partial: True if more rows of this series follow.
         timezone: The time zone for RFC 3339 output, or "" for UTC.
+        omits_empty_values: Whether the JSON has no ``values`` key if there are no rows, as in InfluxDB.
     """
 
     name: str
@@ -31,6 +32,7 @@ class SeriesRows(msgspec.Struct, frozen=True):
     time_column: int | None = 0
     partial: bool = False
     timezone: str = ""
+    omits_empty_values: bool = True
 
     def __len__(self) -> int:
         return len(self.data[0]) if self.data else 0
@@ -38,7 +40,7 @@ class SeriesRows(msgspec.Struct, frozen=True):
     def slice(self, start: int, stop: int, *, partial: bool) -> SeriesRows:
         """Return a view of the rows from ``start`` up to, but not including, ``stop``."""
         data = slice_columns(self.data, start, stop)
-        return SeriesRows(self.name, self.tags, self.columns, data, self.time_column, partial, self.timezone)
+        return msgspec.structs.replace(self, data=data, partial=partial)
 
 
 class SeriesBlock(msgspec.Struct, frozen=True):

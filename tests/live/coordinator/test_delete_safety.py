@@ -96,7 +96,8 @@ def test_downsampled_points_are_previewed_and_purged(nodes: list[Daemon]) -> Non
     assert node.rows("SELECT count(v) FROM m", db="d") == remaining
     history.downsample(*nodes)
     node.rows("DROP DATABASE d NOW")
-    assert node.rows("SHOW DROPPED") == []
+    for chunked in ("false", "true"):
+        assert node.get("/query", q="SHOW DROPPED", chunked=chunked).json["results"][0]["series"][0]["values"] == []
 
 
 def test_mistyped_time_bounds(nodes: list[Daemon]) -> None:
