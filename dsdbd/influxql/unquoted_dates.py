@@ -14,6 +14,7 @@ from dsdbd.model.timestamps import format_rfc3339nano
 
 EARLY_NS: Final = 3652 * 86_400 * 10**9
 """The start of 1980. A mistyped bound is earlier than this, even if a duration was added to it."""
+_HOUR_NS: Final = 3600 * 10**9
 _YEAR, _MONTH, _DAY = r"(?:19|20|21)\d\d", r"(?:0[1-9]|1[0-2])", r"(?:0[1-9]|[12]\d|3[01])"
 # The pattern is applied to formatted expressions, whose numbers have no leading zeros.
 _SPELLING: Final = re.compile(
@@ -23,8 +24,8 @@ _SPELLING: Final = re.compile(
           | {_YEAR}[-/](?:1[0-2]|[1-9]) | (?:1[0-2]|[1-9])[-/]{_YEAR}
           | {_YEAR}{_MONTH}{_DAY}(?:[0-2]\d[0-5]\d(?:[0-5]\d)?)?(?:\.\d+)?
         )
-      | (?P<epoch>(?!10+\b)[1-4]\d{{9}}(?:\d{{3}}){{0,2}})(?:\.\d+)?
-      | {_YEAR}(?:{_MONTH}(?:{_DAY}\d+)?|\.\d+)?
+      | (?P<epoch>(?!10+\b)[1-4]\d{{9}}(?:\d{{3}}){{0,2}})(?:\.\d+)?(?:\*10+)?
+      | {_YEAR}(?:{_MONTH}(?:{_DAY}\d+)?|\.\d+|(?!000)[0-3]\d\d)?
       | [1-9]\d?[-/.]\d+
       | \d?\d{_DAY}(?:{_YEAR}|\d\d)
     )(?![\w.*])""",
@@ -65,14 +66,20 @@ def _add_condition(expr: ast.Expr | None, bounds: list[ast.Expr]) -> None:
         lhs, rhs = expr.lhs, expr.rhs
         if expr.op not in _COMPARISONS:
             _add_condition(rhs, bounds)
-        elif type(rhs) in _NUMERIC and is_time(lhs):
-            if type(rhs) is not ast.BinaryExpr or type(rhs.lhs) is not ast.Call:  # skips now() - 1h
-                bounds.append(rhs)
-        elif type(lhs) in _NUMERIC and is_time(rhs):
+        elif _may_be_early(rhs) and is_time(lhs):
+            bounds.append(rhs)
+        elif type(rhs) is ast.VarRef and is_time(rhs) and _may_be_early(lhs):
             bounds.append(lhs)
         expr = lhs
     if type(expr) is ast.ParenExpr:
         _add_condition(expr.expr, bounds)
+
+
+def _may_be_early(bound: ast.Expr) -> bool:
+    """Return False quickly for the usual bounds, such as ``now() - 1h`` and ``1767225600000ms``."""
+    if type(bound) is ast.DurationLiteral:
+        return bound.value_ns < EARLY_NS
+    return type(bound) in _NUMERIC and (type(bound) is not ast.BinaryExpr or type(bound.lhs) is not ast.Call)
 
 
 def _classify(bound: ast.Expr) -> UnquotedDate | None:
@@ -85,7 +92,13 @@ def _classify(bound: ast.Expr) -> UnquotedDate | None:
     text = to_text(bound)
     found = _SPELLING.search(re.sub(r"[ ()]", "", text))
     if found is None:
-        return None
+        if time_ns == 0 or time_ns % _HOUR_NS or not re.search(r"\d[hdw]", text):
+            return None
+        return UnquotedDate(
+            False,
+            f"the time bound {text} means {format_rfc3339nano(time_ns)}, because a duration alone counts from 1970; "
+            f"write now() - {to_text(ast.DurationLiteral(abs(time_ns)))}, or a date in single quotes",
+        )
     epoch = found["epoch"]
     advice = f"give the timestamp a unit, as in {epoch}{unit_of(epoch)}" if epoch else DATE_ADVICE
     return UnquotedDate(

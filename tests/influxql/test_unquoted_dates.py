@@ -33,6 +33,7 @@ def verdicts(bound: str) -> set[bool | None]:
         ("%Y-%m-%d %Y-%m-%d+1w (%Y-%m-%d)-1h %Y/%m/%d %m/%d/%Y %d-%m-%Y %d-%m-%y %y/%m/%d %Y-%m %m/%Y", True),
         ("%Y%m%d %Y%m%d%H%M %Y%m%d%H%M%S", True),
         ("%Y %Y%m %Y.%m %Y%m%d%H %y%m%d %m%d%Y %m/%d %d.%m %s %s.5 %s000 %s000000", False),
+        ("%Y%j %s*1000 %dd -%dd (-%mh)", False),
         ("%ss %s000ms %s000000000 %s*1000000000 %Y%m%dns '%Y-%m-%d' %s000000000-%Y-1 %ss+%Y %Y+%ss now()-%Y", None),
     ],
 )
@@ -46,7 +47,10 @@ def test_spellings(layouts: str, expected: bool | None) -> None:
             assert verdicts(bound) == {expected}, bound
 
 
-@pytest.mark.parametrize("bound", ["0", "-1", "100", "5 + 3", "1000000000", "60 * 60 * 24", "5000 - 1", "10s / 2"])
+@pytest.mark.parametrize(
+    "bound",
+    ["0", "0h", "1s", "3600000000001ns", "-1", "100", "5 + 3", "1000000000", "60 * 60 * 24", "5000 - 1", "10s / 2"],
+)
 def test_small_timestamps_are_accepted(bound: str) -> None:
     assert verdicts(bound) == {None}
 

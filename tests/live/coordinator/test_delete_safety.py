@@ -104,7 +104,7 @@ def test_mistyped_time_bounds(nodes: list[Daemon]) -> None:
     node = nodes[0]
     create(nodes, "dates", "REPLICATION 2")
     write(node, [f"m v=1 {START}"], "dates")
-    for bound in ("2031/02/03", "20310203", "2031", "1927843201"):
+    for bound in ("2031/02/03", "20310203", "2031", "1927843201", "7d"):
         for start in ("DELETE", "DELETE FROM m", "EXPLAIN DELETE FROM /m/"):
             assert "nothing was deleted" in result(node, f"{start} WHERE time > {bound}", "dates")["error"]
         for start in ("SELECT v FROM m", "SELECT v FROM m", "SHOW TAG KEYS"):
