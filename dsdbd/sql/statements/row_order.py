@@ -10,7 +10,8 @@ import copy
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any, NamedTuple, TypeAlias
 
-from dsdbd.sql.statements.statement import folded
+from dsdbd.sql.interface import SqlError
+from dsdbd.sql.statements.statement import folded, nodes
 
 Node: TypeAlias = dict[str, Any]
 WINDOWS = ("WINDOW_FIRST_VALUE", "WINDOW_LAST_VALUE")
@@ -117,7 +118,7 @@ def keep_row_order(
     """Modify a syntax tree so that the calls follow the order of their input. ``parse`` returns a new query node."""
     for reader, item, calls in calls_on_sorted_rows(tree, is_translated=is_translated):
         template = parse(_TEMPLATE)
-        if not _number_rows(item, template, is_aggregate):
+        if not _number_rows(item, template, is_aggregate, parse if _may_be_correlated(reader, tree) else None):
             continue
         _hide_number(reader)
         keys = _own_sort_keys(template)
@@ -130,18 +131,72 @@ def keep_row_order(
                 call["arguments"][1]["expression"] = template["select_list"][0]
 
 
-def _number_rows(item: Input, template: Node, is_aggregate: Callable[[str], bool]) -> bool:
-    """Turn a sorted FROM item into a subquery whose last column is the row number. Return False if it has one row."""
+def order_error() -> SqlError:
+    """Return the error for a statement in which the rows cannot be numbered."""
+    return SqlError(
+        "first() and last() cannot follow the order of the subquery in this statement; specify the order in the "
+        "call, as in first(value ORDER BY time DESC)",
+        "Not implemented",
+    )
+
+
+def _may_be_correlated(reader: Node, tree: object) -> bool:
+    """Return whether a query is inside an expression or the right side of a join, where it can use outer columns."""
+    scopes = (
+        node.get("subquery") or node["right"]
+        for node in nodes(tree)
+        if node.get("class") == "SUBQUERY" or node.get("type") == "JOIN"
+    )
+    return any(one is reader for scope in scopes for one in nodes(scope))
+
+
+def _repeat_sort_keys(query: Node, numbering: Node, parse: Callable[[str], Node]) -> None:
+    """Order the row numbers explicitly, because DuckDB does not keep the order of a correlated query."""
+    star, window = numbering["select_list"]
+    items = query.get("select_list", [])
+    names = [one["alias"] or one.get("column_names", [""])[-1] for one in items]
+    names += [entry["key"] for one in items for entry in one.get("replace_list", ())]
+    names += [entry["value"] for one in items for entry in one.get("rename_list", ())]
+    can_add_column = items and not any(one.get("distinct_on_targets") == [] for one in query["modifiers"])
+    for number, key in enumerate(_own_sort_keys(query)):
+        match expression := key["expression"]:
+            case {"literal": {"kind": "INTEGER", "text": position}} | {
+                "class": "POSITIONAL_REFERENCE",
+                "index": position,
+            }:
+                columns = parse(f"SELECT #{position}")["select_list"]
+            case {"class": "STAR", "expr": None} if items and all(one["class"] != "STAR" for one in items):
+                columns = parse("SELECT " + ", ".join(f"#{at + 1}" for at in range(len(items))))["select_list"]
+            case {"column_names": [name]} if folded(name) in map(folded, names) or not items:
+                columns = [expression]
+            case _ if can_add_column and expression["class"] != "STAR":
+                items.append({**expression, "alias": f"{_ROW}{number}"})
+                star["exclude_list"].append(f"{_ROW}{number}")
+                columns = parse(f'SELECT "{_ROW}{number}"')["select_list"]
+            case _:
+                raise order_error()
+        window["orders"] += [{**key, "expression": one} for one in columns]
+
+
+def _number_rows(
+    item: Input, template: Node, is_aggregate: Callable[[str], bool], parse_keys: Callable[[str], Node] | None
+) -> bool:
+    """Turn a sorted FROM item into a subquery whose last column is the row number. Return False if it has one row.
+
+    With ``parse_keys``, the numbering repeats the sort keys.
+    """
     if item.table.get("is_numbered"):
         return True
     query, aliases, inner = next(item.levels())
     query, table = copy.deepcopy((query, template["from_table"]))  # a common table expression can have other readers
     if inner is None or _own_sort_keys(query):
         table["subquery"]["node"]["from_table"] = {**table, "subquery": {**table["subquery"], "node": query}}
+        if parse_keys:
+            _repeat_sort_keys(query, table["subquery"]["node"], parse_keys)
     else:
         functions = (one["function_name"].lower() for one in own_expressions(query) if one.get("class") == "FUNCTION")
         inner = Input(query["from_table"], inner.scope)
-        if any(map(is_aggregate, functions)) or not _number_rows(inner, template, is_aggregate):
+        if any(map(is_aggregate, functions)) or not _number_rows(inner, template, is_aggregate, parse_keys):
             return False
         _hide_number(query)
         query["select_list"] += template["select_list"]

@@ -11,7 +11,7 @@ import msgspec
 
 from dsdbd.sql.interface import SqlError
 from dsdbd.sql.statements import equal_intervals
-from dsdbd.sql.statements.row_order import keep_row_order
+from dsdbd.sql.statements.row_order import keep_row_order, order_error
 
 if TYPE_CHECKING:
     from dsdbd.sql.worker.bound_statement import BoundStatement
@@ -60,11 +60,7 @@ class Corrections:
     def _rejection(self) -> SqlError:
         if self._has_equal_intervals:
             return equal_intervals.confusion_error("compute the expressions that contain them in a subquery")
-        return SqlError(
-            "first() and last() cannot follow the order of the subquery in this statement; specify the order in the "
-            "call, as in first(value ORDER BY time DESC)",
-            "Not implemented",
-        )
+        return order_error()
 
     def _parse(self, text: str) -> Any:
         return msgspec.json.decode(msgspec.json.encode(self._instance.parse(text).tree))

@@ -66,6 +66,28 @@ def test_first_and_last_follow_the_subquery(session, text):
 
 
 @pytest.mark.parametrize(
+    "rows",
+    [
+        "SELECT * {} ORDER BY v DESC",
+        "SELECT v {} ORDER BY -b.v LIMIT 50",
+        "SELECT host, v {} ORDER BY 2 DESC",
+        "SELECT v, -v AS time {} ORDER BY time, host",
+        "SELECT * REPLACE (-v AS host) {} ORDER BY host",
+        "SELECT DISTINCT v {} ORDER BY v DESC",
+        "SELECT v, host {} ORDER BY ALL DESC",
+        "SELECT max(v) AS v {} GROUP BY host ORDER BY max(b.v) DESC",
+        "SELECT v {} UNION ALL SELECT -1 ORDER BY v DESC",
+        "SELECT v FROM (SELECT * {} ORDER BY v DESC)",
+    ],
+)
+def test_first_follows_a_correlated_subquery(session, rows):
+    first = f"(SELECT first(v) AS f FROM ({rows.format('FROM m b WHERE b.v % 50 = a.k')}))"
+    expected = [(k, max(v for *_, v in ROWS if v % 50 == k)) for k in range(50)]
+    for text in (f"SELECT k, {first} FROM range(50) a(k)", f"SELECT k, f FROM range(50) a(k), LATERAL {first}"):
+        assert sorted(session.execute(text).fetchall()) == expected
+
+
+@pytest.mark.parametrize(
     ("text", "rows"),
     [
         ("SELECT first(v), last(v) FROM (FROM s ORDER BY time DESC LIMIT 3)", [(None, 9)]),
