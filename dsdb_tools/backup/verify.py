@@ -129,15 +129,19 @@ def list_backups(options: RestoreOptions, show: Callable[[str], None]) -> None:
 def verify_backup(options: RestoreOptions, report: Callable[[str], None]) -> None:
     """Verify a backup's files with the same checks that a restore runs first.
 
-    Raises NotFound, CorruptData or OSError if the backup is missing, corrupt or unreadable.
+    Raises NotFound, CorruptData or OSError if the backup is missing, corrupt or unreadable, and ShellError if a
+    point-in-time restore would be incomplete.
     """
     directory = open_directory(options)
     with open_backup(directory, options, report) as moment:
         gaps = Gaps(directory.files, moment, options.scope, options.at_ns or 0)
         parts = parts_at(moment, options.scope, options.at_ns, gaps.has_later_rows)
         _verify_shards(directory, [part.record for part in parts], report)
-        for gap in gaps.find(parts):
-            report(gap.warning)
+        missing = gaps.find(parts)
+    for gap in missing:
+        report(gap.warning)
+    if any(gap.is_error for gap in missing):
+        raise ShellError("the files are intact, but a restore to this time would lack the data that is listed above")
 
 
 def _verify_shards(directory: BackupDirectory, shards: list[ShardRecord], report: Callable[[str], None]) -> None:

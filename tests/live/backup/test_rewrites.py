@@ -195,6 +195,7 @@ def test_backups_without_a_history_report_what_is_missing(source, statement, cod
     source.edit_later_manifest(lambda manifest: replace(manifest, history=msgspec.UNSET))
     done, points = source.restore(moment, "w")
     assert (done.code, reason in done.output, points[0]) == (code, True, oldest[0]), done.output
+    assert run("restore", "-verify", "-at", moment, "-database", source.name, source.path).code == code
     if "NOW" not in statement:
         assert source.restored(source.after) == source.points()
 
