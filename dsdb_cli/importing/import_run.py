@@ -20,6 +20,7 @@ from dsdb_cli.importing.source import Countable, Points, Source
 from dsdb_cli.importing.totals import compare, holds_earlier_part
 from dsdb_cli.output.table import counted
 from dsdb_cli.server.client import Client
+from dsdb_cli.server.rewrites import SourceRewritten
 from dsdb_cli.shell.command_parser import quote_identifier
 from dsdb_cli.terminal import shown_lines
 
@@ -172,6 +173,10 @@ class _Run:
         if copier.unconfirmed and _may_have_written(error):
             rows_sent = counted(copier.unconfirmed, "more row")
             self._print(f"not counted above: {rows_sent} that the cluster did not confirm, but may have stored.")
+        if isinstance(
+            error, SourceRewritten
+        ):  # Its message explains why the same command would mix old and new points.
+            return
         rows = self._saved.load().accepted
         self._print(f"run the same command to {f'resume after {rows:,} of these rows' if rows else 'start over'}.")
 
