@@ -137,7 +137,9 @@ def _with_contents(
     client: Client, policy: Policy, groups: Mapping[tuple[str, str], list[TimeRange]] | None, stale: StaleResults
 ) -> Policy:
     own = [_ALL_TIME] if groups is None else groups.get((policy.database, policy.name), [])
-    measurements = list(_measurements(client, policy.database, policy.name, stale)) if own else []
+    # Ask even if there are no shard groups, because the response reports whether that list may be outdated.
+    listed = list(_measurements(client, policy.database, policy.name, stale))
+    measurements = listed if own else []
     changed = next((one.name for one in measurements if one.types_differ and groups is None), "")
     if changed:
         raise ShellError(

@@ -48,6 +48,7 @@ class MetadataCatchUp:
 
         A higher count means that the metadata must catch up again.
         """
+        self._found_no_leader = False
         self._knows_time = False
         self._tried_s = float("-inf")
 
@@ -55,6 +56,11 @@ class MetadataCatchUp:
     def caught_up(self) -> bool:
         """Whether the local metadata has caught up with the cluster since the last startup or outage."""
         return self._caught_up is not None and self._caught_up == self._detector.absence()
+
+    @property
+    def has_failed(self) -> bool:
+        """Whether the metadata could not catch up because there is no leader."""
+        return self._found_no_leader and not self.caught_up
 
     async def catch_up(self) -> None:
         """Wait for all committed metadata and for the cluster time, once after startup and after each outage.
@@ -86,9 +92,11 @@ class MetadataCatchUp:
             await self._barrier(_FIRST_TIMEOUT_S)
         except (DiskFull, NoLeader) as error:
             self._tried_s = asyncio.get_running_loop().time()
+            self._found_no_leader = isinstance(error, NoLeader)
             if not node.metadata.state.index:
                 raise Unavailable(f"this node has no metadata yet: {error.message}") from error
             return None
+        self._found_no_leader = False
         return absence
 
     async def _barrier(self, timeout_s: float) -> None:

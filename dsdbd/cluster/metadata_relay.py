@@ -1,4 +1,4 @@
-"""Fetches the metadata through other nodes while one of this node's links is broken.
+"""Fetches the metadata through other nodes while this node has a broken link or no leader.
 
 Such a node may not receive changes from the leader, and coordinators do not wait for it to learn of new shards. Its
 reads would silently omit those shards. A peer with intact links knows every shard that has an acknowledged write
@@ -8,9 +8,11 @@ reads would silently omit those shards. A peer with intact links knows every sha
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from typing import TYPE_CHECKING
 
 from dsdbd.cluster.membership.peer_state import PROBE_PERIOD_S
+from dsdbd.cluster.metadata_catch_up import MetadataCatchUp
 from dsdbd.cluster.metadata_follower import LONG_POLL_S
 from dsdbd.errors import DSDBError
 from dsdbd.meta.state import decode_state
@@ -29,6 +31,7 @@ class MetadataRelay:
     def __init__(self, node: LocalNode, detector: FailureDetector) -> None:
         self._node = node
         self._detector = detector
+        self.catch_up = MetadataCatchUp(node, detector)
         self._awaits_leader = False
         """Whether the leader has yet to confirm the metadata after a broken link. Raft reconnects after the probes."""
 
@@ -46,6 +49,21 @@ class MetadataRelay:
             return ""
         return "a network link of this node is broken, and no other node has confirmed its list of shards"
 
+    @property
+    def is_leaderless(self) -> bool:
+        """Whether nodes that this node cannot reach may have created shards without it."""
+        return self.catch_up.has_failed or (
+            bool(self._detector.silent_peers()) and not self._node.metadata.has_leader()
+        )
+
+    async def unconfirmed_nodes(self) -> int:
+        """Return the number of data nodes that may have newer metadata. After an outage, fetch it from the others."""
+        peers = [one for one in self._node.metadata.state.data_nodes if one.uuid != self._node.uuid]
+        reachable = [one.tcp_addr for one in peers if one.uuid not in self._detector.silent_peers()]
+        if self.catch_up.has_failed:
+            return len(peers) - sum(await asyncio.gather(*map(self._fetch, reachable)))
+        return len(peers) - len(reachable)
+
     async def run(self) -> None:
         """Follow a peer's metadata while a link is broken, so that peers can use new shards here; until cancelled."""
         while True:
@@ -54,6 +72,13 @@ class MetadataRelay:
                 sources = self._detector.metadata_sources()
                 if is_broken and sources and await self._fetch(sources[0], wait=True):
                     continue
+            elif (
+                self._detector.absence() is not None
+                and not self.catch_up.caught_up
+                and self._node.metadata.has_leader()
+            ):
+                with contextlib.suppress(DSDBError):  # The first request may arrive after the leader has failed.
+                    await self.catch_up.catch_up()
             await asyncio.sleep(until_next_period_s(PROBE_PERIOD_S))
 
     async def _reaches_leader(self) -> bool:

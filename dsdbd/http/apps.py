@@ -6,7 +6,6 @@ from typing import TYPE_CHECKING, Any
 
 from aiohttp import web
 
-from dsdbd.cluster.metadata_catch_up import MetadataCatchUp
 from dsdbd.cluster.rpc.signing import SIGNATURE_HEADER
 from dsdbd.http.api import wrong_address
 from dsdbd.http.api.backup import BackupRoutes
@@ -65,7 +64,7 @@ class Applications:
         self.signatures.paths = frozenset(("/", *(resource.canonical for resource in routes.resources())))
         self._stats = RequestStats()
         node.statistics.register("httpd", self._stats.values)
-        self.catch_up = catch_up = MetadataCatchUp(node, services.detector)
+        self.catch_up = catch_up = services.reader.health.metadata.catch_up
         self._write = WriteHandler(node, intake, self.auth, catch_up, self._stats)
         self._query = QueryHandler(services, self.auth, catch_up)
         self._sql = SqlHandler(services, sql, self.auth, catch_up)

@@ -238,6 +238,10 @@ class FailureDetector:
         intact = [one.address for one in reachable if one.uuid not in ends and one.expects_leader]
         return intact[:1] or [one.address for one in reachable]
 
+    def silent_peers(self) -> Collection[str]:
+        """Return the UUIDs of the peers that this node cannot reach."""
+        return self._silent
+
     def counts_as_down(self, uuid: str) -> bool:
         """Return True if this node considers the peer ``uuid`` down and therefore sends it no writes."""
         watched = self._watched.get(uuid)

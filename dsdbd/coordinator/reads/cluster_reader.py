@@ -15,7 +15,7 @@ from dsdbd.cluster.rpc.message_codec import decode_request
 from dsdbd.coordinator.reads.local.executor import LocalExecutor, encode_response, requested_plan
 from dsdbd.coordinator.reads.local.shards import LocalShards
 from dsdbd.coordinator.reads.owner_response import MAX_INLINE_BYTES, size_bytes
-from dsdbd.coordinator.reads.queried_shards import WITH_MIXED_FIELDS, requested_shards, shards_between
+from dsdbd.coordinator.reads.queried_shards import WITH_MIXED_FIELDS, is_covered, requested_shards, shards_between
 from dsdbd.coordinator.reads.read_options import parse_read_options
 from dsdbd.coordinator.reads.rewrite_guard import ReadScope, RewriteGuard
 from dsdbd.coordinator.reads.scatter_gather import ReadRequest, ScatterGather, ShardsRequest, WhenBehind
@@ -72,14 +72,28 @@ class ClusterReader:
             await self._node.metadata.barrier(_BARRIER_TIMEOUT_S)
         elif self._health.metadata.is_needed:
             options.outdated_metadata = await self._health.metadata.refresh()
+        elif self._health.metadata.is_leaderless:
+            options.missed_metadata = self._health.metadata.catch_up.has_failed
+            options.unconfirmed_nodes = await self._health.metadata.unconfirmed_nodes()
         return options
 
-    def _report_outdated_metadata(self, request: ReadRequest, options: ReadOptions) -> None:
-        """Add the warning that a read may omit new shards, or raise StaleRead if it must not be stale."""
-        policy = lookups.policy(self._node.metadata.state, request.database, request.policy)
-        if options.needs_quorum(policy) or not options.may_read_stale():
-            raise options.stale_error(options.outdated_metadata)
-        options.unverified = options.unverified or options.outdated_metadata
+    def _check_known_shards(self, request: ReadRequest, times: tuple[int, int], options: ReadOptions) -> None:
+        """Add a warning if a read may omit shards that this node does not know. Raises StaleRead if it must not."""
+        if not (options.outdated_metadata or options.unconfirmed_nodes):
+            return
+        state = self._node.metadata.state
+        owner = state.databases.get(request.database)
+        if owner is None or (policy := lookups.resolve_policy(owner, request.policy or None)) is None:
+            return
+        reason, needs_quorum = options.outdated_metadata, options.needs_quorum(policy)
+        if not reason:
+            has_majority = 2 * options.unconfirmed_nodes < min(policy.replica_n, len(state.data_nodes))
+            if has_majority or not (needs_quorum or options.missed_metadata) or is_covered(policy, *times):
+                return
+            reason = "this node has no leader, and the unreachable nodes may have shards that it does not know"
+        if (needs_quorum and not options.allows_partial) or not options.may_read_stale():
+            raise options.stale_error(reason)
+        options.unverified = options.unverified or reason
 
     async def gather(
         self,
@@ -93,6 +107,7 @@ class ClusterReader:
         if self.rewrites.is_needed(request.database, cancelled.options):
             await self.rewrites.wait(_scope(request, plan, times), cancelled)
         responses = await self._gather(request, plan, times, cancelled, places)
+        self._check_known_shards(request, times, cancelled.options)
         if self.rewrites.is_needed(request.database, cancelled.options):
             await self.rewrites.wait(_scope(request, plan, times), cancelled)
         return responses
@@ -105,8 +120,6 @@ class ClusterReader:
         cancelled: Cancellation,
         places: tuple[ShardPlace, ...] | None,
     ) -> list[OwnerResponse]:
-        if cancelled.options.outdated_metadata:
-            self._report_outdated_metadata(request, cancelled.options)
         if places is None:
             if (shards := self._all_local(request, times, cancelled)) is not None:
                 points = cancelled.points.used
@@ -187,17 +200,18 @@ class ClusterReader:
         places: tuple[ShardPlace, ...] | None = None,
     ) -> FoundShards | None:
         """Return the shards of a read if this node may read all of them directly, and None otherwise."""
-        if cancelled.options.outdated_metadata:
-            self._report_outdated_metadata(request, cancelled.options)
         if cancelled.observer is not None:
             return None
         if places is None:
             shards = self.local_shards.find(request.database, request.policy, *times)
         else:
             shards = self._executor.shards(places) if self._health.are_read_locally(places) else None
-        if shards is None or shards.sole_owner_in is not None or not shards.places:
-            return shards
-        return None if cancelled.options.needs_quorum(shards.places[0].policy) else shards
+        if shards is None or (
+            shards.sole_owner_in is None and shards.places and cancelled.options.needs_quorum(shards.places[0].policy)
+        ):
+            return None
+        self._check_known_shards(request, times, cancelled.options)
+        return shards
 
     def owners(self, database: str, policy: str, min_ns: int, max_ns: int) -> dict[int, list[ShardPlace]]:
         """Return the shards in a time range, grouped by the owner that a query would use. Raises ShardUnavailable."""

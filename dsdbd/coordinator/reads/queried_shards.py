@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
     from dsdbd.influxql import ast
     from dsdbd.influxql.where import TimePart
-    from dsdbd.meta.state import MetaState
+    from dsdbd.meta.state import MetaState, RetentionPolicy
     from dsdbd.meta.state.lookups import ShardPlace
 
 Source = tuple[str, str]
@@ -56,6 +56,15 @@ def shards_between(
     """Return the shards of a retention policy that overlap an inclusive time range. Raises NotFound."""
     owner, policy = lookups.database(state, database), lookups.policy(state, database, policy_name)
     return lookups.shards_overlapping(owner, policy, min_ns, max_ns)
+
+
+def is_covered(policy: RetentionPolicy, min_ns: int, max_ns: int) -> bool:
+    """Return whether the known shard groups leave no room for another group in an inclusive time range."""
+    for group in lookups.groups_overlapping(policy, min_ns, max_ns):
+        if group.start_ns > min_ns:
+            return False
+        min_ns = group.end_ns
+    return min_ns > max_ns
 
 
 def requested_shards(state: MetaState, request: ReadRequest) -> tuple[ShardPlace, ...]:

@@ -89,6 +89,10 @@ class ReadOptions(msgspec.Struct):
     """The reason why a possibly stale replica was read without read repair; empty if that did not happen."""
     outdated_metadata: str = ""
     """The reason why this node may not know the newest shards; empty if its metadata is current."""
+    unconfirmed_nodes: int = 0
+    """The number of data nodes that may have shards which this node does not know, because it has no leader."""
+    missed_metadata: bool = False
+    """Whether this node has found no leader since its last startup or outage."""
     warning: str = ""
     """A warning about values that were omitted from the result because of their type; empty if there are none."""
     downsampled: str = ""

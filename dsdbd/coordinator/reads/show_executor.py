@@ -50,11 +50,12 @@ class ShowExecutor:
         scopes = list(scopes)
         await self._check_rewrites(scopes, cancelled)
         state = self._node.metadata.state
+        may_miss_shards = cancelled.options.outdated_metadata or cancelled.options.unconfirmed_nodes
         requests = [
             ReadRequest("show", database, name, [], to_text(scoped).encode(), now_ns=now_ns)
             for database, policy, scoped in scopes
             for name in (lookups.database(state, database).policies if policy is None else (policy,))
-            if lookups.policy(state, database, name).shard_groups
+            if lookups.policy(state, database, name).shard_groups or may_miss_shards
         ]
         reads = [self._cluster.gather(request, None, (MIN_TIME_NS, MAX_TIME_NS), cancelled) for request in requests]
         results = [await reads[0]] if len(reads) == 1 else await asyncio.gather(*reads, return_exceptions=True)

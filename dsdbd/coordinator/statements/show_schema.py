@@ -28,7 +28,7 @@ async def show_schema(
     """Execute a schema statement on all relevant shards and return the merged result. Raises DSDBError."""
     state = context.node.metadata.state
     database = context.database_or(statement.database)
-    if database not in state.databases:
+    if database not in state.databases and not context.cancelled.options.missed_metadata:
         # For these statements, InfluxDB 1.x treats a nonexistent database as empty.
         if isinstance(statement, ast_show.ShowMeasurements):
             return iter(())

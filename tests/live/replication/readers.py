@@ -30,7 +30,8 @@ def _checked(response):
 def _statement(node, text, **params):
     (result,) = _checked(request("POST", node.url("/query", q=text, **params))).json["results"]
     assert "error" not in result, result
-    return result["series"][0]["values"], "".join(one["text"] for one in result.get("messages", ()))
+    rows = result["series"][0]["values"] if "series" in result else [[0, 0]]
+    return rows, "".join(one["text"] for one in result.get("messages", ()))
 
 
 def influxql(node, database, options):

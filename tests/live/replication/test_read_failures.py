@@ -142,6 +142,43 @@ def test_every_reader_warns_or_fails_without_a_majority(cluster):
     assert owners.reader.status()["failures_tolerated"]["reads"] == -1
 
 
+def serves_queries(node):
+    try:
+        return node.get("/query", q="SHOW DATABASES").status == 200
+    except OSError:
+        return False
+
+
+def test_every_reader_warns_or_fails_if_it_may_not_know_a_shard(cluster):
+    node = cluster.add(pgsql_port=free_port()).start()
+    writer, third = (cluster.add(join=[node.meta_address]).start() for _ in range(2))
+    witness = cluster.add(join=[node.meta_address], settings={"meta": ["enabled = false"]}).start()
+    cases = [case for case in CASES if case.reader in ("influxql", "promql", "remote_read", "export")]
+    for case in cases:
+        clause = "READ CONSISTENCY quorum" if case.level == "policy" else ""
+        node.rows(f"CREATE DATABASE {case.database} WITH REPLICATION 4 {clause}")
+    node.stop()
+    for case in cases:
+        wait_until(lambda case=case: writer.write("m value=7", db=case.database).status == 204, "the write", 60)
+    for other in (witness, writer, third):
+        other.stop()
+    node.start(wait=False)
+    wait_until(lambda: serves_queries(node), "the node serves its copy of the metadata", 60)
+
+    for case in cases:
+        assert case.outcome(node) == ("warning" if case == ("influxql", "default") else "stale error"), case
+    for database in ("influxql_policy", "unknown"):
+        assert node.get("/query", q="SHOW MEASUREMENTS", db=database).status == 503
+    witness.start(wait=False)
+    wait_until(
+        lambda: (
+            "[0,7]" in node.get("/query", q="SELECT sum(value) FROM m", db="influxql_default", epoch="s").body.decode()
+        ),
+        "the shard is found",
+        60,
+    )
+
+
 def test_every_reader_honours_or_rejects_its_options(cluster):
     node = cluster.add(pgsql_port=free_port()).start()
     other = cluster.add(join=[node.meta_address], settings={"meta": ["enabled = false"]}).start()
