@@ -159,6 +159,7 @@ class ResponseStream(Generic[_Response]):
                 else:
                     if event.error is not None:
                         self._drop_rows(document, indenter, mark, event.error)
+                        self._add_error_header(event.error)
                     await self._body.add(_indented(indenter, document.end(event.error, partial=partial)))
         except DSDBError as error:
             if not self._body.is_begun or not document.can_tell_errors:
@@ -190,6 +191,12 @@ class ResponseStream(Generic[_Response]):
             headers[WARNING_HEADER] = header_text("; ".join(filter(None, (begin.warning, earlier))))
         elif STALE_RESULT in begin.warning:
             raise ShardUnavailable(begin.warning)
+
+    def _add_error_header(self, error: str) -> None:
+        """Report a rejected statement in a header, because its CSV result is empty, as in InfluxDB 1.x."""
+        if self._content_type == CSV and error != NOT_EXECUTED and not self._body.is_begun:
+            headers = self._body.headers
+            headers[WARNING_HEADER] = header_text("; ".join(filter(None, (headers.get(WARNING_HEADER), error))))
 
     def _hold_document(self, document: Document) -> None:
         """Charge a buffered MessagePack response to the memory budget. Raises Overloaded if the budget is exhausted."""
@@ -263,7 +270,8 @@ class ResponseStream(Generic[_Response]):
                         has_rows = False
                     case ResultEnd(error=str(error)) if has_rows and self._content_type == CSV and self._body.is_begun:
                         raise DSDBError(error)
-                    case ResultEnd(error=error):
+                    case ResultEnd(error=str(error)):
+                        self._add_error_header(error)
                         await self._add_chunk(StatementResult(statement_id, error=error))
         except DSDBError as error:
             if not self._body.is_begun:

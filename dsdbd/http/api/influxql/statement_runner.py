@@ -49,12 +49,14 @@ class StatementRunner:
         context: StatementContext,
         method: str,
         audit: Callable[[ast.Statement, str], None] | None,
+        *,
+        can_tell_errors: bool = True,
     ) -> AsyncGenerator[ResultEvent, None]:
         """Yield the results of each statement in turn. As in InfluxDB 1.x, statements after an error are skipped.
 
         In a GET request, a statement that makes changes produces a warning, because it should be sent with POST.
         ``audit`` is called with each statement and the database before the statement is executed. If the request has
-        only one statement and it fails with a server error, the DSDBError is raised instead of yielded.
+        only one statement, or its response format cannot hold errors, a server error is raised instead of yielded.
         """
         failed, options = False, context.cancelled.options
         for number, statement in enumerate(statements):
@@ -85,7 +87,7 @@ class StatementRunner:
                     finally:
                         await series.aclose()
             except DSDBError as error:
-                if len(statements) == 1 and error.http_status >= 500:
+                if (len(statements) == 1 or not can_tell_errors) and error.http_status >= 500:
                     # Report the failure as the HTTP status, so that load balancers and clients notice it.
                     raise
                 failed = True
