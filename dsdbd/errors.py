@@ -25,6 +25,7 @@
     │   ├── ShardUnavailable      503 shard_unavailable
     │   │   ├── NotOwner          503 not_owner
     │   │   ├── VersionBehind     503 version_behind
+    │   │   ├── ReplicaCorrupt       503 replica_corrupt
     │   │   └── ReplicaBehind        503 copy_behind
     │   ├── DiskFull              503 disk_full
     │   └── Overloaded            503 overloaded
@@ -246,6 +247,12 @@ class ReplicaBehind(ShardUnavailable):
     """The replica may be missing points, so the coordinator must read from another replica."""
 
     code = "copy_behind"
+
+
+class ReplicaCorrupt(ShardUnavailable):
+    """The only replica of a shard has a quarantined file, so the coordinator must warn or fail."""
+
+    code = "replica_corrupt"
 
 
 class DiskFull(Unavailable):

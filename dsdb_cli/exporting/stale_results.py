@@ -26,7 +26,7 @@ class StaleResults:
             return
         if not self.are_allowed:
             raise StaleResult(
-                f"The export could be incomplete: {warning}. If the other nodes cannot be started, add "
+                f"The export could be incomplete: {warning}. If the cause cannot be resolved, add "
                 "-allow-stale to export the data on the reachable nodes."
             )
         self.warning = warning

@@ -61,6 +61,10 @@ class Problems:
                 del self._by_subject[next(iter(self._by_subject))]
             return True
 
+    def __bool__(self) -> bool:
+        """Return whether any problem is recorded, without accessing the disk."""
+        return bool(self._by_subject)
+
     def current(self) -> list[str]:
         """Return the current problems, discarding those whose file no longer exists."""
         with self._lock:

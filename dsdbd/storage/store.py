@@ -5,7 +5,7 @@ from __future__ import annotations
 import itertools
 import threading
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from concurrent.futures import Future
 from pathlib import Path
 from typing import Any
@@ -24,13 +24,13 @@ from dsdbd.storage.catalog.sample_values import preassign_ids
 from dsdbd.storage.catalog.series_catalog import SeriesCatalog
 from dsdbd.storage.live_catalog.cache import LiveCatalogs
 from dsdbd.storage.path_names import escape_name
-from dsdbd.storage.problems import Problems, quarantined_in
+from dsdbd.storage.problems import Problems, Quarantined, quarantined_in
 from dsdbd.storage.reading.measurement_cache import MeasurementCache
 from dsdbd.storage.recovery import replay_log
 from dsdbd.storage.segment.column_cache import ColumnCache
 from dsdbd.storage.segment.format import FORMAT
 from dsdbd.storage.settings import ShardKey, StoreSettings
-from dsdbd.storage.shard.directory import ShardResources, find_shards, remove_empty_parents
+from dsdbd.storage.shard.directory import SHARED_DIR, ShardResources, find_shards, remove_empty_parents
 from dsdbd.storage.shard.replica import Replica
 from dsdbd.storage.shard.shard import Shard
 from dsdbd.storage.store_index import StoreIndex
@@ -590,6 +590,20 @@ class Store:
     def problems(self) -> list[str]:
         """Return messages for the operator about problems such as quarantined files, a full disk or a WAL failure."""
         return [*self._problems.current(), *self.log_problems(), *self._failures()]
+
+    @property
+    def may_have_quarantined_files(self) -> bool:
+        """False if no quarantined file is known. Does not block."""
+        return bool(self._problems)
+
+    def has_quarantined_rows(self, shard_ids: Collection[int], measurements: Iterable[str] | None) -> bool:
+        """Return whether a loaded shard has a quarantined segment that may hold the measurements (None for all)."""
+        wanted = None if measurements is None else {SHARED_DIR, *map(escape_name, measurements)}
+        return any(
+            one.shard_id in shard_ids and (wanted is None or one.path.parents[1].name in wanted)
+            for one in self._problems.current()
+            if isinstance(one, Quarantined) and one.path.suffix == ".parquet"
+        )
 
     def log_problems(self) -> list[str]:
         """Return the reasons why points currently cannot be stored, or an empty list if there are none."""

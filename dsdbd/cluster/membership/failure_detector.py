@@ -238,6 +238,10 @@ class FailureDetector:
         intact = [one.address for one in reachable if one.uuid not in ends and one.expects_leader]
         return intact[:1] or [one.address for one in reachable]
 
+    def knows_broken_link(self) -> bool:
+        """Return True if a link between any two running nodes is known to be broken."""
+        return self.has_broken_link or self._links.has_other_broken_link(self._silent)
+
     def silent_peers(self) -> Collection[str]:
         """Return the UUIDs of the peers that this node cannot reach."""
         return self._silent

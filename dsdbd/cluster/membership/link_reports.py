@@ -112,6 +112,11 @@ class LinkReports:
             for end in (origin, target)
         }
 
+    def has_other_broken_link(self, silent: Mapping[str, float]) -> bool:
+        """Return True if a peer cannot reach another peer that responds to this node."""
+        targets = (target for report in self._reports.values() for target in report.unreachable)
+        return any(target in self._made_s and target not in silent for target in targets)
+
     def is_older_release(self, uuid: str) -> bool:
         """Return True if a peer is known to neither make nor read reports."""
         return uuid in self._reports and self._reports[uuid].is_unknown

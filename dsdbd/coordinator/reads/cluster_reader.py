@@ -19,7 +19,7 @@ from dsdbd.coordinator.reads.queried_shards import WITH_MIXED_FIELDS, is_covered
 from dsdbd.coordinator.reads.read_options import parse_read_options
 from dsdbd.coordinator.reads.rewrite_guard import ReadScope, RewriteGuard
 from dsdbd.coordinator.reads.scatter_gather import ReadRequest, ScatterGather, ShardsRequest, WhenBehind
-from dsdbd.errors import ShardUnavailable, Unavailable
+from dsdbd.errors import ReplicaCorrupt, ShardUnavailable, Unavailable
 from dsdbd.limits import MAX_CACHED_STATEMENT_CHARS
 from dsdbd.meta.state import lookups
 from dsdbd.model.summary_fields import field_of_state
@@ -58,6 +58,7 @@ class ClusterReader:
         self, node: LocalNode, storage: LocalStore, health: ReplicaHealth, repair: ReadRepair, threads: QueryThreads
     ) -> None:
         self._node = node
+        self._storage = storage
         self._health = health
         self._threads = threads
         self.local_shards = LocalShards(node, storage, health)
@@ -91,9 +92,7 @@ class ClusterReader:
             if has_majority or not (needs_quorum or options.missed_metadata) or is_covered(policy, *times):
                 return
             reason = "this node has no leader, and the unreachable nodes may have shards that it does not know"
-        if (needs_quorum and not options.allows_partial) or not options.may_read_stale():
-            raise options.stale_error(reason)
-        options.unverified = options.unverified or reason
+        options.accept_stale(policy, reason)
 
     async def gather(
         self,
@@ -154,6 +153,7 @@ class ClusterReader:
         read = partial(self._executor.schema, request, shards)
         try:
             found = await self._threads.step(read, cancelled, may_be_small=_has_few_measurements(request))
+            self._require_intact(request, None, shards)
         except Unavailable:
             return None
         if self.rewrites.is_needed(request.database, cancelled.options):
@@ -172,12 +172,13 @@ class ClusterReader:
         The iterator blocks, so consume it in a thread. It raises ScanInterrupted instead of failing over.
         """
         shards = self._all_local(request, (plan.min_ns, plan.max_ns), cancelled, places)
-        return None if shards is None else self._scan(request, plan, shards, cancelled)
+        return None if shards is None or cancelled.options.unverified else self._scan(request, plan, shards, cancelled)
 
     def _scan(
         self, request: ReadRequest, plan: SelectPlan, shards: FoundShards, cancelled: Cancellation
     ) -> Iterator[Any]:
         def check() -> None:
+            self._require_intact(request, plan, shards)
             if self.rewrites.is_needed(request.database, cancelled.options) and (
                 scope := _scope(request, plan, (plan.min_ns, plan.max_ns))
             ):
@@ -237,21 +238,28 @@ class ClusterReader:
             plan = requested_plan(request)
         if when_behind is WhenBehind.REPAIR:
             await self._scatter.repair_local_replicas(ShardsRequest(request, tuple(places), plan), cancelled.options)
-        answer = await self._run(request, self._executor.shards(places), plan, cancelled)
+        answer = await self._run(request, self._executor.shards(places), plan, cancelled, when_behind)
         if isinstance(answer, bytes):
             return answer
         is_small = size_bytes(answer) <= MAX_INLINE_BYTES
         return await self._threads.step(partial(encode_response, answer), cancelled, may_be_small=is_small)
 
     async def _read_locally(
-        self, part: ShardsRequest, places: Sequence[ShardPlace], cancelled: Cancellation, *, refuse_behind: bool
+        self, part: ShardsRequest, places: Sequence[ShardPlace], cancelled: Cancellation, when_behind: WhenBehind
     ) -> OwnerResponse:
-        await self._health.wait_until_caught_up(places, refuse_behind=refuse_behind)
-        return await self._run(part.request, self._executor.shards(places), part.plan, cancelled)
+        await self._health.wait_until_caught_up(places, refuse_behind=when_behind is WhenBehind.REFUSE)
+        return await self._run(part.request, self._executor.shards(places), part.plan, cancelled, when_behind)
 
     async def _run(
-        self, request: ReadRequest, shards: FoundShards, plan: SelectPlan | None, cancelled: Cancellation
+        self,
+        request: ReadRequest,
+        shards: FoundShards,
+        plan: SelectPlan | None,
+        cancelled: Cancellation,
+        when_behind: WhenBehind = WhenBehind.READ,
     ) -> OwnerResponse:
+        if when_behind is not WhenBehind.SALVAGE:
+            self._require_intact(request, plan, shards)
         if request.kind in ("show", "samples"):
             is_small = len(request.argument) <= MAX_CACHED_STATEMENT_CHARS
         elif plan is None:
@@ -259,7 +267,22 @@ class ClusterReader:
         else:
             is_small = request.kind in ("query", "select") and query.is_small_plan(plan)
         read = partial(self._executor.run, request, shards, cancelled, plan)
-        return await self._threads.step(read, cancelled, may_be_small=is_small)
+        response = await self._threads.step(read, cancelled, may_be_small=is_small)
+        if when_behind is not WhenBehind.SALVAGE:
+            self._require_intact(request, plan, shards)
+        return response
+
+    def _require_intact(self, request: ReadRequest, plan: SelectPlan | None, shards: FoundShards) -> None:
+        """Raise ReplicaCorrupt if a read may lack rows that no repair can restore. Thread-safe."""
+        store = self._storage.opened
+        if store is None or not store.may_have_quarantined_files:
+            return
+        unreplicated = {place.shard.id for place in shards.places if len(place.shard.owners) == 1}
+        if unreplicated and store.has_quarantined_rows(unreplicated, ShardsRequest(request, (), plan).measurements()):
+            raise ReplicaCorrupt(
+                f"the only replica of a shard has a corrupt file on data node {self._node.data_id} (restore a backup, "
+                "and then move the quarantined file out of the data directory)"
+            )
 
 
 def _scope(request: ReadRequest, plan: SelectPlan | None, times: tuple[int, int]) -> ReadScope | None:

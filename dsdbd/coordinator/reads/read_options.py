@@ -72,7 +72,10 @@ class ReadOptions(msgspec.Struct):
     If so, the caller must pass the warning from ``message`` on to the client, or accept stale data.
     """
     allows_stale: bool | None = None
-    """Whether a stale replica may be read if it cannot be repaired. None allows it unless the result is stored."""
+    """Whether a stale replica may be read if it cannot be repaired. None allows it unless the result is stored.
+
+    A quorum read always needs a majority, so True only lets it skip the corrupt files of an unreplicated shard.
+    """
     consistency: str = ""
     """The ``consistency`` parameter of the request in lowercase, which also applies to deletes."""
     lists_markers: bool = False
@@ -86,7 +89,7 @@ class ReadOptions(msgspec.Struct):
     repaired: dict[tuple[int, int], list[ReadRange]] = msgspec.field(default_factory=dict)
     """The measurements and time ranges that read repair has already covered, keyed by (owner, shard ID)."""
     unverified: str = ""
-    """The reason why a possibly stale replica was read without read repair; empty if that did not happen."""
+    """The reason why the result may lack acknowledged writes; empty if there is none."""
     outdated_metadata: str = ""
     """The reason why this node may not know the newest shards; empty if its metadata is current."""
     unconfirmed_nodes: int = 0
@@ -165,8 +168,15 @@ class ReadOptions(msgspec.Struct):
             filter(None, (stale, self.schema_change, self._missing_text(), self.warning, self.downsampled))
         )
 
+    def accept_stale(self, policy: RetentionPolicy, reason: str) -> None:
+        """Add the warning that the result may lack writes. Raises StaleRead if the request does not allow that."""
+        is_strict = self.needs_quorum(policy) and not (self.allows_partial or self.allows_stale)
+        if is_strict or not self.may_read_stale():
+            raise self.stale_error(reason)
+        self.unverified = self.unverified or reason
+
     def stale_error(self, reason: str) -> StaleRead:
-        """Return the error for a stale replica that must not be read, given the reason why its repair failed."""
+        """Return the error for a result that must not be stale, given the reason why it may be."""
         advice = "retry the query" if self.answer_begun else "set allow_stale=true to accept such a result"
         return StaleRead(f"{_stale_text(reason)}; check the nodes with `dsdb status`, or {advice}")
 
@@ -184,10 +194,7 @@ class ReadOptions(msgspec.Struct):
 
 
 def _stale_text(reason: str) -> str:
-    return (
-        f"{STALE_RESULT}, because a replica that may have missed writes could not be compared with "
-        f"a majority of the owners ({reason})"
-    )
+    return f"{STALE_RESULT}, because {reason}"
 
 
 def parse_read_options(params: Mapping[str, str], *, can_warn: bool, is_query: bool = True) -> ReadOptions:

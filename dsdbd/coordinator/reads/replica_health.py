@@ -76,6 +76,10 @@ class ReplicaHealth:
             return False
         return (are_only_here and not self._takeovers.by_shard) or all(map(self.is_read_locally, places))
 
+    def may_majority_be_stale(self) -> bool:
+        """Return True if a coordinator may be writing to a minority of the running owners, across a broken link."""
+        return self._detector.knows_broken_link()
+
     def is_clean_locally(self, place: ShardPlace) -> bool:
         """Return True if the local replica is known to have every point that a majority of the owners has."""
         if self._storage.opened is None or self._takeovers.is_pending(place.shard.id):

@@ -29,6 +29,7 @@ from dsdbd.errors import (
     NotOwner,
     Overloaded,
     ReplicaBehind,
+    ReplicaCorrupt,
     RequestError,
     ShardUnavailable,
     Unavailable,
@@ -77,6 +78,8 @@ class WhenBehind(enum.StrEnum):
     REFUSE = "others=1"
     READ = "repaired=1"
     """Serve the read: the coordinator has already repaired the replica, or will warn the client."""
+    SALVAGE = "salvage=1"
+    """Serve the read even if an unreplicated shard has a corrupt file, because the coordinator will warn the client."""
     REPAIR = ""
     """Repair the replica and then serve the read, as coordinators running version 0.1.0 or 0.2.0 expect."""
 
@@ -130,9 +133,9 @@ class LocalRead(Protocol):
     """A callable that reads local shards."""
 
     def __call__(
-        self, part: ShardsRequest, places: Sequence[ShardPlace], cancelled: Cancellation, *, refuse_behind: bool
+        self, part: ShardsRequest, places: Sequence[ShardPlace], cancelled: Cancellation, when_behind: WhenBehind
     ) -> Awaitable[OwnerResponse]:
-        """Read the given shards. If ``refuse_behind`` is true, raise ReplicaBehind for a possibly stale replica."""
+        """Read the given shards. Depending on ``when_behind``, raise ReplicaBehind or ReplicaCorrupt."""
 
 
 class _Failures(msgspec.Struct):
@@ -309,7 +312,10 @@ class ScatterGather:
         if not is_behind:
             return await self._read(owner, part, places, cancelled, refuse_behind=bool(shared))
         may_read_stale = options.may_read_stale()
-        problem = await self._try_repair(owner, part, shared, options)
+        if problem := await self._try_repair(owner, part, shared, options):
+            problem = (
+                f"a replica that may have missed writes could not be compared with a majority of the owners ({problem})"
+            )
         if problem and not may_read_stale:
             raise options.stale_error(problem)
         response = await self._read(owner, part, places, cancelled, refuse_behind=False)
@@ -329,17 +335,33 @@ class ScatterGather:
         refuse_behind: bool,
     ) -> OwnerResponse:
         """Read shards from a local or remote owner. With ``refuse_behind``, a stale replica raises ReplicaBehind."""
+        try:
+            return await self._request(
+                owner, part, places, cancelled, WhenBehind.REFUSE if refuse_behind else WhenBehind.READ
+            )
+        except ReplicaCorrupt as error:
+            cancelled.options.accept_stale(places[0].policy, error.message)
+        return await self._request(owner, part, places, cancelled, WhenBehind.SALVAGE)
+
+    async def _request(
+        self,
+        owner: int,
+        part: ShardsRequest,
+        places: Sequence[ShardPlace],
+        cancelled: Cancellation,
+        when_behind: WhenBehind,
+    ) -> OwnerResponse:
         if owner == self._node.data_id:
-            return await self._read_locally(part, places, cancelled, refuse_behind=refuse_behind)
+            return await self._read_locally(part, places, cancelled, when_behind)
         argument = part.request.argument
         if part.plan is not None and not argument:
             is_upgraded = self._node.metadata.state.feature_level >= 3
             argument = query.encode_plan(part.plan if is_upgraded else part.plan.for_owners())
         shards = [place.shard.id for place in places]
         request = msgspec.structs.replace(part.request, shards=shards, argument=argument)
-        return await self.call(owner, request, refuse_behind=refuse_behind)
+        return await self.call(owner, request, when_behind)
 
-    async def call(self, owner: int, request: ReadRequest, *, refuse_behind: bool = False) -> bytes:
+    async def call(self, owner: int, request: ReadRequest, when_behind: WhenBehind) -> bytes:
         """Send a read request to another node and return the response. Raises Unavailable or the node's error."""
         node = self._node
         peer = lookups.data_node(node.metadata.state, owner)
@@ -347,7 +369,7 @@ class ScatterGather:
             raise ShardUnavailable(f"data node {owner} is not registered")
         body = encode(msgspec.structs.replace(request, metadata_index=node.metadata.state.index))
         timeout_s = node.config.cluster.shard_mapper_timeout_s
-        path = f"/internal/read?{WhenBehind.REFUSE if refuse_behind else WhenBehind.READ}"
+        path = f"/internal/read?{when_behind}"
         try:
             return await node.peers.call(peer.tcp_addr, "POST", path, body, timeout_s=timeout_s)
         except RequestError as error:
@@ -396,12 +418,14 @@ class ScatterGather:
     ) -> None:
         """Perform read repair: make an owner fetch the requested rows from a majority of the owners.
 
-        The same rows are repaired at most once per statement.
+        A default read during a broken link needs all owners. The same rows are repaired at most once per statement.
         """
         wanted = ReadRange(part.measurements(), part.min_ns, part.max_ns)
         incomplete = [place for place in places if options.needs_repair(owner, place.shard.id, wanted)]
         if not incomplete:
             return
         names = None if wanted.measurements is None else sorted(wanted.measurements)
-        await self._read_repair.repair_from_majority(owner, incomplete, names, part.min_ns, part.max_ns)
+        needs_all = not options.needs_quorum(places[0].policy) and self._health.may_majority_be_stale()
+        repair = self._read_repair.repair_from_all if needs_all else self._read_repair.repair_from_majority
+        await repair(owner, incomplete, names, part.min_ns, part.max_ns)
         options.note_repaired(owner, [place.shard.id for place in incomplete], wanted)

@@ -54,7 +54,7 @@ class DeleteTargets(NamedTuple):
         Raises RequestError or any error of a SELECT.
         """
         targets = []
-        with self.cancelled.reading(ReadOptions(ReadLevel.QUORUM)):
+        with self.cancelled.reading(ReadOptions(ReadLevel.QUORUM, allows_stale=True)):
             for policy, found, plan in await self._plan(policies, statement, now_ns):
                 await self._check_summaries(policy, found, plan)
                 deletions = []
@@ -96,7 +96,7 @@ class DeleteTargets(NamedTuple):
         high = query.MAX_NS if span.max_ns is None else span.max_ns
         schemas, field_names = await self._measurements(policies, statement.sources, low, high)
         # Use a quorum read, so that every point acknowledged at quorum is found regardless of which owner is read.
-        with self.cancelled.reading(ReadOptions(ReadLevel.QUORUM)):
+        with self.cancelled.reading(ReadOptions(ReadLevel.QUORUM, allows_stale=True)):
             if query.depends_on_fields(statement, field_names, now_ns):
                 for policy, found in zip(policies, schemas, strict=True):
                     found.update(await self._schemas(policy, list(found), low, high))

@@ -41,7 +41,7 @@ class QuarantineCheck:
             if one.path in self._repaired:
                 message = (
                     f"the corrupt file {one.path} was quarantined, and repair has restored its rows from the "
-                    "other owners"
+                    "other owners, unless their replicas were also corrupt"
                 )
                 yield Check("storage", NOTICE, message)
             else:

@@ -64,17 +64,22 @@ class ReadRepair:
         await self._request_repair(owner, shards, wanted, min_ns, max_ns, everyone=False)
 
     async def repair_from_all(
-        self, owner: int, places: Sequence[ShardPlace], measurements: list[str] | None = None
+        self,
+        owner: int,
+        places: Sequence[ShardPlace],
+        measurements: list[str] | None = None,
+        min_ns: int = MIN_NS,
+        max_ns: int = MAX_NS,
     ) -> None:
         """Make an owner pull the given measurements (None for all) from all other owners.
 
         Raises ShardUnavailable if any owner is unreachable.
         """
         if owner == self._node.data_id:
-            await self._complete(places, Range(measurements=measurements), everyone=True)
+            await self._complete(places, Range(measurements=measurements, min_ns=min_ns, max_ns=max_ns), everyone=True)
         else:
             shards = [place.shard.id for place in places]
-            await self._request_repair(owner, shards, measurements, MIN_NS, MAX_NS, everyone=True)
+            await self._request_repair(owner, shards, measurements, min_ns, max_ns, everyone=True)
 
     async def answer(self, body: bytes) -> bytes:
         """Repair the local replicas that a peer lists in a CompleteRequest. Raises NotOwner or ShardUnavailable."""

@@ -133,6 +133,28 @@ def test_data_node_cut_off_from_the_only_meta_node_which_keeps_no_hints(tmp_path
         wait_until(lambda: points.is_exact(target) and time.monotonic() > until_s, "the replica is repaired", 60)
 
 
+def test_stale_majority_and_isolated_node(tmp_path: Path) -> None:
+    with linked_cluster(tmp_path) as cluster:
+        meta = cluster.add(settings=META_ONLY).start()
+        writer, *others = [cluster.add(join=[meta.meta_address], settings=DATA_ONLY).start() for _ in range(3)]
+        points = Points(cluster, writer)
+        for other in others:
+            cut(cluster, writer, other, reject=True)
+        points.write(1)
+        for node in cluster.daemons:
+            points.is_exact(node, allow_stale="false")
+        assert not any(points.is_exact(node) for node in others)
+
+        isolated, points.writer = writer, others[0]
+        cut(cluster, isolated, meta, reject=True)
+        points.write(WEEK_NS, consistency="quorum")
+        statement = f"SELECT v FROM m WHERE time >= {WEEK_NS}"
+        assert isolated.get("/query", q=statement, db=points.database, consistency="quorum").status == 503
+        cluster.heal()
+        wait_until(lambda: not any(node.metric("dsdb_hints_bytes") for node in (writer, *others)), "the hints", 60)
+        points.wait_exact()
+
+
 def test_link_to_a_node_of_the_previous_release(tmp_path: Path) -> None:
     with linked_cluster(tmp_path) as cluster:
         old = cluster.add(environ=released_environ("0.3.0")).start()

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import time
+from functools import partial
 from typing import NamedTuple
 
 import pytest
 
 from dsdbd.errors import STALE_RESULT
-from tests.live.daemons import free_port, wait_until
+from tests.live.daemons import free_port, request, wait_until
 from tests.live.links import DETECTION_S, linked_cluster
 from tests.live.replication.readers import READERS, ReadFailed
 
@@ -96,8 +97,12 @@ def stale_owner(owners):
 
 def damaged_file(owners):
     owners.write("all")
+    damage_files(owners.reader)
+
+
+def damage_files(node):
     for case in CASES:
-        directory = owners.reader.root / "data" / case.database
+        directory = node.root / "data" / case.database
         for path in wait_until(lambda directory=directory: list(directory.rglob("*.parquet")), "the flush", 60):
             with path.open("r+b") as file:
                 file.write(bytes(path.stat().st_size))
@@ -140,6 +145,45 @@ def test_every_reader_warns_or_fails_without_a_majority(cluster):
 
     wait_until(lambda: "so queries fail" in str(owners.reader.status()["problems"]), "the status reports the failure")
     assert owners.reader.status()["failures_tolerated"]["reads"] == -1
+
+
+@pytest.mark.parametrize("is_local", [True, False], ids=["local", "remote"])
+def test_every_reader_warns_or_fails_if_the_only_replica_is_damaged(cluster, is_local):
+    node = owner = cluster.add(settings=SETTINGS, pgsql_port=free_port()).start()
+    if not is_local:
+        owner = cluster.add(join=[node.meta_address], settings=SETTINGS | {"meta": ["enabled = false"]}).start()
+    start_s = int(time.time()) - 60
+    for case in CASES:
+        clause = "READ CONSISTENCY quorum" if case.level == "policy" else ""
+        node.rows(f"CREATE DATABASE {case.database} WITH REPLICATION 1 {clause}")
+        lines = "\n".join(f"m,host=h{number} value=1 {start_s}" for number in range(POINTS))
+        assert node.write(lines, db=case.database, precision="s").status == 204
+    owner.stop()
+    damage_files(owner)
+    owner.start()
+    for case in CASES:
+        write = partial(
+            node.write, f"m value=1 {start_s}\nm value=1 1", db=case.database, precision="s", consistency="all"
+        )
+        wait_until(lambda write=write: write().status == 204, "the write")
+
+    for _ in range(2):
+        for case in CASES:
+            is_warned = case.level == "default" and case.reader in WARNED_BY_DEFAULT
+            assert case.outcome(node) == ("warning" if is_warned else "stale error"), case
+    for reader in READERS.keys() - {"continuous_query"}:
+        assert Case(reader, "policy").outcome(node, allow_stale="true") == "warning", reader
+
+    owner.stop()
+    owner.start()
+    case = Case("influxql", "default")
+    wait_until(lambda: case.outcome(node) != "unavailable", "the owner is reachable")
+    assert case.outcome(node) == "warning"
+    assert node.rows("SELECT count(value) FROM m WHERE time < 2s", db=case.database, allow_stale="false")[0][1] == 1
+    node.rows("DELETE FROM m WHERE value > 5", db=case.database)
+    for path in list(owner.root.rglob("corrupt/*")):
+        path.unlink()
+    assert case.outcome(node).startswith("silently")
 
 
 def serves_queries(node):
@@ -194,6 +238,11 @@ def test_every_reader_honours_or_rejects_its_options(cluster):
         assert "stale" in case.outcome(node, consistency="quorum", allow_stale="true"), case
 
     other.kill()
+    for chunked in ("false", "true"):
+        url, csv = node.url("/query", db=cases[0].database, chunked=chunked), {"Accept": "text/csv"}
+        assert request("POST", url, b"q=SELECT+*+FROM+m%3BSELECT+*+FROM+m", csv).status == 503
+        rejected = request("POST", url, b"q=DELETE+WHERE+time>2030-01-02", csv)
+        assert "nothing was deleted" in rejected.headers["X-DSDB-Warning"]
     for case in cases:
         assert case.outcome(node) == case.outcome(node, allow_stale="true") == "unavailable", case
         if case.reader != "export":

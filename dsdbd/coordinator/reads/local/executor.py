@@ -163,7 +163,8 @@ class _CompletenessCheck:
 
     Raises NotOwner if a shard has moved to another node, because its files may have been removed. Raises
     ShardUnavailable if files are unreadable or corrupt, except that corrupt files are skipped for a shard with no other
-    owners. Rows missing from shards that were dropped during the read are not an error.
+    owners, which ``ClusterReader`` reports. Rows missing from shards that were dropped during the read are not an
+    error.
     """
 
     __slots__ = ("_damages", "_node", "_shards", "_shared", "_store")
