@@ -64,7 +64,9 @@ class LocalNode(msgspec.Struct, dict=True):
     creates_admin: bool = False
     """Whether this node may still have to create the first administrator from its variables."""
     awaited_peers: tuple[str, ...] = ()
-    """The peers of which one must confirm this node's changed address before the node acts as a member."""
+    """The peers that are asked to confirm this node's changed address before the node acts as a member."""
+    announced: dict[str, str] = msgspec.field(default_factory=dict)
+    """The new addresses that peers have announced but not registered yet, by UUID."""
     refused_peers: RefusedPeers = msgspec.field(default_factory=lambda: RefusedPeers(time.monotonic))
     statistics: Statistics = msgspec.field(default_factory=Statistics)
     health: HealthRegistry = msgspec.field(default_factory=HealthRegistry)

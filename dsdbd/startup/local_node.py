@@ -107,6 +107,7 @@ async def _take_address(node: LocalNode, marks: DiskMarks) -> None:
         node.peers.security,
         node.join,
         marks.announced_generation,
+        is_confirmed=not node.awaited_peers,
     )
 
 

@@ -90,6 +90,8 @@ class Record(msgspec.Struct, frozen=True):
     """
     generations: dict[str, tuple[int, int]] = {}
     """The number and the step that each peer has last reported, by UUID."""
+    location: tuple[int, int] = (0, 0)
+    """The device and inode of the metadata directory at the last step, which change if its files are copied."""
     superseded: int = 0
     """The number for ``-accept-lost-data`` if the directories were rejected as a copy at another address, or 0."""
 

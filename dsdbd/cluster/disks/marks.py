@@ -81,6 +81,7 @@ class DiskMarks:
         self.unwritable: dict[str, str] = {}
         self.others: dict[str, RememberedPeer] = {}
         self.generations: dict[str, tuple[int, int]] = {}
+        self.witnessed: set[str] = set()
         self.is_accepted_copy = False
         self._abstains = False
         self.is_confirmed = False
@@ -187,6 +188,8 @@ class DiskMarks:
         had_points = record is None and self._owns_shards(identity)
         record = record or Record(identity.cluster_id, identity.uuid)
         record = msgspec.structs.replace(record, published=record.public_number, superseded=0)
+        if not any(record.location):
+            record = msgspec.structs.replace(record, location=self._location())
         self.is_confirmed |= remembered > 0
         if remembered > record.published:
             # The metadata directory is itself an old copy, so treat every directory as older than the generation that
@@ -348,11 +351,21 @@ class DiskMarks:
                 return False
             record = self._with_news(msgspec.structs.replace(self._record, step=self._record.step + 1))
             try:
+                record = msgspec.structs.replace(record, location=self._location())
                 self._save(record)
             except OSError:
                 return False
             self._record = record
             return True
+
+    def _location(self) -> tuple[int, int]:
+        status = self._meta_dir.stat()
+        return status.st_dev, status.st_ino
+
+    def is_original(self) -> bool:
+        """Return True if the metadata directory has stayed in place, or the operator has declared it current."""
+        record = self._record
+        return record is None or record.location == self._location() or record.public_number in self._accepted
 
     def is_in_use(self) -> bool:
         """Return True if a running node has locked the directories."""

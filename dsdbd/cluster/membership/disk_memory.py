@@ -40,7 +40,11 @@ async def query_peer_memory(node: LocalNode, marks: DiskMarks) -> PeerMemory:
 
     Call this before opening a storage directory or voting in a Raft election.
     """
-    known = {*marks.addresses, *(() if node.identity is None else node.identity.voters)} - {node.addresses.tcp}
+    known = {
+        *marks.addresses,
+        *(node.join if marks.addresses else ()),
+        *(() if node.identity is None else node.identity.voters),
+    } - {node.addresses.tcp}
     answers = [one for one in await asyncio.gather(*(probe(node, one) for one in known)) if one is not None]
     return PeerMemory(
         max((one.remembered for one in answers), default=0),

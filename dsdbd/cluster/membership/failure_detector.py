@@ -692,7 +692,7 @@ class FailureDetector:
                 )
             )
             marks.is_refuted = True
-        elif answer.remembered:
+        elif answer.remembered and not self._node.awaited_peers:
             marks.is_confirmed = True
 
     @staticmethod

@@ -103,6 +103,8 @@ class AddressChangeResponse(msgspec.Struct, frozen=True):
 
     known: bool
     applied_index: int
+    addresses: tuple[str, ...] = ()
+    """The addresses that other nodes have announced, through which moved nodes find each other."""
 
 
 class VoteOffer(msgspec.Struct, frozen=True):
@@ -261,6 +263,8 @@ class ProbeResponse(msgspec.Struct, frozen=True):
     remembered: int = 0
     remembered_generation: tuple[int, int] = (0, 0)
     """The generation that the probing node has last reported with ``AddressChange``."""
+    is_witness: bool = True
+    """Whether the node has a leader, or has received a generation from the probing node since its own startup."""
     left_out: bool = False
     owes: bool | None = None
     cluster_file: str = ""

@@ -65,6 +65,7 @@ class MembershipHandlers:
             disk_number=services.marks.number,
             remembered=0 if prober_disk is None else prober_disk.number,
             remembered_generation=services.marks.generations.get(sender, (0, 0)),
+            is_witness=sender in services.marks.witnessed or node.metadata.has_leader(),
             left_out=services.detector.counts_as_down(sender),
             owes=services.detector.is_bypassed_older_node(sender) or services.writer.owes(sender),
             recovered_ns=node.metadata.state.recovered_ns,

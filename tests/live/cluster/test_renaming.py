@@ -166,7 +166,8 @@ def test_each_of_two_voters_changes_address(cluster: Cluster) -> None:
 @pytest.mark.slow
 def test_node_remains_member_during_address_change(cluster: Cluster) -> None:
     nodes = cluster.grow(3)
-    cluster.add(join=[nodes[0].meta_address], settings={"meta": ["enabled = false"]}).start()  # confirms the move
+    witness = cluster.add(join=[nodes[0].meta_address], settings={"meta": ["enabled = false"]}).start()
+    nodes[0].join = [witness.address]
     for daemon in nodes:
         daemon.kill()
     moved = nodes[0]

@@ -112,6 +112,69 @@ def test_outdated_copies_are_rejected_and_current_directories_move(cluster):
     assert spare.rows("SELECT v FROM m", db="d", epoch="ns") == [[1, 1], [2, 2]]
 
 
+def test_copy_cannot_form_a_majority_with_a_voter_that_was_down(cluster):
+    first, lagging, third = cluster.grow(3)
+    first.rows("CREATE DATABASE d")
+    wait_until(lambda: record(third)["step"], "the node reports its steps")
+    lagging.stop()
+    copy = snapshot(cluster, third)
+    wait_until(lambda: "error" not in str(first.query("CREATE DATABASE later")), "the database is created")
+    write_past(first, copy)
+    first.kill()
+    third.kill()
+    lagging.start(wait=False)
+    copy.start(wait=False)
+    wait_until(lambda: "-accept-lost-data" in copy.log, "the copy waits although a voter responds")
+    assert copy.write("m v=9 9", db="d", consistency="any").status == 503
+    first.start()
+    assert copy.wait_exit() == 12
+    assert "outdated copy" in rejection(copy)
+    third.start()
+    wait_known(cluster)
+    assert ["later"] in lagging.rows("SHOW DATABASES")
+
+
+@pytest.mark.parametrize("is_copied", [False, True], ids=["in place", "copied"])
+def test_majority_moves_while_a_voter_is_lost(cluster, is_copied):
+    nodes = cluster.grow(3)
+    wait_until(lambda: all(record(node)["step"] for node in nodes), "the nodes report their steps")
+    for node in nodes:
+        node.stop()
+    moved = [snapshot(cluster, node) if is_copied else node for node in nodes[:2]]
+    for node in moved:
+        node.http_port, node.meta_port = free_port(), free_port()
+    for node in moved:
+        node.join = [moved[0].meta_address]
+        node.start(wait=False)
+    for node in moved if is_copied else ():
+        node.arguments = wait_until(lambda node=node: re.findall(r"-accept-lost-data=\d+", node.log)[:1], "the advice")
+    for node in moved if is_copied else ():
+        node.stop()
+        node.start(wait=False)
+    for node in moved:
+        node.wait_ready()
+
+
+def test_all_directories_move_through_a_node_without_a_vote(cluster):
+    nodes = [*cluster.grow(3)]
+    nodes.append(cluster.add(join=[nodes[0].meta_address], settings=DATA_ONLY).start())
+    nodes[0].rows("CREATE DATABASE d")
+    wait_until(lambda: all(record(node)["step"] for node in nodes), "the nodes report their steps")
+    for node in nodes:
+        node.stop()
+    moved = [snapshot(cluster, node) for node in nodes]
+    for node in moved:
+        node.join = [moved[3].address]
+        node.start(wait=False)
+    for node in moved:
+        node.wait_ready()
+    wait_known(cluster)
+    write_past(moved[0], nodes[2])
+    moved[2].stop()
+    nodes[2].join = [moved[0].meta_address]
+    assert "outdated copy" in rejection(nodes[2])
+
+
 def test_copies_of_all_nodes_stay_rejected_when_the_originals_stop(cluster):
     nodes = cluster.grow(2)
     copies = [snapshot(cluster, node) for node in nodes]

@@ -64,7 +64,11 @@ async def note(node: LocalNode, marks: DiskMarks, body: bytes) -> AddressChangeR
             await reject_duplicate(node.peers, change, former)
         node.peers.follow(former, change.address)
     known = addresses_by_uuid(state).get(change.uuid) == {change.address}
-    return AddressChangeResponse(known, state.index)
+    if known:
+        node.announced.pop(change.uuid, None)
+    else:
+        node.announced[change.uuid] = change.address
+    return AddressChangeResponse(known, state.index, tuple(node.announced.values()))
 
 
 def _check_generation(node: LocalNode, marks: DiskMarks, change: AddressChange) -> None:
@@ -75,6 +79,7 @@ def _check_generation(node: LocalNode, marks: DiskMarks, change: AddressChange) 
     if node.peers.current(known.address) == change.address:
         if not change.former:
             marks.generations[change.uuid] = change.generation
+            marks.witnessed.add(change.uuid)
     elif change.generation < max((known.number, 0), marks.generations.get(change.uuid, (0, 0))):
         raise MembershipRejected(
             f"the directories of {change.address} are an outdated copy of node {known.address}. {DETACH_ADVICE}"

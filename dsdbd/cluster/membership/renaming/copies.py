@@ -24,6 +24,7 @@ if TYPE_CHECKING:
     from dsdbd.cluster.disks.marks import DiskMarks
     from dsdbd.cluster.local_node import LocalNode
     from dsdbd.cluster.membership.messages import ProbeResponse
+    from dsdbd.meta.stored_metadata import StoredMetadata
 
 _PERIOD_S = 1.0
 _RETRY_DELAY_S = 0.3
@@ -34,7 +35,7 @@ _WITNESSES = 4
 async def reject_outdated_copy(node: LocalNode, marks: DiskMarks) -> None:
     """Raise IdentityError if a node with a changed address is an outdated copy. Peers are only probed.
 
-    If no peer responds, the node must wait in ``confirm_move``, unless it is the only voter.
+    If the responses are not conclusive, the node must wait in ``confirm_move``, unless it is the only voter.
     """
     identity = node.identity
     assert identity is not None
@@ -45,30 +46,59 @@ async def reject_outdated_copy(node: LocalNode, marks: DiskMarks) -> None:
     await _reject_running_original(node, marks)
     answers = await _probe_peers(node, asked)
     await _judge(node, marks, answers, abstains=len(stored.voters) > 2)
-    if not answers and not votes_alone(identity, stored) and not marks.is_accepted_copy:
+    if not (votes_alone(identity, stored) or marks.is_accepted_copy or _are_conclusive(marks, stored, answers)):
         node.awaited_peers = tuple(sorted(asked))
 
 
+def _are_conclusive(marks: DiskMarks, stored: StoredMetadata, answers: list[ProbeResponse]) -> bool:
+    """Return whether the responding peers would know it if the original had continued.
+
+    A peer that was down at the time would not, and could form a majority with the copy.
+    """
+    if not answers:
+        return False
+    if stored.state.feature_level < 4 or any(one.is_witness for one in answers) or marks.is_original():
+        return True
+    voters = {one.uuid for one in stored.state.meta_nodes if not stored.voters or one.tcp_addr in stored.voters}
+    return len(voters - {one.uuid for one in answers}) <= len(voters) // 2
+
+
 async def confirm_move(node: LocalNode, marks: DiskMarks) -> None:
-    """Wait until a peer has confirmed that this node is not an outdated copy. Raises IdentityError."""
+    """Wait until peers have confirmed that this node is not an outdated copy. Raises IdentityError."""
     assert node.identity is not None
-    while node.awaited_peers:
-        node.progress.say(
-            f"this node's address was {node.identity.tcp_addr}, and another member must confirm that its directories "
-            f"are current: start one, and list new addresses with -join. {DETACH_ADVICE}"
-        )
+    if not node.awaited_peers:
+        return
+    stored = await asyncio.to_thread(read_stopped, node.config.meta.dir)
+    asked = set(node.awaited_peers)
+    while True:
         await _reject_running_original(node, marks)
-        answers = await _probe_peers(node, node.awaited_peers)
+        asked = {*asked, *node.announced.values()} - {node.addresses.tcp}
+        answers = await _probe_peers(node, asked)
         await _judge(node, marks, answers)
-        if answers:
+        if _are_conclusive(marks, stored, answers):
             node.awaited_peers = ()
-        else:
-            await asyncio.sleep(_RETRY_DELAY_S)
+            return
+        last_resort = (
+            f". Only if the other voters are permanently lost, and the original never ran after these directories were "
+            f"copied, start once with {FLAG}={marks.generation[0]}"
+        )
+        node.progress.say(
+            f"this node's address was {node.identity.tcp_addr}, and other members must confirm that its directories "
+            f"are current: start the other voters, and list new addresses with -join. {DETACH_ADVICE}"
+            + (last_resort if answers else "")
+        )
+        # Without a former address, the announcement only lets the moved nodes find each other.
+        with contextlib.suppress(MembershipRejected):
+            told = await announce(
+                node.peers, AddressChange(node.uuid, (), node.addresses.tcp), asked if answers else ()
+            )
+            asked.update(*(one.addresses for one in told.values()))
+        await asyncio.sleep(_RETRY_DELAY_S)
 
 
 async def reject_replaced_original(node: LocalNode, marks: DiskMarks) -> None:
     """Raise IdentityError if the member has continued at another address, and left these directories behind."""
-    await _judge(node, marks, await _probe_peers(node, marks.addresses))
+    await _judge(node, marks, await _probe_peers(node, {*marks.addresses, *node.join} - {node.addresses.tcp}))
 
 
 async def _probe_peers(node: LocalNode, addresses: Iterable[str]) -> list[ProbeResponse]:
@@ -120,6 +150,8 @@ async def report_steps(node: LocalNode, marks: DiskMarks, last_version: Callable
 async def report_step(node: LocalNode, marks: DiskMarks) -> bool:
     """Make all existing copies of this node's directories outdated. Return True if a peer has been told."""
     live = sorted(one for one in addresses_of_others(node.metadata.state, node.uuid) if not node.peers.is_down(one))
+    voters = () if node.identity is None else node.identity.voters
+    live.sort(key=lambda address: address not in voters)
     if live and node.metadata.state.feature_level >= 4 and await asyncio.to_thread(marks.step):
         report = AddressChange(node.uuid, (), node.addresses.tcp, marks.generation)
         with contextlib.suppress(TimeoutError, MembershipRejected):

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 import structlog
 from msgspec.structs import replace
 
+from dsdbd.cluster.disks.identity import DETACH_ADVICE
 from dsdbd.cluster.membership.messages import PROTOCOL, AddressChange, JoinRequest, PrepareResponse, encode
 from dsdbd.cluster.membership.renaming import announcement
 from dsdbd.cluster.membership.renaming.announcement import addresses_by_uuid, addresses_of_others
@@ -59,17 +60,21 @@ class Renaming:
         """Keep announcing this node's new address until the metadata on every peer has it."""
         node, pause_s = self._node, _FIRST_PAUSE_S
         knowing: set[str] = set()
+        moved: set[str] = set()
         while True:
             if self._has_former_vote():
                 node.peers.follow(self._vote, change.address)
                 knowing.clear()
-            others = {*addresses_of_others(node.metadata.state, node.uuid), *node.join} - {change.address}
+            others = {*addresses_of_others(node.metadata.state, node.uuid), *node.join, *moved} - {change.address}
             change = replace(change, generation=self._marks.announced_generation)
             try:
                 answers = await announcement.announce(node.peers, change, others - knowing)
             except MembershipRejected as error:
+                if DETACH_ADVICE in error.message:
+                    await asyncio.to_thread(self._marks.mark_superseded, 0)
                 node.fail(IdentityError(error.message))
                 return
+            moved = {address for answer in answers.values() for address in answer.addresses}
             knowing |= {address for address, answer in answers.items() if answer.known}
             if not self._has_former_vote() and knowing >= addresses_of_others(node.metadata.state, node.uuid):
                 return

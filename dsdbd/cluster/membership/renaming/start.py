@@ -53,11 +53,13 @@ async def take_address(
     security: LinkSecurity,
     join: Sequence[str] = (),
     generation: tuple[int, int] | None = None,
+    *,
+    is_confirmed: bool = True,
 ) -> Identity:
     """Handle a changed node address at startup, and return the node identity to use at ``tcp_addr``.
 
     The identity keeps the previous address if the Raft configuration can only be updated once the node is running.
-    Raises IdentityError and StorageCorrupt.
+    Peers are told to use the new address only if ``is_confirmed``. Raises IdentityError and StorageCorrupt.
     """
     if identity.tcp_addr == tcp_addr and not is_being_renamed(identity):
         return identity
@@ -76,7 +78,9 @@ async def take_address(
         )
     peers = PeerClient(security, lambda: (identity.cluster_id, identity.uuid), write_connections=1)
     peers.security.follow(stored.state.feature_level)
-    await _introduce(identity, tcp_addr, stored.state, peers, join, generation)
+    others = addresses_of_others(stored.state, identity.uuid)
+    told = [*others, *join] if others and is_confirmed else []
+    await _introduce(identity, tcp_addr, stored.state, peers, told, generation)
     if votes_alone(identity, stored):
         with locked(meta_dir / "raft"):
             return await asyncio.to_thread(_rename, identity, tcp_addr, meta_dir)
@@ -108,15 +112,14 @@ async def _introduce(
     tcp_addr: str,
     state: MetaState,
     peers: PeerClient,
-    join: Sequence[str],
+    told: Sequence[str],
     generation: tuple[int, int] | None,
 ) -> None:
     """Announce this node's new address to its peers. Raises IdentityError if they reject it."""
     change = AddressChange(identity.uuid, (identity.tcp_addr,), tcp_addr, generation)
-    others = addresses_of_others(state, identity.uuid)
     try:
         await announcement.reject_duplicate(peers, change, identity.tcp_addr)
-        answers = await announcement.announce(peers, change, {*others, *(join if others else ())} - {tcp_addr})
+        answers = await announcement.announce(peers, change, set(told) - {tcp_addr})
         if not any(answer.applied_index for answer in answers.values()):
             announcement.reject_taken_address(state, change)
     except MembershipRejected as error:
