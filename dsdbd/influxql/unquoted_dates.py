@@ -39,6 +39,8 @@ class UnquotedDate(NamedTuple):
     """A suspicious time bound. It is not certain if it could be a small timestamp, such as ``2000``."""
 
     is_certain: bool
+    warns: bool
+    """False for a duration, which is also a valid way to write an early timestamp."""
     message: str
 
 
@@ -95,14 +97,16 @@ def _classify(bound: ast.Expr) -> UnquotedDate | None:
         if time_ns == 0 or time_ns % _HOUR_NS or not re.search(r"\d[hdw]", text):
             return None
         return UnquotedDate(
-            False,
-            f"the time bound {text} means {format_rfc3339nano(time_ns)}, because a duration alone counts from 1970; "
-            f"write now() - {to_text(ast.DurationLiteral(abs(time_ns)))}, or a date in single quotes",
+            is_certain=False,
+            warns=False,
+            message=f"the time bound {text} means {format_rfc3339nano(time_ns)}, because a duration alone counts "
+            f"from 1970; write now() - {to_text(ast.DurationLiteral(abs(time_ns)))}, or a date in single quotes",
         )
     epoch = found["epoch"]
     advice = f"give the timestamp a unit, as in {epoch}{unit_of(epoch)}" if epoch else DATE_ADVICE
     return UnquotedDate(
-        found["date"] is not None,
-        f"the time bound {text} means {format_rfc3339nano(time_ns)}, because an unquoted number without a unit counts "
-        f"nanoseconds; {advice}",
+        is_certain=found["date"] is not None,
+        warns=True,
+        message=f"the time bound {text} means {format_rfc3339nano(time_ns)}, because an unquoted number without a "
+        f"unit counts nanoseconds; {advice}",
     )

@@ -30,7 +30,7 @@ async def check_date(date: UnquotedDate, statement: ast.Statement, context: Stat
     if isinstance(statement, ast.Delete) and (date.is_certain or await _reaches_later_points(statement, context)):
         raise RequestError(f"nothing was deleted: {date.message}")
     if not date.is_certain:
-        return "" if _has_early_shards(statement, context) else date.message
+        return "" if not date.warns or _has_early_shards(statement, context) else date.message
     if isinstance(statement, ast.BackfillContinuousQuery) or (isinstance(statement, ast.Select) and statement.target):
         raise RequestError(f"nothing was written: {date.message}")
     return date.message

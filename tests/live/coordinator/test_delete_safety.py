@@ -104,12 +104,14 @@ def test_mistyped_time_bounds(nodes: list[Daemon]) -> None:
     node = nodes[0]
     create(nodes, "dates", "REPLICATION 2")
     write(node, [f"m v=1 {START}"], "dates")
-    for bound in ("2031/02/03", "20310203", "2031", "1927843201", "7d"):
+    for bound in ("2031/02/03", "20310203", "2031", "1927843201"):
         for start in ("DELETE", "DELETE FROM m", "EXPLAIN DELETE FROM /m/"):
             assert "nothing was deleted" in result(node, f"{start} WHERE time > {bound}", "dates")["error"]
         for start in ("SELECT v FROM m", "SELECT v FROM m", "SHOW TAG KEYS"):
             assert "means 1970" in result(node, f"{start} WHERE time > {bound}", "dates")["messages"][0]["text"]
     assert "messages" not in result(node, f"SELECT v FROM m WHERE time > {START * 10**9}", "dates")
+    assert "nothing was deleted" in result(node, "DELETE WHERE time > 7d", "dates")["error"]
+    assert "messages" not in result(node, "SELECT v FROM m WHERE time > 7d", "dates")
     assert "nothing was written" in result(node, "SELECT v INTO n FROM m WHERE time > 2031-02-03", "dates")["error"]
     write(node, ["small v=1 0", "small v=1 1"], "dates")
     assert result(node, "DELETE FROM small WHERE time > 2000", "dates") == {"statement_id": 0}
