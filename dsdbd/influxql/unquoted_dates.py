@@ -70,7 +70,7 @@ def _add_condition(expr: ast.Expr | None, bounds: list[ast.Expr]) -> None:
             _add_condition(rhs, bounds)
         elif _may_be_early(rhs) and is_time(lhs):
             bounds.append(rhs)
-        elif type(rhs) is ast.VarRef and is_time(rhs) and _may_be_early(lhs):
+        elif _may_be_early(lhs) and is_time(rhs):
             bounds.append(lhs)
         expr = lhs
     if type(expr) is ast.ParenExpr:

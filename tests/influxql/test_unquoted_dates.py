@@ -15,6 +15,7 @@ from dsdbd.influxql.where import split_by_time
 PLACES = (
     "DELETE WHERE time > {}",
     'DELETE FROM m WHERE a = 1 OR (({}) <= "time" AND b = 2)',
+    "DELETE WHERE {} < (time)",
     "EXPLAIN DELETE WHERE TIME = {}",
     "SELECT v FROM (SELECT v FROM m WHERE time < {}) WHERE time > now() - 1h",
     "SHOW TAG VALUES WITH KEY = k WHERE time >= {}",
