@@ -173,10 +173,8 @@ class _Run:
         if copier.unconfirmed and _may_have_written(error):
             rows_sent = counted(copier.unconfirmed, "more row")
             self._print(f"not counted above: {rows_sent} that the cluster did not confirm, but may have stored.")
-        if isinstance(
-            error, SourceRewritten
-        ):  # Its message explains why the same command would mix old and new points.
-            return
+        if isinstance(error, SourceRewritten):
+            return  # Its message explains why the same command would mix old and new points.
         rows = self._saved.load().accepted
         self._print(f"run the same command to {f'resume after {rows:,} of these rows' if rows else 'start over'}.")
 

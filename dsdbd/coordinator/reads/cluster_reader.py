@@ -83,8 +83,7 @@ class ClusterReader:
         if not (options.outdated_metadata or options.unconfirmed_nodes):
             return
         state = self._node.metadata.state
-        owner = state.databases.get(request.database)
-        if owner is None or (policy := lookups.resolve_policy(owner, request.policy or None)) is None:
+        if (policy := lookups.find_policy(state, request.database, request.policy or None)) is None:
             return
         reason, needs_quorum = options.outdated_metadata, options.needs_quorum(policy)
         if not reason:

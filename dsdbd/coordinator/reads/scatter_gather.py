@@ -308,9 +308,9 @@ class ScatterGather:
         shared = [place for place in places if len(place.shard.owners) > 1]
         if options.needs_quorum(places[0].policy):
             await self._repair(owner, part, shared, options)
-            return await self._read(owner, part, places, cancelled, refuse_behind=False)
+            return await self._read(owner, part, places, cancelled, WhenBehind.READ)
         if not is_behind:
-            return await self._read(owner, part, places, cancelled, refuse_behind=bool(shared))
+            return await self._read(owner, part, places, cancelled, WhenBehind.REFUSE if shared else WhenBehind.READ)
         may_read_stale = options.may_read_stale()
         if problem := await self._try_repair(owner, part, shared, options):
             problem = (
@@ -318,7 +318,7 @@ class ScatterGather:
             )
         if problem and not may_read_stale:
             raise options.stale_error(problem)
-        response = await self._read(owner, part, places, cancelled, refuse_behind=False)
+        response = await self._read(owner, part, places, cancelled, WhenBehind.READ)
         # The response to the client started during this read, so it can no longer carry a warning.
         if problem and not options.may_read_stale():
             return await self._read_from_owner(owner, part, places, cancelled, is_behind=True)
@@ -331,14 +331,11 @@ class ScatterGather:
         part: ShardsRequest,
         places: Sequence[ShardPlace],
         cancelled: Cancellation,
-        *,
-        refuse_behind: bool,
+        when_behind: WhenBehind,
     ) -> OwnerResponse:
-        """Read shards from a local or remote owner. With ``refuse_behind``, a stale replica raises ReplicaBehind."""
+        """Read shards from a local or remote owner. With ``REFUSE``, a stale replica raises ReplicaBehind."""
         try:
-            return await self._request(
-                owner, part, places, cancelled, WhenBehind.REFUSE if refuse_behind else WhenBehind.READ
-            )
+            return await self._request(owner, part, places, cancelled, when_behind)
         except ReplicaCorrupt as error:
             cancelled.options.accept_stale(places[0].policy, error.message)
         return await self._request(owner, part, places, cancelled, WhenBehind.SALVAGE)

@@ -56,12 +56,8 @@ class ReadRepair:
         The time range is inclusive. A subsequent read from that owner sees every write that a majority had acknowledged
         before the repair. Raises ShardUnavailable if no majority is reachable.
         """
-        if owner == self._node.data_id:
-            await self._complete(places, Range(measurements=measurements, min_ns=min_ns, max_ns=max_ns))
-            return
         wanted = None if measurements is None else sorted(measurements)
-        shards = [place.shard.id for place in places]
-        await self._request_repair(owner, shards, wanted, min_ns, max_ns, everyone=False)
+        await self._repair(owner, places, wanted, min_ns, max_ns, everyone=False)
 
     async def repair_from_all(
         self,
@@ -75,11 +71,7 @@ class ReadRepair:
 
         Raises ShardUnavailable if any owner is unreachable.
         """
-        if owner == self._node.data_id:
-            await self._complete(places, Range(measurements=measurements, min_ns=min_ns, max_ns=max_ns), everyone=True)
-        else:
-            shards = [place.shard.id for place in places]
-            await self._request_repair(owner, shards, measurements, min_ns, max_ns, everyone=True)
+        await self._repair(owner, places, measurements, min_ns, max_ns, everyone=True)
 
     async def answer(self, body: bytes) -> bytes:
         """Repair the local replicas that a peer lists in a CompleteRequest. Raises NotOwner or ShardUnavailable."""
@@ -141,9 +133,21 @@ class ReadRepair:
             )
         self._counters["completed"] += 1
 
-    async def _request_repair(
-        self, owner: int, shards: list[int], measurements: list[str] | None, min_ns: int, max_ns: int, *, everyone: bool
+    async def _repair(
+        self,
+        owner: int,
+        places: Sequence[ShardPlace],
+        measurements: list[str] | None,
+        min_ns: int,
+        max_ns: int,
+        *,
+        everyone: bool,
     ) -> None:
+        if owner == self._node.data_id:
+            part = Range(measurements=measurements, min_ns=min_ns, max_ns=max_ns)
+            await self._complete(places, part, everyone=everyone)
+            return
+        shards = [place.shard.id for place in places]
         peer = lookups.data_node(self._node.metadata.state, owner)
         if peer is None:
             raise ShardUnavailable(f"data node {owner} is not registered")

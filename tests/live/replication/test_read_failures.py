@@ -35,6 +35,10 @@ class Case(NamedTuple):
     def database(self):
         return f"{self.reader}_{self.level}"
 
+    def create(self, node, replicas):
+        clause = "READ CONSISTENCY quorum" if self.level == "policy" else ""
+        node.rows(f"CREATE DATABASE {self.database} WITH REPLICATION {replicas} {clause}")
+
     def outcome(self, node, **options):
         if self.level == "request":
             options = {"consistency": "quorum", **options}
@@ -68,8 +72,7 @@ class Owners:
         self.writer, self.third, *_ = others
         self._start_ms = (int(time.time()) // 60 - 1) * 60_000
         for case in CASES:
-            clause = "READ CONSISTENCY quorum" if case.level == "policy" else ""
-            self.reader.rows(f"CREATE DATABASE {case.database} WITH REPLICATION 3 {clause}")
+            case.create(self.reader, replicas=3)
         self.write("all")
 
     def write(self, level):
@@ -154,8 +157,7 @@ def test_every_reader_warns_or_fails_if_the_only_replica_is_damaged(cluster, is_
         owner = cluster.add(join=[node.meta_address], settings=SETTINGS | {"meta": ["enabled = false"]}).start()
     start_s = int(time.time()) - 60
     for case in CASES:
-        clause = "READ CONSISTENCY quorum" if case.level == "policy" else ""
-        node.rows(f"CREATE DATABASE {case.database} WITH REPLICATION 1 {clause}")
+        case.create(node, replicas=1)
         lines = "\n".join(f"m,host=h{number} value=1 {start_s}" for number in range(POINTS))
         assert node.write(lines, db=case.database, precision="s").status == 204
     owner.stop()
@@ -199,8 +201,7 @@ def test_every_reader_warns_or_fails_if_it_may_not_know_a_shard(cluster):
     witness = cluster.add(join=[node.meta_address], settings={"meta": ["enabled = false"]}).start()
     cases = [case for case in CASES if case.reader in ("influxql", "promql", "remote_read", "export")]
     for case in cases:
-        clause = "READ CONSISTENCY quorum" if case.level == "policy" else ""
-        node.rows(f"CREATE DATABASE {case.database} WITH REPLICATION 4 {clause}")
+        case.create(node, replicas=4)
     node.stop()
     for case in cases:
         wait_until(lambda case=case: writer.write("m value=7", db=case.database).status == 204, "the write", 60)
