@@ -14,7 +14,9 @@ from dsdbd.model.timestamps import format_rfc3339nano
 
 EARLY_NS: Final = 3652 * 86_400 * 10**9
 """The start of 1980. A mistyped bound is earlier than this, even if a duration was added to it."""
-_HOUR_NS: Final = 3600 * 10**9
+_MINUTE_NS: Final = 60 * 10**9
+_MIN_DURATION_NS: Final = 10**12
+"""A shorter duration is suspicious only in whole minutes. A timestamp in seconds with the unit ``u`` is longer."""
 _YEAR, _MONTH, _DAY = r"(?:19|20|21)\d\d", r"(?:0[1-9]|1[0-2])", r"(?:0[1-9]|[12]\d|3[01])"
 # The pattern is applied to formatted expressions, whose numbers have no leading zeros.
 _SPELLING: Final = re.compile(
@@ -24,9 +26,10 @@ _SPELLING: Final = re.compile(
           | {_YEAR}[-/](?:1[0-2]|[1-9]) | (?:1[0-2]|[1-9])[-/]{_YEAR}
           | {_YEAR}{_MONTH}{_DAY}(?:[0-2]\d[0-5]\d(?:[0-5]\d)?)?(?:\.\d+)?
         )
-      | (?P<epoch>(?!10+\b)[1-4]\d{{9}}(?:\d{{3}}){{0,2}})(?:\.\d+)?(?:\*10+|ms|u)?
+      | (?P<epoch>(?!10+\b)[1-4]\d{{9}}(?:\d{{3}}){{0,2}})(?:\.\d+)?(?:\*10+)?
       | {_YEAR}(?:{_MONTH}(?:{_DAY}\d+)?|\.\d+|(?!000)[0-3]\d\d)?
       | [1-9]\d?[-/.]\d+
+      | 4\d(?!000)\d{{3}}(?:\.\d+)?  # the day number of a spreadsheet
       | \d?\d{_DAY}(?:{_YEAR}|\d\d)
     )(?![\w.*])""",
     re.VERBOSE,
@@ -94,14 +97,7 @@ def _classify(bound: ast.Expr) -> UnquotedDate | None:
     text = to_text(bound)
     found = _SPELLING.search(re.sub(r"[ ()]", "", text))
     if found is None:
-        if time_ns == 0 or time_ns % _HOUR_NS or not re.search(r"\d[hdw]", text):
-            return None
-        return UnquotedDate(
-            is_certain=False,
-            warns=False,
-            message=f"the time bound {text} means {format_rfc3339nano(time_ns)}, because a duration alone counts "
-            f"from 1970; write now() - {to_text(ast.DurationLiteral(abs(time_ns)))}, or a date in single quotes",
-        )
+        return _classify_duration(time_ns) if _has_unit(bound) else None
     epoch = found["epoch"]
     advice = f"give the timestamp a unit, as in {epoch}{unit_of(epoch)}" if epoch else DATE_ADVICE
     return UnquotedDate(
@@ -109,4 +105,24 @@ def _classify(bound: ast.Expr) -> UnquotedDate | None:
         warns=True,
         message=f"the time bound {text} means {format_rfc3339nano(time_ns)}, because an unquoted number without a "
         f"unit counts nanoseconds; {advice}",
+    )
+
+
+def _has_unit(expr: ast.Expr) -> bool:
+    while type(expr) is ast.BinaryExpr:
+        if _has_unit(expr.rhs):
+            return True
+        expr = expr.lhs
+    return _has_unit(expr.expr) if type(expr) is ast.ParenExpr else type(expr) is ast.DurationLiteral
+
+
+def _classify_duration(time_ns: int) -> UnquotedDate | None:
+    """Recognize a duration without ``now()``, such as ``-7d``, and a timestamp with the wrong unit."""
+    if time_ns % 1000 or (abs(time_ns) < _MIN_DURATION_NS and (time_ns == 0 or time_ns % _MINUTE_NS)):
+        return None
+    return UnquotedDate(
+        is_certain=False,
+        warns=False,
+        message=f"the time bound means {format_rfc3339nano(time_ns)}, because a number with a unit counts from 1970; "
+        "check the unit of a timestamp, subtract a duration from now(), or write a date in single quotes",
     )

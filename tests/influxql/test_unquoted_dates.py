@@ -34,7 +34,8 @@ def verdicts(bound: str) -> set[bool | None]:
         ("%Y-%m-%d %Y-%m-%d+1w (%Y-%m-%d)-1h %Y/%m/%d %m/%d/%Y %d-%m-%Y %d-%m-%y %y/%m/%d %Y-%m %m/%Y", True),
         ("%Y%m%d %Y%m%d%H%M %Y%m%d%H%M%S", True),
         ("%Y %Y%m %Y.%m %Y%m%d%H %y%m%d %m%d%Y %m/%d %d.%m %s %s.5 %s000 %s000000", False),
-        ("%Y%j %s*1000 1748736001ms %dd -%dd (-%mh)", False),
+        ("%Y%j %s*1000 45809 45809.5 %dd -%dd (-%mh) -%mm %dd*2", False),
+        ("%sms 1748736000ms %su %s000u %sms-1h %Y%m%ds %Y%m%dms", False),
         ("%ss %s000ms %s000000000 %s*1000000000 %Y%m%dns '%Y-%m-%d' %s000000000-%Y-1 %ss+%Y %Y+%ss now()-%Y", None),
     ],
 )
