@@ -99,6 +99,7 @@ async def _take_address(node: LocalNode, marks: DiskMarks) -> None:
         return
     await asyncio.to_thread(marks.load, node.identity)
     if node.identity.tcp_addr != node.addresses.tcp:
+        marks.is_moving = True
         await reject_outdated_copy(node, marks)
     node.identity = await take_address(
         node.identity,

@@ -86,6 +86,8 @@ class DiskMarks:
         self._abstains = False
         self.is_confirmed = False
         self.is_refuted = False
+        self.is_moving = False
+        """Whether the node has a new address, and has not reached a leader from there yet."""
         self._seen_marks: set[Kind] = set()
 
     @property
@@ -299,9 +301,13 @@ class DiskMarks:
                     self._save(record)
                     self._record = record
 
+    @property
+    def _may_advance(self) -> bool:
+        """Whether the generation may advance. A copy that lagging members admitted must not overtake its original."""
+        return self.is_confirmed and not self.is_refuted and not self.is_moving
+
     def _with_news(self, record: Record) -> Record:
-        is_current = self.is_confirmed and not self.is_refuted
-        published = max(record.number, record.published) if is_current else record.public_number
+        published = max(record.number, record.published) if self._may_advance else record.public_number
         return msgspec.structs.replace(
             record, others=dict(self.others), generations=dict(self.generations), published=published
         )
@@ -347,7 +353,7 @@ class DiskMarks:
     def step(self) -> bool:
         """Advance the generation durably. Return False if that fails, or if no peer has confirmed the directories."""
         with self._lock:
-            if self._record is None or not self._taken or not self.is_confirmed or self.is_refuted or self._gone():
+            if self._record is None or not self._taken or not self._may_advance or self._gone():
                 return False
             record = self._with_news(msgspec.structs.replace(self._record, step=self._record.step + 1))
             try:

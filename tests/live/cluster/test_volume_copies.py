@@ -17,6 +17,7 @@ from tests.live.backup.programs import must_run, run
 from tests.live.cluster.test_renaming import wait_known
 from tests.live.daemons import free_port, wait_until
 from tests.live.preloaded import DSDBD, start_dsdbd
+from tests.live.replication.test_read_failures import serves_queries
 
 pytestmark = pytest.mark.slow
 DATA_ONLY = {"meta": ["enabled = false"]}
@@ -132,6 +133,30 @@ def test_copy_cannot_form_a_majority_with_a_voter_that_was_down(cluster):
     third.start()
     wait_known(cluster)
     assert ["later"] in lagging.rows("SHOW DATABASES")
+
+
+@pytest.mark.parametrize("is_leader", [False, True], ids=["data node", "leader"])
+def test_copy_is_rejected_when_a_witness_returns(cluster, is_leader):
+    voter = cluster.add().start()
+    lagging, other, node = (cluster.add(join=[voter.meta_address], settings=DATA_ONLY).start() for _ in range(3))
+    voter.rows("CREATE DATABASE d")
+    wait_until(lambda: record(node)["step"], "the node reports its steps")
+    lagging.stop()
+    copy = snapshot(cluster, node)
+    witness = voter if is_leader else other
+    write_past(witness, copy)
+    for one in (voter, other, node):
+        one.kill()
+    # A block-level snapshot has the original's device and inode numbers, so the lagging member admits it.
+    status = (copy.root / "meta").stat()
+    (copy.root / "meta/disks.json").write_text(json.dumps(record(copy) | {"location": [status.st_dev, status.st_ino]}))
+    lagging.start(wait=False)
+    copy.start(wait=False)
+    wait_until(lambda: serves_queries(copy), "the copy is admitted", 60)
+    witness.start(wait=False)
+    assert copy.wait_exit() == 12
+    witness.kill()
+    assert "outdated copy" in rejection(copy)
 
 
 @pytest.mark.parametrize("is_copied", [False, True], ids=["in place", "copied"])

@@ -50,7 +50,7 @@ class Renaming:
         names = addresses_by_uuid(node.metadata.state).get(node.uuid, set())
         former = tuple(sorted((names | {node.identity.tcp_addr}) - {node.addresses.tcp}))
         async with asyncio.TaskGroup() as group:
-            group.create_task(register_changes(node))
+            group.create_task(register_changes(node, self._marks))
             if former:
                 node.health.register_warnings("address", self._problems)
                 group.create_task(self._announce(AddressChange(node.uuid, former, node.addresses.tcp)))
@@ -70,6 +70,7 @@ class Renaming:
             try:
                 answers = await announcement.announce(node.peers, change, others - knowing)
             except MembershipRejected as error:
+                # A copy has no error code of its own, because an older node would ignore an unknown code and join.
                 if DETACH_ADVICE in error.message:
                     await asyncio.to_thread(self._marks.mark_superseded, 0)
                 node.fail(IdentityError(error.message))

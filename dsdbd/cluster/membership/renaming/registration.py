@@ -8,12 +8,14 @@ from typing import TYPE_CHECKING
 import structlog
 
 from dsdbd.cluster.membership.renaming.announcement import addresses_by_uuid, reject_second_process
-from dsdbd.errors import DSDBError, IdentityError, MetaRejected
+from dsdbd.cluster.membership.renaming.copies import reject_replaced_original
+from dsdbd.errors import DSDBError, IdentityError, MetaRejected, RemovedError
 from dsdbd.meta.commands import CreateDataNode, CreateMetaNode, CreateQueryNode, SetZone
 from dsdbd.meta.results import NodeRegistered
 from dsdbd.meta.state import Role
 
 if TYPE_CHECKING:
+    from dsdbd.cluster.disks.marks import DiskMarks
     from dsdbd.cluster.local_node import LocalNode
     from dsdbd.meta.state import MetaState
 
@@ -47,13 +49,17 @@ def has_other_zone(state: MetaState, node: LocalNode) -> bool:
     return any(one.zone != node.config.cluster.zone for one in state.nodes if one.uuid == node.uuid)
 
 
-async def register_changes(node: LocalNode) -> None:
+async def register_changes(node: LocalNode, marks: DiskMarks) -> None:
     """Register the addresses, roles and zone that changed since the last startup, retrying until done."""
     said, pause_s = "", _FIRST_PAUSE_S
     while True:
         try:
             await node.metadata.barrier(5.0)
             await reject_second_process(node, addresses_by_uuid(node.metadata.state).get(node.uuid, set()))
+            if marks.is_moving:
+                # Members that were down at startup may know that these directories are outdated.
+                await reject_replaced_original(node, marks)
+                marks.is_moving = False
             if node.config.data.enabled and node.data_id is None:
                 await take_data_role(node)
             for command in outdated(node.metadata.state, node):
@@ -67,7 +73,7 @@ async def register_changes(node: LocalNode) -> None:
                     continue
                 await node.metadata.propose(SetZone(node.uuid, node.config.cluster.zone))
                 log.info("zone registered", zone=node.config.cluster.zone)
-        except IdentityError as error:
+        except (IdentityError, RemovedError) as error:
             node.fail(error)
             return
         except MetaRejected as error:
