@@ -16,14 +16,14 @@ from dsdbd.decoding import json_decoder
 from dsdbd.errors import DSDBError, Overloaded, ReadOnly, RequestError
 from dsdbd.http.api.influxql.max_points import parse_max_points, thin_series
 from dsdbd.http.api.influxql.query_tracking import audit_statement, log_statement, track
-from dsdbd.http.api.influxql.response_stream import ResponseStream, is_chunked
+from dsdbd.http.api.influxql.response_stream import DOCUMENTS, ResponseStream, is_chunked
 from dsdbd.http.api.influxql.result_events import NOT_EXECUTED, ResultBegin, ResultEnd, ResultEvent
 from dsdbd.http.api.influxql.row_limit import limit_rows
 from dsdbd.http.api.influxql.statement_runner import StatementRunner
 from dsdbd.http.auth.browser_requests import changes, reject_cross_site
 from dsdbd.http.auth.form_login import FormLogin
 from dsdbd.http.server.client import AiohttpClient, Client
-from dsdbd.http.server.responses import CSV, no_content
+from dsdbd.http.server.responses import no_content
 from dsdbd.influxql import ast, ast_show, parse
 from dsdbd.limits import MAX_ASYNC_QUERIES, MAX_MSGPACK_BYTES_HELD
 from dsdbd.query import QueryCancelled
@@ -156,7 +156,7 @@ class QueryHandler:
     async def answer(self, client: Client[_Response], query: Query, audit: _Audit | None = None) -> _Response:
         """Execute a query and stream its results as they are produced. Raises DSDBError or ConnectionError."""
         context, form, statements = await self._context(query), query.form, query.statements
-        cancelled, can_tell_errors = context.cancelled, client.content_type != CSV
+        cancelled, can_tell_errors = context.cancelled, DOCUMENTS[client.content_type].can_tell_errors
         events = self._runner.run(statements, context, client.method, audit, can_tell_errors=can_tell_errors)
         if "max_points" in form and (max_points := parse_max_points(form)):
             events = thin_series(events, max_points, self._reader)

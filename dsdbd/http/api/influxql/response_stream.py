@@ -193,8 +193,13 @@ class ResponseStream(Generic[_Response]):
             raise ShardUnavailable(begin.warning)
 
     def _add_error_header(self, error: str) -> None:
-        """Report a rejected statement in a header, because its CSV result is empty, as in InfluxDB 1.x."""
-        if self._content_type == CSV and error != NOT_EXECUTED and not self._body.is_begun:
+        """Report a rejected statement in a header, because its CSV result is empty, as in InfluxDB 1.x.
+
+        Raises DSDBError if the headers have already been sent.
+        """
+        if self._content_type == CSV and error != NOT_EXECUTED:
+            if self._body.is_begun:
+                raise DSDBError(error)
             headers = self._body.headers
             headers[WARNING_HEADER] = header_text("; ".join(filter(None, (headers.get(WARNING_HEADER), error))))
 
@@ -252,7 +257,6 @@ class ResponseStream(Generic[_Response]):
         rows = min(_chunk_rows(self._form) or _DEFAULT_CHUNK_ROWS, MAX_CHUNK_ROWS)
         chunker: Chunker | WholeChunker = WholeChunker(ResultBegin(0))
         statement_id = 0
-        has_rows = False
         try:
             async for produced in events:
                 match event := self._with_warning(produced):
@@ -263,13 +267,9 @@ class ResponseStream(Generic[_Response]):
                         self._add_headers(event)
                         chunker = WholeChunker(event)
                     case ResultPart():
-                        has_rows = True
                         await self._add_chunks(chunker.part(event), event.series)
                     case ResultEnd(error=None):
                         await self._add_chunks(chunker.end(), ())
-                        has_rows = False
-                    case ResultEnd(error=str(error)) if has_rows and self._content_type == CSV and self._body.is_begun:
-                        raise DSDBError(error)
                     case ResultEnd(error=str(error)):
                         self._add_error_header(error)
                         await self._add_chunk(StatementResult(statement_id, error=error))
