@@ -471,8 +471,10 @@ class Deleter:
 
 def _level_of(state: MetaState, place: lookups.ShardPlace, level: Consistency | None) -> Consistency | None:
     """Return the requested level, or else the current write consistency level of a shard's retention policy."""
-    policy = state.databases.get(place.database.name, place.database).policies.get(place.policy.name, place.policy)
-    return level or parse_consistency(policy.consistency or "")
+    policy = lookups.find_policy(state, place.database.name, place.policy.name)
+    if level or policy is None:  # The level of a dropped retention policy no longer applies.
+        return level
+    return parse_consistency(policy.consistency or "")
 
 
 def add_tombstones(

@@ -7,11 +7,13 @@ import random
 import subprocess
 import sys
 from collections.abc import Iterator
+from http.client import IncompleteRead
 from pathlib import Path
 
 import dsdb
 import pytest
 
+from dsdbd.http.server.responses import ARROW
 from dsdbd.model.timestamps import format_rfc3339nano
 from tests.live.coordinator.test_writes_during_failures import create
 from tests.live.daemons import Cluster, Daemon, request, wait_until
@@ -110,7 +112,11 @@ def test_mistyped_time_bounds(nodes: list[Daemon]) -> None:
         for start in ("SELECT v FROM m", "SELECT v FROM m", "SHOW TAG KEYS"):
             assert "means 1970" in result(node, f"{start} WHERE time > {bound}", "dates")["messages"][0]["text"]
     assert "messages" not in result(node, f"SELECT v FROM m WHERE time > {START * 10**9}", "dates")
-    assert "nothing was deleted" in result(node, "DELETE WHERE time > 7d", "dates")["error"]
+    for bound in ("7d", "-5m", "1927843200ms"):
+        assert "nothing was deleted" in result(node, f"DELETE WHERE time > {bound}", "dates")["error"]
+    url = node.url("/query", db="dates", chunked="true", q="SELECT v FROM m; DELETE WHERE time > 7d")
+    with pytest.raises((IncompleteRead, ConnectionError)):
+        request("POST", url, b"", {"Accept": "text/csv"})
     assert "messages" not in result(node, "SELECT v FROM m WHERE time > 7d", "dates")
     assert "nothing was written" in result(node, "SELECT v INTO n FROM m WHERE time > 2031-02-03", "dates")["error"]
     write(node, ["small v=1 0", "small v=1 1"], "dates")
@@ -124,6 +130,11 @@ def test_a_delete_without_enough_owners_removes_nothing(nodes: list[Daemon]) -> 
     for name, (options, _, _) in cases.items():
         create(nodes, name, f"REPLICATION {options}")
         write(nodes[0], [f"m,host=h{n} v=1 {START + n % 3 * 7 * DAY}" for n in range(9)], name)
+    create(nodes, "former", "REPLICATION 3")
+    nodes[0].rows("CREATE RETENTION POLICY p ON former DURATION INF REPLICATION 3 CONSISTENCY all")
+    for policy in ("", "p"):
+        assert nodes[0].write("m v=1", db="former", rp=policy).status == 204
+    nodes[0].rows("DROP RETENTION POLICY p ON former")
     arguments = ("-database", "three", "-consistency", "all", "-execute")
     assert "first_time" in shell(nodes[0], *arguments, "DELETE FROM other; EXPLAIN DELETE FROM m")
     victim, _, node = sorted(nodes, key=Daemon.is_leader)
@@ -135,6 +146,10 @@ def test_a_delete_without_enough_owners_removes_nothing(nodes: list[Daemon]) -> 
             pytest.raises(dsdb.Error, match="nothing was deleted"),
         ):
             client.influxql("DELETE FROM m", consistency="all")
+        node.rows("DELETE FROM m", db="former")
+        assert not points(node, "former")
+        url = node.url("/query", db="strict", q="DELETE FROM m; DELETE FROM m")
+        assert request("POST", url, b"", {"Accept": ARROW}).status == 503
         body = json.dumps({"start": "2000-01-01T00:00:00Z", "stop": "2100-01-01T00:00:00Z"}).encode()
         statements = ("DELETE FROM m", "DELETE WHERE v = 1", "DROP SERIES FROM m", "DROP MEASUREMENT m")
         for name, (_, strong, weak) in cases.items():
