@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dsdbd.sql.catalog.names import string_literal
+from dsdbd.sql.catalog.names import PUBLIC, string_literal
 from dsdbd.sql.catalog.tokens import tokens_of
 
 _TABLES = "SELECT DISTINCT tablename AS name FROM pg_catalog.pg_tables WHERE schemaname = {} ORDER BY name"
@@ -20,7 +20,7 @@ _ALL_TABLES = """
 _MAX_TOKENS = 7
 
 
-def rewrite_show(text: str, database: str) -> str:
+def rewrite_show(text: str, database: str, public_policy: str) -> str:
     """Replace each SHOW of databases, schemas or tables, which can be the whole statement or a subquery."""
     if "show" not in text.lower():
         return text
@@ -33,12 +33,12 @@ def rewrite_show(text: str, database: str) -> str:
                 if one.text in ("", ";", ")"):
                     break
                 words.append(one.name or one.text)
-            if words and not tokens[at + 1].text.startswith('"') and (query := _query(words, database)):
+            if words and not tokens[at + 1].text.startswith('"') and (query := _query(words, database, public_policy)):
                 parts[at : at + len(words) + 1] = [query] + [""] * len(words)
     return "".join(parts)
 
 
-def _query(words: list[str], database: str) -> str:
+def _query(words: list[str], database: str, public_policy: str) -> str:
     match words:
         case ["databases"]:
             return "SELECT datname AS name FROM pg_catalog.pg_database ORDER BY name"
@@ -49,7 +49,7 @@ def _query(words: list[str], database: str) -> str:
         case ["tables", *rest] if rest in ([], ["from", database]):
             return _TABLES.format("ANY(current_schemas(false))")
         case ["tables", "from", *qualifier, schema] if qualifier in ([], [database, "."]):
-            name = string_literal(schema)
+            name = string_literal(PUBLIC if schema == public_policy else schema)
             error = string_literal(f'the current database has no schema "{schema}"; SHOW SCHEMAS lists the schemas')
             exists = (
                 f"SELECT coalesce(max(nspname), error({error})) FROM pg_catalog.pg_namespace WHERE nspname = {name}"  # noqa: S608

@@ -73,7 +73,7 @@ def is_catalog_statement(text: str) -> bool:
 
 def translate(text: str, database: str, user: str, view: SessionView = DEFAULT_VIEW) -> Translation:
     """Translate a statement for DuckDB, given the client's database and user. Raises SqlError."""
-    return _Translator(rewrite_arrays(rewrite_show(text, database)), database, user, view).run()
+    return _Translator(rewrite_arrays(rewrite_show(text, database, view.public_policy)), database, user, view).run()
 
 
 class _Translator:

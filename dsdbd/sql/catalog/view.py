@@ -20,12 +20,13 @@ class SessionView(msgspec.Struct, frozen=True):
     """The session state that is exposed through the PostgreSQL catalogs.
 
     ``schemas`` lists the schemas in the search path that exist, in order. ``settings`` holds the value of every
-    setting.
+    setting. ``public_policy`` is the retention policy that the catalogs list as ``public``.
     """
 
     schemas: tuple[str, ...] = (PUBLIC,)
     settings: Mapping[str, str] = msgspec.field(default_factory=lambda: SETTINGS)
     process_id: int = 0
+    public_policy: str = PUBLIC
 
     @property
     def searched(self) -> tuple[str, ...]:
@@ -54,4 +55,5 @@ def session_view(session: SqlSession, policies: Collection[str], default_policy:
     }
     is_empty = not session.settings.get("search_path", PUBLIC).strip('" ')
     schemas = () if is_empty else tuple(dict.fromkeys(filter(None, path)))
-    return SessionView(schemas, {**SETTINGS, **current, **session.settings}, session.process_id)
+    public_policy = default_policy if alias == PUBLIC else PUBLIC
+    return SessionView(schemas, {**SETTINGS, **current, **session.settings}, session.process_id, public_policy)

@@ -113,6 +113,7 @@ def test_first_follows_a_correlated_subquery(session, rows):
         ("SELECT to_char(50, '99%'), to_char(min(time), '%Hh') FROM m", [(" 50%", "13h")]),
         ("SELECT last(v) FROM (SELECT 0 AS v UNION ALL BY NAME FROM s)", [(1,)]),
         ("SELECT name, column_types[2:3] FROM (SHOW ALL TABLES) WHERE name = 'm'", [("m", ["VARCHAR", "BIGINT"])]),
+        ("SHOW TABLES FROM autogen", [("m",), ("s",)]),
         ("/* list */ SHOW TABLES FROM d.public;", [("m",), ("s",)]),
     ],
 )
