@@ -174,6 +174,7 @@ class PgsqlListener:
                 startup.parameters,
                 self._auth,
                 lambda: self._node.metadata.state,
+                self._catch_up.newer,
                 needs_tls=self._tls() is not None,
             )
         except PgsqlError as error:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from dsdbd.errors import Unauthenticated
+from dsdbd.errors import Unauthenticated, Unavailable
 from dsdbd.http.auth.credentials import UserPassword
 from dsdbd.http.auth.node_signature import is_loopback_ip
 from dsdbd.pgsql.access import Login
@@ -13,7 +13,7 @@ from dsdbd.pgsql.messages.reader import ProtocolViolation
 from dsdbd.pgsql.sqlstate import PgsqlError, SqlState
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
+    from collections.abc import Awaitable, Callable, Mapping
 
     from dsdbd.http.auth.authorizer import Authorizer
     from dsdbd.meta.state import MetaState, User
@@ -29,13 +29,14 @@ async def log_in(
     parameters: Mapping[str, str],
     auth: Authorizer,
     state: Callable[[], MetaState],
+    refresh: Callable[[], Awaitable[object]],
     *,
     needs_tls: bool,
 ) -> Login:
     """Authenticate the client and check its access to the requested database.
 
-    If ``needs_tls`` is true, unencrypted connections are accepted only from localhost. Raises PgsqlError, ClientGone or
-    Overloaded.
+    If ``needs_tls`` is true, unencrypted connections are accepted only from localhost. ``refresh`` updates the metadata
+    if the database is unknown. Raises PgsqlError, ClientGone or Overloaded.
     """
     if needs_tls and not link.is_encrypted and not is_loopback_ip(link.address):
         raise PgsqlError(
@@ -46,6 +47,12 @@ async def log_in(
     name = parameters.get("user", "")
     user = await _user(link, name, auth, state) if auth.enabled else None
     database = parameters.get("database") or name
+    if database not in state().databases and database != _MAINTENANCE_DATABASE:
+        try:
+            await refresh()
+        except Unavailable as error:
+            message = f'cannot check whether database "{database}" exists: {error.message}'
+            raise PgsqlError(SqlState.NOT_READY, message) from error
     databases = state().databases
     login = Login(auth, state, user, database if database in databases else "", link.address)
     if database in databases:

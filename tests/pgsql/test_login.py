@@ -32,7 +32,7 @@ def test_remote_clients_must_use_tls_when_required() -> None:
         link.address, link.is_encrypted = address, encrypted
         auth: Any = Anybody()
         startup = {"user": "ann", "database": "postgres"}
-        return asyncio.run(log_in(link, startup, auth, MetaState, needs_tls=needs_tls)).address
+        return asyncio.run(log_in(link, startup, auth, MetaState, None, needs_tls=needs_tls)).address
 
     for address, options in (
         ("127.0.0.1", {}),

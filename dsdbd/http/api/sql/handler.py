@@ -76,6 +76,8 @@ class SqlHandler:
             log_statement(
                 sql_request.text, sql_request.database, user, request.remote or "-", header_text(request_id(request))
             )
+        if sql_request.database and sql_request.database not in self._node.metadata.state.databases:
+            await self._catch_up.newer()
         session = SqlSession(
             may_read=lambda database: self._auth.may_read(user, database),
             database=sql_request.database,
