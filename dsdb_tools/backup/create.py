@@ -41,7 +41,7 @@ if TYPE_CHECKING:
 
     from dsdb_tools.backup.client import BackupClient
     from dsdb_tools.backup.flags import BackupOptions
-    from dsdbd.coordinator.backup.manifest import ListedFile
+    from dsdbd.coordinator.backup.manifest import DeleteEntry, ListedFile
 
 _MAX_SHARD_ATTEMPTS = 3
 """The maximum number of attempts to back up a shard. Each attempt reopens the shard, possibly on a different owner."""
@@ -82,6 +82,7 @@ class Backup:
         """The start time of the oldest earlier backup, or 0 if there is none."""
         self._copied: dict[int, ShardRecord] = {}
         """The shards that this backup has copied so far, by ID."""
+        self._deletes: dict[int, list[DeleteEntry]] = {}
         self._rate = RateLimiter(options.rate_bytes)
         self._copied_files = 0
         self._copied_bytes = 0
@@ -131,7 +132,7 @@ class Backup:
         self._read_earlier_manifests(contents.cluster_id)
         try:
             final, shards = self._copy_consistently(contents)
-            history = History(final.finished_changes, self._copy_retired(final))
+            history = History(final.finished_changes, self._copy_retired(final), self._recent_deletes(final))
             self._finish(replace(final, taken_ns=contents.taken_ns), shards, history)
         except BaseException:
             self._discard()
@@ -327,6 +328,12 @@ class Backup:
                     records.append(RetiredRecord(record, one.dropped_ns))
         return records
 
+    def _recent_deletes(self, contents: Contents) -> list[DeleteEntry]:
+        """Return the deletes in the copied shards since the oldest backup, apart from those of schema changes."""
+        changes = {one.version for one in contents.finished_changes}
+        entries = (one for some in self._deletes.values() for one in some)
+        return [one for one in entries if 0 < self._first_ns < one.version and one.version not in changes]
+
     def _forget(self, shard_id: int) -> None:
         """Remove the copy of a shard that an earlier pass of this backup has made, if there is one."""
         if (record := self._copied.pop(shard_id, None)) is not None:
@@ -381,6 +388,7 @@ class Backup:
                     raise
                 self._report(f"shard {entry.id} was dropped during the backup; skipped")
                 return None
+            self._deletes[entry.id] = opened.deletes
             if entry.id in self._copied and _is_copy_of(self._copied[entry.id], opened):
                 self._release(resource, {"owner": opened.owner, "token": opened.token})
                 return replace(self._copied[entry.id], tombstones=opened.tombstones)

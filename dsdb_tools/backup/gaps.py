@@ -2,36 +2,37 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING
 
 from dsdb_tools.backup.concurrent_changes import is_drop, spans_shard
 from dsdb_tools.backup.directory import manifest_name
-from dsdb_tools.backup.point_in_time import changes_between, later_shards, replaces
-from dsdb_tools.backup.shard import open_stored
+from dsdb_tools.backup.point_in_time import (
+    ShardPart,
+    changes_between,
+    later_shards,
+    removals_between,
+    replaces,
+    with_tombstones,
+)
+from dsdb_tools.backup.shard import open_shard, open_stored, paths_of
 from dsdbd.coordinator.backup.manifest import grid_digests
 from dsdbd.influxql import ast
 from dsdbd.limits import MAX_FINISHED_SCHEMA_CHANGES
 from dsdbd.model.timestamps import format_rfc3339nano
 from dsdbd.storage.blocks.tombstone import decode_tombstones
+from dsdbd.storage.shard.delete_log import Removal, read_removal
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
     from dsdb_tools.backup.files.backup_files import BackupFiles
-    from dsdb_tools.backup.point_in_time import RestorePoint, ShardPart
+    from dsdb_tools.backup.point_in_time import RestorePoint
     from dsdbd.coordinator.backup.manifest import Scope, ShardRecord
 
 
-class Gap(NamedTuple):
-    """A description of missing values. A rewrite or a drop fails the restore, and a partial delete only warns."""
-
-    message: str
-    is_error: bool = True
-
-    @property
-    def warning(self) -> str:
-        """The line to print before anything is restored."""
-        return f"warning: the backups may lack data of {self.message}"
+def gap_warning(gap: str) -> str:
+    """Return the line that reports a result of ``Gaps.find`` before anything is restored."""
+    return f"warning: the backups may lack data of {gap}"
 
 
 class Gaps:
@@ -43,12 +44,17 @@ class Gaps:
         self._at_ns = at_ns
         self._changes = changes_between(moment)
         self._later = later_shards(moment, scope, at_ns)
+        self._removals = removals_between(moment)
         self._since = f"written after {manifest_name(moment.number)} ({format_rfc3339nano(moment.earlier.taken_ns)})"
 
     def has_later_rows(self, record: ShardRecord) -> bool:
-        """Return True if a shard has rows that were written after the target time, apart from schema changes."""
+        """Return True if a downsampled shard was written after the target time, apart from schema changes."""
         changes = self._changes.get(record.database, ())
-        undone = {one.entry.version for one in changes if one.entry.newest_copied <= self._at_ns}
+        undone = {
+            one.entry.version
+            for one in changes
+            if max(one.entry.newest_copied, one.entry.newest_summary) <= self._at_ns
+        }
         with open_stored(self._files, record) as replica:
             return any(
                 not undone.issuperset(points.versions[points.versions > self._at_ns].tolist())
@@ -57,18 +63,21 @@ class Gaps:
                 if points.versions is not None
             )
 
-    def find(self, parts: Sequence[ShardPart]) -> list[Gap]:
+    def find(self, parts: Sequence[ShardPart]) -> list[str]:
         """Return what a restore of ``parts`` may lack."""
         if self._moment.later is None:
             return []
         earlier = {one.id: one for one in self._moment.earlier.shards}
         restored = {part.record.id: part.record for part in parts}
-        found = [gap for name in sorted({one.database for one in restored.values()}) for gap in self._altered(name)]
+        summarized = {one.database for one in restored.values() if one.downsampled_ns and one.id not in earlier}
+        found: list[str] = []
+        for name in sorted({one.database for one in restored.values()}):
+            found += self._altered(name, has_new_summaries=name in summarized)
         for number, record in restored.items():
             if number not in self._later:
                 found += self._vanished(record)
                 continue
-            found += self._deleted(self._later[number])
+            found += self._deleted(self._later[number], record)
             if number in earlier:
                 found += self._removed_rows(earlier[number], self._later[number])
         for record in self._later.values():
@@ -76,10 +85,10 @@ class Gaps:
                 found.append(self._downsampled(record))
         return list(dict.fromkeys(found))
 
-    def _altered(self, database: str) -> Iterator[Gap]:
+    def _altered(self, database: str, *, has_new_summaries: bool) -> Iterator[str]:
         changes = self._changes.get(database, ())
         if len(changes) >= MAX_FINISHED_SCHEMA_CHANGES:
-            yield Gap(f"{database}: points {self._since}, because there are too many schema changes to undo")
+            yield (f"{database}: points {self._since}, because there are too many schema changes to undo")
         # An earlier change may have given the dropped field, or its series, another name than the earlier backup has.
         rewritten = {one.edit.target for one in changes if one.entry.version <= self._at_ns}
         for change in changes:
@@ -87,20 +96,32 @@ class Gaps:
             if entry.version <= self._at_ns:
                 continue
             if entry.newest_copied > self._at_ns:
-                yield Gap(
+                yield (
                     f'{database}: points of "{source}" {self._since}, because {entry.statement} rewrote them together '
-                    f"with later points; to get both, restore with -at {format_rfc3339nano(entry.version - 1)}"
+                    "with later points; to get both, and all other changes up to then, restore with "
+                    f"-at {format_rfc3339nano(self._next_separable_ns(database))}"
                 )
             if source in rewritten:
                 rewritten.add(change.edit.target)
             if isinstance(change.statement, ast.DropField):
                 values = f'{database}: values of the dropped field "{change.statement.field}" of "{source}"'
                 if source in rewritten:
-                    yield Gap(f"{values}; they are only in backups up to {manifest_name(self._moment.number)}")
-                elif entry.newest_dropped > self._moment.earlier.taken_ns:
-                    yield Gap(f"{values} {self._since}")
+                    yield (f"{values}; they are only in backups up to {manifest_name(self._moment.number)}")
+                elif (
+                    max(entry.newest_dropped, entry.newest_summary if has_new_summaries else 0)
+                    > self._moment.earlier.taken_ns
+                ):
+                    yield (f"{values} {self._since}")
 
-    def _vanished(self, record: ShardRecord) -> Iterator[Gap]:
+    def _next_separable_ns(self, database: str) -> int:
+        """Return the first time from the target time on at which no later schema change has copied later writes."""
+        at_ns = self._at_ns
+        for change in self._changes[database]:
+            if change.entry.version > at_ns:
+                at_ns = max(at_ns, change.entry.newest_copied)
+        return at_ns
+
+    def _vanished(self, record: ShardRecord) -> Iterator[str]:
         """Report a shard that only the earlier backup has, unless it has expired or could not receive writes."""
         later = self._moment.later
         assert later is not None
@@ -113,41 +134,71 @@ class Gaps:
         if any(replaces(one, record) for one in self._later.values()):
             yield self._downsampled(record)
         elif not has_expired and not record.downsampled_ns:
-            yield Gap(f"{_place(record)}: points {self._since} to shards that were dropped before the next backup")
+            yield (f"{_place(record)}: points {self._since} to shards that were dropped before the next backup")
 
-    def _downsampled(self, record: ShardRecord) -> Gap:
-        return Gap(
+    def _downsampled(self, record: ShardRecord) -> str:
+        return (
             f"{_place(record)}: points from {format_rfc3339nano(record.start_ns)} to "
             f"{format_rfc3339nano(record.end_ns)} {self._since}, because downsampling changed that range; to get it as "
             f"it is in the next backup, restore with -number {self._moment.later_number}"
         )
 
-    def _deleted(self, record: ShardRecord) -> Iterator[Gap]:
-        recorded = {one.entry.version for one in self._changes.get(record.database, ())}
-        for one in decode_tombstones(bytes(record.tombstones)):
-            if one.version > self._at_ns and one.version not in recorded:
-                is_error = is_drop(one) or spans_shard(one, record)
-                yield Gap(
-                    f'{_place(record)}: points of "{one.measurement}" {self._since} and '
-                    f"{'dropped or rewritten' if is_error else 'deleted'} before the next backup",
-                    is_error,
-                )
+    def _deleted(self, record: ShardRecord, restored: ShardRecord) -> Iterator[str]:
+        """Report the later deletes, unless their records prove that the backups have everything that they removed."""
+        changes = {one.entry.version for one in self._changes.get(record.database, ())}
+        removals = [one for one in self._removals.get(record.id, ()) if one.tombstone.version > self._at_ns]
+        recorded = {one.tombstone for one in removals}
+        lost = [
+            one
+            for one in decode_tombstones(bytes(record.tombstones))
+            if one.version > self._at_ns and one.version not in changes and one not in recorded
+        ]
+        lost += [one.tombstone for one in self._discarded(restored, removals)]
+        for one in lost:
+            verb = "dropped or rewritten" if is_drop(one) or spans_shard(one, record) else "deleted"
+            yield f'{_place(record)}: points of "{one.measurement}" {self._since} and {verb} before the next backup'
 
-    def _removed_rows(self, earlier: ShardRecord, later: ShardRecord) -> Iterator[Gap]:
+    def _discarded(self, restored: ShardRecord, removals: Sequence[Removal]) -> Iterator[Removal]:
+        """Yield the removals with values that may be in neither the earlier backup nor the files of ``restored``."""
+        needed = [one for one in removals if self._has_new_values(restored.database, one)]
+        yield from (one for one in needed if one.values is None)
+        if not (counted := [one for one in needed if one.values is not None]):
+            return
+        kept = decode_tombstones(bytes(restored.tombstones))
+        with self._files.near(paths_of(restored)) as near:
+            for removal in counted:
+                before = [one.tombstone for one in removals if one.tombstone.version < removal.tombstone.version]
+                with open_shard(near, with_tombstones(restored, [*kept, *before])) as replica:
+                    if read_removal(replica.shard.state, removal.tombstone) != removal:
+                        yield removal
+
+    def _has_new_values(self, database: str, removal: Removal) -> bool:
+        """Return True if a delete may have removed values from between the earlier backup and the target time."""
+        taken_ns = self._moment.earlier.taken_ns
+        needed = [(taken_ns, self._at_ns)]
+        is_needed = False
+        for entry in (one.entry for one in self._changes.get(database, ())):
+            # The copies of a schema change stand for their originals, which may be the copies of an earlier change.
+            is_needed |= entry.version <= self._at_ns or max(entry.newest_copied, entry.newest_summary) > taken_ns
+            if is_needed:
+                needed.append((entry.version, entry.version))
+        return any(low <= last and first <= high for low, high in removal.written for first, last in needed)
+
+    def _removed_rows(self, earlier: ShardRecord, later: ShardRecord) -> Iterator[str]:
         """Report the measurements that have lost rows without a record, because the tombstones have expired."""
         if earlier.files == later.files or (earlier.digests is not None and earlier.digests == later.digests):
             return
         altered = {one.edit.source for one in self._changes.get(later.database, ())}
+        recorded = ShardPart(earlier, deleted=tuple(one.tombstone for one in self._removals.get(later.id, ())))
         with open_stored(self._files, earlier) as old, open_stored(self._files, later) as new:
             remaining = grid_digests(new.digests())
             for name, digest in grid_digests(old.digests()).items():
                 is_changed = name not in altered and digest != remaining.get(name)
-                if is_changed and any(new.missing(points) is not None for points in old.export(name)):
-                    yield Gap(
+                if is_changed and any(new.missing(recorded.chosen(points)) is not None for points in old.export(name)):
+                    yield (
                         f'{_place(later)}: points of "{name}" {self._since}, because values were removed or rewritten '
                         "at an unknown time before the next backup; older values are restored even if they were "
-                        "removed before the requested time",
-                        name not in remaining,
+                        "removed before the requested time"
                     )
 
 

@@ -5,20 +5,30 @@ This module performs no I/O.
 The versions of rows and tombstones are timestamps. Rows written after the target time are omitted from the later
 backup, and that backup's tombstones from before the target time are applied to the earlier backup. Later schema
 changes are undone, and shards that were dropped or downsampled later come from the later backup's retired shards.
-``gaps`` reports what neither backup has.
+Later deletes are ignored, which reveals the deleted rows that are still in the files. ``gaps`` reports what
+neither backup has.
 """
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, NamedTuple
 
+import msgspec
 import numpy as np
 from msgspec.structs import replace
 
+from dsdb_tools.backup.concurrent_changes import is_drop
 from dsdb_tools.backup.schema_history import Change, originals
 from dsdbd.coordinator.backup.manifest import DatabaseEntry, Policy, Scope, chosen_shards
-from dsdbd.storage.blocks.tombstone import Tombstone, decode_tombstones
+from dsdbd.storage.blocks.tombstone import (
+    NO_TOMBSTONES,
+    Tombstone,
+    by_measurement,
+    decode_tombstones,
+    encode_tombstones,
+)
 from dsdbd.storage.digest.diff import deleted_points
+from dsdbd.storage.shard.delete_log import Removal
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -121,16 +131,50 @@ def parts_at(
     later, changes = later_shards(moment, scope, at_ns), changes_between(moment)
     omitted = _other_resolution(known, later, has_later_rows)
     unchanged = {number for number in later.keys() & known.keys() if known[number].files == later[number].files}
+    removals = removals_between(moment)
     parts = []
     for record in known.values():
         applied = tuple(one for one in changes.get(record.database, ()) if one.entry.version <= at_ns)
         deleted = _tombstones_until(later.get(record.id), at_ns)
+        deleted += tuple(one.tombstone for one in removals.get(record.id, ()) if one.tombstone.version <= at_ns)
         parts.append(ShardPart(record, at_ns, deleted, () if record.id in unchanged else applied))
     for record in later.values():
         if record.id not in unchanged:
             undone = tuple(one for one in changes.get(record.database, ()) if one.entry.version > at_ns)
-            parts.append(ShardPart(record, at_ns, undone=undone))
+            older = [
+                *_tombstones_until(known.get(record.id), at_ns),
+                *(one.tombstone for one in removals.get(record.id, ())),
+            ]
+            parts.append(ShardPart(_undeleted(record, at_ns, undone, older), at_ns, undone=undone))
     return [part for part in parts if part.record.id not in omitted]
+
+
+def _undeleted(record: ShardRecord, at_ns: int, undone: Sequence[Change], known: Sequence[Tombstone]) -> ShardRecord:
+    """Return a shard without the deletes after ``at_ns``, and with the ``known`` tombstones that they superseded."""
+    changes = {one.entry.version for one in undone}
+    tombstones = decode_tombstones(bytes(record.tombstones))
+    # The rows of a dropped measurement stay hidden, because its fields may have other types by now.
+    kept = [one for one in tombstones if one.version <= at_ns or one.version in changes or is_drop(one)]
+    ignored = by_measurement(set(tombstones).difference(kept))
+    if not ignored:
+        return record
+    kept += [one for one in known if one.version <= at_ns and ignored.get(one.measurement, NO_TOMBSTONES).hides(one)]
+    return with_tombstones(record, kept)
+
+
+def with_tombstones(record: ShardRecord, tombstones: Sequence[Tombstone]) -> ShardRecord:
+    """Return a shard with other tombstones, to which its recorded digests do not apply."""
+    return replace(record, tombstones=msgspec.Raw(encode_tombstones(tombstones)), digests=None)
+
+
+def removals_between(moment: RestorePoint) -> dict[int, list[Removal]]:
+    """Return the recorded deletes between the two backups, by shard ID."""
+    found: dict[int, list[Removal]] = {}
+    for entry in [] if moment.later is None else moment.later.past.deletes:
+        if entry.version > moment.earlier.taken_ns:
+            for tombstone in decode_tombstones(entry.tombstone.encode()):
+                found.setdefault(entry.shard, []).append(Removal(tombstone, entry.written, entry.values))
+    return found
 
 
 def _other_resolution(

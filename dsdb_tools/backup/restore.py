@@ -9,13 +9,15 @@ from typing import TYPE_CHECKING, NamedTuple
 import msgspec
 
 from dsdb_cli.errors import ShellError
-from dsdb_tools.backup.gaps import Gap, Gaps
+from dsdb_tools.backup.gaps import Gaps, gap_warning
 from dsdb_tools.backup.point_in_time import databases_at, parts_at
 from dsdb_tools.backup.shard import open_stored, paths_of
 from dsdb_tools.backup.verify import checked_digests, open_backup, open_directory
 from dsdbd.coordinator.backup.manifest import DatabaseEntry, add_digests, differing
 from dsdbd.coordinator.backup.restore_plan import OTHER_RESOLUTION, Compared, Preparation, Prepared
 from dsdbd.errors import CorruptData
+from dsdbd.influxql import ast
+from dsdbd.influxql.format.expressions import to_text
 from dsdbd.model.columns import Batch
 from dsdbd.model.encoding.batch_codec import encode_batch
 from dsdbd.text.counts import quantity
@@ -26,7 +28,7 @@ if TYPE_CHECKING:
     from dsdb_tools.backup.client import BackupClient
     from dsdb_tools.backup.flags import RestoreOptions
     from dsdb_tools.backup.point_in_time import RestorePoint, ShardPart
-    from dsdbd.coordinator.backup.manifest import Digests, ShardRecord
+    from dsdbd.coordinator.backup.manifest import Digests, Manifest, ShardRecord
     from dsdbd.storage.shard.replica import Replica
 
 _SETTLE_S = 30.0
@@ -73,10 +75,10 @@ class Restore:
         with open_backup(self._directory, self._options, self._report) as moment:
             parts, gaps = self._plan(moment)
             for gap in gaps:
-                self._report(gap.warning)
+                self._report(gap_warning(gap))
             self._restore(moment, parts)
-        if errors := [gap.message for gap in gaps if gap.is_error]:
-            raise ShellError("\n  ".join(["the restored rows are kept, but the backups cannot supply:", *errors]))
+        if gaps:
+            raise ShellError("\n  ".join(["the restored rows are kept, but the backups cannot supply:", *gaps]))
         self._report("restore complete")
 
     def _restore(self, moment: RestorePoint, parts: list[ShardPart]) -> None:
@@ -125,7 +127,7 @@ class Restore:
 
     # --- preparation
 
-    def _plan(self, moment: RestorePoint) -> tuple[list[ShardPart], list[Gap]]:
+    def _plan(self, moment: RestorePoint) -> tuple[list[ShardPart], list[str]]:
         """Select the rows to restore, check their files, and find out what is missing."""
         scope, at_ns = self._options.scope, self._options.at_ns
         gaps = Gaps(self._directory.files, moment, scope, at_ns or 0)
@@ -167,8 +169,23 @@ class Restore:
             self._report(f"created {item}")
         for sentence in prepared.kept:
             self._report(sentence)
+        for database in databases:
+            if f"database {database.name}" in prepared.made:
+                self._report_privileges(moment.earlier, database.name, prepared)
         if self._options.new_database and any(database.continuous_queries for database in databases):
             self._report("continuous queries refer to databases by name, so they are not restored under a new name")
+
+    def _report_privileges(self, manifest: Manifest, database: str, prepared: Prepared) -> None:
+        """Report the privileges that a recreated database lacks. They may have been revoked, so none is granted."""
+        grants = [
+            to_text(ast.Grant(ast.Privilege[held.name], database, user.name))
+            for user in manifest.users
+            if (held := user.privileges.get(database)) and f"user {user.name}" not in prepared.made
+        ]
+        if grants:
+            self._report(f"privileges on {database} are not restored; to grant them again, run: {'; '.join(grants)}")
+        elif manifest.scope.database or manifest.scope.shard:
+            self._report(f"this backup has no users or privileges; if users need access to {database}, use GRANT")
 
     def _pattern(self) -> str:
         scope = self._options.scope

@@ -30,6 +30,7 @@ from dsdbd.storage.recovery import replay_log
 from dsdbd.storage.segment.column_cache import ColumnCache
 from dsdbd.storage.segment.format import FORMAT
 from dsdbd.storage.settings import ShardKey, StoreSettings
+from dsdbd.storage.shard.delete_log import INSPECTION_CPU_S, DeleteLog, inspect_delete
 from dsdbd.storage.shard.directory import SHARED_DIR, ShardResources, find_shards, remove_empty_parents
 from dsdbd.storage.shard.replica import Replica
 from dsdbd.storage.shard.shard import Shard
@@ -114,6 +115,7 @@ class Store:
         self._shards: dict[int, Shard] = {}
         self.measurement_cache = MeasurementCache(settings)
         self.live_catalogs = LiveCatalogs(settings.live_catalog_bytes)
+        self.delete_log = DeleteLog()
         self._problems = Problems(_MAX_PROBLEMS)
         self.index = StoreIndex(settings, self.shards, self.shard, self._move, self.measurement_cache)
         is_listing = self.live_catalogs.is_in_use
@@ -336,18 +338,24 @@ class Store:
         preassign_ids(points, self._shard_for(key).state.catalog)
 
     def delete(self, key: ShardKey, tombstones: Sequence[Tombstone]) -> None:
-        """Delete points from a shard, blocking until the delete is durable and visible to scans.
+        """Apply another replica's tombstones to a shard, blocking until they are durable and visible to scans.
 
         Raises Overloaded, DiskFull, ShardUnavailable or OutcomeUnknown. The call is safe to retry.
         """
-        self.delete_all([(key, tombstones)])
+        self.delete_all([(key, tombstones)], is_copy=True)
 
-    def delete_all(self, deletes: Sequence[tuple[ShardKey, Sequence[Tombstone]]]) -> None:
-        """Delete points from several shards in turn, sharing one fdatasync for their WAL records (see ``delete``)."""
+    def delete_all(self, deletes: Sequence[tuple[ShardKey, Sequence[Tombstone]]], *, is_copy: bool = False) -> None:
+        """Delete points from several shards in turn, sharing one fdatasync for their WAL records (see ``delete``).
+
+        Copied tombstones are not recorded in ``delete_log``, because this replica may never have had their rows.
+        """
+        deadline_cpu_s = time.thread_time() + INSPECTION_CPU_S
         logged: list[PendingRecord] = []
         try:
             for key, tombstones in deletes:
+                removals = [] if is_copy else inspect_delete(self._shard_for(key).state, tombstones, deadline_cpu_s)
                 self._delete_in_shard(key, tombstones)
+                self.delete_log.add(key.shard_id, removals)
                 self.index.release_if_over_limit()
                 # The tombstones are already in the shard's file. This WAL record marks the point after which field
                 # types may change during replay.

@@ -130,7 +130,7 @@ def _ignore_deletes() -> None:
     """Acknowledge deletes without applying them."""
     from dsdbd.storage.store import Store
 
-    replace_part(Store, "delete_all", lambda _self, _deletes: None)
+    replace_part(Store, "delete_all", lambda _self, _deletes, **_options: None)
 
 
 def _skip_read_barrier() -> None:

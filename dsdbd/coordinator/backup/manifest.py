@@ -110,6 +110,17 @@ class ChangeEntry(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     version: int
     newest_copied: int
     newest_dropped: int
+    newest_summary: int = 0
+
+
+class DeleteEntry(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """A ``Removal`` in one replica of a shard. ``tombstone`` is the text of a tombstone file with one tombstone."""
+
+    shard: int
+    version: int
+    tombstone: str
+    written: tuple[tuple[int, int], ...]
+    values: int | None
 
 
 class RetiredEntry(msgspec.Struct, frozen=True):
@@ -177,6 +188,7 @@ class OpenedShard(msgspec.Struct, frozen=True):
     files: list[ListedFile]
     tombstones: msgspec.Raw
     digests: dict[str, str] | None
+    deletes: list[DeleteEntry] = []
 
 
 class FileRecord(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -231,6 +243,7 @@ class History(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
     schema_changes: list[ChangeEntry] = []
     retired: list[RetiredRecord] = []
+    deletes: list[DeleteEntry] = []
 
 
 class Manifest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -356,7 +369,14 @@ def _shard(place: lookups.ShardPlace) -> ShardEntry:
 
 
 def _change(database: Database, change: SchemaChange) -> ChangeEntry:
-    return ChangeEntry(database.name, change.statement, change.version, change.newest_copied, change.newest_dropped)
+    return ChangeEntry(
+        database.name,
+        change.statement,
+        change.version,
+        change.newest_copied,
+        change.newest_dropped,
+        change.newest_summary,
+    )
 
 
 def _dropped_databases(state: MetaState, scope: Scope) -> list[Database]:

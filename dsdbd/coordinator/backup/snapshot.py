@@ -8,18 +8,21 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+from collections import Counter
 from typing import TYPE_CHECKING
 
 import msgspec
+from msgspec.structs import replace
 
 from dsdbd.cluster.metadata_catch_up import reach_index
 from dsdbd.cluster.rpc.message_codec import decode_request, decode_response, encode
 from dsdbd.cluster.shard_map import key_of
-from dsdbd.coordinator.backup.manifest import ListedFile, OpenedShard, grid_digests
+from dsdbd.coordinator.backup.manifest import DeleteEntry, ListedFile, OpenedShard, grid_digests
 from dsdbd.errors import DSDBError, NotFound, ShardUnavailable, Unavailable
 from dsdbd.meta.state import lookups
 from dsdbd.replication.repair.messages import COMPLETE_PATH, CompleteRequest
 from dsdbd.replication.transfer.messages import Listing, ListRequest
+from dsdbd.storage.blocks.tombstone import encode_tombstones
 from dsdbd.storage.segment.file_digest import FILE_CHUNK_BYTES
 
 if TYPE_CHECKING:
@@ -33,6 +36,7 @@ if TYPE_CHECKING:
 
 _TIMEOUT_S = 600.0
 """The timeout for requests to an owner, which sends nothing while it flushes a shard or computes digests."""
+_DELETES_TIMEOUT_S = 5.0
 _MAX_LISTING_ATTEMPTS = 3
 """The maximum number of attempts to list a shard's files without a concurrent write changing its digests."""
 
@@ -51,6 +55,18 @@ class DigestsResponse(msgspec.Struct, frozen=True, array_like=True):
     """The per-measurement digests of one replica of a shard."""
 
     digests: dict[str, str]
+
+
+class DeletesRequest(msgspec.Struct, frozen=True, array_like=True):
+    """A request for the recorded deletes of a shard (``POST /internal/backup/deletes``)."""
+
+    shard_id: int
+
+
+class DeletesResponse(msgspec.Struct, frozen=True, array_like=True):
+    """The recorded deletes of one replica of a shard."""
+
+    deletes: list[DeleteEntry]
 
 
 class BackupSource:
@@ -79,7 +95,8 @@ class BackupSource:
                 try:
                     if clean and len(owners) > 1:
                         await self._complete(owner, shard_id)
-                    return await self._open_at(owner, shard_id, clean=clean)
+                    opened = await self._open_at(owner, shard_id, clean=clean)
+                    return replace(opened, deletes=await self._deletes(owners, shard_id))
                 except Unavailable as error:
                     reason = error.message
         raise ShardUnavailable(f"shard {shard_id} of {place.database.name} cannot be backed up: {reason}")
@@ -133,6 +150,42 @@ class BackupSource:
         except OSError as error:
             raise ShardUnavailable(f"shard {wanted.shard_id} cannot be read: {error.strerror}") from error
         return encode(DigestsResponse(digests))
+
+    # --- deletes
+
+    async def _deletes(self, owners: list[int], shard_id: int) -> list[DeleteEntry]:
+        """Return the owners' records of what deletes have removed from a shard."""
+        if self._node.metadata.state.feature_level < 4:
+            return []  # older nodes could not read the manifest
+        answers = await asyncio.gather(*(self._deletes_at(owner, shard_id) for owner in owners))
+        witnesses = Counter(text for answer in answers for text in {one.tombstone for one in answer})
+        # Fewer than half of the owners may all have missed a write that a majority acknowledged.
+        entries = (
+            one
+            if 2 * witnesses[one.tombstone] >= len(owners)
+            else replace(one, written=((0, one.version),), values=None)
+            for answer in answers
+            for one in answer
+        )
+        return list(dict.fromkeys(entries))
+
+    async def _deletes_at(self, owner: int, shard_id: int) -> list[DeleteEntry]:
+        body = encode(DeletesRequest(shard_id))
+        with contextlib.suppress(DSDBError):
+            address = self._peer(owner).tcp_addr
+            if owner == self._node.data_id:
+                raw = await self.serve_deletes(body)
+            else:
+                raw = await self._node.peers.call(
+                    address, "POST", "/internal/backup/deletes", body, timeout_s=_DELETES_TIMEOUT_S
+                )
+            return decode_response(raw, DeletesResponse, address).deletes
+        return []
+
+    async def serve_deletes(self, body: bytes) -> bytes:
+        """Return the recorded deletes of a local replica, for ``POST /internal/backup/deletes``."""
+        shard_id = decode_request(body, DeletesRequest).shard_id
+        return encode(DeletesResponse(await asyncio.to_thread(_recorded_deletes, self._storage.require(), shard_id)))
 
     # --- requests to the owners
 
@@ -193,6 +246,13 @@ class BackupSource:
         if found is None:
             raise ShardUnavailable(f"data node {owner} is not registered")
         return found
+
+
+def _recorded_deletes(store: Store, shard_id: int) -> list[DeleteEntry]:
+    return [
+        DeleteEntry(shard_id, tombstone.version, encode_tombstones([tombstone]).decode(), written, values)
+        for tombstone, written, values in store.delete_log.of(shard_id)
+    ]
 
 
 def _digests(store: Store, place: ShardPlace) -> dict[str, str]:

@@ -81,7 +81,7 @@ class Rewriter(NamedTuple):
             if check:
                 self.edit.check(points)
             if times is not None:
-                times.add(group.id, points)
+                times.add(group, points)
             return self.edit.affects(points)
 
         name = self.edit.source

@@ -13,37 +13,49 @@ from msgspec.structs import replace
 from dsdbd.coordinator.schema_changes.edits import DropField, FieldEdit
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Iterable, Mapping, Sequence
 
     from dsdbd.coordinator.schema_changes.edits import Edit
-    from dsdbd.meta.state import SchemaChange
+    from dsdbd.meta.state import SchemaChange, ShardGroup
     from dsdbd.model.columns import Int64s, Points
 
 
 class WriteTimes:
     """Collects the newest write versions while a schema change checks the stored rows."""
 
-    def __init__(self, edit: Edit, finished: Iterable[SchemaChange]) -> None:
+    def __init__(self, edit: Edit, finished: Sequence[SchemaChange]) -> None:
         self._edit = edit
         self._originals = {one.version: one.newest_copied for one in finished}
+        self._original_summaries = {one.version: one.newest_summary for one in finished}
         self._copied: dict[int, int] = {}
+        self._summarized: dict[int, int] = {}
         self._dropped = 0
 
-    def add(self, group_id: int, points: Points) -> None:
+    def add(self, group: ShardGroup, points: Points) -> None:
         """Record a batch of a shard group's rows."""
         edit = self._edit
+        newest = self._summarized if group.downsampled_ns else self._copied
+        originals = self._original_summaries if group.downsampled_ns else self._originals
         for part in [points] if isinstance(edit, FieldEdit) else edit.apply(points):
             assert part.versions is not None
-            self._copied[group_id] = max(self._copied.get(group_id, 0), self._newest(part.versions))
-            if isinstance(edit, DropField):
-                self._dropped = max(self._dropped, self._newest(part.versions[edit.rows_with_field(part)]))
+            newest[group.id] = max(newest.get(group.id, 0), _newest(part.versions, originals))
+            if isinstance(edit, DropField) and not group.downsampled_ns:
+                self._dropped = max(self._dropped, _newest(part.versions[edit.rows_with_field(part)], originals))
 
     def recorded_in(self, change: SchemaChange, group_ids: Iterable[int]) -> SchemaChange:
         """Return ``change`` with the write times of the shard groups that it rewrites."""
-        return replace(change, newest_copied=max(self._copied[one] for one in group_ids), newest_dropped=self._dropped)
+        groups = list(group_ids)
+        return replace(
+            change,
+            # 0 would mean that the times were not recorded.
+            newest_copied=max(self._copied.get(one, 1) for one in groups),
+            newest_dropped=self._dropped,
+            newest_summary=max(self._summarized.get(one, 0) for one in groups),
+        )
 
-    def _newest(self, versions: Int64s) -> int:
-        """Return the newest version, counting the copies of an earlier change as their originals."""
-        is_copy = np.isin(versions, np.array([*self._originals], dtype=np.int64))
-        originals = [self._originals[one] for one in np.unique(versions[is_copy]).tolist()]
-        return max([int(versions[~is_copy].max(initial=0)), *originals])
+
+def _newest(versions: Int64s, originals: Mapping[int, int]) -> int:
+    """Return the newest version, counting the copies of an earlier change as their originals."""
+    is_copy = np.isin(versions, np.array([*originals], dtype=np.int64))
+    copied = [originals[one] for one in np.unique(versions[is_copy]).tolist()]
+    return max([int(versions[~is_copy].max(initial=0)), *copied])

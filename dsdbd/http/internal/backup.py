@@ -25,6 +25,10 @@ class BackupHandlers:
         """Return digests of the points stored on this node."""
         return web.Response(body=await self._source.serve_digests(body))
 
+    async def deletes(self, _: web.Request, body: bytes) -> web.StreamResponse:
+        """Return what recent deletes have removed from a local shard."""
+        return web.Response(body=await self._source.serve_deletes(body))
+
     async def compare(self, request: web.Request, body: bytes) -> web.StreamResponse:
         """Compare points from a backup with the points in a local shard."""
         return json_response(await self._restore.serve_compare(int(request.match_info["shard_id"]), body))

@@ -116,6 +116,7 @@ class NodeApi:
             web.post(RECENT_WRITES_PATH, signed(repair.recent_writes)),
             web.get(PROGRESS_PATH, signed(repair.progress)),
             web.post("/internal/backup/digests", signed(backup.digests)),
+            web.post("/internal/backup/deletes", signed(backup.deletes)),
             web.post("/internal/backup/compare/{shard_id:[0-9]{1,18}}", signed(backup.compare)),
         ]
 

@@ -250,6 +250,8 @@ class SchemaChange(msgspec.Struct, frozen=True, array_like=True):
     """The newest version with which a client wrote any of the rewritten rows; 0 before feature level 4."""
     newest_dropped: int = 0
     """The newest version with which a client wrote a value that DROP FIELD removes."""
+    newest_summary: int = 0
+    """The newest version with which downsampling wrote any of the rewritten rows."""
 
 
 class Database(msgspec.Struct, frozen=True, array_like=True):

@@ -5,7 +5,7 @@
 - ``schema`` lists the measurements, fields, tags and series, and ``schema_changes`` detects changes to them.
 - ``flush`` and ``shared_flush`` write in-memory rows to segments.
 - ``merge`` compacts segments and purges deleted rows.
-- ``tombstones`` stores the delete markers.
+- ``tombstones`` stores the delete markers, and ``delete_log`` records what they removed.
 - ``file_exchange`` exports segment files to other replicas and imports theirs.
 
 Queries read shards through ``dsdbd.storage.reading``. ``Replica`` is the interface for replication: digests, versioned

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from tests.live.backup.programs import must_run, run
+from tests.live.daemons import wait_until
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -55,3 +56,20 @@ def test_point_in_time_restore(cluster: Cluster, tmp_path: Path) -> None:
     assert held("last") == held("d")
     assert "contains no complete backup of d from before" in run(*place, too_early, "-database", "d", path).output
     assert "files" in must_run("restore", "-verify", "-at", moment, path)
+
+
+def test_deletes_are_known_while_most_owners_remember_them(cluster: Cluster, tmp_path: Path) -> None:
+    node, *others = cluster.grow(3)
+    node.rows("CREATE DATABASE d WITH REPLICATION 3")
+    assert node.write("m,k=a v=1 1\nm,k=b v=1 1", db="d", consistency="all").status == 204
+    for path in (tmp_path / "0", tmp_path / "1"):
+        must_run("backup", "-host", node.address, path)
+    moment = now()
+    node.rows("DROP SERIES WHERE k = 'a'", db="d", consistency="all")
+    for code, other in enumerate(others):
+        other.stop()
+        other.start()
+        wait_until(lambda: node.write("n v=1 1", db="d", consistency="all").status == 204, "all owners respond")
+        must_run("backup", "-host", other.address, tmp_path / str(code))
+        done = run("restore", "-verify", "-at", moment, tmp_path / str(code))
+        assert (done.code, "and deleted" in done.output) == (code, bool(code)), done.output

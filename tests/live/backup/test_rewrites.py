@@ -35,6 +35,7 @@ DROP_FIELD = "ALTER MEASUREMENT m DROP FIELD w"
 DOWNSAMPLE = "ALTER RETENTION POLICY p ON {db} DOWNSAMPLE TO 1h AFTER 1d"
 DROP_POLICY = "DROP RETENTION POLICY p ON {db}"
 DROP_SHARD = "DROP SHARD {shard}"
+DROP_SERIES = "DROP SERIES FROM m WHERE host = 'a'"
 _names = (f"d{number}" for number in itertools.count())
 
 
@@ -84,9 +85,14 @@ class Source:
     def back_up(self):
         must_run("backup", *self.scope, self.path)
 
+    def flush(self):
+        must_run("backup", *self.scope, self.path.with_name("unused"))
+
     def restore(self, moment=None, fields="*"):
         name = next(_names)
         done = run("restore", *self.scope, *(("-at", moment) if moment else ()), "-newdb", name, self.path)
+        if moment:
+            assert run("restore", "-verify", "-at", moment, "-database", self.name, self.path).code == done.code
         return done, self.points(name, fields)
 
     def restored(self, moment=None, fields="*"):
@@ -130,7 +136,10 @@ def source(node, tmp_path):
     return Source(node, tmp_path / "backups")
 
 
-@pytest.mark.parametrize("statement", [*RENAMES, SWAP, CHAIN, DROP_POLICY, DROP_SHARD, f"{RENAMES[1]}; {DOWNSAMPLE}"])
+@pytest.mark.parametrize(
+    "statement",
+    [*RENAMES, SWAP, CHAIN, DROP_POLICY, DROP_SHARD, f"{RENAMES[1]}; {DOWNSAMPLE}", f"{DOWNSAMPLE}; {CHAIN}"],
+)
 def test_restore_before_and_after_a_rewrite_is_exact(source, statement):
     moment, before = source.around(statement)
     assert source.restored(moment) == before != source.points()
@@ -142,8 +151,14 @@ def test_restore_before_drop_database_has_the_newest_points(cluster, tmp_path):
     node = cluster.add().start()
     source, _ = Source(node, tmp_path / "backups"), Source(node, None)
     source.back_up = lambda: must_run("backup", "-host", node.address, source.path)
+    source.execute("CREATE USER reader WITH PASSWORD 'a long password'; GRANT READ ON {db} TO reader")
+    grants = node.rows("SHOW GRANTS FOR reader")
     moment, before = source.around(RENAMES[0] + "; DROP DATABASE {db}")
     assert source.restored(moment) == before
+    output = must_run("restore", *source.scope, "-at", moment, source.path)
+    assert node.rows("SHOW GRANTS FOR reader") != grants
+    source.execute(re.search("to grant them again, run: (.+)", output)[1])
+    assert node.rows("SHOW GRANTS FOR reader") == grants
 
 
 def test_dropped_field_is_missing_only_if_it_was_written_after_the_backup(node, source, tmp_path):
@@ -169,6 +184,8 @@ def test_writes_between_the_time_and_a_rename_fail_with_a_time_that_works(source
     source.write(1)
     moment = now()
     source.write(2)
+    source.execute(RENAMES[2])
+    source.write(3)
     newest = source.points()
     source.execute(RENAMES[0])
     source.back_up()
@@ -178,24 +195,23 @@ def test_writes_between_the_time_and_a_rename_fail_with_a_time_that_works(source
 
 
 @pytest.mark.parametrize(
-    ("statement", "code", "reason"),
+    ("statement", "reason"),
     [
-        ("DROP MEASUREMENT m", 1, "dropped or rewritten"),
-        (f"{DROP_POLICY} NOW", 1, "shards that were dropped"),
-        ("DROP SERIES FROM m WHERE host = 'a'", 0, "and deleted"),
-        ("DELETE FROM m WHERE time > 0", 0, "and deleted"),
-        (RENAMES[3], 1, "dropped or rewritten"),
-        (DROP_FIELD, 1, "dropped or rewritten"),
-        (DOWNSAMPLE, 1, "downsampling changed"),
+        ("DROP MEASUREMENT m", "dropped or rewritten"),
+        (f"{DROP_POLICY} NOW", "shards that were dropped"),
+        (DROP_SERIES, "and deleted"),
+        ("DELETE FROM m WHERE time > 0", "and deleted"),
+        (RENAMES[3], "dropped or rewritten"),
+        (DROP_FIELD, "dropped or rewritten"),
+        (DOWNSAMPLE, "downsampling changed"),
     ],
 )
-def test_backups_without_a_history_report_what_is_missing(source, statement, code, reason):
+def test_backups_without_a_history_report_what_is_missing(source, statement, reason):
     oldest = source.points(fields="w")
     moment, _ = source.around(statement)
     source.edit_later_manifest(lambda manifest: replace(manifest, history=msgspec.UNSET))
     done, points = source.restore(moment, "w")
-    assert (done.code, reason in done.output, points[0]) == (code, True, oldest[0]), done.output
-    assert run("restore", "-verify", "-at", moment, "-database", source.name, source.path).code == code
+    assert (done.code, reason in done.output, points[0]) == (1, True, oldest[0]), done.output
     if "NOW" not in statement:
         assert source.restored(source.after) == source.points()
 
@@ -212,7 +228,61 @@ def test_renames_and_deletes_are_noticed_after_their_tombstones_have_expired(sou
     source.edit_later_manifest(compacted)
     assert (source.restored(moment), source.restored(source.after)) == (before, source.points())
     source.edit_later_manifest(lambda manifest: replace(manifest, history=msgspec.UNSET))
-    assert "at an unknown time" in source.restore(moment)[0].output
+    done, _ = source.restore(moment)
+    assert (done.code, "at an unknown time" in done.output) == (1, True)
+
+
+@pytest.mark.parametrize(
+    ("steps", "is_complete"),
+    [
+        (["T", DROP_SERIES], True),
+        (["T", "DROP MEASUREMENT m"], True),
+        (["T", "write", DROP_SERIES], True),
+        (["write", "T", "DELETE FROM m WHERE time < 1s"], True),
+        (["write", "T", DROP_SERIES], False),
+        (["write", "flush", "T", DROP_SERIES, "DELETE FROM m WHERE host =~ /a|b/"], True),
+        (["write", "flush", "T", DROP_SERIES, "write"], False),
+        (["write", "flush", "T", "DELETE FROM m WHERE time > 0"], False),
+        (["write", "flush", "DELETE FROM m WHERE host = 'a' AND time < 2s", "T", DROP_SERIES], True),
+        (["write", "T", "DELETE FROM m WHERE time = 1s", RENAMES[0]], False),
+        (["write", "T", RENAMES[1], DROP_SERIES], False),
+        (["write", "T", RENAMES[1], "flush", DROP_SERIES], True),
+        (["T", DOWNSAMPLE, DROP_FIELD], True),
+    ],
+)
+def test_restore_before_a_delete_succeeds_exactly_if_it_is_complete(source, steps, is_complete):
+    source.back_up()
+    for step in steps:
+        if step == "T":
+            moment, before = now(), source.points()
+        elif step == "write":
+            source.write(1)
+        elif step == "flush":
+            source.flush()
+        else:
+            source.execute(step)
+    source.back_up()
+    done, points = source.restore(moment)
+    assert (done.code, points == before) == (0 if is_complete else 1, is_complete), done.output
+    assert ('points of "m" written after meta.00' in done.output) != is_complete
+
+
+def test_recorded_delete_is_exact_after_its_tombstone_has_expired(source):
+    source.back_up()
+    moment, before = now(), source.points()
+    source.execute("DELETE FROM m WHERE time < 1s")
+    after = now()
+    source.back_up()
+    none = msgspec.Raw(encode_tombstones([]))
+    source.edit_later_manifest(lambda old: replace(old, shards=[replace(one, tombstones=none) for one in old.shards]))
+    assert source.restored(moment) == before != source.points() == source.restored(after)
+
+
+def test_renamed_summaries_do_not_pass_for_raw_points(source):
+    moment, _ = source.around(f"{DOWNSAMPLE}; {CHAIN}")
+    source.edit_later_manifest(lambda manifest: replace(manifest, history=replace(manifest.past, retired=[])))
+    done, _ = source.restore(moment)
+    assert (done.code, "downsampling changed" in done.output) == (1, True)
 
 
 @pytest.mark.parametrize("statement", [*RENAMES, DROP_FIELD, "DROP MEASUREMENT m", f"{DROP_POLICY} NOW"])

@@ -1,0 +1,130 @@
+"""Records when the values that a delete removes were written.
+
+Flushes and compactions discard deleted values without a trace. A point-in-time restore needs these records to tell
+whether a delete removed values that no backup has. Without a record, it assumes that values are missing.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import math
+import threading
+import time
+from collections import deque
+from collections.abc import Iterable, Sequence
+from typing import NamedTuple
+
+import numpy as np
+
+from dsdbd.errors import CorruptData, Overloaded
+from dsdbd.model.columns import Int64s
+from dsdbd.storage.blocks.tombstone import Tombstone, by_measurement
+from dsdbd.storage.shard.replica import open_snapshot
+from dsdbd.storage.shard.state import ShardState
+
+INSPECTION_CPU_S = 0.1
+"""The CPU time after which a thread stops reading the rows that a delete request removes, and uses file statistics."""
+_MAX_RECORDS = 10_000
+_MAX_INSPECTED_TOMBSTONES = 100
+"""The number of a measurement's tombstones above which its rows are not read, because each read applies all of them."""
+_MAX_RANGES = 8
+
+
+class Removal(NamedTuple):
+    """The values that a tombstone removes from one replica.
+
+    The inclusive ranges in ``written`` contain all their versions. ``values`` is their number, or None if unknown.
+    """
+
+    tombstone: Tombstone
+    written: tuple[tuple[int, int], ...]
+    values: int | None
+
+
+class DeleteLog:
+    """The newest removals in a node's shards since startup. Thread-safe."""
+
+    def __init__(self) -> None:
+        self._lock = threading.Lock()
+        self._records: deque[tuple[int, Removal]] = deque(maxlen=_MAX_RECORDS)
+
+    def add(self, shard_id: int, removals: Iterable[Removal]) -> None:
+        """Record the removals of a completed delete."""
+        with self._lock:
+            self._records.extend((shard_id, one) for one in removals)
+
+    def of(self, shard_id: int) -> list[Removal]:
+        """Return the recorded removals in a shard."""
+        with self._lock:
+            return [one for number, one in self._records if number == shard_id]
+
+
+def inspect_delete(state: ShardState, tombstones: Sequence[Tombstone], deadline_cpu_s: float) -> list[Removal]:
+    """Return what tombstones are about to remove, omitting those for which that is unknown.
+
+    No rows are read after ``time.thread_time()`` has reached ``deadline_cpu_s``.
+    """
+    found = []
+    # An unreadable file or a full series index must not prevent a delete.
+    with contextlib.suppress(CorruptData, Overloaded, OSError):
+        state.load(is_required=True)
+        for name, new in by_measurement(tombstones).items():
+            known, blocks = state.tombstones.of(name), _block_bounds(state, name)
+            is_cheap = len(known) + len(new) <= _MAX_INSPECTED_TOMBSTONES and _is_indexed(state, name)
+            for one in new:
+                if known.hides(one):
+                    continue  # the rows may be gone already, for example because repair delivered the tombstone first
+                newest = max(
+                    (last for low, high, last in blocks if low <= one.max_ns and high >= one.min_ns), default=0
+                )
+                exact = read_removal(state, one, deadline_cpu_s) if is_cheap else None
+                found.append(exact or Removal(one, ((0, newest),), None))
+    return found
+
+
+def read_removal(state: ShardState, tombstone: Tombstone, deadline_cpu_s: float = math.inf) -> Removal | None:
+    """Read the values that a tombstone would remove. Return None at the deadline. Raises CorruptData or OSError."""
+    if time.thread_time() >= deadline_cpu_s:
+        return None
+    versions, values = [np.empty(0, np.int64)], 0
+    with open_snapshot(state, tombstone.measurement, tombstone.min_ns, tombstone.max_ns) as snapshot:
+        if snapshot is None:
+            return Removal(tombstone, (), 0)
+        chosen = None
+        if tombstone.predicate is not None:
+            selected = snapshot.measurement.index.select(tombstone.predicate)
+            chosen = np.isin(np.arange(len(snapshot.scan.series)), selected)
+        for rows in snapshot.scan.read_all(chosen):
+            if time.thread_time() >= deadline_cpu_s:
+                return None
+            older = rows.version < tombstone.version
+            versions.append(np.unique(rows.version[older]))
+            values += sum(
+                int((older if one.valid is None else older & one.valid).sum()) for one in rows.fields.values()
+            )
+    return Removal(tombstone, _ranges(np.unique(np.concatenate(versions))), values)
+
+
+def _ranges(versions: Int64s) -> tuple[tuple[int, int], ...]:
+    """Cover ascending versions with a few ranges, which leave out the longest pauses between writes."""
+    cuts = np.sort(np.argsort(-np.diff(versions))[: _MAX_RANGES - 1]) + 1
+    return tuple((int(part[0]), int(part[-1])) for part in np.split(versions, cuts) if len(part))
+
+
+def _is_indexed(state: ShardState, name: str) -> bool:
+    with state.lock:
+        measurement = state.find(name)
+        return measurement is None or all(one.run_series is not None for one in measurement.segments)
+
+
+def _block_bounds(state: ShardState, name: str) -> list[tuple[int, int, int]]:
+    """Return the time range and the newest version of each file and in-memory table of a measurement."""
+    with state.files_lock:
+        with state.lock:
+            measurement = state.find(name)
+            if measurement is None:
+                return []
+            segments = list(measurement.segments)
+            found = [(one.min_ns, one.max_ns, one.newest_version) for one in state.head_tables(name)]
+            found += [(one.min_ns, one.max_ns, one.newest_version()) for one in state.shared_rows_of(name)]
+        return found + [(one.min_ns, one.max_ns, one.newest_version()) for one in segments]
