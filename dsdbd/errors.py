@@ -250,7 +250,7 @@ class ReplicaBehind(ShardUnavailable):
 
 
 class ReplicaCorrupt(ShardUnavailable):
-    """The only replica of a shard has a quarantined file, so the coordinator must warn or fail."""
+    """A replica may lack the rows of a corrupt file, so the coordinator must read another one, warn or fail."""
 
     code = "replica_corrupt"
 

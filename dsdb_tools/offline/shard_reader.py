@@ -19,7 +19,7 @@ from dsdbd.errors import CorruptData, DSDBError, ShardUnavailable
 from dsdbd.model.encoding.batch_codec import decode_batch
 from dsdbd.storage import RecordKind, Replica, Shard, StoreSettings
 from dsdbd.storage.blocks.tombstone import decode_tombstone_file, decode_tombstones
-from dsdbd.storage.problems import CORRUPT_DIR
+from dsdbd.storage.problems import CORRUPT_DIR, STATE_SUFFIX
 from dsdbd.storage.segment.column_cache import ColumnCache
 from dsdbd.storage.segment.file_name import parse_segment_name
 from dsdbd.storage.shard.directory import TOMBSTONES_FILE, ShardResources
@@ -143,6 +143,8 @@ class ShardReader:
 
     def _report_quarantined(self, directory: Path) -> None:
         for path in self._list(directory):
+            if path.suffix == STATE_SUFFIX:
+                continue
             self.findings.problem(f"{path} was not read: the daemon quarantined it as corrupt")
             self._skipped.add(path)
 

@@ -18,7 +18,7 @@ SHOW statements read the ``live_catalog``, which lists the fields and series tha
 catalog only grows, so shards release series by moving to a new catalog (``index_release``, ``shard.generations``).
 
 A corrupt file does not prevent startup: it is quarantined in an adjacent ``corrupt/`` directory and reported by
-``/health``, and the remaining data is served.
+``/health``, and the remaining data is served. ``quarantine`` tracks which rows may be missing.
 """
 
 from dsdbd.storage.live_catalog.reader import CatalogReader

@@ -5,11 +5,14 @@ from __future__ import annotations
 import threading
 from typing import TYPE_CHECKING, Self
 
+from dsdbd.system.durable_files import TEMPORARY_SUFFIX
+
 if TYPE_CHECKING:
     from collections.abc import Iterator
     from pathlib import Path
 
 CORRUPT_DIR = "corrupt"
+STATE_SUFFIX = ".state"
 
 
 class FileProblem(str):
@@ -39,7 +42,22 @@ class Quarantined(FileProblem):
 def quarantined_in(directory: Path, shard_id: int | None = None) -> Iterator[Quarantined]:
     """Yield a problem for each file in the directory's ``corrupt/`` subdirectory."""
     for path in sorted((directory / CORRUPT_DIR).glob("*")):
-        yield Quarantined(f"the corrupt file {path} was quarantined, and its rows are not served", path, shard_id)
+        if not path.name.endswith((STATE_SUFFIX, TEMPORARY_SUFFIX)):
+            yield Quarantined(f"the corrupt file {path} was quarantined, and its rows are not served", path, shard_id)
+
+
+def state_path(path: Path) -> Path:
+    """Return the file that records whether the rows of a quarantined file were repaired."""
+    return path.with_name(path.name + STATE_SUFFIX)
+
+
+def quarantine_path_for(path: Path) -> Path:
+    """Return a path in ``corrupt/`` for a file, avoiding earlier files of the same name. Raises OSError."""
+    found, number = path.parent / CORRUPT_DIR / path.name, 0
+    while state_path(found).exists() or (found.exists() and not found.samefile(path)):
+        number += 1
+        found = found.with_name(f"{path.stem}.{number}{path.suffix}")
+    return found
 
 
 class Problems:
@@ -61,22 +79,19 @@ class Problems:
                 del self._by_subject[next(iter(self._by_subject))]
             return True
 
-    def __bool__(self) -> bool:
-        """Return whether any problem is recorded, without accessing the disk."""
-        return bool(self._by_subject)
-
     def current(self) -> list[str]:
         """Return the current problems, discarding those whose file no longer exists."""
         with self._lock:
             problems = list(self._by_subject.values())
-        gone = [one for one in problems if isinstance(one, FileProblem) and not _may_exist(one.path)]
+        gone = [one for one in problems if isinstance(one, FileProblem) and not may_exist(one.path)]
         with self._lock:
             for one in gone:
                 self._by_subject.pop(one.path, None)
             return list(self._by_subject.values())
 
 
-def _may_exist(path: Path) -> bool:
+def may_exist(path: Path) -> bool:
+    """Return False only if the file is known not to exist."""
     try:
         return path.exists()
     except OSError:

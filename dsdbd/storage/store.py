@@ -5,7 +5,7 @@ from __future__ import annotations
 import itertools
 import threading
 import time
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import Future
 from pathlib import Path
 from typing import Any
@@ -25,13 +25,14 @@ from dsdbd.storage.catalog.series_catalog import SeriesCatalog
 from dsdbd.storage.live_catalog.cache import LiveCatalogs
 from dsdbd.storage.path_names import escape_name
 from dsdbd.storage.problems import Problems, Quarantined, quarantined_in
+from dsdbd.storage.quarantine import Quarantine
 from dsdbd.storage.reading.measurement_cache import MeasurementCache
 from dsdbd.storage.recovery import replay_log
 from dsdbd.storage.segment.column_cache import ColumnCache
 from dsdbd.storage.segment.format import FORMAT
 from dsdbd.storage.settings import ShardKey, StoreSettings
 from dsdbd.storage.shard.delete_log import INSPECTION_CPU_S, DeleteLog, inspect_delete
-from dsdbd.storage.shard.directory import SHARED_DIR, ShardResources, find_shards, remove_empty_parents
+from dsdbd.storage.shard.directory import ShardResources, find_shards, remove_empty_parents
 from dsdbd.storage.shard.replica import Replica
 from dsdbd.storage.shard.shard import Shard
 from dsdbd.storage.store_index import StoreIndex
@@ -117,10 +118,11 @@ class Store:
         self.live_catalogs = LiveCatalogs(settings.live_catalog_bytes)
         self.delete_log = DeleteLog()
         self._problems = Problems(_MAX_PROBLEMS)
+        self.quarantine = Quarantine()
         self.index = StoreIndex(settings, self.shards, self.shard, self._move, self.measurement_cache)
         is_listing = self.live_catalogs.is_in_use
         self._resources = ShardResources(
-            settings, self._cache, self._report, on_damaged, file_format, self.index.memory, is_listing
+            settings, self._cache, self._report, on_damaged, file_format, self.index.memory, is_listing, self.quarantine
         )
         self._counts = {"writes": 0, "rows": 0, "overloaded": 0, "disk_full": 0}
         self._threads: list[threading.Thread] = []
@@ -174,7 +176,7 @@ class Store:
                 self._shard_for,
                 wait_for_memory=self._wait_for_memory,
                 memory_bytes=self._settings.head_hard_bytes // 4,
-                report=self._report,
+                report=self._report_replay,
                 progress=progress,
             )
         except OSError as error:
@@ -185,7 +187,7 @@ class Store:
                 f"storage cannot start: {error}; check the disk under {self._data_dir} and {self._wal_dir}"
             ) from error
         for problem in quarantined_in(self._wal_dir):
-            self._report(problem)
+            self._report_replay(problem)
         self._log.sequence = replayed.newest
         self._is_recovered = True
         self._commits.open()
@@ -553,6 +555,7 @@ class Store:
             self._memory_returned_s = time.monotonic()
             return_freed_memory()
         self._memory.release_if_short()  # release memory even if no request is allocating any
+        self.quarantine.forget_removed()
         try:
             if shards or self._trim_wanted:
                 self._trim_wanted = False
@@ -595,23 +598,15 @@ class Store:
         if self._problems.add(problem):
             self._on_problem(problem)
 
+    def _report_replay(self, problem: str) -> None:
+        if isinstance(problem, Quarantined):
+            self.quarantine.add(problem.path, None)
+        self._report(problem)
+
     def problems(self) -> list[str]:
         """Return messages for the operator about problems such as quarantined files, a full disk or a WAL failure."""
+        self.quarantine.forget_removed()
         return [*self._problems.current(), *self.log_problems(), *self._failures()]
-
-    @property
-    def may_have_quarantined_files(self) -> bool:
-        """False if no quarantined file is known. Does not block."""
-        return bool(self._problems)
-
-    def has_quarantined_rows(self, shard_ids: Collection[int], measurements: Iterable[str] | None) -> bool:
-        """Return whether a loaded shard has a quarantined segment that may hold the measurements (None for all)."""
-        wanted = None if measurements is None else {SHARED_DIR, *map(escape_name, measurements)}
-        return any(
-            one.shard_id in shard_ids and (wanted is None or one.path.parents[1].name in wanted)
-            for one in self._problems.current()
-            if isinstance(one, Quarantined) and one.path.suffix == ".parquet"
-        )
 
     def log_problems(self) -> list[str]:
         """Return the reasons why points currently cannot be stored, or an empty list if there are none."""

@@ -82,8 +82,9 @@ class _LocalStep:
             raise ShardUnavailable(f"{replica} may be missing writes until hinted handoff and repair have finished")
         if shard.id in services.storage.losses.incomplete:
             raise ShardUnavailable(f"{replica} has lost points that a backup could restore")
-        stored = self._store.shard(shard.id)
-        if len(shard.owners) == 1 and stored is not None and await asyncio.to_thread(stored.has_quarantined_files):
+        if (stored := self._store.shard(shard.id)) is not None:
+            await asyncio.to_thread(stored.load)
+        if self._store.quarantine.gaps(shard.id):
             raise ShardUnavailable(f"{replica} has quarantined files")
 
     def _target(self) -> ShardPlace:

@@ -19,7 +19,7 @@ from dsdbd.coordinator.reads.queried_shards import WITH_MIXED_FIELDS, is_covered
 from dsdbd.coordinator.reads.read_options import parse_read_options
 from dsdbd.coordinator.reads.rewrite_guard import ReadScope, RewriteGuard
 from dsdbd.coordinator.reads.scatter_gather import ReadRequest, ScatterGather, ShardsRequest, WhenBehind
-from dsdbd.errors import ReplicaCorrupt, ShardUnavailable, Unavailable
+from dsdbd.errors import ShardUnavailable, Unavailable
 from dsdbd.limits import MAX_CACHED_STATEMENT_CHARS
 from dsdbd.meta.state import lookups
 from dsdbd.model.summary_fields import field_of_state
@@ -152,7 +152,6 @@ class ClusterReader:
         read = partial(self._executor.schema, request, shards)
         try:
             found = await self._threads.step(read, cancelled, may_be_small=_has_few_measurements(request))
-            self._require_intact(request, None, shards)
         except Unavailable:
             return None
         if self.rewrites.is_needed(request.database, cancelled.options):
@@ -177,14 +176,13 @@ class ClusterReader:
         self, request: ReadRequest, plan: SelectPlan, shards: FoundShards, cancelled: Cancellation
     ) -> Iterator[Any]:
         def check() -> None:
-            self._require_intact(request, plan, shards)
             if self.rewrites.is_needed(request.database, cancelled.options) and (
                 scope := _scope(request, plan, (plan.min_ns, plan.max_ns))
             ):
                 self.rewrites.check(scope, cancelled.options)
 
         try:
-            for batch in self._executor.stream(plan, shards, cancelled):
+            for batch in self._executor.stream(request, plan, shards, cancelled):
                 check()
                 yield batch
             check()
@@ -257,31 +255,14 @@ class ClusterReader:
         cancelled: Cancellation,
         when_behind: WhenBehind = WhenBehind.READ,
     ) -> OwnerResponse:
-        if when_behind is not WhenBehind.SALVAGE:
-            self._require_intact(request, plan, shards)
         if request.kind in ("show", "samples"):
             is_small = len(request.argument) <= MAX_CACHED_STATEMENT_CHARS
         elif plan is None:
             is_small = request.kind == "schema" and _has_few_measurements(request)
         else:
             is_small = request.kind in ("query", "select") and query.is_small_plan(plan)
-        read = partial(self._executor.run, request, shards, cancelled, plan)
-        response = await self._threads.step(read, cancelled, may_be_small=is_small)
-        if when_behind is not WhenBehind.SALVAGE:
-            self._require_intact(request, plan, shards)
-        return response
-
-    def _require_intact(self, request: ReadRequest, plan: SelectPlan | None, shards: FoundShards) -> None:
-        """Raise ReplicaCorrupt if a read may lack rows that no repair can restore. Thread-safe."""
-        store = self._storage.opened
-        if store is None or not store.may_have_quarantined_files:
-            return
-        unreplicated = {place.shard.id for place in shards.places if len(place.shard.owners) == 1}
-        if unreplicated and store.has_quarantined_rows(unreplicated, ShardsRequest(request, (), plan).measurements()):
-            raise ReplicaCorrupt(
-                f"the only replica of a shard has a corrupt file on data node {self._node.data_id} (restore a backup, "
-                "and then move the quarantined file out of the data directory)"
-            )
+        read = partial(self._executor.run, request, shards, cancelled, plan, salvages=when_behind is WhenBehind.SALVAGE)
+        return await self._threads.step(read, cancelled, may_be_small=is_small)
 
 
 def _scope(request: ReadRequest, plan: SelectPlan | None, times: tuple[int, int]) -> ReadScope | None:

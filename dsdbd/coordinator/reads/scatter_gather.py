@@ -7,6 +7,9 @@ An owner whose replica may be missing points rejects the read. If all reachable 
 fetches the requested range from a majority, as in a quorum read. If that repair fails or is slow, the result has a
 warning. If the request does not allow a stale result, or the response has already started without the warning, the
 query waits for the repair, and fails if the repair fails.
+
+An owner also rejects a read that may need a corrupt file. If no other owner can serve the read, its remaining rows are
+returned as a stale result.
 """
 
 from __future__ import annotations
@@ -79,7 +82,7 @@ class WhenBehind(enum.StrEnum):
     READ = "repaired=1"
     """Serve the read: the coordinator has already repaired the replica, or will warn the client."""
     SALVAGE = "salvage=1"
-    """Serve the read even if an unreplicated shard has a corrupt file, because the coordinator will warn the client."""
+    """Serve the read even if the replica has a corrupt file, because the coordinator will warn the client."""
     REPAIR = ""
     """Repair the replica and then serve the read, as coordinators running version 0.1.0 or 0.2.0 expect."""
 
@@ -144,13 +147,15 @@ class _Failures(msgspec.Struct):
     ``tried`` maps each shard ID to the owners that failed, and ``reasons`` maps it to the last error message.
     ``corrected`` counts, per (owner, shard ID), the requests that were rejected because another shard in the request
     had moved; the shards that did not move are requested again. ``behind`` holds the (owner, shard ID) of possibly
-    stale replicas, which are repaired and retried if no other owner responds.
+    stale replicas, which are repaired and retried if no other owner responds. ``corrupt`` holds the error messages of
+    replicas with corrupt files, which are the last resort.
     """
 
     tried: dict[int, set[int]] = msgspec.field(default_factory=dict)
     reasons: dict[int, str] = msgspec.field(default_factory=dict)
     corrected: Counter[tuple[int, int]] = msgspec.field(default_factory=Counter)
     behind: set[tuple[int, int]] = msgspec.field(default_factory=set)
+    corrupt: dict[tuple[int, int], str] = msgspec.field(default_factory=dict)
     kinds: dict[int, type[Unavailable]] = msgspec.field(default_factory=dict)
     """The class of the error to report for each shard ID, if an owner was overloaded or stale."""
 
@@ -164,10 +169,16 @@ class _Failures(msgspec.Struct):
                     self.kinds[shard_id] = StaleRead if isinstance(error, StaleRead) else Overloaded
             if isinstance(error, ReplicaBehind):
                 self.behind.add((owner, shard_id))
+            elif isinstance(error, ReplicaCorrupt) and (owner, shard_id) not in self.corrupt:
+                self.corrupt[owner, shard_id] = error.message
             elif isinstance(error, NotOwner) and self.corrected[owner, shard_id] < _MAX_MOVED_SHARD_RETRIES:
                 self.corrected[owner, shard_id] += 1
             else:
                 self.tried.setdefault(shard_id, set()).add(owner)
+
+    def corruption(self, owner: int, places: Iterable[ShardPlace]) -> str:
+        """Return the reason if an owner has rejected any of the shards as corrupt, and otherwise an empty string."""
+        return next(filter(None, (self.corrupt.get((owner, place.shard.id)) for place in places)), "")
 
 
 class ScatterGather:
@@ -235,9 +246,16 @@ class ScatterGather:
         """Read shards from one owner, and fail over to the remaining owners if the read fails."""
         try:
             is_behind = bool(failures.behind) and any((owner, place.shard.id) in failures.behind for place in places)
-            response = self._read_from_owner(owner, part, places, cancelled, is_behind=is_behind)
+            if failures.corrupt and (reason := failures.corruption(owner, places)):
+                response = self._salvage(owner, part, places, cancelled, reason)
+            else:
+                response = self._read_from_owner(owner, part, places, cancelled, is_behind=is_behind)
             return [await cancelled.observed(owner, part.request.kind, places, response)]
         except Unavailable as error:
+            if isinstance(error, ReplicaCorrupt) and (half := len(places) // 2):
+                # Find the corrupt replica, because this owner may have the only intact replica of another shard.
+                first = await self._gather(part, places[:half], failures, cancelled)
+                return first + await self._gather(part, places[half:], failures, cancelled)
             failures.note(owner, places, error)
             if isinstance(error, NotOwner):
                 places = await self._current_places(owner, places)
@@ -273,6 +291,7 @@ class ScatterGather:
             failed = failures.tried.get(place.shard.id, ())
             owners = [owner for owner in place.shard.owners if owner not in failed]
             if owners:
+                owners = [owner for owner in owners if (owner, place.shard.id) not in failures.corrupt] or owners
                 up_to_date = [owner for owner in owners if (owner, place.shard.id) not in failures.behind]
                 candidates.append((place, self._health.preferred_owners(place, up_to_date or owners)))
                 continue
@@ -325,6 +344,13 @@ class ScatterGather:
         options.unverified = options.unverified or problem
         return response
 
+    async def _salvage(
+        self, owner: int, part: ShardsRequest, places: Sequence[ShardPlace], cancelled: Cancellation, reason: str
+    ) -> OwnerResponse:
+        """Read the remaining rows of corrupt replicas with a warning. Raises StaleRead if that is not allowed."""
+        cancelled.options.accept_stale(places[0].policy, reason)
+        return await self._read(owner, part, places, cancelled, WhenBehind.SALVAGE)
+
     async def _read(
         self,
         owner: int,
@@ -334,20 +360,6 @@ class ScatterGather:
         when_behind: WhenBehind,
     ) -> OwnerResponse:
         """Read shards from a local or remote owner. With ``REFUSE``, a stale replica raises ReplicaBehind."""
-        try:
-            return await self._request(owner, part, places, cancelled, when_behind)
-        except ReplicaCorrupt as error:
-            cancelled.options.accept_stale(places[0].policy, error.message)
-        return await self._request(owner, part, places, cancelled, WhenBehind.SALVAGE)
-
-    async def _request(
-        self,
-        owner: int,
-        part: ShardsRequest,
-        places: Sequence[ShardPlace],
-        cancelled: Cancellation,
-        when_behind: WhenBehind,
-    ) -> OwnerResponse:
         if owner == self._node.data_id:
             return await self._read_locally(part, places, cancelled, when_behind)
         argument = part.request.argument

@@ -51,6 +51,7 @@ if TYPE_CHECKING:
     from dsdbd.replication.takeovers import PendingTakeovers
     from dsdbd.storage import Shard
     from dsdbd.storage.blocks.tombstone import Tombstone
+    from dsdbd.storage.quarantine import Gap
     from dsdbd.storage.shard.replica import Replica
 
 log = structlog.get_logger("repair")
@@ -192,14 +193,17 @@ class DigestServer:
         found = []
         for shard_id, below in request.shards:
             place = self._node.shards.get(shard_id)
-            if place is None:
+            earlier = self._gaps(shard_id)
+            # Until the shards of a corrupt WAL file are known, the peer could wrongly conclude that its rows are lost.
+            if place is None or any(gap.shard_id is None for gap in earlier):
                 continue
             try:
                 totals = await self.totals(place, below)
             except DSDBError as error:
                 log.info("replica comparison failed", shard=shard_id, node=request.data_id, reason=error.message)
                 continue
-            found.append(Summary(shard_id, totals.total, totals.tombstones))
+            scopes = _scopes([*earlier, *self._gaps(shard_id)])
+            found.append(Summary(shard_id, totals.total, totals.tombstones, scopes))
         return encode(SummariesResponse(found, self._handoff.queued_bytes(request.data_id)))
 
     async def digests(self, body: bytes) -> bytes:
@@ -223,7 +227,12 @@ class DigestServer:
             grids = [WireGrid(min(only_there), b"", b"")] if only_there else []
         same = tombstone_sum(content.tombstones) == request.tombstones
         tombstones = b"" if same else encode_tombstones(content.tombstones)
-        return encode(DigestsResponse(grids, tombstones, more=len(names) > len(grids)))
+        scopes = _scopes(self._gaps(request.shard_id))
+        return encode(DigestsResponse(grids, tombstones, more=len(names) > len(grids), gaps=scopes))
+
+    def _gaps(self, shard_id: int) -> list[Gap]:
+        store = self._storage.opened
+        return [] if store is None else store.quarantine.gaps(shard_id)
 
     async def export(self, body: bytes) -> AsyncGenerator[bytes, None]:
         """Stream the rows that a peer requests to repair its replica, as response frames.
@@ -292,6 +301,10 @@ def _content(replica: Replica, part: Range) -> ReplicaContent:
         coordinator=part.coordinator,
     )
     return ReplicaContent(grids, replica.tombstones(), time.thread_time() - begun_s)
+
+
+def _scopes(gaps: Collection[Gap]) -> tuple[str, ...]:
+    return tuple({gap.scope for gap in gaps})
 
 
 def _has_values(content: ReplicaContent, name: str) -> bool:

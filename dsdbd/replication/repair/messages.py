@@ -41,11 +41,15 @@ class SummariesRequest(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Summary(msgspec.Struct, frozen=True, array_like=True):
-    """A replica's digests: ``total`` covers its values and ``tombstones`` its tombstones. Each is 0 if empty."""
+    """A replica's digests: ``total`` covers its values and ``tombstones`` its tombstones. Each is 0 if empty.
+
+    ``gaps`` lists the scopes of the replica's unrepaired gaps (``storage.quarantine``). Added in 0.4.0.
+    """
 
     shard_id: int
     total: int = 0
     tombstones: int = 0
+    gaps: tuple[str, ...] = ()
 
 
 class SummariesResponse(msgspec.Struct, frozen=True, array_like=True):
@@ -128,11 +132,13 @@ class DigestsResponse(msgspec.Struct, frozen=True, array_like=True):
     ``more`` is True if further measurements follow the last name. If the only differences are measurements that exist
     solely on the requester, empty digests for one of them signal that the replicas differ. ``tombstones`` holds all
     tombstones, encoded as in a shard's tombstone file, or is empty if both replicas have the same tombstones.
+    ``gaps`` is as in ``Summary``.
     """
 
     grids: list[WireGrid]
     tombstones: bytes = b""
     more: bool = False
+    gaps: tuple[str, ...] = ()
 
 
 class ExportRequest(msgspec.Struct, frozen=True, array_like=True):

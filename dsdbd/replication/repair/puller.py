@@ -130,6 +130,8 @@ class Puller:
             own = await self._digest_server.content(place, part)
             took_s += own.took_s
             response = await self._fetch_digests(place, from_node, part, own, "")
+            if response.gaps and self._node.data_id not in place.shard.owners:
+                await self._inherit_gaps(place, response.gaps)
             theirs = own.tombstones
             if response.tombstones:
                 theirs = decode_tombstones(response.tombstones)
@@ -143,6 +145,21 @@ class Puller:
             await self._pull_grids(place, from_node, part, own, response, progress)
             return Pulled(equal=False, shared_tombstones=_shared_tombstones(own.tombstones, theirs, 0), took_s=took_s)
         raise ShardUnavailable(f"the tombstones of shard {place.shard.id} are changing faster than they can be pulled")
+
+    async def fetch_gaps(self, place: ShardPlace, from_node: int) -> tuple[str, ...]:
+        """Return the scopes of the unrepaired gaps in another node's replica. Raises the same errors as ``pull``."""
+        nothing = Range(measurements=())
+        own = await self._digest_server.content(place, nothing)
+        return (await self._fetch_digests(place, from_node, nothing, own, "")).gaps
+
+    async def _inherit_gaps(self, place: ShardPlace, scopes: Sequence[str]) -> None:
+        """Record a source's gaps in a new replica, which would otherwise count as intact."""
+        replica = self._storage.require().make_replica(key_of(place), place.group.start_ns, place.group.end_ns)
+        try:
+            for scope in scopes:
+                await self._digest_server.run(replica.shard.state.directory.inherit_gap, scope)
+        except OSError as error:
+            raise ShardUnavailable(f"cannot write to the local replica of shard {place.shard.id}: {error}") from error
 
     async def _fetch_digests(
         self, place: ShardPlace, from_node: int, part: Range, own: ReplicaContent, after: str

@@ -20,11 +20,11 @@ from dsdbd.errors import DSDBError
 from dsdbd.meta.state import lookups
 from dsdbd.replication.repair.coordinator_crash import CrashedCoordinators
 from dsdbd.replication.repair.digest_server import DigestServer
+from dsdbd.replication.repair.gaps import Gaps
 from dsdbd.replication.repair.lost_hints import LostHints
 from dsdbd.replication.repair.messages import SUMMARIES_PATH, Range, SummariesRequest, SummariesResponse, Summary
 from dsdbd.replication.repair.progress import RecentRepairs, RepairProgress
 from dsdbd.replication.repair.puller import Pulled, Puller
-from dsdbd.replication.repair.quarantine_check import QuarantineCheck
 from dsdbd.replication.repair.read_repair import ReadRepair
 from dsdbd.replication.repair.schedule import MAX_VERSION, ComparisonResult, RepairSchedule
 from dsdbd.replication.repair.stale_replicas import StaleReplicas, may_forget_tombstones
@@ -44,6 +44,7 @@ if TYPE_CHECKING:
     from dsdbd.replication.repair.tombstone_grace import TombstoneGrace
     from dsdbd.replication.takeovers import PendingTakeovers
     from dsdbd.storage import Shard
+    from dsdbd.storage.quarantine import Gap
 
 log = structlog.get_logger("repair")
 _SETTLE_S = 2.0
@@ -61,11 +62,13 @@ class _Comparison(NamedTuple):
     """A replica comparison in progress.
 
     It holds the part of the shard being compared, and the initial count of events that suggested a difference between
-    the replicas, so that further events during the comparison can be detected.
+    the replicas, so that further events during the comparison can be detected. ``gaps`` holds the local gaps that were
+    open at the start.
     """
 
     part: Range
     suspicions: int
+    gaps: tuple[Gap, ...]
 
     def result(self, held: frozenset[int], took_s: float, *, equal: bool) -> ComparisonResult:
         return ComparisonResult(True, equal, took_s, held, self.suspicions, bounded=bool(self.part.below))
@@ -114,7 +117,7 @@ class AntiEntropy:
         fast, rated = (partial(self._pull, puller) for puller in (self.puller.for_reads(), self._rated_puller))
         self.crashed_coordinators = CrashedCoordinators(node, detector, clock, rated, self.suspect)
         self.read_repair = ReadRepair(node, self.counters, fast, rated)
-        node.health.register(QuarantineCheck(node, storage, self.is_clean))
+        self._gaps = Gaps(node, storage)
         self._lost_hints = LostHints(node, detector, handoff, self.read_repair)
         if node.config.data.enabled:
             node.statistics.register("antiEntropy", self.counters)
@@ -169,7 +172,7 @@ class AntiEntropy:
     def on_damage(self, shard_id: int) -> None:
         """Schedule an immediate comparison of a shard in which a corrupt file was found."""
         self._suspect_corrupt([shard_id])
-        self._changed.set()
+        self.suspect(shards={shard_id}, lightly=True)  # The file may have been quarantined before a restart.
 
     def progress(self) -> list[Row]:
         """Return the SHOW REPAIRS rows for this node's running and recently finished repairs."""
@@ -199,13 +202,15 @@ class AntiEntropy:
 
     async def run(self) -> None:
         """Compare replicas and repair them; runs until cancelled."""
-        if not self._enabled:
-            return
         await self._wait_for_current_metadata()
+        if not self._enabled:
+            await self._gaps.assign_wal_files()
+            return
         try:
             async with asyncio.TaskGroup() as group:
                 group.create_task(self._lost_hints.run())
                 group.create_task(self.crashed_coordinators.run())
+                await self._gaps.assign_wal_files()
                 while True:
                     self._changed.clear()
                     self._start_rounds(group)
@@ -351,6 +356,7 @@ class AntiEntropy:
         pair = place.shard.id, node_id
         self.counters["compared"] += 1
         if (own.total, own.tombstones) == (other.total, other.tombstones):
+            await self._gaps.settle(place, comparison.gaps, node_id, other.gaps)
             self._schedule.record_result(
                 pair, comparison.result(own.tombstone_ids, own.took_s, equal=True), self._now_s()
             )
@@ -361,6 +367,10 @@ class AntiEntropy:
         self.counters["different"] += 1
         try:
             pulled = await self._pull(self._rated_puller, place, node_id, comparison.part)
+            if comparison.gaps:
+                # The pull itself may have made the peer find a corrupt file.
+                scopes = other.gaps + await self.puller.fetch_gaps(place, node_id)
+                await self._gaps.settle(place, comparison.gaps, node_id, scopes)
         except DSDBError as error:
             log.info("replica repair failed", shard=place.shard.id, node=node_id, reason=error.message)
             self.counters["failed"] += 1
@@ -384,8 +394,9 @@ class AntiEntropy:
         return None if shard is None or not shard.damages else (shard, shard.damages)
 
     def _start_comparison(self, pair: tuple[int, int]) -> _Comparison:
-        below = 0 if self._schedule.needs_full_comparison(pair) else self._version_bound(pair[0])
-        return _Comparison(Range(below=below), self._schedule.suspicions(pair))
+        gaps = self._gaps.open_in(pair[0])
+        below = 0 if gaps or self._schedule.needs_full_comparison(pair) else self._version_bound(pair[0])
+        return _Comparison(Range(below=below), self._schedule.suspicions(pair), gaps)
 
     def _version_bound(self, shard_id: int) -> int:
         """Return the write version below which a shard's replicas are compared, to skip writes in flight.

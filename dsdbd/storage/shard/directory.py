@@ -24,7 +24,15 @@ from dsdbd.storage.catalog.series_catalog import SeriesCatalog
 from dsdbd.storage.catalog.series_memory import SeriesMemory
 from dsdbd.storage.measurement.column_names import name_columns, number_columns
 from dsdbd.storage.path_names import escape_name
-from dsdbd.storage.problems import CORRUPT_DIR, FileProblem, Quarantined, quarantined_in
+from dsdbd.storage.problems import (
+    CORRUPT_DIR,
+    FileProblem,
+    Quarantined,
+    quarantine_path_for,
+    quarantined_in,
+    state_path,
+)
+from dsdbd.storage.quarantine import PLACEHOLDER, Quarantine
 from dsdbd.storage.segment.column_cache import ColumnCache
 from dsdbd.storage.segment.file_name import parse_segment_name, segment_name, superseded
 from dsdbd.storage.segment.format import FIRST_FORMAT, FORMAT, SegmentLayout
@@ -173,6 +181,7 @@ class ShardResources(msgspec.Struct, frozen=True):
     file_format: Callable[[], int] = lambda: FORMAT
     series_memory: SeriesMemory | None = None
     is_listing: Callable[[], bool] = lambda: False
+    quarantine: Quarantine = msgspec.field(default_factory=Quarantine)
 
 
 class ShardDirectory:
@@ -257,6 +266,19 @@ class ShardDirectory:
         """Report files that were quarantined earlier, without counting them as new corruption."""
         for problem in quarantined_in(directory, self._key.shard_id):
             self._resources.on_problem(problem)
+            if self._resources.quarantine.add(problem.path, self._key.shard_id):
+                self._resources.on_damaged(self._key.shard_id)
+
+    def inherit_gap(self, scope: str) -> None:
+        """Durably record that the shard was copied from a replica with a gap. Raises OSError or CorruptData."""
+        if scope in ("", ".", "..") or "/" in scope:
+            raise CorruptData(f"{scope!r} is not the name of a measurement's directory")
+        path = self.path / scope / CORRUPT_DIR / PLACEHOLDER
+        self.create()
+        durable_files.make_dirs(path.parent)
+        state_path(path).unlink(missing_ok=True)
+        durable_files.write_atomic(path, b"")
+        self._resources.quarantine.add(path, self._key.shard_id)
 
     def file_sizes(self) -> list[int]:
         """Return the sizes of the segment files without opening them. Raises OSError."""
@@ -351,12 +373,17 @@ class ShardDirectory:
     def quarantine(self, path: Path, error: CorruptData) -> None:
         """Move a corrupt file to the adjacent ``corrupt/`` directory and report the problem."""
         quarantine_path = path.parent / CORRUPT_DIR / path.name
+        quarantine = self._resources.quarantine
+        quarantine.add(path, self._key.shard_id)
         try:
+            quarantine_path = quarantine_path_for(path)
             # Invalidate the checkpoint first: the WAL may still hold the file's rows, so the next startup must replay
             # it in full.
             remove_checkpoint(self.path)
             durable_files.make_dirs(quarantine_path.parent)
             path.rename(quarantine_path)
+            quarantine.add(quarantine_path, self._key.shard_id)
+            quarantine.forget(path)
             durable_files.fsync_dir(path.parent)
             message = (
                 f"{error.message}; the file is kept in quarantine as {quarantine_path}; "

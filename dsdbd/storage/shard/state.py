@@ -488,6 +488,7 @@ class ShardState:
             self._check_may_quarantine(error)
             if file not in self.shared:
                 return
+            self._resources.quarantine.add(file.path, self.shard_id)
             self.damages += 1
             self.remove_shared([file])
             self.mark_fields_changed(file.fields)
@@ -594,6 +595,7 @@ class ShardState:
             self._check_may_quarantine(error)
             if segment not in measurement.segments:
                 return
+            self._resources.quarantine.add(segment.path, self.shard_id)
             self.damages += 1
             measurement.segments.remove(segment)
             self.mark_changed(measurement)

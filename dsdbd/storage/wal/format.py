@@ -11,7 +11,7 @@ from __future__ import annotations
 import enum
 import struct
 import zlib
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
@@ -106,7 +106,7 @@ def read_records(data: memoryview, corruption: CorruptionReport, *, last_file: b
     header_good = len(data) >= HEADER_BYTES and data[:8] == _MAGIC + bytes([_FORMAT])
     if header_good:
         at = HEADER_BYTES
-    elif len(data) <= HEADER_BYTES or not any(data[:HEADER_BYTES]):
+    elif len(data) <= HEADER_BYTES or not any(data):
         # A crash occurred between the file's creation and its first fsync.
         corruption.torn_at = 0
         return
@@ -122,7 +122,8 @@ def read_records(data: memoryview, corruption: CorruptionReport, *, last_file: b
             corrupt.append(at)
             at = following
             continue
-        cut_off = end is None or end > len(data)
+        marker = bytes(data[at + _FRAME.size : at + _FRAME.size + len(_MARKER)])
+        cut_off = (end is None or end > len(data)) and _MARKER.startswith(marker)
         all_zero = not data[at:].tobytes().strip(b"\0")
         if at and (cut_off or all_zero or last_file):
             corruption.torn_at = at
@@ -130,6 +131,39 @@ def read_records(data: memoryview, corruption: CorruptionReport, *, last_file: b
             corrupt.append(at)
         break
     corruption.corrupt_at = tuple(corrupt)
+
+
+def shards_of_corrupt_records(data: memoryview, known: Collection[ShardKey]) -> Collection[ShardKey]:
+    """Return those of the ``known`` shards to which the corrupt records of a file may belong.
+
+    The result is all of them, unless every corrupt region consists of whole records that name known shards.
+    """
+    corruption = CorruptionReport()
+    for _ in read_records(data, corruption, last_file=False):
+        pass
+    found: set[ShardKey] = set()
+    at = HEADER_BYTES
+    for good_start, good_end in [*corruption.good, (len(data), len(data))]:
+        while at < good_start:
+            try:
+                end = at + _FRAME.size + _FRAME.unpack_from(data, at)[0]
+                record = decode_body(data[at + _FRAME.size : end])
+            except (CorruptData, UnicodeDecodeError, struct.error):
+                return known
+            if end > good_start or record.key not in known:
+                return known
+            found.add(_original_key(record, data[at : at + _FRAME.size], known))
+            at = end
+        at = good_end
+    # A file that seems intact now had unreadable sectors.
+    return found if corruption.corrupt_at else known
+
+
+def _original_key(record: Record, frame: memoryview, known: Collection[ShardKey]) -> ShardKey:
+    """Return a corrupt record's key. If the shard ID has turned into another valid ID, the checksum reveals it."""
+    siblings = (key for key in known if (key.database, key.policy) == (record.key.database, record.key.policy))
+    matches = (key for key in siblings if encode_record(record._replace(key=key))[0][: _FRAME.size] == frame)
+    return next(matches, record.key)
 
 
 def _read_one(data: memoryview, at: int) -> tuple[Record | None, int | None]:

@@ -11,12 +11,13 @@ import contextlib
 import itertools
 import os
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator
 from pathlib import Path
 
 from dsdbd.errors import DiskFull
 from dsdbd.storage.bad_sectors import read_around_bad_sectors
-from dsdbd.storage.problems import CORRUPT_DIR, Quarantined
+from dsdbd.storage.problems import Quarantined, quarantine_path_for
+from dsdbd.storage.settings import ShardKey
 from dsdbd.storage.wal.format import (
     HEADER_BYTES,
     CorruptionReport,
@@ -26,6 +27,7 @@ from dsdbd.storage.wal.format import (
     encode_record,
     find_drops,
     read_records,
+    shards_of_corrupt_records,
 )
 from dsdbd.system import durable_files
 from dsdbd.system.free_space import FULL_ERRNOS, space_of
@@ -245,10 +247,20 @@ def replay(
             count += 1
             yield (sequence, at), record
         corruption.add_unreadable(unreadable_at)
+        if corruption.torn_at == 0 and len(data) > HEADER_BYTES:
+            corruption.add_unreadable((0,))  # The header is synced before the first record, so no crash erases it.
         if corruption.corrupt_at:
             _quarantine(path, sequence, data, count, corruption, report, before_rewrite)
         elif corruption.torn_at is not None:
             _cut_torn_end(path, corruption.torn_at, len(data), report)
+
+
+def shards_of_corrupt_file(path: Path, known: Collection[ShardKey]) -> Collection[ShardKey]:
+    """Return those of the ``known`` shards that may have lost records in a corrupt WAL file."""
+    try:
+        return shards_of_corrupt_records(memoryview(read_around_bad_sectors(path).data), known)
+    except OSError:
+        return known
 
 
 def _cut_torn_end(path: Path, torn_at: int, size: int, report: Callable[[str], None]) -> None:
@@ -288,9 +300,9 @@ def _quarantine(
     before_rewrite: Callable[[], object],
 ) -> None:
     """Quarantine a corrupt WAL file and rewrite it with its valid records. Safe to repeat after a crash."""
-    quarantine_path = path.parent / CORRUPT_DIR / path.name
     offsets = ", ".join(str(offset) for offset in corruption.corrupt_at[:5])
     try:
+        quarantine_path = quarantine_path_for(path)
         durable_files.make_dirs(quarantine_path.parent)
         _link_or_copy(path, quarantine_path, data)
         before_rewrite()
@@ -298,10 +310,11 @@ def _quarantine(
             path, [encode_header(sequence), *(data[start:end] for start, end in corruption.good)]
         )
     except OSError as error:
-        report(
+        message = (
             f"WAL file {path} is corrupt at byte {offsets}: its {count} valid records were read, but the file "
             f"could not be quarantined: {error}"
         )
+        report(Quarantined(message, path))
         return
     message = (
         f"WAL file {path} is corrupt at byte {offsets}: its {count} valid records were kept and the original was "

@@ -8,7 +8,8 @@ from typing import TYPE_CHECKING
 import pyarrow.parquet as pq
 import pytest
 
-from tests.live.daemons import Cluster, wait_until
+from dsdbd.errors import STALE_RESULT
+from tests.live.daemons import Cluster, Daemon, wait_until
 from tests.live.digests import are_equal
 
 if TYPE_CHECKING:
@@ -87,3 +88,79 @@ def test_sql_restarts_if_a_later_shard_is_corrupt(cluster: Cluster) -> None:
         file.write(bytes(path.stat().st_size))
     response = node.get("/sql", q="SELECT sum(abs(v)), median(v) FROM m", db="d", timeout_s=60)
     assert response.json.get("rows") == [[rows + 1, 1]], response
+
+
+def fill(node: Daemon, database: str, replicas: int, start_ns: int = 0) -> None:
+    node.rows(f"CREATE DATABASE {database} WITH REPLICATION {replicas}")
+    lines = "\n".join(f"m,host=h{number % 5} v={number / 3} {start_ns + number}" for number in range(COUNT))
+    assert node.write(lines, db=database, consistency="all").status == 204
+
+
+def segments(node: Daemon, database: str) -> list[Path]:
+    return wait_until(lambda: sorted(node.root.glob(f"data/{database}/*/*/*/*.parquet")), "the flush", 60)
+
+
+def wait_for_health(node: Daemon, text: str, count: int = 1) -> None:
+    def is_reported() -> bool:
+        health = node.get("/health").json
+        return str([health["checks"], health.get("notices")]).count(text) >= count
+
+    wait_until(is_reported, text, 60)
+
+
+def is_warned(node: Daemon) -> bool:
+    return STALE_RESULT in node.get("/query", q="SELECT v FROM m", db="d").body.decode()
+
+
+def test_replicas_heal_in_turn_but_not_if_both_are_corrupt(cluster: Cluster) -> None:
+    first = cluster.add(settings=SETTINGS).start()
+    second = cluster.add(join=[first.meta_address], settings=SETTINGS | {"meta": ["enabled = false"]}).start()
+    fill(first, "d", 2)
+    for node, repairs in ((second, 1), (first, 1), (second, 2)):
+        second.stop()
+        first.stop()
+        segments(node, "d")[0].write_bytes(b"corrupt")
+        first.start()
+        second.start()
+        wait_for_health(node, "has restored", repairs)
+        assert len(node.rows("SELECT v FROM m", db="d", allow_stale="false")) == COUNT
+
+    for path in [*segments(first, "d"), *segments(second, "d")]:
+        damage(path)
+    assert is_warned(first) and is_warned(second)
+    for node in (first, second):
+        wait_for_health(node, "no intact replica")
+    assert is_warned(first) and is_warned(second)
+
+
+def test_each_shard_is_read_from_its_intact_replica_without_repair(cluster: Cluster) -> None:
+    nodes = cluster.grow(2, settings=SETTINGS | {"anti-entropy": ["enabled = false"]})
+    for start_ns in (0, 10**18):
+        fill(nodes[0], "d", 2, start_ns)
+    wait_until(lambda: all(len(segments(node, "d")) == 2 for node in nodes), "both flushes", 60)
+    for at, node in enumerate(nodes):
+        damage(segments(node, "d")[at])
+    for node in nodes * 2:
+        assert len(node.rows("SELECT v FROM m", db="d", allow_stale="false")) == 2 * COUNT
+        wait_for_health(node, "has not restored")
+
+
+def test_corrupt_wal_heals_and_a_copy_of_a_corrupt_replica_does_not(cluster: Cluster) -> None:
+    first = cluster.add().start()
+    fill(first, "d", 1)
+    first.stop()
+    damage(segments(first, "d")[0])
+    first.start()
+    second = cluster.add(join=[first.meta_address], settings={"meta": ["enabled = false"]}).start()
+    fill(first, "logged", 2)
+    assert first.write("other v=1", db="logged", consistency="all").status == 204
+    second.kill()
+    for path in second.root.glob("wal/*.wal"):
+        path.write_bytes(path.read_bytes().replace(b"host=h", b"host=X"))
+    wait_for_health(second.start(), "has restored")
+    assert len(second.rows("SELECT v FROM m", db="logged", allow_stale="false")) == COUNT
+
+    first.rows("ALTER RETENTION POLICY autogen ON d REPLICATION 2")
+    for node in (second, first):
+        wait_for_health(node, "no intact replica")
+        assert is_warned(node)

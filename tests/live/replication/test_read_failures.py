@@ -150,19 +150,36 @@ def test_every_reader_warns_or_fails_without_a_majority(cluster):
     assert owners.reader.status()["failures_tolerated"]["reads"] == -1
 
 
-@pytest.mark.parametrize("is_local", [True, False], ids=["local", "remote"])
-def test_every_reader_warns_or_fails_if_the_only_replica_is_damaged(cluster, is_local):
-    node = owner = cluster.add(settings=SETTINGS, pgsql_port=free_port()).start()
-    if not is_local:
-        owner = cluster.add(join=[node.meta_address], settings=SETTINGS | {"meta": ["enabled = false"]}).start()
+def damage_wal(node):
+    """Corrupt the payload of every record in the cases' databases."""
+    for path in (node.root / "wal").glob("*.wal"):
+        path.write_bytes(path.read_bytes().replace(b"host=h", b"host=X"))
+
+
+@pytest.mark.parametrize("damaged", ["local", "remote", "both", "wal"])
+def test_every_reader_warns_or_fails_without_an_intact_replica(cluster, damaged):
+    settings = {"continuous_queries": SETTINGS["continuous_queries"]}
+    node = owner = cluster.add(settings=settings, pgsql_port=free_port()).start()
+    if damaged in ("remote", "both"):
+        owner = cluster.add(join=[node.meta_address], settings=settings | {"meta": ["enabled = false"]}).start()
+    owners = [node, owner] if damaged == "both" else [owner]
     start_s = int(time.time()) - 60
     for case in CASES:
-        case.create(node, replicas=1)
+        case.create(node, replicas=len(owners))
         lines = "\n".join(f"m,host=h{number} value=1 {start_s}" for number in range(POINTS))
-        assert node.write(lines, db=case.database, precision="s").status == 204
-    owner.stop()
-    damage_files(owner)
-    owner.start()
+        assert node.write(lines, db=case.database, precision="s", consistency="all").status == 204
+    node.rows("CREATE DATABASE intact")
+    assert node.write("m value=1", db="intact").status == 204
+    for one in reversed(owners):
+        if damaged == "wal":
+            one.kill()
+            damage_wal(one)
+        else:
+            one.stop()
+            damage_files(one)
+    for one in owners:
+        one.start()
+    wait_until(lambda: "no intact replica" in str(node.status()["problems"]), "the status reports the loss", 60)
     for case in CASES:
         write = partial(
             node.write, f"m value=1 {start_s}\nm value=1 1", db=case.database, precision="s", consistency="all"
@@ -176,6 +193,9 @@ def test_every_reader_warns_or_fails_if_the_only_replica_is_damaged(cluster, is_
     for reader in READERS.keys() - {"continuous_query"}:
         assert Case(reader, "policy").outcome(node, allow_stale="true") == "warning", reader
 
+    assert node.rows("SELECT count(value) FROM m", db="intact", allow_stale="false")[0][1] == 1
+    assert "has restored" not in str(node.status())
+
     owner.stop()
     owner.start()
     case = Case("influxql", "default")
@@ -183,9 +203,11 @@ def test_every_reader_warns_or_fails_if_the_only_replica_is_damaged(cluster, is_
     assert case.outcome(node) == "warning"
     assert node.rows("SELECT count(value) FROM m WHERE time < 2s", db=case.database, allow_stale="false")[0][1] == 1
     node.rows("DELETE FROM m WHERE value > 5", db=case.database)
-    for path in list(owner.root.rglob("corrupt/*")):
-        path.unlink()
-    assert case.outcome(node).startswith("silently")
+    for one in owners:
+        for path in [*one.root.rglob("corrupt/*.parquet"), *one.root.rglob("corrupt/*.wal")]:
+            path.unlink()
+    wait_until(lambda: case.outcome(node).startswith("silently"), "the loss is accepted")
+    wait_until(lambda: "corrupt" not in str(node.status()), "the status is clear")
 
 
 def serves_queries(node):

@@ -18,6 +18,7 @@ from dsdbd.storage.wal.format import (
     encode_record,
     find_drops,
     read_records,
+    shards_of_corrupt_records,
 )
 from dsdbd.storage.wal.log import LogWriter, last_drops, log_files, remove_before, replay
 from tests.helpers.examples import examples
@@ -165,3 +166,32 @@ def test_torn_tail_is_truncated_without_error(tmp_path: Path) -> None:
     path.write_bytes(data[:-1])
     assert [record for _, record in replay(tmp_path, pytest.fail)] == sample(2)
     assert path.stat().st_size == offsets[2]
+
+
+def test_any_flipped_bit_is_attributed_to_the_shard_of_its_record() -> None:
+    items = sample(4)
+    data, offsets = encoded(items)
+    known = {item.key for item in items}
+    assert not shards_of_corrupt_records(memoryview(b"X" + data[1:]), known)
+    for at in range(offsets[1], offsets[2]):
+        for bit in range(8):
+            flipped = bytearray(data)
+            flipped[at] ^= 1 << bit
+            found = shards_of_corrupt_records(memoryview(flipped), known)
+            is_in_payload = at >= offsets[2] - len(items[1].payload)
+            assert found == {items[1].key} or (found == known and not is_in_payload)
+
+
+def test_overwritten_files_are_not_mistaken_for_torn_writes(tmp_path: Path) -> None:
+    data, offsets = encoded(sample())
+    path = tmp_path / "00000001.wal"
+    (tmp_path / "00000002.wal").write_bytes(encode_header(2))
+    contents = {
+        bytes(offsets[1]) + data[offsets[1] :]: sample()[1:],
+        bytes(len(data)): [],
+        data[: offsets[1]].ljust(len(data), b"U"): sample(1),
+    }
+    for content, kept in contents.items():
+        path.write_bytes(content)
+        assert [record for _, record in replay(tmp_path, lambda _: None)] == kept
+    assert {one.read_bytes() for one in (tmp_path / "corrupt").iterdir()} == contents.keys()

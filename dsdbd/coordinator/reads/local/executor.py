@@ -14,7 +14,8 @@ from dsdbd import query
 from dsdbd.cluster.rpc.message_codec import decode_request, encode
 from dsdbd.coordinator.reads.local.shards import FoundShards, shard_sets
 from dsdbd.coordinator.reads.queried_shards import WITH_MIXED_FIELDS, SchemaAndResult, SchemaAndSelect
-from dsdbd.errors import NeedsRawPoints, RequestError, ShardUnavailable
+from dsdbd.coordinator.reads.scatter_gather import ShardsRequest
+from dsdbd.errors import NeedsRawPoints, ReplicaCorrupt, RequestError, ShardUnavailable
 from dsdbd.influxql import parse
 from dsdbd.meta.state import lookups
 from dsdbd.promql.reading.listing import ListRequest, list_labels
@@ -57,23 +58,31 @@ class LocalExecutor:
 
     def schema(self, request: ReadRequest, shards: FoundShards) -> dict[str, MeasurementSchema]:
         """Return the fields and tags of the requested measurements. Raises NotOwner, ShardUnavailable."""
-        with self._require_complete(shards):
+        with self._require_complete(request, None, shards):
             return query.shard_schema(shards.sets, _measurement_filters(request))
 
     def run(
-        self, request: ReadRequest, shards: FoundShards, cancelled: Cancellation, plan: SelectPlan | None = None
+        self,
+        request: ReadRequest,
+        shards: FoundShards,
+        cancelled: Cancellation,
+        plan: SelectPlan | None = None,
+        *,
+        salvages: bool = False,
     ) -> OwnerResponse:
         """Return the response to a read request. The response is empty if it would exceed the request's row limit.
 
-        ``plan`` is the request's plan, if it is already decoded. Raises NotOwner, ShardUnavailable, RequestError or
-        QueryCancelled.
+        ``plan`` is the request's plan, if it is already decoded. If ``salvages`` is true, corrupt files are skipped.
+        Raises NotOwner, ShardUnavailable, RequestError or QueryCancelled.
         """
-        with self._require_complete(shards):
+        with self._require_complete(request, plan, shards, salvages=salvages):
             return self._read(request, shards.sets, cancelled, plan)
 
-    def stream(self, plan: SelectPlan, shards: FoundShards, cancelled: Cancellation) -> Iterator[Any]:
+    def stream(
+        self, request: ReadRequest, plan: SelectPlan, shards: FoundShards, cancelled: Cancellation
+    ) -> Iterator[Any]:
         """Lazily yield the rows of a single-source plan as record batches. Raises the same errors as ``run``."""
-        with (check := self._require_complete(shards)):
+        with (check := self._require_complete(request, plan, shards)):
             source = (plan.sources[0].database, plan.sources[0].policy)
             readers = self._with_limits(plan, source, shards.sets, cancelled)
             for batch in query.scan_batches(plan, source, readers, cancelled):
@@ -154,23 +163,27 @@ class LocalExecutor:
             return readers
         return [CountingReader(reader, cancelled.points, settings.max_select_point) for reader in readers]
 
-    def _require_complete(self, shards: FoundShards) -> _CompletenessCheck:
-        return _CompletenessCheck(self._node, self._storage.opened, shards)
+    def _require_complete(
+        self, request: ReadRequest, plan: SelectPlan | None, shards: FoundShards, *, salvages: bool = False
+    ) -> _CompletenessCheck:
+        return _CompletenessCheck(self._node, None if salvages else self._storage.opened, request, plan, shards)
 
 
 class _CompletenessCheck:
-    """A context manager that rejects a read if its result may be missing rows that another owner has.
+    """A context manager that rejects a read if its result may be missing rows. It does not access the disk.
 
     Raises NotOwner if a shard has moved to another node, because its files may have been removed. Raises
-    ShardUnavailable if files are unreadable or corrupt, except that corrupt files are skipped for a shard with no other
-    owners, which ``ClusterReader`` reports. Rows missing from shards that were dropped during the read are not an
-    error.
+    ShardUnavailable if files are unreadable, and ReplicaCorrupt if the read may need a corrupt file of ``store``. Rows
+    missing from shards that were dropped during the read are not an error.
     """
 
-    __slots__ = ("_damages", "_node", "_shards", "_shared", "_store")
+    __slots__ = ("_damages", "_node", "_plan", "_request", "_shards", "_shared", "_store")
 
-    def __init__(self, node: LocalNode, store: Store | None, shards: FoundShards) -> None:
+    def __init__(
+        self, node: LocalNode, store: Store | None, request: ReadRequest, plan: SelectPlan | None, shards: FoundShards
+    ) -> None:
         self._node, self._store, self._shards = node, store, shards
+        self._request, self._plan = request, plan
         places = shards.places if shards.sole_owner_in is None else ()
         self._shared = [place.shard.id for place in places if len(place.shard.owners) > 1]
         self._damages = self._count_corruptions()
@@ -178,21 +191,25 @@ class _CompletenessCheck:
     def _count_corruptions(self) -> dict[int, int]:
         """Return a counter of the corrupt files found in each replicated shard, keyed by shard ID.
 
-        A counter that increases during a read means that the result may be missing rows.
+        A counter that increases during a read means that the result may be missing rows, even if repair has already
+        filled the gap.
         """
         if not self._shared or self._store is None:
             return {}
         return {shard.shard_id: shard.damages for shard in map(self._store.shard, self._shared) if shard is not None}
 
     def __enter__(self) -> None:
-        pass
+        self._verify_gaps()
 
     def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
         node, own = self._node, self._node.data_id
         if isinstance(error, OSError):
             log.warning("data files cannot be read", reason=str(error))
             raise ShardUnavailable(f"data node {own} cannot read its files: {error}") from error
-        if error is not None or self._shards.sole_owner_in is node.metadata.state:
+        if error is not None:
+            return
+        if self._shards.sole_owner_in is node.metadata.state:
+            self._verify_gaps()
             return
         # A moved shard's files are removed only after the metadata has changed, so ownership is checked after the read.
         for place in lookups.current_places(node.metadata.state, self._shards.places):
@@ -201,11 +218,23 @@ class _CompletenessCheck:
         self.verify_files()
 
     def verify_files(self) -> None:
-        """Raise ShardUnavailable if a corrupt file has been found in a replicated shard since the read started."""
+        """Raise ReplicaCorrupt if the rows read so far may be incomplete because of a corrupt file."""
+        self._verify_gaps()
         own = self._node.data_id
         for shard_id, count in self._count_corruptions().items():
             if count > self._damages.get(shard_id, 0):
-                raise ShardUnavailable(f"data node {own} found a corrupt file while reading shard {shard_id}")
+                raise ReplicaCorrupt(f"data node {own} found a corrupt file while reading shard {shard_id}")
+
+    def _verify_gaps(self) -> None:
+        if self._store is None or not self._store.quarantine.unrepaired:
+            return
+        measurements = ShardsRequest(self._request, (), self._plan).measurements()
+        for place in self._shards.places:
+            if self._store.quarantine.may_lack(place.shard.id, measurements):
+                raise ReplicaCorrupt(
+                    f"shard {place.shard.id} has a corrupt file on data node {self._node.data_id}, and its rows have "
+                    "not been restored from an intact replica"
+                )
 
 
 def _measurement_filters(request: ReadRequest) -> list[Any]:
