@@ -87,6 +87,8 @@ class Backup:
         self._copied_files = 0
         self._copied_bytes = 0
         self._has_freed_space = False
+        self._keep = options.keep
+        """The number of backups to keep. It becomes 0, which keeps all backups, if a shard lacks points."""
 
     def run(self) -> None:
         """Take the backup. Raises ShellError, CorruptData or OSError on failure.
@@ -108,19 +110,19 @@ class Backup:
             self._require_cluster(self._directory.read(number), contents.cluster_id)
         with self._directory.files.locked():
             shards = self._write_freeing_space(contents)
-            if self._options.keep:
+            if self._keep:
                 self._report_removal(self._directory.remove_outdated(self._options.keep, self._options.every_ns))
         self._notify_node()
         self._summarize(shards)
 
     def _write_freeing_space(self, contents: Contents) -> list[ShardRecord]:
         """Write the backup. If the destination is full, remove the old backups that it would supersede, and retry."""
-        files, keep = self._directory.files, self._options.keep
+        files = self._directory.files
         while True:
             try:
                 return self._write(contents)
             except (OSError, ShellError) as error:
-                if not (keep and files.is_full(error)):
+                if not (self._keep and files.is_full(error)):
                     raise
                 if obstacle := self._free_space(contents):
                     cause = error.message if isinstance(error, ShellError) else f"{files.place} is full"
@@ -388,6 +390,7 @@ class Backup:
                     raise
                 self._report(f"shard {entry.id} was dropped during the backup; skipped")
                 return None
+            self._check_gaps(entry, opened, resource)
             self._deletes[entry.id] = opened.deletes
             if entry.id in self._copied and _is_copy_of(self._copied[entry.id], opened):
                 self._release(resource, {"owner": opened.owner, "token": opened.token})
@@ -406,12 +409,26 @@ class Backup:
                 self._stored = {identity: file for identity, file in self._stored.items() if identity.shard != entry.id}
             else:
                 break
-        if not opened.clean:
+        if not (opened.clean or opened.has_gaps):
             self._report(
                 f"shard {entry.id}: a majority of its owners is not reachable; the replica on data node "
                 f"{opened.owner} was copied as is"
             )
         return record
+
+    def _check_gaps(self, entry: ShardEntry, opened: OpenedShard, resource: str) -> None:
+        """Raise CorruptData if a replica lacks the rows of a corrupt file, unless ``-stale`` accepts that."""
+        if not opened.has_gaps:
+            return
+        problem = (
+            f"shard {entry.id} of {entry.database} lacks the points of a corrupt file on data node {opened.owner}, "
+            "and no intact replica is reachable"
+        )
+        if not self._options.stale:
+            self._release(resource, {"owner": opened.owner, "token": opened.token})
+            raise CorruptData(f"{problem}; see `dsdb status`, or pass -stale to back up the remaining points")
+        self._keep = 0
+        self._report(f"warning: {problem}; all earlier backups are kept, because they may have those points")
 
     def _copy_shard(self, entry: ShardEntry, opened: OpenedShard, name: str) -> ShardRecord:
         lease: dict[str, object] = {"owner": opened.owner, "token": opened.token}

@@ -178,7 +178,8 @@ class OpenedShard(msgspec.Struct, frozen=True):
 
     ``owner`` and ``uuid`` are the data node ID and the UUID of the node that holds the replica. ``clean`` is True if
     the replica has every point that a majority of the owners had just before it was opened. ``digests`` covers exactly
-    the points in the files, and is None if points were being written during the listing.
+    the points in the files, and is None if points were being written during the listing. ``has_gaps`` is True if the
+    replica lacks the rows of a corrupt file.
     """
 
     owner: int
@@ -189,6 +190,7 @@ class OpenedShard(msgspec.Struct, frozen=True):
     tombstones: msgspec.Raw
     digests: dict[str, str] | None
     deletes: list[DeleteEntry] = []
+    has_gaps: bool = False
 
 
 class FileRecord(msgspec.Struct, frozen=True, forbid_unknown_fields=True):

@@ -52,9 +52,10 @@ class DigestsRequest(msgspec.Struct, frozen=True, array_like=True):
 
 
 class DigestsResponse(msgspec.Struct, frozen=True, array_like=True):
-    """The per-measurement digests of one replica of a shard."""
+    """The per-measurement digests of one replica of a shard, and whether it lacks the rows of a corrupt file."""
 
     digests: dict[str, str]
+    has_gaps: bool = False
 
 
 class DeletesRequest(msgspec.Struct, frozen=True, array_like=True):
@@ -83,22 +84,29 @@ class BackupSource:
 
         The chosen owner first repairs its replica from a majority of the owners, so that it has every point
         acknowledged at quorum. If no majority is reachable, a replica is used without repair. The owner ``prefer`` is
-        tried first (0 means no preference). Raises NotFound, or ShardUnavailable if all owners are unreachable.
+        tried first (0 means no preference), and a replica with a corrupt file is the last resort.
+        Raises NotFound, or ShardUnavailable if all owners are unreachable.
         """
         place = self._node.shards.get(shard_id)
         if place is None:
             raise NotFound(f"shard not found: {shard_id}")
         owners = self._in_order(place, prefer)
         reason = "it has no owner"
+        corrupt: list[int] = []
         for clean in (True, False):
-            for owner in owners:
+            for owner in (one for one in owners if one not in corrupt):
                 try:
                     if clean and len(owners) > 1:
                         await self._complete(owner, shard_id)
                     opened = await self._open_at(owner, shard_id, clean=clean)
-                    return replace(opened, deletes=await self._deletes(owners, shard_id))
+                    if not opened.has_gaps:
+                        return replace(opened, deletes=await self._deletes(owners, shard_id))
+                    await self.close_shard(owner, opened.token)
+                    corrupt.append(owner)
                 except Unavailable as error:
                     reason = error.message
+        if corrupt:
+            return await self._open_at(corrupt[0], shard_id, clean=False)
         raise ShardUnavailable(f"shard {shard_id} of {place.database.name} cannot be backed up: {reason}")
 
     async def close_shard(self, owner: int, token: str) -> None:
@@ -149,7 +157,7 @@ class BackupSource:
             digests = await asyncio.to_thread(_digests, store, place)
         except OSError as error:
             raise ShardUnavailable(f"shard {wanted.shard_id} cannot be read: {error.strerror}") from error
-        return encode(DigestsResponse(digests))
+        return encode(DigestsResponse(digests, bool(store.quarantine.gaps(wanted.shard_id))))
 
     # --- deletes
 
@@ -228,6 +236,7 @@ class BackupSource:
             ],
             msgspec.Raw(listing.tombstones),
             after.digests if after.digests == before.digests else None,
+            has_gaps=after.has_gaps,
         )
 
     def _in_order(self, place: ShardPlace, prefer: int) -> list[int]:

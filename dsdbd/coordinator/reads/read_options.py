@@ -74,7 +74,7 @@ class ReadOptions(msgspec.Struct):
     allows_stale: bool | None = None
     """Whether a stale replica may be read if it cannot be repaired. None allows it unless the result is stored.
 
-    A quorum read always needs a majority, so True only lets it skip the corrupt files of an unreplicated shard.
+    A quorum read always needs a majority, so True only lets it skip corrupt files that have no intact replica.
     """
     consistency: str = ""
     """The ``consistency`` parameter of the request in lowercase, which also applies to deletes."""
