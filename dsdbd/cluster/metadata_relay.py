@@ -3,6 +3,8 @@
 Such a node may not receive changes from the leader, and coordinators do not wait for it to learn of new shards. Its
 reads would silently omit those shards. A peer with intact links knows every shard that has an acknowledged write
 (``coordinator.metadata_propagation``), and its metadata contains only committed changes.
+
+No fetch helps if the nodes' metadata has diverged (``meta.state.lineage``), so reads then warn or fail.
 """
 
 from __future__ import annotations
@@ -34,14 +36,28 @@ class MetadataRelay:
         self.catch_up = MetadataCatchUp(node, detector)
         self._awaits_leader = False
         """Whether the leader has yet to confirm the metadata after a broken link. Raft reconnects after the probes."""
+        node.health.register_warnings("diverged", self._problems)
+
+    def _divergence(self) -> str:
+        peers = ", ".join(sorted(self._detector.diverged_peers))
+        return peers and f"the metadata of this node has diverged from the metadata of {peers}"
+
+    def _problems(self) -> list[str]:
+        advice = (
+            "which happens if a restored snapshot votes; stop all writers, keep the directories of every node, "
+            "and follow the troubleshooting guide"
+        )
+        return [f"{problem}, {advice}"] if (problem := self._divergence()) else []
 
     @property
     def is_needed(self) -> bool:
         """Whether a read must call ``refresh`` first."""
-        return self._detector.has_broken_link or self._awaits_leader
+        return self._detector.has_broken_link or self._awaits_leader or bool(self._detector.diverged_peers)
 
     async def refresh(self) -> str:
         """Fetch the newest metadata. Return the reason if it may still be outdated, and otherwise an empty string."""
+        if problem := self._divergence():
+            return problem
         sources = self._detector.metadata_sources()
         if not sources and not self._detector.has_broken_link:
             return ""  # As far as this node can tell, no other node is running.
@@ -67,7 +83,7 @@ class MetadataRelay:
     async def run(self) -> None:
         """Follow a peer's metadata while a link is broken, so that peers can use new shards here; until cancelled."""
         while True:
-            if self.is_needed:
+            if self._detector.has_broken_link or self._awaits_leader:
                 self._awaits_leader = is_broken = self._detector.has_broken_link or not await self._reaches_leader()
                 sources = self._detector.metadata_sources()
                 if is_broken and sources and await self._fetch(sources[0], wait=True):

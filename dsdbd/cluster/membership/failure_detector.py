@@ -37,6 +37,7 @@ from dsdbd.cluster.rpc.link_quality import DOUBT_S, LinkQuality
 from dsdbd.decoding import decode_json
 from dsdbd.errors import DSDBError, ForeignCluster, StartError
 from dsdbd.meta.state import FEATURE_LEVEL
+from dsdbd.meta.state.lineage import has_diverged
 from dsdbd.system.clock import elapsed_s, until_next_period_s
 
 if TYPE_CHECKING:
@@ -94,6 +95,7 @@ class WatchedPeer(msgspec.Struct):
     """Whether the peer holds writes that this node may be missing, or None if the peer does not know."""
     recovered_ns: int = 0
     """The time of the last metadata recovery known to the peer."""
+    has_diverged: bool = False
     is_full: bool = False
     restricts_series: bool | None = None
     accepts_batch_lists: bool = False
@@ -154,6 +156,8 @@ class FailureDetector:
         self._bypassing: set[str] = set()
         self.has_broken_link = False
         """Whether this node and a running peer cannot reach each other, in at least one direction."""
+        self.diverged_peers: list[str] = []
+        """The addresses of the running peers that have applied other metadata commands than this node."""
         self._on_missed_writes: list[Callable[[], None]] = []
         self.protections = own_protections(node)
         self.counters = dict.fromkeys(("looks", "downs", "returns"), 0)
@@ -504,6 +508,7 @@ class FailureDetector:
             if ended - with_hints:
                 _run_callbacks(self._on_missed_writes)
         self._bypassing = bypassing
+        self.diverged_peers = [one.address for one in others if one.has_diverged]
         self._misses_writes = bool(bypassing) or any(one.owes_writes for one in others)
         self.has_broken_link = self._links.has_broken_link(self._silent)
 
@@ -638,6 +643,8 @@ class FailureDetector:
                 return
             was_open = watched.serves
             watched.note(answer)
+            if (differs := has_diverged(node.metadata.state, answer.lineage)) is not None:
+                watched.has_diverged = differs
             # This keeps the versions of a newly joined node above those that other nodes have already acknowledged.
             _run_callbacks([partial(callback, answer.version) for callback in self._on_version])
             # Do not read the wall clock again, because it may have been stepped during the probe.

@@ -5,6 +5,7 @@ from __future__ import annotations
 import msgspec
 
 from dsdbd.cluster.membership.link_reports import LinkReport
+from dsdbd.meta.state.lineage import Lineage
 
 PROTOCOL = 1
 """The version of the node-to-node API. A node cannot join through a member that uses a different version."""
@@ -283,6 +284,7 @@ class ProbeResponse(msgspec.Struct, frozen=True):
     """
     links: list[LinkReport] | None = None
     """The node's own and relayed reports of broken links. Releases before 0.4.0 omit this field."""
+    lineage: Lineage | None = None
 
 
 def encode(message: msgspec.Struct) -> bytes:

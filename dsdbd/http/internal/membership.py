@@ -15,6 +15,7 @@ from dsdbd.decoding import decode_json
 from dsdbd.http.server.request_body import read_body
 from dsdbd.http.server.responses import JSON, json_response
 from dsdbd.meta.state import FEATURE_LEVEL
+from dsdbd.meta.state.lineage import lineage_of
 from dsdbd.replication.repair.tombstone_grace import hint_lifetime_s
 
 if TYPE_CHECKING:
@@ -76,6 +77,7 @@ class MembershipHandlers:
             expects_leader=node.metadata.raft is not None and services.detector.expects_leader(),
             protections=services.detector.protections,
             accepts_batch_lists=True,
+            lineage=lineage_of(node.metadata.state),
             links=services.detector.link_reports(sender, services.handoff.owed_nodes()),
         )
         return encode(reply)

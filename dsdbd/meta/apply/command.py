@@ -32,6 +32,7 @@ from dsdbd.meta.envelope import decode_envelope
 from dsdbd.meta.refusals import Refusal
 from dsdbd.meta.results import Failure, Result, encode_result
 from dsdbd.meta.state import RecentResults
+from dsdbd.meta.state.lineage import next_checksum
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -113,10 +114,11 @@ def apply(state: MetaState, index: int, envelope: bytes) -> tuple[MetaState, byt
     known = state.recent_results.get(request.request_id)
     if known is not None:
         return replace(state, index=index), known
-    state, result = _execute(state, index, request)
+    changed, result = _execute(state, index, request)
     encoded = encode_result(result)
     recent = with_result(state.recent_results, request.request_id, encoded)
-    return replace(state, index=index, recent_results=recent), encoded
+    recent = replace(recent, checksum=next_checksum(state, changed, request.request_id))
+    return replace(changed, index=index, recent_results=recent), encoded
 
 
 def _execute(state: MetaState, index: int, request: Envelope) -> tuple[MetaState, Result]:

@@ -390,6 +390,8 @@ class RecentResults(msgspec.Struct, frozen=True, array_like=True):
 
     chunks: tuple[dict[str, bytes], ...] = ()
     newest_bytes: int = 0
+    checksum: int = 0
+    """The checksum of the IDs of all requests since feature level 4, including the evicted ones (see ``lineage``)."""
 
     def get(self, request_id: str) -> bytes | None:
         """Return the stored result of a request, or None."""

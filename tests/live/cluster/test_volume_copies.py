@@ -159,6 +159,46 @@ def test_copy_is_rejected_when_a_witness_returns(cluster, is_leader):
     assert "outdated copy" in rejection(copy)
 
 
+def test_diverged_metadata_is_reported_and_the_points_can_be_imported(cluster):
+    current, lagging, restored = cluster.grow(3)
+
+    def fill(node, name):
+        wait_until(lambda: "error" not in str(node.query(f"CREATE DATABASE {name}")), "the database is created", 60)
+        wait_until(lambda: node.write("m v=1 1", db=name, consistency="quorum").status == 204, "the write", 60)
+
+    fill(current, "common")
+    lagging.stop()
+    copy = snapshot(cluster, restored)
+    fill(current, "forgotten")
+    os.kill(current.process.pid, signal.SIGSTOP)
+    restored.kill()
+    for name in ("meta", "data", "wal", "hh"):
+        shutil.rmtree(restored.root / name)
+        (copy.root / name).rename(restored.root / name)
+    lagging.start(wait=False)
+    restored.start()
+    lagging.wait_ready()
+    fill(lagging, "later")
+    os.kill(current.process.pid, signal.SIGCONT)
+
+    def is_reported():
+        lagging.query("CREATE DATABASE next; DROP DATABASE next")
+        return all(b"has diverged" in node.get("/health").body for node in (current, lagging))
+
+    wait_until(is_reported, "both nodes report the divergence", 60, pause_s=0.5)
+    for node in (current, lagging):
+        assert "has diverged" in str(node.query("SELECT v FROM m", db="common"))
+        assert node.get("/query", q="SELECT v FROM m", db="common", consistency="quorum").status == 503
+    for node in cluster.running():
+        node.stop()
+    fresh = cluster.add().start()
+    for node in (current, lagging):
+        for path in (node.root, *node.root.glob("data/.set-aside")):
+            subprocess.run([DSDBD.with_name("dsdb"), "import", "-host", fresh.address, path], check=True)
+    for name in ("common", "forgotten", "later"):
+        assert fresh.rows("SELECT v FROM m", db=name, epoch="ns") == [[1, 1]]
+
+
 @pytest.mark.parametrize("is_copied", [False, True], ids=["in place", "copied"])
 def test_majority_moves_while_a_voter_is_lost(cluster, is_copied):
     nodes = cluster.grow(3)
