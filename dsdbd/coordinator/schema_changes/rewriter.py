@@ -88,10 +88,18 @@ class Rewriter(NamedTuple):
         return [
             one
             for one in await self._groups(name)
-            if await self._scan(one.group, name, self.version, partial(is_affected, one.group))
+            if await self._scan(one.group, name, self.version, partial(is_affected, one.group), must_be_intact=check)
         ]
 
-    async def _scan(self, group: ShardGroup, name: str, below: int, matches: Callable[[Points], object]) -> bool:
+    async def _scan(
+        self,
+        group: ShardGroup,
+        name: str,
+        below: int,
+        matches: Callable[[Points], object],
+        *,
+        must_be_intact: bool = False,
+    ) -> bool:
         """Call ``matches`` with every batch of a measurement's rows, and return True if any batch matches."""
         found = False
 
@@ -101,7 +109,7 @@ class Rewriter(NamedTuple):
             found |= bool(await asyncio.to_thread(matches, points))
 
         self.cancelled.check()
-        await self.rows.read(group, name, below, inspect)
+        await self.rows.read(group, name, below, inspect, must_be_intact=must_be_intact)
         return found
 
     async def copy(self, one: Group) -> None:

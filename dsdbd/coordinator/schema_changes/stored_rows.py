@@ -47,11 +47,18 @@ class StoredRows(NamedTuple):
     replicas: ReplicaWriter
 
     async def read(
-        self, group: ShardGroup, measurement: str, below: int, consume: Callable[[Points], Awaitable[None]]
+        self,
+        group: ShardGroup,
+        measurement: str,
+        below: int,
+        consume: Callable[[Points], Awaitable[None]],
+        *,
+        must_be_intact: bool = False,
     ) -> None:
         """Pass every row that any owner has with a version lower than ``below`` to ``consume``, in batches.
 
-        Raises ShardUnavailable, or more specifically NotOwner if a shard has moved or was removed.
+        Raises ShardUnavailable, or more specifically NotOwner if a shard has moved or was removed. With
+        ``must_be_intact``, a replica that is known to have lost rows counts as unavailable.
         """
         sources = []
         for shard in group.shards:
@@ -63,7 +70,14 @@ class StoredRows(NamedTuple):
             for owner in owners:
                 await self.repair.read_repair.repair_from_all(owner, [place], [measurement])
             source = next((owner for owner in owners if owner == self.node.data_id), owners[0])
-            request = ExportRequest(self.node.metadata.state.index, shard.id, measurement, _ALL_CELLS, below=below)
+            request = ExportRequest(
+                self.node.metadata.state.index,
+                shard.id,
+                measurement,
+                _ALL_CELLS,
+                below=below,
+                must_be_intact=must_be_intact,
+            )
             async with self._export(source, encode(request)) as chunks:
                 async for body in frames(chunks, f"data node {source}"):
                     for points in (await asyncio.to_thread(decode_batch, body)).points:

@@ -234,6 +234,14 @@ class DigestServer:
         store = self._storage.opened
         return [] if store is None else store.quarantine.gaps(shard_id)
 
+    def _require_intact(self, shard_id: int, measurement: str) -> None:
+        storage = self._storage
+        if shard_id in storage.losses.incomplete or storage.require().quarantine.may_lack(shard_id, [measurement]):
+            raise ShardUnavailable(
+                f"shard {shard_id} has lost points on data node {self._node.data_id}, which could not be restored "
+                "after a rewrite; first resolve the problem that `dsdb status` reports"
+            )
+
     async def export(self, body: bytes) -> AsyncGenerator[bytes, None]:
         """Stream the rows that a peer requests to repair its replica, as response frames.
 
@@ -266,6 +274,8 @@ class DigestServer:
                 if frame is None:
                     break
                 yield frame
+            if request.must_be_intact:
+                self._require_intact(request.shard_id, request.measurement)
         except (DSDBError, OSError) as error:
             code = error.code if isinstance(error, DSDBError) else ShardUnavailable.code
             yield _frame(FRAME_ERROR, msgspec.json.encode(ErrorBody(str(error), code)))

@@ -160,6 +160,8 @@ class ExportRequest(msgspec.Struct, frozen=True, array_like=True):
     format: int = DIGEST_FORMAT
     since: int = 0
     coordinator: int = 0
+    must_be_intact: bool = False
+    """Whether the export fails if the replica is known to have lost rows. Releases before 0.4.0 ignore it."""
 
 
 FRAME_ALIVE, FRAME_ROWS, FRAME_END, FRAME_ERROR = 0, 1, 2, 3

@@ -24,6 +24,7 @@ from dsdbd.model.digest import Grid
 from dsdbd.model.encoding.batch_codec import decode_batch
 from dsdbd.model.point_sets import count_rows
 from dsdbd.replication.repair.comparison import PulledCells, missing_tombstones, tombstone_id, tombstone_sum, totals_of
+from dsdbd.replication.repair.digest_server import ReplicaContent
 from dsdbd.replication.repair.messages import (
     DIGESTS_PATH,
     EXPORT_PATH,
@@ -45,7 +46,7 @@ if TYPE_CHECKING:
     from dsdbd.cluster.local_node import LocalNode
     from dsdbd.cluster.local_store import LocalStore
     from dsdbd.meta.state.lookups import ShardPlace
-    from dsdbd.replication.repair.digest_server import DigestServer, ReplicaContent
+    from dsdbd.replication.repair.digest_server import DigestServer
     from dsdbd.replication.repair.messages import WireGrid
     from dsdbd.replication.repair.progress import RepairProgress
     from dsdbd.replication.repair.tombstone_grace import TombstoneGrace
@@ -148,8 +149,7 @@ class Puller:
 
     async def fetch_gaps(self, place: ShardPlace, from_node: int) -> tuple[str, ...]:
         """Return the scopes of the unrepaired gaps in another node's replica. Raises the same errors as ``pull``."""
-        nothing = Range(measurements=())
-        own = await self._digest_server.content(place, nothing)
+        nothing, own = Range(measurements=()), ReplicaContent({}, ())
         return (await self._fetch_digests(place, from_node, nothing, own, "")).gaps
 
     async def _inherit_gaps(self, place: ShardPlace, scopes: Sequence[str]) -> None:

@@ -94,11 +94,25 @@ class ReplicationFactor(LeaderJob):
         sizes = await self._sizes()
         state = self._node.metadata.state
         plan = move_plans.plan_surplus(state, sizes, self._complete_nodes())
-        freed = plan.removals[:_MAX_REMOVALS]
+        freed: list[tuple[int, int]] = []
+        for removal in plan.removals:
+            try:
+                if len(freed) < _MAX_REMOVALS and not await self._is_needed_for_repair(*removal):
+                    freed.append(removal)
+            except DSDBError as error:
+                log.info("surplus replica kept", shard=removal[0], reason=error.message)
         for shard_id, owner in move_plans.safe_removals(freed, state, self._node.shards.get):
             if await self.propose(RemoveShardOwner(shard_id, owner)):
                 self.counters["copiesGivenUp"] += 1
         log.info("surplus replicas removed", copies=len(freed), waiting=len(plan.removals) - len(freed))
+
+    async def _is_needed_for_repair(self, shard_id: int, owner: int) -> bool:
+        """Return True if a replica may have the rows of another owner's corrupt file. Raises DSDBError."""
+        if (place := self._node.shards.get(shard_id)) is None:
+            return False
+        fetch = self._repair.puller.fetch_gaps
+        scopes = {scope for other in place.shard.owners if other != owner for scope in await fetch(place, other)}
+        return bool(scopes) and not scopes.issubset(await fetch(place, owner))
 
     async def _assign_replicas(self) -> None:
         """Assign missing replicas to nodes, up to the limit on concurrent transfers."""
