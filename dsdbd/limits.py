@@ -55,6 +55,8 @@ MAX_FINISHED_SCHEMA_CHANGES = 1_000
 """Maximum ALTER MEASUREMENT statements per database between two backups that a point-in-time restore can undo."""
 MAX_REWRITES = 500
 """Maximum drops and rewrites that are logged for running copies. Older entries apply to their whole database."""
+MAX_UNDROP_MOVES = 200
+"""Maximum retention policies changed by UNDROP between two backups that a point-in-time restore can trace."""
 MAX_DROPPED_OBJECTS = 1_000
 """Maximum dropped databases, retention policies and shards kept for UNDROP. Above this, the oldest expire early."""
 MAX_DROPPED_OBJECT_ITEMS = 1_000_000

@@ -16,6 +16,7 @@ from dsdbd.meta.apply.dropped import overlaps, with_groups_only, with_shards
 from dsdbd.meta.apply.handler import check_name, require_database
 from dsdbd.meta.apply.raw_points import with_current_names
 from dsdbd.meta.apply.schema_changes import require_no_schema_change
+from dsdbd.meta.apply.undrop_moves import with_moves
 from dsdbd.meta.placement import shard_owners
 from dsdbd.meta.refusals import Refusal, name_taken, refusal
 from dsdbd.meta.results import Undropped
@@ -44,6 +45,7 @@ def undrop(state: MetaState, command: Undrop, context: Context) -> Applied:
     if command.name:
         check_name(command.name)
     content, lost = _with_owners(entry.content, [node.id for node in state.data_nodes])
+    before = state
     state = replace(state, dropped=tuple(other for other in state.dropped if other is not entry))
     if entry.kind is DroppedKind.DATABASE:
         state, restored = _restore_database(state, entry, content, command)
@@ -56,7 +58,7 @@ def undrop(state: MetaState, command: Undrop, context: Context) -> Applied:
             state, restored = _restore_policy(state, database, policy, command)
         else:
             state, restored = _restore_groups(state, database, policy, entry.position, command)
-    return state, replace(restored, lost=lost)
+    return with_moves(before, state, entry, context.now_ns), replace(restored, lost=lost)
 
 
 def _with_owners(content: Database, node_ids: Sequence[int]) -> tuple[Database, tuple[int, ...]]:

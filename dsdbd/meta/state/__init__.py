@@ -40,6 +40,7 @@ from dsdbd.meta.state.meta_state import (
     Subscription,
     SubscriptionMode,
     Tombstone,
+    UndropMove,
     User,
 )
 
@@ -77,6 +78,7 @@ __all__ = [
     "Subscription",
     "SubscriptionMode",
     "Tombstone",
+    "UndropMove",
     "User",
     "decode_state",
     "encode_state",

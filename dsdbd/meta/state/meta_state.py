@@ -330,6 +330,22 @@ class Rewrite(msgspec.Struct, frozen=True, array_like=True):
     """The text of a schema change."""
 
 
+class UndropMove(msgspec.Struct, frozen=True, array_like=True):
+    """Shards that an UNDROP revived or renamed. ``source`` and ``target`` name a database and a retention policy.
+
+    An entry without shards stands for all forgotten moves up to ``at_ns``. Backup manifests contain these entries.
+    """
+
+    at_ns: int
+    source: tuple[str, str]
+    target: tuple[str, str]
+    shards: tuple[int, ...] = ()
+    live_from_ns: int = 0
+    """A time before which the shards were not live in ``source``."""
+    live_until_ns: int | None = None
+    """The time at which the shards left ``source``, or None for raw points that downsampling had replaced."""
+
+
 class User(msgspec.Struct, frozen=True, array_like=True):
     """A user account. ``hash`` is opaque to the state machine, and ``privileges`` is in insertion order."""
 
@@ -438,6 +454,8 @@ class MetaState(msgspec.Struct, frozen=True, array_like=True):
     """The latest scheduled backup, or None until a node with ``[backup] destination`` has started one."""
     rewrites: tuple[Rewrite, ...] = ()
     """The rewrites since feature level 4, oldest first, by which a running copy or query notices them."""
+    undrops: tuple[UndropMove, ...] = ()
+    """The effects of UNDROP since feature level 4, oldest first; bounded by limits.MAX_UNDROP_MOVES."""
 
     @property
     def nodes(self) -> tuple[Node, ...]:

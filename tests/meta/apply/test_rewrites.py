@@ -2,7 +2,7 @@
 
 import pytest
 
-from dsdbd.limits import MAX_REWRITES
+from dsdbd.limits import MAX_REWRITES, MAX_UNDROP_MOVES
 from dsdbd.meta import commands as c
 from dsdbd.meta.state import lookups
 from dsdbd.meta.state.encoding import decode_state, encode_state
@@ -52,3 +52,12 @@ def test_a_full_log_forgets_nothing(databases):
         found = rewrites_since(machine.state, index - 1, drop.database, "", (0, 0))
         assert any(one.measurements in ((), drop.measurements) for one in found)
     assert kinds(machine, database="other") == ([] if databases == 3 else ["several"])
+
+
+@pytest.mark.parametrize(("level", "expected"), [(3, []), (4, [False] + [True] * (MAX_UNDROP_MOVES - 1))])
+def test_the_log_of_undrops_marks_what_it_forgets(level, expected):
+    machine = cluster(level=level)
+    downsample(machine)
+    for _ in range(MAX_UNDROP_MOVES + 2):
+        assert machine.submit(c.Undrop(machine.submit(c.DropDatabase("d", DAY_NS)).index, "", "")).ok
+    assert [bool(one.shards) for one in decode_state(encode_state(machine.state)).undrops] == expected
