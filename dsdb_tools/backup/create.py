@@ -9,6 +9,7 @@ from datetime import UTC, datetime
 from typing import TYPE_CHECKING, NamedTuple
 
 import msgspec
+import pyarrow as pa
 import pyarrow.parquet as pq
 from msgspec.structs import replace
 
@@ -38,6 +39,7 @@ from dsdbd.text.counts import quantity
 
 if TYPE_CHECKING:
     from collections.abc import Callable
+    from pathlib import Path
 
     from dsdb_tools.backup.client import BackupClient
     from dsdb_tools.backup.flags import BackupOptions
@@ -134,7 +136,8 @@ class Backup:
         self._read_earlier_manifests(contents.cluster_id)
         try:
             final, shards = self._copy_consistently(contents)
-            history = History(final.finished_changes, self._copy_retired(final), self._recent_deletes(final))
+            undrops = [one for one in final.undrops if 0 < self._first_ns < one.at_ns]
+            history = History(final.finished_changes, self._copy_retired(final), self._recent_deletes(final), undrops)
             self._finish(replace(final, taken_ns=contents.taken_ns), shards, history)
         except BaseException:
             self._discard()
@@ -315,11 +318,11 @@ class Backup:
             return []
         policies = {(one.database, one.policy) for one in self._earlier.values()}
         policies |= {(database.name, one.name) for database in contents.databases for one in database.policies}
+        moved = {number for one in contents.undrops if one.source in policies for number in one.shards}
         records = []
         for one in contents.retired:
-            if (one.shard.database, one.shard.policy) in policies and (
-                one.dropped_ns or self._first_ns
-            ) >= self._first_ns:
+            is_known = (one.shard.database, one.shard.policy) in policies or one.shard.id in moved
+            if is_known and (one.dropped_ns or self._first_ns) >= self._first_ns:
                 try:
                     record = self._back_up_shard(one.shard, self._directory.shard_directory(one.shard, self._number))
                 except (RequestRejected, CorruptData) as error:
@@ -374,17 +377,17 @@ class Backup:
 
         Files that an earlier backup contains are reused. If a shard left a node and later returned, a different file
         can be mistaken for such a file. The digests of the copied points then differ from the owner's digests, and the
-        next attempt copies all of the shard's files.
+        next attempt copies all of the shard's files. After a corrupt copy, the owner checks its files, and the next
+        attempt prefers another owner.
         """
         resource = f"/cluster/backup/shards/{entry.id}"
         earlier = self._copied.get(entry.id) or self._earlier.get(entry.id)
+        parameters: dict[str, object] = {"prefer": 0 if earlier is None else earlier.owner, "checked": "true"}
         tries = 0
         while True:
             tries += 1
             try:
-                opened = self._client.call(
-                    "POST", resource, OpenedShard, {"prefer": 0 if earlier is None else earlier.owner}
-                )
+                opened = self._client.call("POST", resource, OpenedShard, parameters)
             except RequestRejected as error:
                 if (error.status, error.error_code) != (404, NotFound.code) or self._options.scope.shard:
                     raise
@@ -405,6 +408,7 @@ class Backup:
                     isinstance(error, RequestRejected) and error.status not in (404, 503, 504)
                 ):
                     raise
+                parameters["suspect"] = opened.owner if isinstance(error, CorruptData | BadResponse) else 0
                 self._report(f"copying shard {entry.id} again: {error.message.splitlines()[0]}")
                 self._stored = {identity: file for identity, file in self._stored.items() if identity.shard != entry.id}
             else:
@@ -514,7 +518,7 @@ class Backup:
             if damages := self._directory.damages(read, near):
                 raise CorruptData("\n".join(damages))
             for file in read.files:
-                if file.path and (rows := pq.read_metadata(near[file.path]).num_rows) != file.rows:
+                if file.path and (rows := _row_count(near[file.path])) != file.rows:
                     raise CorruptData(
                         f"{files.shown(file.path)} has {quantity(rows, 'row')}, but the shard's owner reports "
                         f"{file.rows}"
@@ -553,6 +557,13 @@ class Backup:
                 "restore an earlier backup first"
             )
         self._report("backup complete")
+
+
+def _row_count(path: Path) -> int:
+    try:
+        return int(pq.read_metadata(path).num_rows)
+    except (pa.ArrowException, OSError) as error:
+        raise CorruptData(f"the copied file {path} cannot be read: {error}") from error
 
 
 def _names(numbers: list[int]) -> str:

@@ -9,15 +9,18 @@ from dsdb_tools.backup.directory import manifest_name
 from dsdb_tools.backup.point_in_time import (
     ShardPart,
     changes_between,
+    covers,
     later_shards,
     removals_between,
     replaces,
     with_tombstones,
 )
 from dsdb_tools.backup.shard import open_shard, open_stored, paths_of
-from dsdbd.coordinator.backup.manifest import grid_digests
+from dsdb_tools.backup.undrops import next_moves
+from dsdbd.coordinator.backup.manifest import Scope, grid_digests
 from dsdbd.influxql import ast
 from dsdbd.limits import MAX_FINISHED_SCHEMA_CHANGES
+from dsdbd.meta.refusals import named_shards
 from dsdbd.model.timestamps import format_rfc3339nano
 from dsdbd.storage.blocks.tombstone import decode_tombstones
 from dsdbd.storage.shard.delete_log import Removal, read_removal
@@ -27,12 +30,38 @@ if TYPE_CHECKING:
 
     from dsdb_tools.backup.files.backup_files import BackupFiles
     from dsdb_tools.backup.point_in_time import RestorePoint
-    from dsdbd.coordinator.backup.manifest import Scope, ShardRecord
+    from dsdbd.coordinator.backup.manifest import ShardRecord
 
 
 def gap_warning(gap: str) -> str:
     """Return the line that reports a result of ``Gaps.find`` before anything is restored."""
     return f"warning: the backups may lack data of {gap}"
+
+
+def salvaged(parts: Sequence[ShardPart], gaps: Sequence[str]) -> list[ShardPart]:
+    """Fall back on the earlier backup's rows in retention policies with gaps, where their renamed copies may be gone.
+
+    Elsewhere, only the copies are used, because they also reflect the deletes of which no record remains.
+    """
+    return [
+        part.with_originals()
+        if any(gap.startswith((f"{_place(part.record)}:", f"{part.record.database}:")) for gap in gaps)
+        else part
+        for part in parts
+    ]
+
+
+def replica_warnings(parts: Sequence[ShardPart]) -> Iterator[str]:
+    """Yield a line for each retention policy with shards that were copied from a possibly incomplete replica."""
+    shards: dict[str, set[int]] = {}
+    for part in parts:
+        if not part.record.clean:
+            shards.setdefault(_place(part.record), set()).add(part.record.id)
+    for place, ids in shards.items():
+        yield (
+            f"warning: the backup may lack points of {place}, because {named_shards(sorted(ids))} had a corrupt file "
+            "or no reachable majority of owners when it was taken; another backup may have those points (see -list)"
+        )
 
 
 class Gaps:
@@ -41,6 +70,7 @@ class Gaps:
     def __init__(self, files: BackupFiles, moment: RestorePoint, scope: Scope, at_ns: int) -> None:
         self._files = files
         self._moment = moment
+        self._scope = scope
         self._at_ns = at_ns
         self._changes = changes_between(moment)
         self._later = later_shards(moment, scope, at_ns)
@@ -70,7 +100,7 @@ class Gaps:
         earlier = {one.id: one for one in self._moment.earlier.shards}
         restored = {part.record.id: part.record for part in parts}
         summarized = {one.database for one in restored.values() if one.downsampled_ns and one.id not in earlier}
-        found: list[str] = []
+        found = list(self._undropped())
         for name in sorted({one.database for one in restored.values()}):
             found += self._altered(name, has_new_summaries=name in summarized)
         for number, record in restored.items():
@@ -84,6 +114,20 @@ class Gaps:
             if record.id not in restored and not any(replaces(record, one) for one in restored.values()):
                 found.append(self._downsampled(record))
         return list(dict.fromkeys(found))
+
+    def _undropped(self) -> Iterator[str]:
+        """Report the shards that were live at the target time, and that UNDROP has moved out of the later backup."""
+        later = self._moment.later
+        assert later is not None
+        if any(not one.shards and one.at_ns > self._moment.earlier.taken_ns for one in later.past.undrops):
+            yield "any database: points that UNDROP moved, because there are too many UNDROP statements to trace"
+        for number, move in next_moves(later, self._at_ns).items():
+            was_live = move.live_from_ns <= self._at_ns < (move.live_until_ns or 0)
+            if was_live and number not in self._later and covers(self._scope, Scope(*move.source, number)):
+                yield (
+                    f"{'.'.join(move.source)}: points {self._since} to shards that UNDROP moved to "
+                    f"{'.'.join(move.target)} at {format_rfc3339nano(move.at_ns)}"
+                )
 
     def _altered(self, database: str, *, has_new_summaries: bool) -> Iterator[str]:
         changes = self._changes.get(database, ())

@@ -19,6 +19,7 @@ from msgspec.structs import replace
 
 from dsdb_tools.backup.concurrent_changes import is_drop
 from dsdb_tools.backup.schema_history import Change, originals
+from dsdb_tools.backup.undrops import advanced, rewound
 from dsdbd.coordinator.backup.manifest import DatabaseEntry, Policy, Scope, chosen_shards
 from dsdbd.storage.blocks.tombstone import (
     NO_TOMBSTONES,
@@ -62,6 +63,11 @@ class ShardPart(NamedTuple):
             parts += originals(points, self.undone, self.newest)
         return [part for part in parts if len(part)]
 
+    def with_originals(self) -> ShardPart:
+        """Return a part that repeats the ``applied`` schema changes, instead of relying on their stored copies."""
+        changes = {one.entry.version for one in self.applied}
+        return self._replace(deleted=tuple(one for one in self.deleted if one.version not in changes))
+
     def chosen(self, points: Points) -> Points:
         """Return the points that were written up to the restore's target time and had not been deleted by then."""
         versions = points.versions
@@ -98,14 +104,16 @@ def find_restore_point(
     """Return the complete backups just before and after ``at_ns``, for a point-in-time restore.
 
     Only backups that include ``scope``, the data to restore, are considered. Returns None if no backup precedes
-    ``at_ns``.
+    ``at_ns``. Shards that UNDROP has moved are listed where they were at ``at_ns``.
     """
     later, later_number = None, None
     for number in sorted(numbers, reverse=True):
         manifest = read(number)
-        if not _covers(manifest.scope, scope) or not all(shard.whole for shard in manifest.shards):
+        if not covers(manifest.scope, scope) or not all(shard.whole for shard in manifest.shards):
             continue
         if _newest_ns(manifest) <= at_ns:
+            if later is not None and later.past.undrops:
+                manifest, later = advanced(manifest, later, at_ns), rewound(later, at_ns)
             return RestorePoint(number, manifest, later, later_number)
         later, later_number = manifest, number
     return None
@@ -137,7 +145,10 @@ def parts_at(
         applied = tuple(one for one in changes.get(record.database, ()) if one.entry.version <= at_ns)
         deleted = _tombstones_until(later.get(record.id), at_ns)
         deleted += tuple(one.tombstone for one in removals.get(record.id, ()) if one.tombstone.version <= at_ns)
-        parts.append(ShardPart(record, at_ns, deleted, () if record.id in unchanged else applied))
+        is_rewritten = record.id not in unchanged or any(
+            one.version == change.entry.version for change in applied for one in deleted
+        )
+        parts.append(ShardPart(record, at_ns, deleted, applied if is_rewritten else ()))
     for record in later.values():
         if record.id not in unchanged:
             undone = tuple(one for one in changes.get(record.database, ()) if one.entry.version > at_ns)
@@ -219,7 +230,7 @@ def later_shards(moment: RestorePoint, scope: Scope, at_ns: int) -> dict[int, Sh
     shards += [
         one.shard for one in retired if one.dropped_ns is None and any(replaces(live, one.shard) for live in shards)
     ]
-    return {one.id: one for one in shards if _covers(scope, _scope_of(one))}
+    return {one.id: one for one in shards if covers(scope, _scope_of(one))}
 
 
 def _dropped_until(moment: RestorePoint, at_ns: int) -> set[int]:
@@ -276,6 +287,7 @@ def _newest_ns(manifest: Manifest) -> int:
     return max(
         manifest.taken_ns,
         *(one.version for one in manifest.past.schema_changes),
+        *(one.at_ns for one in manifest.past.undrops),
         *(one.dropped_ns or 0 for one in manifest.past.retired),
         *(file.modified_ns for shard in manifest.shards for file in shard.files),
         *(one.version for shard in manifest.shards for one in decode_tombstones(bytes(shard.tombstones))),
@@ -287,7 +299,8 @@ def _scope_of(record: ShardRecord) -> Scope:
     return Scope(record.database, record.policy, record.id)
 
 
-def _covers(whole: Scope, part: Scope) -> bool:
+def covers(whole: Scope, part: Scope) -> bool:
+    """Return True if ``whole`` includes all of ``part``."""
     return (
         whole.database in ("", part.database)
         and whole.retention in ("", part.retention)

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, NamedTuple
 import msgspec
 
 from dsdb_cli.errors import ShellError
-from dsdb_tools.backup.gaps import Gaps, gap_warning
+from dsdb_tools.backup.gaps import Gaps, gap_warning, replica_warnings, salvaged
 from dsdb_tools.backup.point_in_time import databases_at, parts_at
 from dsdb_tools.backup.shard import open_stored, paths_of
 from dsdb_tools.backup.verify import checked_digests, open_backup, open_directory
@@ -76,7 +76,9 @@ class Restore:
             parts, gaps = self._plan(moment)
             for gap in gaps:
                 self._report(gap_warning(gap))
-            self._restore(moment, parts)
+            self._restore(moment, salvaged(parts, gaps))
+        for warning in replica_warnings(parts):
+            self._report(warning)
         if gaps:
             raise ShellError("\n  ".join(["the restored rows are kept, but the backups cannot supply:", *gaps]))
         self._report("restore complete")

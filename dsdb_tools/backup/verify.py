@@ -12,7 +12,7 @@ from dsdb_cli.importing.influxdb_files.directories import find_files
 from dsdb_cli.importing.node_directories import is_node_directory
 from dsdb_tools.backup.directory import BackupDirectory, manifest_name
 from dsdb_tools.backup.files.destination import open_destination
-from dsdb_tools.backup.gaps import Gaps, gap_warning
+from dsdb_tools.backup.gaps import Gaps, gap_warning, replica_warnings
 from dsdb_tools.backup.point_in_time import RestorePoint, find_restore_point, parts_at
 from dsdb_tools.backup.shard import open_shard, paths_of
 from dsdbd.coordinator.backup.manifest import Scope, differing, grid_digests
@@ -138,8 +138,8 @@ def verify_backup(options: RestoreOptions, report: Callable[[str], None]) -> Non
         parts = parts_at(moment, options.scope, options.at_ns, gaps.has_later_rows)
         _verify_shards(directory, [part.record for part in parts], report)
         missing = gaps.find(parts)
-    for gap in missing:
-        report(gap_warning(gap))
+    for warning in (*replica_warnings(parts), *map(gap_warning, missing)):
+        report(warning)
     if missing:
         raise ShellError("the files are intact, but a restore to this time may lack the data that is listed above")
 

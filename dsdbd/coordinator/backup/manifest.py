@@ -15,7 +15,7 @@ import numpy as np
 
 from dsdbd.decoding import decode_json
 from dsdbd.errors import CorruptData, NotFound, RequestError
-from dsdbd.meta.state import DroppedKind, Privilege, SubscriptionMode, lookups
+from dsdbd.meta.state import DroppedKind, Privilege, SubscriptionMode, UndropMove, lookups
 from dsdbd.model.field_type import FieldType
 
 if TYPE_CHECKING:
@@ -156,6 +156,7 @@ class Contents(msgspec.Struct, frozen=True):
     running_changes: list[ChangeEntry] = []
     finished_changes: list[ChangeEntry] = []
     retired: list[RetiredEntry] = []
+    undrops: list[UndropMove] = []
 
     def never_knew(self, shard_id: int) -> bool:
         """Return True if the cluster metadata never contained this shard ID, so the shard cannot have been dropped."""
@@ -246,6 +247,7 @@ class History(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     schema_changes: list[ChangeEntry] = []
     retired: list[RetiredRecord] = []
     deletes: list[DeleteEntry] = []
+    undrops: list[UndropMove] = []
 
 
 class Manifest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -360,6 +362,7 @@ def describe(state: MetaState, scope: Scope, version: str, now_ns: int) -> Conte
             for change in one.finished_changes
         ],
         list(_retired(state, Scope(scope.database, policy, scope.shard))),
+        [one for one in state.undrops if not one.shards or scope.database in ("", one.source[0])],
     )
 
 
@@ -386,11 +389,16 @@ def _dropped_databases(state: MetaState, scope: Scope) -> list[Database]:
 
 
 def _retired(state: MetaState, scope: Scope) -> Iterator[RetiredEntry]:
+    def is_selected(database: str, policy: str) -> bool:
+        return scope.database in ("", database) and scope.retention in ("", policy)
+
+    moved = {number for one in state.undrops if is_selected(*one.source) for number in one.shards}
     for entry in state.dropped:
-        if entry.kind is not DroppedKind.SUMMARIES and scope.database in ("", entry.content.name):
+        if entry.kind is not DroppedKind.SUMMARIES:
             dropped_ns = None if entry.kind is DroppedKind.RAW_POINTS else entry.dropped_ns
             for place in lookups.shards_of(entry.content):
-                if scope.retention in ("", place.policy.name) and scope.shard in (0, place.shard.id):
+                was_selected = place.shard.id in moved or is_selected(entry.content.name, place.policy.name)
+                if was_selected and scope.shard in (0, place.shard.id):
                     yield RetiredEntry(_shard(place), dropped_ns)
 
 

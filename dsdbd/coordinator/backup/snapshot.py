@@ -44,11 +44,13 @@ _MAX_LISTING_ATTEMPTS = 3
 class DigestsRequest(msgspec.Struct, frozen=True, array_like=True):
     """A request for the digests of a shard's points (``POST /internal/backup/digests``).
 
-    ``index`` is the Raft log index of the caller's metadata, which the receiving node must reach first.
+    ``index`` is the Raft log index of the caller's metadata, which the receiving node must reach first. With
+    ``verifies``, the node first reads all files of the shard; releases before 0.4.0 ignore it.
     """
 
     shard_id: int
     index: int
+    verifies: bool = False
 
 
 class DigestsResponse(msgspec.Struct, frozen=True, array_like=True):
@@ -79,18 +81,23 @@ class BackupSource:
 
     # --- client requests
 
-    async def open_shard(self, shard_id: int, prefer: int) -> OpenedShard:
+    async def open_shard(self, shard_id: int, prefer: int, suspect: int = 0) -> OpenedShard:
         """List the files of one replica of a shard, with the digests of the points in those files.
 
         The chosen owner first repairs its replica from a majority of the owners, so that it has every point
         acknowledged at quorum. If no majority is reachable, a replica is used without repair. The owner ``prefer`` is
-        tried first (0 means no preference), and a replica with a corrupt file is the last resort.
+        tried first (0 means no preference), and a replica with a corrupt file is the last resort. The owner
+        ``suspect``, which has supplied a corrupt copy, checks its files and is tried last.
         Raises NotFound, or ShardUnavailable if all owners are unreachable.
         """
         place = self._node.shards.get(shard_id)
         if place is None:
             raise NotFound(f"shard not found: {shard_id}")
         owners = self._in_order(place, prefer)
+        if suspect in owners:
+            owners.sort(key=lambda owner: owner == suspect)
+            with contextlib.suppress(Unavailable):
+                await self.digests_at(suspect, shard_id, verifies=True)
         reason = "it has no owner"
         corrupt: list[int] = []
         for clean in (True, False):
@@ -131,9 +138,9 @@ class BackupSource:
 
     # --- digests
 
-    async def digests_at(self, owner: int, shard_id: int) -> DigestsResponse:
+    async def digests_at(self, owner: int, shard_id: int, *, verifies: bool = False) -> DigestsResponse:
         """Return the digests of an owner's replica of a shard. Raises Unavailable."""
-        body = encode(DigestsRequest(shard_id, self._node.metadata.state.index))
+        body = encode(DigestsRequest(shard_id, self._node.metadata.state.index, verifies))
         address = self._peer(owner).tcp_addr
         if owner == self._node.data_id:
             raw = await self.serve_digests(body)
@@ -154,6 +161,8 @@ class BackupSource:
             raise ShardUnavailable(f"this node is not an owner of shard {wanted.shard_id}")
         store = self._storage.require()
         try:
+            if wanted.verifies and (shard := store.shard(wanted.shard_id)) is not None:
+                await asyncio.to_thread(shard.files.verify)
             digests = await asyncio.to_thread(_digests, store, place)
         except OSError as error:
             raise ShardUnavailable(f"shard {wanted.shard_id} cannot be read: {error.strerror}") from error

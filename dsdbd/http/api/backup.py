@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from typing import TYPE_CHECKING
+from weakref import WeakKeyDictionary
 
 import msgspec
 from aiohttp import web
@@ -21,6 +22,9 @@ from dsdbd.http.server.audit_log import log_operation
 from dsdbd.http.server.request_body import read_body
 from dsdbd.http.server.responses import json_response
 from dsdbd.http.server.streaming import stream_body
+from dsdbd.meta.state import RewriteKind
+from dsdbd.meta.state.rewrites import rewrites_since
+from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
 from dsdbd.system.memory_budget import Share
 from dsdbd.version import VERSION
 
@@ -42,6 +46,8 @@ class BackupRoutes:
         self._restore = Restore(services.node, services.storage, services.writer, self._source)
         self._bodies = ByteBudget(limits.MAX_RESTORE_BYTES_HELD, "points that are being restored")
         self._bodies.fit_into(services.node.memory, Share.REQUESTS)
+        self._listed: WeakKeyDictionary[asyncio.Task[None], int | None] = WeakKeyDictionary()
+        """The metadata index at which each connection last listed the shards, or None if it accepts stale data."""
         self._counters = {"completed": 0, "lastCompleted": 0}
         self._node.statistics.register("backup", self._counters)
         self._node.metadata.on_change(self._record_scheduled_backup)
@@ -71,12 +77,31 @@ class BackupRoutes:
         scope = Scope(query.get("database", ""), query.get("retention", ""), _number(request, "shard"))
         log_operation(request, "backup manifest", database=query.get("database", ""))
         now_ns, state = self._node.clock.now_ns(), self._node.metadata.state
+        self._listed[request.task] = None if query.get("stale") == "true" else state.index
         return json_response(await asyncio.to_thread(describe, state, scope, VERSION, now_ns))
 
     async def _open(self, request: web.Request) -> web.StreamResponse:
         await self._auth.require_admin(request)
-        opened = await self._source.open_shard(int(request.match_info["shard_id"]), _number(request, "prefer"))
+        shard_id = int(request.match_info["shard_id"])
+        index = self._listed.get(request.task, self._node.metadata.state.index)
+        opened = await self._source.open_shard(shard_id, _number(request, "prefer"), _number(request, "suspect"))
+        # Clients before 0.4.0 do not check for schema changes or corrupt files themselves.
+        is_unchecked = request.query.get("checked") != "true"
+        if is_unchecked and index is not None and (opened.has_gaps or self._is_altered_since(shard_id, index)):
+            await self._source.close_shard(opened.owner, opened.token)
+            reason = (
+                "it lacks the points of a corrupt file; see `dsdb status`"
+                if opened.has_gaps
+                else "ALTER MEASUREMENT ran during the backup; repeat the backup when it has finished, or upgrade dsdb"
+            )
+            raise RequestError(f"shard {shard_id} cannot be backed up, because {reason}")
         return json_response(opened)
+
+    def _is_altered_since(self, shard_id: int, index: int) -> bool:
+        if (place := self._node.shards.get(shard_id)) is None:
+            return False
+        found = rewrites_since(self._node.metadata.state, index, place.database.name, "", (MIN_TIME_NS, MAX_TIME_NS))
+        return any(one.kind is RewriteKind.SCHEMA_CHANGE for one in found)
 
     async def _file(self, request: web.Request) -> web.StreamResponse:
         """Stream one of a shard's files from ``offset`` to a backup client, followed by the file's digest.

@@ -13,6 +13,7 @@ import numpy as np
 
 from dsdbd.errors import CorruptData, ShardUnavailable
 from dsdbd.model.digest import Grid, TimeRanges
+from dsdbd.storage.blocks.block import CorruptBlock
 from dsdbd.storage.blocks.tombstone import Tombstone
 from dsdbd.storage.digest.digests import Digester, reusable_sums
 from dsdbd.storage.index.series_index import hashes_of_columns
@@ -94,6 +95,30 @@ class FileExchange:
         finally:
             state.unpin(segments)
 
+    def verify(self) -> None:
+        """Read all segment files from disk, and quarantine the corrupt ones. Raises OSError or ShardUnavailable."""
+        state = self._current_state()
+        state.load()
+        with state.lock:
+            found = [(one, segment) for one in state.made.values() for segment in one.segments]
+            shared, pinned = state.shared, state.files()
+            state.pin(pinned)
+        try:
+            for measurement, segment in found:
+                try:
+                    _read_segment(segment.path)
+                except CorruptData as error:
+                    state.quarantine(measurement, CorruptBlock(error.message, segment))
+            for file in shared:
+                try:
+                    with contextlib.closing(SharedSegment(file.path, 0, 0)) as uncached:
+                        uncached.number_columns(lambda table: number_columns(table, state.catalog))
+                        uncached.verify()
+                except CorruptData as error:
+                    state.quarantine_shared(file, error)
+        finally:
+            state.unpin(pinned)
+
     def adopt(self, measurement: str, path: Path, ranges: TimeRanges, sums: FileSums | None = None) -> None:
         """Move a segment file written by another replica into this shard.
 
@@ -168,6 +193,15 @@ class FileExchange:
             with contextlib.suppress(OSError):
                 target.rename(path)
             raise
+
+
+def _read_segment(path: Path) -> None:
+    """Decode a whole segment file without a cache. Raises CorruptData or OSError."""
+    with contextlib.closing(Segment(path, 0, 0)) as segment:
+        segment.read_tags()
+        numbers = np.arange(len(segment.run_starts), dtype=np.int64)
+        for group in range(segment.row_groups):
+            segment.read_group(group, numbers)
 
 
 def _check_file(path: Path, measurement: str, ranges: TimeRanges, sums: FileSums | None) -> BlockSums | None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import itertools
 import re
 from concurrent.futures import ThreadPoolExecutor
@@ -36,6 +37,8 @@ DOWNSAMPLE = "ALTER RETENTION POLICY p ON {db} DOWNSAMPLE TO 1h AFTER 1d"
 DROP_POLICY = "DROP RETENTION POLICY p ON {db}"
 DROP_SHARD = "DROP SHARD {shard}"
 DROP_SERIES = "DROP SERIES FROM m WHERE host = 'a'"
+RECREATE = "DROP DATABASE {db}; CREATE DATABASE {db} WITH NAME p"
+CREATE_POLICY = "CREATE RETENTION POLICY p ON {db} DURATION INF REPLICATION 1 DEFAULT"
 _names = (f"d{number}" for number in itertools.count())
 
 
@@ -110,6 +113,23 @@ class Source:
         self.after = now()
         self.back_up()
         return before
+
+    def play(self, steps):
+        """Back up before and after the steps. Return the time and the points at each step "T"."""
+        self.back_up()
+        marks = []
+        for second, step in enumerate(steps, 1):
+            if step == "T":
+                marks.append((now(), self.points()))
+            elif step == "write":
+                self.write(second, (1, 2))
+            elif step.startswith("v="):
+                self.write(second, fields=step)
+            else:
+                newest = max((row[0] for row in self.node.rows("SHOW DROPPED")), default=0)
+                self.execute(step.replace("{id}", str(newest)))
+        self.back_up()
+        return marks
 
     def edit_later_manifest(self, change):
         path = self.path / "meta.01"
@@ -267,6 +287,41 @@ def test_restore_before_a_delete_succeeds_exactly_if_it_is_complete(source, step
     assert ('points of "m" written after meta.00' in done.output) != is_complete
 
 
+@pytest.mark.parametrize(
+    "steps",
+    [
+        ["write", "T", RECREATE, "write", "T", "UNDROP {id}", "T"],
+        [DROP_POLICY, CREATE_POLICY, "write", "T", "UNDROP {id}", DROP_POLICY, "UNDROP {id}"],
+        [DROP_SHARD, "write", "T", "UNDROP {id}"],
+        ["write", "T", DROP_POLICY, "UNDROP {id} AS old", "T"],
+        ["write", "T", DOWNSAMPLE, "UNDROP {id} AS detail"],
+    ],
+)
+def test_restore_around_undrop_is_exact(source, steps):
+    for moment, points in source.play(steps):
+        assert source.restored(moment) == points
+
+
+def test_restore_before_undrop_keeps_the_field_types_of_the_recreated_database(cluster, tmp_path):
+    node = cluster.add().start()
+    source = Source(node, tmp_path / "backups")
+    source.back_up = lambda: must_run("backup", "-host", node.address, source.path)
+    ((moment, points),) = source.play([RECREATE, 'v="text"', "T", "UNDROP {id}"])
+    assert source.restored(moment) == points
+
+
+def test_restore_reports_shards_that_undrop_moved_out_of_the_backup(source):
+    ((moment, _),) = source.play([RECREATE, "write", "T", RECREATE, "write", "UNDROP {id} AS elsewhere"])
+    done = run("restore", "-verify", "-at", moment, "-database", source.name, source.path)
+    assert (done.code, "UNDROP moved to elsewhere.p" in done.output) == (1, True), done.output
+
+
+@pytest.mark.parametrize("steps", [[CHAIN, "T", "DROP MEASUREMENT n"], [RENAMES[3], "T", "DELETE WHERE host = 'c'"]])
+def test_renamed_and_then_deleted_points_come_from_the_earlier_backup(source, steps):
+    ((moment, points),) = source.play(["DELETE FROM m WHERE time < 1s", *steps])
+    assert source.restore(moment)[1] == points
+
+
 def test_recorded_delete_is_exact_after_its_tombstone_has_expired(source):
     source.back_up()
     moment, before = now(), source.points()
@@ -318,6 +373,18 @@ def test_backup_fails_if_it_cannot_be_complete(source, statement, reason):
     with pytest.raises(ShellError, match=reason):
         source.back_up_during(itertools.repeat(statement))
     assert not list(source.path.glob("meta.*"))
+
+
+def test_server_rejects_a_rename_during_the_backup_of_an_older_client(source):
+    options = parse_backup([*source.scope, str(source.path)], {})
+    shard = f"/cluster/backup/shards/{source.shards()[0][0]}"
+    with contextlib.closing(BackupClient(options.server, print)) as client:
+        client.send("GET", "/cluster/backup", {})
+        source.execute(RENAMES[2])
+        with pytest.raises(ShellError, match="ALTER MEASUREMENT ran"):
+            client.send("POST", shard, {})
+        client.send("GET", "/cluster/backup", {})
+        assert client.call("POST", shard, dict)["files"]
 
 
 def test_read_consistency_is_restored(node, source):
