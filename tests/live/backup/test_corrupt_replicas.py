@@ -72,6 +72,7 @@ def test_backup_discovers_damage_and_the_intact_replica_is_kept(cluster, tmp_pat
         wait_for_health(node, f"/data/{name}/")
 
     fill(first, "intact", 2)
+    assert segments(first, "intact") and segments(second, "intact")
     names = ("values1", "footer", "values2", "intact")
     for name in names:
         first.rows(f"ALTER RETENTION POLICY autogen ON {name} REPLICATION 1")
