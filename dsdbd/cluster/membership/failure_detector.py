@@ -156,6 +156,8 @@ class FailureDetector:
         self._bypassing: set[str] = set()
         self.has_broken_link = False
         """Whether this node and a running peer cannot reach each other, in at least one direction."""
+        self.stranded: list[set[int]] = []
+        """The groups of data nodes that have all missed the writes of a member that is now down. Thread-safe."""
         self.diverged_peers: list[str] = []
         """The addresses of the running peers that have applied other metadata commands than this node."""
         self._on_missed_writes: list[Callable[[], None]] = []
@@ -508,6 +510,11 @@ class FailureDetector:
             if ended - with_hints:
                 _run_callbacks(self._on_missed_writes)
         self._bypassing = bypassing
+        self.stranded = [
+            {one.id for one in self._node.metadata.state.data_nodes if one.uuid in peers}
+            for origin, peers in self._links.stranded.items()
+            if origin in self._watched
+        ]
         self.diverged_peers = [one.address for one in others if one.has_diverged]
         self._misses_writes = bool(bypassing) or any(one.owes_writes for one in others)
         self.has_broken_link = self._links.has_broken_link(self._silent)

@@ -2,7 +2,8 @@
 
 Every node reports the peers that it cannot reach or holds hints for, and relays the reports of other nodes. A replica
 thereby learns through any reachable node that a coordinator writes without it. A dead node makes no reports, so it
-casts no doubt on other replicas. A healthy cluster sends no reports at all.
+casts no doubt on other replicas, unless its last report shows that several of them missed its writes. A healthy cluster
+sends no reports at all.
 """
 
 from __future__ import annotations
@@ -47,6 +48,8 @@ class LinkReports:
         self._made_s: dict[str, float] = {}
         self._reports: dict[str, LinkReport] = {}
         """The reports that are not empty."""
+        self.stranded: dict[str, frozenset[str]] = {}
+        """Maps each node that stopped with hints for several unreachable peers to those peers."""
 
     def record(self, peer: str, reports: Sequence[LinkReport] | None, sent_s: float, now_s: float) -> None:
         """Record a peer's response to a probe sent at ``sent_s``. ``reports`` is None for an earlier release."""
@@ -61,6 +64,7 @@ class LinkReports:
 
     def _keep(self, report: LinkReport, made_s: float) -> None:
         self._made_s[report.origin] = made_s
+        self.stranded.pop(report.origin, None)
         if report.unreachable or report.owed or report.is_unknown:
             self._reports[report.origin] = report
         else:
@@ -70,7 +74,9 @@ class LinkReports:
         """Discard the reports that have not been renewed."""
         for origin in [origin for origin, made_s in self._made_s.items() if now_s - made_s > LIFETIME_S]:
             del self._made_s[origin]
-            self._reports.pop(origin, None)
+            report = self._reports.pop(origin, None)
+            if report and len(peers := frozenset(report.unreachable).intersection(report.owed)) > 1:
+                self.stranded[origin] = peers
 
     def to_relay(self, prober: str, now_s: float) -> list[LinkReport]:
         """Return the reports of both ends of each broken link. Reports that only name dead nodes are omitted."""

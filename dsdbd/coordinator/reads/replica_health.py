@@ -76,15 +76,29 @@ class ReplicaHealth:
             return False
         return (are_only_here and not self._takeovers.by_shard) or all(map(self.is_read_locally, places))
 
-    def may_majority_be_stale(self) -> bool:
-        """Return True if a coordinator may be writing to a minority of the running owners, across a broken link."""
-        return self._detector.knows_broken_link()
+    def may_majority_be_stale(self, places: Iterable[ShardPlace]) -> bool:
+        """Return True if a coordinator may have written to a minority of the running owners, across broken links."""
+        return self._detector.knows_broken_link() or any(map(self._stale_majority, places))
+
+    def _stale_majority(self, place: ShardPlace) -> set[int]:
+        """Return the owners that missed a stopped coordinator's writes, if they are a majority.
+
+        Such owners agree with each other, so a comparison with a majority does not reveal the missing writes.
+        """
+        owners = place.shard.owners
+        groups = (group.intersection(owners) for group in self._detector.stranded)
+        return {owner for group in groups if 2 * len(group) > len(owners) > 1 for owner in group}
+
+    def _is_in_stale_majority(self, place: ShardPlace) -> bool:
+        return bool(self._detector.stranded) and self._node.data_id in self._stale_majority(place)
 
     def is_clean_locally(self, place: ShardPlace) -> bool:
         """Return True if the local replica is known to have every point that a majority of the owners has."""
         if self._storage.opened is None or self._takeovers.is_pending(place.shard.id):
             return False
-        return len(place.shard.owners) == 1 or self._repair.is_clean(place.shard.id)
+        return len(place.shard.owners) == 1 or (
+            self._repair.is_clean(place.shard.id) and not self._is_in_stale_majority(place)
+        )
 
     async def wait_until_caught_up(self, places: Sequence[ShardPlace], *, refuse_behind: bool = False) -> None:
         """Wait until the local replicas have received any writes left by crashed coordinators and previous owners.
@@ -94,7 +108,9 @@ class ReplicaHealth:
         """
         node, repair = self._node, self._repair
         shared = [place.shard.id for place in places if len(place.shard.owners) > 1]
-        is_behind = refuse_behind and not all(map(repair.is_clean, shared))
+        is_behind = refuse_behind and (
+            not all(map(repair.is_clean, shared)) or any(map(self._is_in_stale_majority, places))
+        )
         if not is_behind:
             await repair.crashed_coordinators.wait_for(places)
             is_behind = refuse_behind and any(map(repair.crashed_coordinators.may_miss_writes, shared))

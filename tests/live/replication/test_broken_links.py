@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from dsdbd.cluster.membership.link_reports import LIFETIME_S
 from dsdbd.errors import STALE_RESULT
 from tests.fault.marks import IN_SANDBOX
 from tests.live.daemons import META_ONLY, Daemon, wait_until
@@ -152,6 +153,27 @@ def test_stale_majority_and_isolated_node(tmp_path: Path) -> None:
         assert isolated.get("/query", q=statement, db=points.database, consistency="quorum").status == 503
         cluster.heal()
         wait_until(lambda: not any(node.metric("dsdb_hints_bytes") for node in (writer, *others)), "the hints", 60)
+        points.wait_exact()
+
+
+def test_stale_majority_keeps_warning_after_the_writer_has_stopped(tmp_path: Path) -> None:
+    with linked_cluster(tmp_path) as cluster:
+        meta = cluster.add(settings=META_ONLY).start()
+        writer, *others = [cluster.add(join=[meta.meta_address], settings=DATA_ONLY).start() for _ in range(3)]
+        points = Points(cluster, writer)
+        for other in others:
+            cut(cluster, writer, other, reject=True)
+        points.write(1)
+        time.sleep(DETECTION_S)  # the other nodes learn of the hints within this time
+        writer.kill()
+        until_s = time.monotonic() + LIFETIME_S + DETECTION_S
+        wait_until(
+            lambda: not any(map(points.is_exact, cluster.running())) and time.monotonic() > until_s, "expiry", 60
+        )
+
+        (number,) = (row[0] for row in meta.rows("SHOW SERVERS") if writer.address in row)
+        meta.rows(f"DROP DATA SERVER {number} FORCE")
+        points.count -= SERIES
         points.wait_exact()
 
 
