@@ -396,10 +396,17 @@ def _retired(state: MetaState, scope: Scope) -> Iterator[RetiredEntry]:
     for entry in state.dropped:
         if entry.kind is not DroppedKind.SUMMARIES:
             dropped_ns = None if entry.kind is DroppedKind.RAW_POINTS else entry.dropped_ns
+            expiries = _expiry_times(state, entry.content) if entry.kind is DroppedKind.GROUPS else {}
             for place in lookups.shards_of(entry.content):
                 was_selected = place.shard.id in moved or is_selected(entry.content.name, place.policy.name)
                 if was_selected and scope.shard in (0, place.shard.id):
-                    yield RetiredEntry(_shard(place), dropped_ns)
+                    yield RetiredEntry(_shard(place), expiries.get(place.group.id, dropped_ns))
+
+
+def _expiry_times(state: MetaState, content: Database) -> dict[int, int | None]:
+    """Return when each shard group of a policy was deleted, because one dropped object can combine several expiries."""
+    policy = lookups.find_policy(state, content.name, next(iter(content.policies)))
+    return {} if policy is None else {group.id: group.deleted_at_ns for group in policy.deleted_groups}
 
 
 def _database(database: Database, only_policy: str) -> DatabaseEntry:

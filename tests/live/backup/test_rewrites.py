@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import itertools
 import re
+import time
 from concurrent.futures import ThreadPoolExecutor
 
 import msgspec
@@ -402,3 +403,19 @@ def test_backup_waits_for_a_running_schema_change(node, source):
         source.back_up()
         rename.result()
     assert source.restored() == source.points()
+
+
+def test_restore_between_two_reductions_of_the_duration(node, tmp_path):
+    source = Source(node, tmp_path / "backups")
+    source.write(0, (1000,))
+    source.back_up()
+
+    def shorten(weeks, shards):
+        source.execute(f"ALTER RETENTION POLICY p ON {{db}} DURATION {weeks}w")
+        wait_until(lambda: len(source.shards()) == shards, "the shards expire", 60)
+
+    shorten(int(time.time()) // WEEK_S - 500, 1)
+    moment, points = now(), source.points()
+    shorten(10, 0)
+    source.back_up()
+    assert source.restore(moment)[1] == points != []
