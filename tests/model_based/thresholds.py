@@ -111,6 +111,7 @@ LOWERED: dict[str, dict[str, int]] = {
     "segment.file_digest": {"FILE_CHUNK_BYTES": 2048},
     "segment.format": {"ROW_GROUP_ROWS": 8},
     "segment.shared_segment": {"GROUP_ROWS": 16, "_TAIL_READ_BYTES": 2048},
+    "shard.delete_log": {"_MAX_INSPECTED_TOMBSTONES": 3, "_MAX_RANGES": 2, "_MAX_RECORDS": 8},
     "shard.replica": {"_MIN_MEASUREMENTS_FOR_BULK_DIGEST": 2},
     "shard.shared_flush": {
         "_MIN_SERIES_TO_MOVE": 4,
