@@ -220,6 +220,22 @@ def test_majority_moves_while_a_voter_is_lost(cluster, is_copied):
         node.wait_ready()
 
 
+def test_node_moves_while_another_member_has_lost_its_directories(cluster):
+    voter = cluster.add().start()
+    moved, emptied = (cluster.add(join=[voter.meta_address], settings=DATA_ONLY).start() for _ in range(2))
+    wait_until(lambda: emptied.address in str(moved.rows("SHOW SERVERS")), "the node knows all members")
+    for node in (moved, emptied):
+        node.stop()
+    for name in ("meta", "data", "wal", "hh"):
+        shutil.rmtree(emptied.root / name)
+    emptied.join = [f"{emptied.host}:{free_port()}"]
+    emptied.start(wait=False)
+    wait_until(lambda: "has empty directories" in str(voter.status()), "the empty node responds")
+    moved.http_port, moved.meta_port = free_port(), free_port()
+    moved.start()
+    wait_until(lambda: moved.address in str(moved.rows("SHOW SERVERS")), "the address is registered")
+
+
 def test_all_directories_move_through_a_node_without_a_vote(cluster):
     nodes = [*cluster.grow(3)]
     nodes.append(cluster.add(join=[nodes[0].meta_address], settings=DATA_ONLY).start())

@@ -14,7 +14,7 @@ from dsdbd.cluster.disks.identity import DETACH_ADVICE
 from dsdbd.cluster.membership.bootstrap import hello
 from dsdbd.cluster.membership.messages import AddressChange, AddressChangeResponse, encode
 from dsdbd.decoding import decode_json
-from dsdbd.errors import DSDBError, IdentityError, MembershipRejected
+from dsdbd.errors import DSDBError, ForeignCluster, IdentityError, MembershipRejected
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable
@@ -41,6 +41,8 @@ async def announce(
         try:
             raw = await peers.call(address, "POST", PATH, encode(change), timeout_s=_ANNOUNCE_TIMEOUT_S)
             return decode_json(raw, AddressChangeResponse)
+        except ForeignCluster:
+            return None  # A peer that has lost its directories cannot judge the change.
         except MembershipRejected:
             raise
         except (DSDBError, msgspec.MsgspecError):
