@@ -60,6 +60,17 @@ def cut(cluster: LinkedCluster, source: Daemon, target: Daemon, *, both: bool = 
     time.sleep(DETECTION_S)
 
 
+def leader_after_healing(cluster: LinkedCluster) -> Daemon:
+    """Wait until Raft has reconnected, because the next cut could otherwise leave the leader without a majority."""
+    cluster.heal()
+
+    def reaches_leader(node: Daemon) -> bool:
+        return node.get("/query", q="SHOW DATABASES", consistency="linearizable").status == 200
+
+    wait_until(lambda: all(map(reaches_leader, cluster.daemons)), "every voter reaches the leader", 60)
+    return cluster.leader()
+
+
 @pytest.fixture(scope="class")
 def shared(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LinkedCluster]:
     with linked_cluster(tmp_path_factory.mktemp("links")) as cluster:
@@ -74,8 +85,7 @@ class TestThreeVoters:
     def test_every_node_returns_the_right_result(
         self, shared: LinkedCluster, from_leader: bool, both: bool, reject: bool
     ) -> None:
-        shared.heal()
-        leader = shared.leader()
+        leader = leader_after_healing(shared)
         follower, target = (node for node in shared.daemons if node is not leader)
         points = Points(shared, leader if from_leader else follower)
         cut(shared, points.writer, target, both=both, reject=reject)
@@ -93,8 +103,7 @@ class TestThreeVoters:
         wait_until(lambda: points.is_exact(target) and not points.writer.metric("dsdb_hints_bytes"), "the hints", 60)
 
     def test_two_replicas_warn_across_a_broken_link_but_not_for_a_dead_node(self, shared: LinkedCluster) -> None:
-        shared.heal()
-        leader = shared.leader()
+        leader = leader_after_healing(shared)
         target = next(node for node in shared.daemons if node is not leader)
         points = Points(shared, leader, replicas=2)
         cut(shared, leader, target, reject=True)
