@@ -22,7 +22,7 @@ from tests.live.preloaded import start_dsdbd
 
 if TYPE_CHECKING:
     import subprocess
-    from collections.abc import Callable, Mapping, Sequence
+    from collections.abc import Callable, Iterator, Mapping, Sequence
 
     from tests.live.preloaded import ForkedProcess
 
@@ -219,6 +219,28 @@ class Daemon:
             self.process.kill()
             self.process.wait()
             self.process = None
+
+    @contextlib.contextmanager
+    def frozen(self) -> Iterator[None]:
+        """Pause the process, if it is running, so that its files do not change."""
+        if self.process is None or self.process.poll() is not None:
+            yield
+            return
+        threads = Path(f"/proc/{self.process.pid}/task")
+
+        def has_stopped() -> bool:
+            # A thread completes its current file operation after the signal is sent.
+            try:
+                return all("\nState:\tT" in path.read_text() for path in threads.glob("*/status"))
+            except (FileNotFoundError, ProcessLookupError):
+                return False
+
+        self.process.send_signal(signal.SIGSTOP)
+        try:
+            wait_until(has_stopped, "every thread has stopped")
+            yield
+        finally:
+            self.process.send_signal(signal.SIGCONT)
 
     def stop(self, timeout_s: float = 30.0) -> int:
         """Stop the process with SIGTERM and return its exit code."""

@@ -202,7 +202,8 @@ def test_all_nodes_change_address_simultaneously(cluster: Cluster) -> None:
 
     # A copied directory is rejected while the original node runs, and so is another member's address.
     copy = cluster.add()
-    shutil.copytree(nodes[1].root / "meta", copy.root / "meta")
+    with nodes[1].frozen():
+        shutil.copytree(nodes[1].root / "meta", copy.root / "meta")
     copy.start(wait=False)
     assert copy.wait_exit() == 12
     assert "give it separate directories" in copy.log

@@ -61,7 +61,8 @@ def test_wiped_node_at_registered_address_is_rejected(cluster: Cluster) -> None:
 def test_cloned_directory_at_another_address_is_rejected(cluster: Cluster) -> None:
     first = cluster.add().start()
     clone = cluster.add()
-    shutil.copytree(first.root / "meta", clone.root / "meta", ignore=shutil.ignore_patterns("*.lock"))
+    with first.frozen():
+        shutil.copytree(first.root / "meta", clone.root / "meta", ignore=shutil.ignore_patterns("*.lock"))
     refused(clone, 12, first.address, clone.address, "copy")
     assert first.get("/ready").status == 200
 
@@ -69,8 +70,9 @@ def test_cloned_directory_at_another_address_is_rejected(cluster: Cluster) -> No
 def test_cloned_directories_at_same_address_are_rejected(cluster: Cluster) -> None:
     first = cluster.add().start()
     twin = cluster.add(http_port=first.http_port, meta_port=first.meta_port)
-    for name in ("meta", "data", "wal"):
-        shutil.copytree(first.root / name, twin.root / name)
+    with first.frozen():
+        for name in ("meta", "data", "wal"):
+            shutil.copytree(first.root / name, twin.root / name)
     refused(twin, 14, "in use")
     assert first.get("/ready").status == 200
 

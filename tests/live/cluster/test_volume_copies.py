@@ -25,13 +25,10 @@ DATA_ONLY = {"meta": ["enabled = false"]}
 
 def snapshot(cluster, node):
     """Copy the directories of a running or stopped node to a new daemon with other ports."""
-    copy, is_running = cluster.add(settings=node.settings), node in cluster.running()
-    if is_running:
-        os.kill(node.process.pid, signal.SIGSTOP)
-    for name in ("meta", "data", "wal", "hh"):
-        shutil.copytree(node.root / name, copy.root / name)
-    if is_running:
-        os.kill(node.process.pid, signal.SIGCONT)
+    copy = cluster.add(settings=node.settings)
+    with node.frozen():
+        for name in ("meta", "data", "wal", "hh"):
+            shutil.copytree(node.root / name, copy.root / name)
     return copy
 
 
