@@ -15,6 +15,7 @@ from dsdbd import limits
 from dsdbd.errors import BodyTooLarge, IdentityError, MetaRejected, StorageCorrupt, StorageFailed, StorageFull
 from dsdbd.meta.raft import NotCommitted, RaftNode, RaftTimings
 from dsdbd.meta.raft.faults import storage_error
+from dsdbd.meta.raft.library import TCPNode
 from dsdbd.meta.raft.log.disk_space import BALLAST_BYTES, BallastFile, DiskSpace
 from dsdbd.meta.raft.node import ReportLimiter
 from dsdbd.system.tls.link_security import LinkSecurity
@@ -378,5 +379,25 @@ def test_a_node_does_not_dial_its_previous_address(tmp_path):
         await moved.stop()
         await other.stop()
         assert {peer for peer, _ in moved.refused} == {foreign}
+
+    run(body)
+
+
+def test_a_rejection_from_a_former_voter_address_is_not_reported(tmp_path):
+    async def body() -> None:
+        address, former = (free_address(f"127.0.0.{number}") for number in (2, 1))
+
+        def remove_while_dialing(one):
+            if one == former:
+                member.node._transport.dropNode(TCPNode(former))
+            return one
+
+        other = await Member(former, tmp_path / "other", [former], cluster_id="f" * 32).start()
+        member = Member(address, tmp_path / "member", [address, former], locate=remove_while_dialing)
+        await member.start()
+        await eventually(lambda: other.refused and not member.node._connections.in_handshake)
+        await member.stop()
+        await other.stop()
+        assert not member.refused
 
     run(body)

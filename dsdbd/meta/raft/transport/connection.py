@@ -160,7 +160,9 @@ class Connection(asyncio.Protocol):
         self._owner.transport.opened(self)
 
     def _reject(self, refusal: HandshakeRefused) -> None:
-        self._owner.on_refused(refusal.peer, refusal.sentence)
+        # A node that replays the log dials former voters, whose addresses may now belong to other nodes.
+        if not self.dialed or self.peer in self._owner.transport.wanted():
+            self._owner.on_refused(refusal.peer, refusal.sentence)
         if self._stream is not None and refusal.reply is not None:
             self._write(frame(refusal.reply))
             # Close gracefully instead of aborting, so that the other node receives the reason and can report it.
