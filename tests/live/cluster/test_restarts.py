@@ -202,12 +202,9 @@ def test_sigterm_while_joining(cluster: Cluster) -> None:
     joiner = cluster.add(join=[leader.meta_address])
     joiner.start(wait=False)
     wait_until(lambda: (joiner.root / "meta" / "node.json").exists(), "the node starts to join", pause_s=0.005)
-    follower.process.send_signal(signal.SIGSTOP)
-    try:
+    with follower.frozen():
         stops(joiner)
         stops(leader)
-    finally:
-        follower.process.send_signal(signal.SIGCONT)
 
 
 def test_sigterm_of_members_with_and_without_quorum(cluster: Cluster) -> None:

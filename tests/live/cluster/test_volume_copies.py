@@ -7,7 +7,6 @@ import os
 import re
 import select
 import shutil
-import signal
 import socket
 import subprocess
 
@@ -167,16 +166,15 @@ def test_diverged_metadata_is_reported_and_the_points_can_be_imported(cluster):
     lagging.stop()
     copy = snapshot(cluster, restored)
     fill(current, "forgotten")
-    os.kill(current.process.pid, signal.SIGSTOP)
-    restored.kill()
-    for name in ("meta", "data", "wal", "hh"):
-        shutil.rmtree(restored.root / name)
-        (copy.root / name).rename(restored.root / name)
-    lagging.start(wait=False)
-    restored.start()
-    lagging.wait_ready()
-    fill(lagging, "later")
-    os.kill(current.process.pid, signal.SIGCONT)
+    with current.frozen():
+        restored.kill()
+        for name in ("meta", "data", "wal", "hh"):
+            shutil.rmtree(restored.root / name)
+            (copy.root / name).rename(restored.root / name)
+        lagging.start(wait=False)
+        restored.start()
+        lagging.wait_ready()
+        fill(lagging, "later")
 
     def is_reported():
         lagging.query("CREATE DATABASE next; DROP DATABASE next")

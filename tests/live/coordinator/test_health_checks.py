@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import json
-import os
-import signal
 from concurrent.futures import ThreadPoolExecutor
 from typing import TYPE_CHECKING
 
@@ -90,8 +88,7 @@ def test_killed_node_is_reported(nodes: list[Daemon]) -> None:
 def test_hung_node_is_reported(nodes: list[Daemon]) -> None:
     first, second, third = nodes
     assert third.process is not None
-    os.kill(third.process.pid, signal.SIGSTOP)
-    try:
+    with third.frozen():
         for node in (first, second):
             wait_until(lambda node=node: "peers" in checks(node), "the node is missed", DEADLINE_S)
             wait_until(lambda node=node: ready(node, "write") == 200, "a leader that runs", DEADLINE_S)
@@ -106,8 +103,6 @@ def test_hung_node_is_reported(nodes: list[Daemon]) -> None:
         assert about(first, third, "downs_total") >= 1 and about(first, third, "silence_seconds") > 1
         counters = first.rows("SHOW STATS FOR 'detector'")
         assert counters
-    finally:
-        os.kill(third.process.pid, signal.SIGCONT)
     wait_until(lambda: about(first, third, "up") == 1, "it is back", DEADLINE_S)
     wait_until(lambda: about(first, third, "open_circuits") == 0, "it is asked anything", DEADLINE_S)
     # A node that was paused does not mark its peers down because of the pause.

@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import os
-import signal
 import time
 from typing import TYPE_CHECKING
 
@@ -235,14 +233,11 @@ def test_write_with_unknown_outcome_is_safe_to_retry(nodes: list[Daemon]) -> Non
     wait_until(lambda: first.status()["status"] == "pass", "a healthy cluster", DEADLINE_S)
     line = "m,host=unknown v=1 7"
     assert third.process is not None
-    os.kill(third.process.pid, signal.SIGSTOP)
-    try:
+    with third.frozen():
         answer = first.write(line, db="d", consistency="all", timeout_s=DEADLINE_S)
         assert (answer.status, code(answer)) == (504, "outcome_unknown")
         assert "2 of 3 required owners" in answer.json["error"]
         assert first.write(line, db="d", consistency="quorum", timeout_s=DEADLINE_S).status == 204
-    finally:
-        os.kill(third.process.pid, signal.SIGCONT)
     wait_until(lambda: first.write(line, db="d", consistency="all").status == 204, "all owners", DEADLINE_S)
     for node in nodes:
         assert node.rows("SELECT v FROM m WHERE host = 'unknown'", db="d") == [["1970-01-01T00:00:00.000000007Z", 1]]

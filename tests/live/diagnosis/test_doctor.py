@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import signal
 import socket
 import subprocess
 from typing import TYPE_CHECKING, Any
@@ -62,11 +61,8 @@ def test_doctor_before_during_and_after_node_runs(cluster: Cluster, examine: Exa
     assert {found[f"directory {name}"]["state"] for name in ("meta", "data", "wal", "hh")} == {"pass"}
     assert {path for path in listing(node) - before if "doctor" in path} == set()
     assert found["this node"]["state"] == "pass"
-    process.send_signal(signal.SIGSTOP)
-    try:
+    with node.frozen():
         assert examine(config)["this node"]["measured"] == f"process {process.pid} does not respond"
-    finally:
-        process.send_signal(signal.SIGCONT)
     assert node.get("/ready").status == 200
     node.stop()
     assert examine(config)[port]["measured"] == "free"

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import os
-import signal
 from typing import TYPE_CHECKING
 
 import pytest
@@ -35,16 +33,13 @@ def test_no_read_from_a_paused_owner_misses_points(tmp_path: Path) -> None:
         wait_until(lambda: are_equal(nodes, "d"), "all have the point", DEADLINE_S, 0.1)
         assert victim.process is not None
         for turn in range(1, 1 + by_profile(quick=2, full=3)):
-            os.kill(victim.process.pid, signal.SIGSTOP)
-            try:
+            with victim.frozen():
                 wait_until(
                     lambda: all(victim.address in str(node.get("/health").json) for node in others),
                     "the peers report the node as down",
                     DEADLINE_S,
                 )
                 assert others[0].write(f"m v={turn} {turn}", db="d", consistency="quorum").status == 204
-            finally:
-                os.kill(victim.process.pid, signal.SIGCONT)
             # Query immediately: every result, including the first, must contain the point.
             for _ in range(20):
                 for node in nodes:
