@@ -6,8 +6,8 @@ import os
 import sys
 
 from dsdb_cli.errors import EXIT_INTERRUPTED
-from dsdbd.system.config_discovery import bucket_variables
-from dsdbd.system.signals import ignore_meaningless_signals
+from dsdbd.system.installation.config_discovery import bucket_variables
+from dsdbd.system.process.signals import ignore_meaningless_signals
 
 
 def main(arguments: list[str]) -> int:

@@ -14,9 +14,9 @@ from pathlib import Path
 
 from dsdbd.errors import DSDBError, StartError, UsageError
 from dsdbd.startup.imports import quick_imports
-from dsdbd.system.interpreter import TOOLS_MODULE, module_command, module_environment
-from dsdbd.system.output import write_output
-from dsdbd.system.signals import exit_on_termination, ignore_meaningless_signals
+from dsdbd.system.process.interpreter import TOOLS_MODULE, module_command, module_environment
+from dsdbd.system.process.output import write_output
+from dsdbd.system.process.signals import exit_on_termination, ignore_meaningless_signals
 from dsdbd.text.typed_text import normalize_args
 
 _TOOL_COMMANDS = frozenset({"backup", "restore", "import", "report", "doctor"})
@@ -44,9 +44,9 @@ def main() -> int:
 def _dispatch(args: Sequence[str]) -> int:
     from dsdbd.config import load_config
     from dsdbd.startup import allocators, command_line
-    from dsdbd.system import service_manager
-    from dsdbd.system.memory_budget import require_minimum_memory
-    from dsdbd.system.service_settings import lost_settings
+    from dsdbd.system.installation.service_settings import lost_settings
+    from dsdbd.system.memory.memory_budget import require_minimum_memory
+    from dsdbd.system.process import service_manager
 
     try:
         invocation = command_line.with_discovered_config(command_line.parse(args), os.environ)

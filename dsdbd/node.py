@@ -85,9 +85,9 @@ from dsdbd.startup.provisioning import Provisioning
 from dsdbd.startup.published_address import publish_address
 from dsdbd.startup.reload import ConfigReloader
 from dsdbd.startup.storage import monitor_disks, open_handoff, open_store
-from dsdbd.system import service_manager
-from dsdbd.system.compiled_modules import compiled_module_warnings
-from dsdbd.system.temp_dir import ensure_temp_dir
+from dsdbd.system.disk.temp_dir import ensure_temp_dir
+from dsdbd.system.process import service_manager
+from dsdbd.system.process.compiled_modules import compiled_module_warnings
 
 if TYPE_CHECKING:
     from collections.abc import Callable

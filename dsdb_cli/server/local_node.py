@@ -11,7 +11,7 @@ from typing import Any
 
 from dsdb_cli.server.endpoint import DEFAULT_PORT, Endpoint, split_address
 from dsdbd.errors import ConfigError
-from dsdbd.system.config_discovery import discover, find_service
+from dsdbd.system.installation.config_discovery import discover, find_service
 from dsdbd.text.typed_text import COMMENT_LINES, decode_text
 from dsdbd.text.typed_toml import repair_toml
 

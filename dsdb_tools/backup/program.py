@@ -16,8 +16,8 @@ from dsdb_tools.backup.create import Backup
 from dsdb_tools.backup.flags import BACKUP_USAGE, RESTORE_USAGE, parse_backup, parse_restore
 from dsdb_tools.backup.restore import Restore
 from dsdb_tools.backup.verify import list_backups, verify_backup
-from dsdbd.system.accounts import become_service_in
-from dsdbd.system.directories import refusal
+from dsdbd.system.disk.directories import refusal
+from dsdbd.system.installation.accounts import become_service_in
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence

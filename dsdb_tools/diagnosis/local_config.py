@@ -12,7 +12,7 @@ from msgspec.structs import replace
 from dsdb_cli.server.endpoint import DEFAULT_PORT
 from dsdb_tools.diagnosis.processes import listening_sockets, visible_processes
 from dsdbd.config import Config, Flags, load_config
-from dsdbd.system.config_discovery import config_path, discover, find_service
+from dsdbd.system.installation.config_discovery import config_path, discover, find_service
 
 _LOCAL = frozenset({"127.0.0.1", "::1", "0.0.0.0", "::"})  # noqa: S104 - compared, not bound
 _STARTED_FLAG = re.compile(r"\0--?(config|join|hostname|cluster)(?:=|\0)([^\0]*)")

@@ -28,7 +28,7 @@ from dsdbd.meta.stored_metadata import read_metadata
 from dsdbd.storage.wal.checkpoint import LOG_ID_FILE
 from dsdbd.storage.wal.format import HEADER_BYTES
 from dsdbd.storage.wal.log import log_files
-from dsdbd.system.directories import is_locked
+from dsdbd.system.disk.directories import is_locked
 from dsdbd.text.import_command import import_command
 
 if TYPE_CHECKING:

@@ -24,7 +24,7 @@ from dsdbd.storage.segment.column_cache import ColumnCache
 from dsdbd.storage.segment.file_name import parse_segment_name
 from dsdbd.storage.shard.directory import TOMBSTONES_FILE, ShardResources
 from dsdbd.storage.wal.checkpoint import load_checkpoint
-from dsdbd.system.durable_files import TEMPORARY_SUFFIX
+from dsdbd.system.disk.durable_files import TEMPORARY_SUFFIX
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -23,7 +23,7 @@ from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
 from dsdbd.storage import ShardKey
 from dsdbd.storage.path_names import escape_name
 from dsdbd.storage.shard.directory import SHARD_INFO_FILE, TOMBSTONES_FILE, ShardInfo
-from dsdbd.system.durable_files import TEMPORARY_SUFFIX
+from dsdbd.system.disk.durable_files import TEMPORARY_SUFFIX
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence

@@ -14,8 +14,8 @@ from dsdbd.cluster.shard_map import ShardMap
 from dsdbd.cluster.statistics import Statistics
 from dsdbd.meta.identity import Phase, save_identity
 from dsdbd.meta.state import lookups
-from dsdbd.system.loop_lag import LoopLag
-from dsdbd.system.memory_budget import MemoryBudget
+from dsdbd.system.memory.memory_budget import MemoryBudget
+from dsdbd.system.process.loop_lag import LoopLag
 
 if TYPE_CHECKING:
     from dsdbd.cluster.join_progress import JoinProgress
@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from dsdbd.meta.identity import Identity
     from dsdbd.meta.metadata import Metadata
     from dsdbd.system.clock import SystemClock
-    from dsdbd.system.free_space import Disks
+    from dsdbd.system.disk.free_space import Disks
 
 
 class Addresses(msgspec.Struct, frozen=True):

@@ -24,7 +24,7 @@ from dsdbd.meta.identity import Phase, replace_member
 from dsdbd.meta.raft import RaftNode, RaftTimings
 from dsdbd.meta.raft_backend import MetadataStateMachine, RaftBackend, creates_objects
 from dsdbd.meta.stored_metadata import CACHE_NAME, read_metadata, write_cache
-from dsdbd.system.durable_files import fsync_dir, remove_tree
+from dsdbd.system.disk.durable_files import fsync_dir, remove_tree
 
 if TYPE_CHECKING:
     from pathlib import Path

@@ -35,8 +35,8 @@ from dsdbd.config.sources import (
 )
 from dsdbd.config.toml_file import read_toml
 from dsdbd.errors import ConfigError
-from dsdbd.system.config_discovery import ACCOUNT, STATE_DIR_VARIABLE, config_path
-from dsdbd.system.service_settings import FILE_VARIABLE
+from dsdbd.system.installation.config_discovery import ACCOUNT, STATE_DIR_VARIABLE, config_path
+from dsdbd.system.installation.service_settings import FILE_VARIABLE
 from dsdbd.text.redaction import redact
 from dsdbd.text.typed_text import COMMENT_LINES, TextError, decode_text, unquoted
 

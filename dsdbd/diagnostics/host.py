@@ -11,8 +11,8 @@ import resource
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from dsdbd.system.control_group import usable_cpus
-from dsdbd.system.memory_budget import available_memory
+from dsdbd.system.memory.memory_budget import available_memory
+from dsdbd.system.process.control_group import usable_cpus
 
 _MOUNTS = Path("/proc/self/mountinfo")
 

@@ -20,8 +20,8 @@ import msgspec
 from dsdbd.config import changed_settings, directories_of, render_config
 from dsdbd.diagnostics.host import file_system, host_facts
 from dsdbd.limits import MAX_REPORTED_FILES
-from dsdbd.system.compiled_modules import compiled_modules
-from dsdbd.system.free_space import space_of
+from dsdbd.system.disk.free_space import space_of
+from dsdbd.system.process.compiled_modules import compiled_modules
 from dsdbd.version import VERSION
 
 if TYPE_CHECKING:

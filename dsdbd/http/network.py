@@ -21,7 +21,7 @@ from dsdbd.http.sockets.connection_limit import limited
 from dsdbd.http.sockets.idle_connections import IdleConnections, close_idle, max_connection_files
 from dsdbd.http.sockets.listener import AcceptThread, Endpoint, Listener
 from dsdbd.http.sockets.services import API, Service, listening_sockets, services_at
-from dsdbd.system.listening import IPV6_ERRORS, ListenAddress, bind_error, listen, resolve
+from dsdbd.system.network.listening import IPV6_ERRORS, ListenAddress, bind_error, listen, resolve
 from dsdbd.system.tls.server_certificate import server_tls, valid_until_s
 
 if TYPE_CHECKING:

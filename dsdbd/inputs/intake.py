@@ -11,8 +11,8 @@ from dsdbd.coordinator.writes.points_writer import CombinedWriteOutcome
 from dsdbd.meta.commands import CreateDatabase
 from dsdbd.model.line_protocol.parser import IS_COMPILED
 from dsdbd.model.memo import SERIES_MEMOS
-from dsdbd.system.control_group import cpu_count
-from dsdbd.system.memory_budget import Share
+from dsdbd.system.memory.memory_budget import Share
+from dsdbd.system.process.control_group import cpu_count
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence

@@ -15,7 +15,7 @@ import msgspec
 
 from dsdbd.decoding import decode_json
 from dsdbd.errors import IdentityError, StorageCorrupt, StorageFailed
-from dsdbd.system.durable_files import write_atomic
+from dsdbd.system.disk.durable_files import write_atomic
 
 if TYPE_CHECKING:
     from pathlib import Path

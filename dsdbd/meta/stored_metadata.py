@@ -9,7 +9,7 @@ from dsdbd.errors import CorruptData
 from dsdbd.meta.apply.command import apply
 from dsdbd.meta.raft.log.offline import read_stored
 from dsdbd.meta.state import MetaState, decode_state, encode_state
-from dsdbd.system.durable_files import write_atomic
+from dsdbd.system.disk.durable_files import write_atomic
 
 if TYPE_CHECKING:
     from pathlib import Path

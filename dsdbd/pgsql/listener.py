@@ -24,8 +24,8 @@ from dsdbd.pgsql.session import Session
 from dsdbd.pgsql.session_settings import SessionSettings
 from dsdbd.pgsql.sqlstate import PgsqlError, SqlState, pgsql_error
 from dsdbd.pgsql.statement_runner import IDLE, StatementRunner
-from dsdbd.system.listening import IPV6_ERRORS, bind_error, listen, resolve
-from dsdbd.system.memory_budget import Share
+from dsdbd.system.memory.memory_budget import Share
+from dsdbd.system.network.listening import IPV6_ERRORS, bind_error, listen, resolve
 
 if TYPE_CHECKING:
     import ssl

@@ -21,7 +21,7 @@ from dsdbd.promql.reading.samples import Samples, SeriesRuns
 from dsdbd.promql.reading.selection import NS_PER_MS, Selection
 from dsdbd.promql.reading.sparse_buckets import selected_samples
 from dsdbd.storage.nonblocking import check_may_scan
-from dsdbd.system import query_memory
+from dsdbd.system.memory import query_memory
 
 
 class Result(NamedTuple):

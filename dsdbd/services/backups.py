@@ -23,8 +23,8 @@ from dsdbd.meta.state import BackupRun
 from dsdbd.meta.state.backups import Candidate, may_start_backup
 from dsdbd.model.timestamps import format_rfc3339nano
 from dsdbd.system.clock import until_next_period_s
-from dsdbd.system.directories import reject_unmounted
-from dsdbd.system.interpreter import TOOLS_MODULE, module_command, module_environment
+from dsdbd.system.disk.directories import reject_unmounted
+from dsdbd.system.process.interpreter import TOOLS_MODULE, module_command, module_environment
 from dsdbd.text.bucket_address import is_bucket, parse_bucket
 
 if TYPE_CHECKING:

@@ -16,7 +16,7 @@ import structlog
 from dsdbd import limits
 from dsdbd.meta.state import SubscriptionMode
 from dsdbd.services.delivery_queue import AcceptedWrite, DeliveryQueue, datagrams, request_bodies
-from dsdbd.system.memory_budget import Share
+from dsdbd.system.memory.memory_budget import Share
 from dsdbd.text.redaction import redact
 
 if TYPE_CHECKING:

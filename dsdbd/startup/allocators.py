@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import os
 
-from dsdbd.system import memory
-from dsdbd.system.control_group import cpu_count
-from dsdbd.system.memory_budget import MemoryBudget
+from dsdbd.system.memory import usage
+from dsdbd.system.memory.memory_budget import MemoryBudget
+from dsdbd.system.process.control_group import cpu_count
 
 _SMALL_BUDGET_BYTES = 4 << 30
 """The memory budget below which the system allocator is used.
@@ -18,9 +18,9 @@ Arrow's allocator is faster, but retains memory per thread.
 def configure(max_memory_bytes: int) -> None:
     """Prepare the process for running a node. Environment variables set by the operator take precedence."""
     budget_bytes = MemoryBudget(max_memory_bytes).total_bytes
-    memory.keep_freed_memory(budget_bytes)
+    usage.keep_freed_memory(budget_bytes)
     if budget_bytes < _SMALL_BUDGET_BYTES:
         os.environ.setdefault("ARROW_DEFAULT_MEMORY_POOL", "system")
-        memory.limit_arenas(cpu_count())
+        usage.limit_arenas(cpu_count())
     # Arrow and OpenBLAS would start a thread for each CPU of the host.
     os.environ.setdefault("OMP_NUM_THREADS", str(cpu_count()))

@@ -15,7 +15,7 @@ import msgspec
 
 from dsdbd.config import PACKAGED_BASE, Flags, load_config, render_config
 from dsdbd.errors import UsageError
-from dsdbd.system.config_discovery import config_path, discover
+from dsdbd.system.installation.config_discovery import config_path, discover
 from dsdbd.version import VERSION
 
 HELP = """\

@@ -28,9 +28,9 @@ from dsdbd.meta.state import DataNode, MetaNode, encode_state, lookups
 from dsdbd.meta.stored_metadata import CACHE_NAME
 from dsdbd.startup.origin import Origin, load_origin, save_origin
 from dsdbd.startup.recover import is_confirmed, survey_cluster
-from dsdbd.system.accounts import become_owner
-from dsdbd.system.durable_files import fsync_dir, make_dirs
-from dsdbd.system.output import write_output
+from dsdbd.system.disk.durable_files import fsync_dir, make_dirs
+from dsdbd.system.installation.accounts import become_owner
+from dsdbd.system.process.output import write_output
 
 if TYPE_CHECKING:
     from collections.abc import Mapping

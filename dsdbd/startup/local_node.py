@@ -24,10 +24,10 @@ from dsdbd.meta.metadata import Metadata
 from dsdbd.startup.invitation import accept_invitation
 from dsdbd.startup.origin import load_origin
 from dsdbd.startup.single_node_cluster import adopt_cluster_file
-from dsdbd.system import directories
 from dsdbd.system.clock import SystemClock
-from dsdbd.system.durable_files import make_dirs
-from dsdbd.system.free_space import Disks
+from dsdbd.system.disk import directories
+from dsdbd.system.disk.durable_files import make_dirs
+from dsdbd.system.disk.free_space import Disks
 
 if TYPE_CHECKING:
     from dsdbd.cluster.disks.marks import DiskMarks

@@ -16,11 +16,12 @@ from dsdbd.config import Config, directories_of, load_config
 from dsdbd.errors import ConfigError, DSDBError, IdentityError, RemovedError, StorageCorrupt
 from dsdbd.meta.identity import FILE_NAME as IDENTITY_FILE
 from dsdbd.meta.identity import load_identity
-from dsdbd.system import directories, service_manager
-from dsdbd.system.accounts import become_owner
-from dsdbd.system.config_discovery import find_service
-from dsdbd.system.logs import set_level, set_up_logging
-from dsdbd.system.service_settings import FILE_VARIABLE, lost_settings
+from dsdbd.system.disk import directories
+from dsdbd.system.installation.accounts import become_owner
+from dsdbd.system.installation.config_discovery import find_service
+from dsdbd.system.installation.service_settings import FILE_VARIABLE, lost_settings
+from dsdbd.system.log.logs import set_level, set_up_logging
+from dsdbd.system.process import service_manager
 from dsdbd.version import VERSION
 
 if TYPE_CHECKING:

@@ -7,8 +7,8 @@ import os
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from dsdbd.system.config_discovery import Service, find_service
-from dsdbd.system.service_settings import FILE_VARIABLE
+from dsdbd.system.installation.config_discovery import Service, find_service
+from dsdbd.system.installation.service_settings import FILE_VARIABLE
 
 if TYPE_CHECKING:
     from dsdbd.config import Config

@@ -25,8 +25,8 @@ from dsdbd.meta.raft.log.offline import back_up_log, force_sole_voter, locked
 from dsdbd.meta.recovery import Survey, Witness, consequences, recovered, refusal
 from dsdbd.meta.state import encode_state
 from dsdbd.meta.stored_metadata import CACHE_NAME, read_metadata
-from dsdbd.system.accounts import become_owner
-from dsdbd.system.output import write_output
+from dsdbd.system.installation.accounts import become_owner
+from dsdbd.system.process.output import write_output
 
 if TYPE_CHECKING:
     from collections.abc import Mapping

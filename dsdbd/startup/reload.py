@@ -9,7 +9,7 @@ import structlog
 
 from dsdbd.config import apply_reload
 from dsdbd.errors import ConfigError
-from dsdbd.system.logs import set_level
+from dsdbd.system.log.logs import set_level
 
 if TYPE_CHECKING:
     from collections.abc import Callable

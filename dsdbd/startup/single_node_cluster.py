@@ -20,7 +20,7 @@ from dsdbd.meta.identity import Phase
 from dsdbd.meta.raft.log.offline import locked
 from dsdbd.meta.state import INTERNAL_DATABASE
 from dsdbd.meta.stored_metadata import read_metadata
-from dsdbd.system.durable_files import fsync_dir, make_dirs
+from dsdbd.system.disk.durable_files import fsync_dir, make_dirs
 
 if TYPE_CHECKING:
     from dsdbd.config import ClusterFile, Config

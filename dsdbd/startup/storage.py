@@ -16,8 +16,8 @@ from dsdbd.errors import ConfigError, DSDBError, StorageFailed
 from dsdbd.meta.identity import NEW_SEGMENTS_FORMAT
 from dsdbd.storage import Store, StoreSettings
 from dsdbd.storage.segment.format import FIRST_FORMAT, FORMAT
-from dsdbd.system import service_manager
 from dsdbd.system.clock import until_next_period_s
+from dsdbd.system.process import service_manager
 
 if TYPE_CHECKING:
     from dsdbd.coordinator.services import Services

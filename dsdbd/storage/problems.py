@@ -5,7 +5,7 @@ from __future__ import annotations
 import threading
 from typing import TYPE_CHECKING, Self
 
-from dsdbd.system.durable_files import TEMPORARY_SUFFIX
+from dsdbd.system.disk.durable_files import TEMPORARY_SUFFIX
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

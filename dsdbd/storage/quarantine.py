@@ -16,7 +16,7 @@ import msgspec
 from dsdbd.decoding import decode_json
 from dsdbd.storage.path_names import escape_name
 from dsdbd.storage.problems import CORRUPT_DIR, may_exist, state_path
-from dsdbd.system import durable_files
+from dsdbd.system.disk import durable_files
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable

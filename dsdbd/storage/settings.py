@@ -5,7 +5,7 @@ from __future__ import annotations
 import msgspec
 from msgspec.structs import replace
 
-from dsdbd.system.memory_budget import MemoryBudget, Share
+from dsdbd.system.memory.memory_budget import MemoryBudget, Share
 
 _BUDGET_PARTS = {
     "head_hard_bytes": (Share.ROWS, 1),
@@ -57,7 +57,7 @@ class StoreSettings(msgspec.Struct, frozen=True):
         merge_memory_bytes: The maximum size of the decoded row groups that a compaction holds in memory.
         merge_bytes_per_s: The node's compaction rate limit, in decoded bytes per second.
         full_merge_age_s: The idle time after which a shard is fully compacted.
-        reserve_bytes: The maximum disk space that writes and compactions leave free (see ``dsdbd.system.free_space``).
+        reserve_bytes: The maximum disk space that writes and compactions leave free (see ``system.disk.free_space``).
         read_cache_bytes: The size of the store-wide cache of decoded columns.
         series_bytes: The memory limit of the series index (see ``SeriesMemory``).
         key_cache_bytes: The size of the cache that maps frequently written series keys to IDs.

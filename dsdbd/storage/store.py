@@ -40,10 +40,10 @@ from dsdbd.storage.wal.checkpoint import open_checkpoints
 from dsdbd.storage.wal.format import Record, RecordKind
 from dsdbd.storage.wal.group_commit import GroupCommit, PendingRecord
 from dsdbd.storage.wal.log import LogWriter, is_disk_full, log_files, remove_before
-from dsdbd.system import durable_files
-from dsdbd.system.free_space import Disks
-from dsdbd.system.memory import return_freed_memory
-from dsdbd.system.memory_budget import MemoryBudget, Share
+from dsdbd.system.disk import durable_files
+from dsdbd.system.disk.free_space import Disks
+from dsdbd.system.memory.memory_budget import MemoryBudget, Share
+from dsdbd.system.memory.usage import return_freed_memory
 
 SET_ASIDE_DIR = ".set-aside"
 """Subdirectory of the data directory for set-aside shards. The name cannot collide with a database directory."""

@@ -14,7 +14,7 @@ from dsdbd.coordinator.backup.manifest import (
     FileRecord,
 )
 from dsdbd.errors import NotFound
-from dsdbd.system import durable_files
+from dsdbd.system.disk import durable_files
 from tests.backup.manifests import manifest, shard
 
 if TYPE_CHECKING:

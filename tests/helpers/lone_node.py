@@ -20,7 +20,7 @@ from dsdbd.meta.state import Database, DataNode, MetaState, RetentionPolicy, Sha
 from dsdbd.node import create_services
 from dsdbd.storage import Store
 from dsdbd.system.clock import SystemClock
-from dsdbd.system.free_space import Disks
+from dsdbd.system.disk.free_space import Disks
 from dsdbd.system.tls.link_security import LinkSecurity
 
 CLUSTER, UUID = "c" * 32, "1" * 32

@@ -14,7 +14,7 @@ from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[2]))
 
-from dsdbd.system.service_manager import READY, PidFile, notify
+from dsdbd.system.process.service_manager import READY, PidFile, notify
 
 
 def serve(mode: str, report: Path) -> None:

@@ -18,7 +18,7 @@ from typing import Any, BinaryIO
 import numpy.ma  # noqa: F401 - NumPy would import it lazily in every forked process
 
 from dsdbd.storage import ShardKey
-from dsdbd.system import durable_files
+from dsdbd.system.disk import durable_files
 from tests.live.preloaded import ForkedProcess, start_module
 from tests.storage.storage_model import KEY, open_store, put
 

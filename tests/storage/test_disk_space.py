@@ -12,7 +12,7 @@ from dsdbd.errors import DiskFull
 from dsdbd.model.predicate import EVERY_SERIES
 from dsdbd.storage import ShardKey, Store, StoreSettings
 from dsdbd.storage.blocks.tombstone import Tombstone
-from dsdbd.system.free_space import MIN_RESERVE_BYTES, Disks, reserve_of, space_of, warn_below
+from dsdbd.system.disk.free_space import MIN_RESERVE_BYTES, Disks, reserve_of, space_of, warn_below
 from tests.storage.storage_model import KEY, eventually, make_batch, put, scan
 
 if TYPE_CHECKING:

@@ -16,7 +16,7 @@ from dsdbd.model.columns import Batch
 from dsdbd.model.predicate import TagEquals
 from dsdbd.storage import Store, StoreSettings
 from dsdbd.storage.blocks.tombstone import Tombstone
-from dsdbd.system import durable_files
+from dsdbd.system.disk import durable_files
 from tests.storage.storage_model import (
     KEY,
     MAX_NS,

@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING
 from dsdb_cli.errors import ShellError
 from dsdb_tools.backup.files import leases
 from dsdb_tools.backup.files.backup_files import BackupFiles, name_file_in_errors
-from dsdbd.system import durable_files
-from dsdbd.system.free_space import FULL_ERRNOS
+from dsdbd.system.disk import durable_files
+from dsdbd.system.disk.free_space import FULL_ERRNOS
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping

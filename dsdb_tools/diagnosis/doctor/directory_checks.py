@@ -17,8 +17,8 @@ from dsdb_tools.diagnosis.doctor.findings import Finding, Urgency, judged
 from dsdb_tools.diagnosis.processes import account_of
 from dsdbd.diagnostics.host import file_system
 from dsdbd.errors import StartError
-from dsdbd.system.directories import reject_unmounted
-from dsdbd.system.free_space import existing_parent, reserve_of, space_of, warn_below
+from dsdbd.system.disk.directories import reject_unmounted
+from dsdbd.system.disk.free_space import existing_parent, reserve_of, space_of, warn_below
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping

@@ -23,7 +23,7 @@ from dsdbd.cluster.rpc.secret import FILE_NAME, is_on_loopback, read_secret
 from dsdbd.config import directories_of, readable_secret_warnings, split_address
 from dsdbd.errors import ConfigError, SecretError, StartError
 from dsdbd.meta.identity import load_identity
-from dsdbd.system.config_discovery import ACCOUNT, find_service
+from dsdbd.system.installation.config_discovery import ACCOUNT, find_service
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping

@@ -11,9 +11,9 @@ from dsdb_tools.diagnosis.doctor.findings import Finding, Urgency, judged
 from dsdb_tools.diagnosis.local_config import is_of_service
 from dsdbd.diagnostics.host import is_clock_synchronized
 from dsdbd.limits import MIN_MEMORY_BYTES
-from dsdbd.system.compiled_modules import compiled_modules
-from dsdbd.system.control_group import usable_cpus
-from dsdbd.system.memory_budget import MemoryBudget
+from dsdbd.system.memory.memory_budget import MemoryBudget
+from dsdbd.system.process.compiled_modules import compiled_modules
+from dsdbd.system.process.control_group import usable_cpus
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

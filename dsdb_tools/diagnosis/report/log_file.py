@@ -10,8 +10,8 @@ import subprocess
 from typing import TYPE_CHECKING
 
 from dsdbd.limits import MAX_RECENT_LOG_CHARS
-from dsdbd.system.logs import is_about_request
-from dsdbd.system.recent_log import RecentLog
+from dsdbd.system.log.logs import is_about_request
+from dsdbd.system.log.recent_log import RecentLog
 
 if TYPE_CHECKING:
     from pathlib import Path

@@ -27,7 +27,7 @@ from dsdbd.cluster.clocks.hybrid_logical_clock import (
 )
 from dsdbd.errors import Unavailable
 from dsdbd.model.versions import NODES
-from dsdbd.system import durable_files
+from dsdbd.system.disk import durable_files
 
 if TYPE_CHECKING:
     from collections.abc import Callable

@@ -12,7 +12,7 @@ import msgspec
 
 from dsdbd.decoding import decode_json
 from dsdbd.errors import StartError
-from dsdbd.system import durable_files
+from dsdbd.system.disk import durable_files
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Mapping

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Self
 from dsdbd.errors import Overloaded
 
 if TYPE_CHECKING:
-    from dsdbd.system.memory_budget import MemoryBudget, Share
+    from dsdbd.system.memory.memory_budget import MemoryBudget, Share
 
 
 class ByteBudget:

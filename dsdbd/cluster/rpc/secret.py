@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING
 from dsdbd.config import is_container_secret, restrict_access_command, split_address
 from dsdbd.config.schema.sections import SECRET_VARIABLE
 from dsdbd.errors import SecretError
-from dsdbd.system.durable_files import write_atomic
+from dsdbd.system.disk.durable_files import write_atomic
 from dsdbd.system.tls.link_security import LinkSecurity, Mode
 from dsdbd.system.tls.node_certificates import CertificateFiles
 from dsdbd.text.typed_text import first_invisible, to_utf8

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from dsdbd.cluster.rpc.secret import FILE_NAME, check_secret, store_secrets
 from dsdbd.config import cluster_file_secret
 from dsdbd.errors import ConfigError
-from dsdbd.system.durable_files import write_atomic
+from dsdbd.system.disk.durable_files import write_atomic
 
 if TYPE_CHECKING:
     from pathlib import Path

@@ -12,7 +12,7 @@ from dsdbd.config.line_numbers import KeyPath
 from dsdbd.config.schema.sections import ClusterFile
 from dsdbd.config.schema.table import TOP
 from dsdbd.config.sources import RANK_CLUSTER_FILE, Problem, Source
-from dsdbd.system.own_names import is_own_address, own_names
+from dsdbd.system.network.own_names import is_own_address, own_names
 
 _MAX_LISTED_HOSTS = 20
 _HOSTNAME: KeyPath = (TOP, None, "hostname")

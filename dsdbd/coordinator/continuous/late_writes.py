@@ -22,7 +22,7 @@ from dsdbd.coordinator.continuous.lateness import LatenessDetector, LatePoints
 from dsdbd.coordinator.continuous.time_ranges import Range, cover
 from dsdbd.decoding import decode_json
 from dsdbd.model.timestamps import MAX_TIME_NS
-from dsdbd.system import durable_files
+from dsdbd.system.disk import durable_files
 
 if TYPE_CHECKING:
     from dsdbd.cluster.local_node import LocalNode

@@ -11,7 +11,7 @@ from dsdbd.cluster.membership.messages import NodeActivity, WriteRate
 from dsdbd.coordinator.metrics.node_metrics import memory_metrics
 from dsdbd.coordinator.writes.recent_points import SLICE_S, SLICES
 from dsdbd.system.clock import until_next_period_s
-from dsdbd.system.control_group import cpu_count
+from dsdbd.system.process.control_group import cpu_count
 
 if TYPE_CHECKING:
     from dsdbd.cluster.local_node import LocalNode

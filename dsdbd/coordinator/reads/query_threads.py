@@ -11,15 +11,15 @@ from typing import TYPE_CHECKING, ParamSpec, TypeVar
 from dsdbd import query
 from dsdbd.limits import SMALL_QUERY_VALUES
 from dsdbd.storage.nonblocking import WouldBlock, nonblocking
-from dsdbd.system.control_group import cpu_count
-from dsdbd.system.query_memory import QueryMemory
+from dsdbd.system.memory.query_memory import QueryMemory
+from dsdbd.system.process.control_group import cpu_count
 
 if TYPE_CHECKING:
     from asyncio import Future
     from collections.abc import Callable
 
     from dsdbd.coordinator.reads.cancellation import Cancellation
-    from dsdbd.system.memory_budget import MemoryBudget
+    from dsdbd.system.memory.memory_budget import MemoryBudget
 
 _Result = TypeVar("_Result")
 _Args = ParamSpec("_Args")

@@ -8,14 +8,14 @@ from typing import TYPE_CHECKING
 
 from dsdbd.errors import TOO_LARGE, BodyTooLarge
 from dsdbd.model.point_sets import count_series_and_columns
-from dsdbd.system.memory_budget import Share
+from dsdbd.system.memory.memory_budget import Share
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
     from dsdbd.cluster.local_node import LocalNode
     from dsdbd.model.columns import Points
-    from dsdbd.system.memory_budget import MemoryBudget
+    from dsdbd.system.memory.memory_budget import MemoryBudget
 
 _POLL_INTERVAL_S = 0.02
 _SERIES_BYTES, _FIELD_BYTES = 600, 2_500

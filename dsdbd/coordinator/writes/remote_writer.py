@@ -14,7 +14,7 @@ from dsdbd.cluster.rpc.client import error_from_body
 from dsdbd.decoding import decode_msgpack
 from dsdbd.errors import DSDBError, OutcomeUnknown, Unavailable
 from dsdbd.meta.state import lookups
-from dsdbd.system.memory_budget import Share
+from dsdbd.system.memory.memory_budget import Share
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence

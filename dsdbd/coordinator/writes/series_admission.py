@@ -29,7 +29,7 @@ from dsdbd.decoding import decode_msgpack
 from dsdbd.errors import DSDBError, Overloaded, RequestError, ShardUnavailable
 from dsdbd.meta.state import lookups
 from dsdbd.model.point_sets import count_rows, drop_matching, series_by_measurement, times_of
-from dsdbd.system.memory_budget import Share
+from dsdbd.system.memory.memory_budget import Share
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence

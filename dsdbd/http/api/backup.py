@@ -25,7 +25,7 @@ from dsdbd.http.server.streaming import stream_body
 from dsdbd.meta.state import RewriteKind
 from dsdbd.meta.state.rewrites import rewrites_since
 from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
-from dsdbd.system.memory_budget import Share
+from dsdbd.system.memory.memory_budget import Share
 from dsdbd.version import VERSION
 
 if TYPE_CHECKING:

@@ -18,7 +18,7 @@ from dsdbd.coordinator.reads.cancellation import Cancellation
 from dsdbd.errors import RequestError
 from dsdbd.http.server.client_disconnect import cancel_when_gone
 from dsdbd.model.timestamps import format_rfc3339nano
-from dsdbd.system.logs import RECENT
+from dsdbd.system.log.logs import RECENT
 
 if TYPE_CHECKING:
     from dsdbd.cluster.statistics import StatisticsRow

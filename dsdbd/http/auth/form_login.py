@@ -11,12 +11,12 @@ from dsdbd.cluster.load.byte_budget import ByteBudget
 from dsdbd.errors import RequestError, Unauthenticated
 from dsdbd.http.server.request_form import FORMS, parameters_of
 from dsdbd.limits import MAX_LOGIN_FORM_BYTES, MAX_LOGIN_FORM_BYTES_HELD
-from dsdbd.system.memory_budget import Share
+from dsdbd.system.memory.memory_budget import Share
 
 if TYPE_CHECKING:
     from dsdbd.cluster.load.byte_budget import Hold
     from dsdbd.http.auth.authorizer import Authorizer
-    from dsdbd.system.memory_budget import MemoryBudget
+    from dsdbd.system.memory.memory_budget import MemoryBudget
 
 _SMALL_FORM_BYTES = 64 << 10
 """The size up to which a form body, which may contain credentials, is not charged to the memory budget.

@@ -12,7 +12,7 @@ from dsdbd.cluster.rpc.secret import own_secret_file
 from dsdbd.errors import INVITATION_ADVICE, Overloaded, SecretRejected
 from dsdbd.http.server.request_body import read_body
 from dsdbd.http.server.responses import FROM_NODE
-from dsdbd.system.memory_budget import Share
+from dsdbd.system.memory.memory_budget import Share
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator

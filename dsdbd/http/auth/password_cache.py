@@ -15,7 +15,7 @@ from dsdbd.coordinator.statements.passwords import hash_password, verify_passwor
 from dsdbd.errors import Overloaded
 from dsdbd.http.auth.login_queue import LoginQueue, network_of
 from dsdbd.limits import MAX_CACHED_PASSWORD_CHECKS
-from dsdbd.system.control_group import cpu_count
+from dsdbd.system.process.control_group import cpu_count
 
 if TYPE_CHECKING:
     from dsdbd.http.auth.credentials import UserPassword

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
-    from dsdbd.system.listening import ListenAddress
+    from dsdbd.system.network.listening import ListenAddress
 
 
 class Service(enum.Enum):

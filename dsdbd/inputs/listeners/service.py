@@ -17,7 +17,7 @@ from dsdbd.inputs.listeners.datagrams import DatagramSocket
 from dsdbd.inputs.listeners.lines import LineConnection
 from dsdbd.inputs.listeners.opentsdb_connection import OpentsdbConnection
 from dsdbd.inputs.listeners.specs import ListenerSpec, listener_specs
-from dsdbd.system.listening import IPV6_ERRORS, bind_error, listen, resolve
+from dsdbd.system.network.listening import IPV6_ERRORS, bind_error, listen, resolve
 from dsdbd.system.tls.server_certificate import server_tls, valid_until_s
 
 if TYPE_CHECKING:

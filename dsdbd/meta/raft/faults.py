@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import Final
 
 from dsdbd.errors import DSDBError, StorageCorrupt, StorageFailed, StorageFull
-from dsdbd.system.free_space import FULL_ERRNOS
+from dsdbd.system.disk.free_space import FULL_ERRNOS
 
 DISK_FULL: Final = 100
 """An additional pysyncobj failure code, which means that the leader has no disk space for another log entry."""

@@ -23,7 +23,7 @@ from dsdbd.meta.raft.transport.connection import Connections
 from dsdbd.meta.raft.transport.dialing import DialLoop
 from dsdbd.meta.raft.transport.handshake import Credentials
 from dsdbd.meta.raft.transport.peers import PeerTransport
-from dsdbd.system.free_space import space_of
+from dsdbd.system.disk.free_space import space_of
 
 if TYPE_CHECKING:
     from dsdbd.system.tls.link_security import LinkSecurity

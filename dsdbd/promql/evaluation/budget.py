@@ -9,7 +9,7 @@ from dsdbd.promql.errors import TooLarge
 from dsdbd.promql.reading.runs import SERIES_COST
 from dsdbd.query.cancel import QueryCancelled
 from dsdbd.storage.nonblocking import check_may_scan
-from dsdbd.system import query_memory
+from dsdbd.system.memory import query_memory
 
 _CELL_BYTES = 9
 _OPERATION_COST = 1_000

@@ -15,7 +15,7 @@ from dsdbd.promql.errors import EvaluationError
 from dsdbd.promql.evaluation.budget import Budget
 from dsdbd.promql.evaluation.vector import Vector, merged
 from dsdbd.promql.labels import Labels, Matcher, anchored, check_pattern, label_value, with_labels
-from dsdbd.system import query_memory
+from dsdbd.system.memory import query_memory
 
 _REFERENCE = re.compile(r"\$(?:(\$)|(\w+)|\{(\w+)\})")
 _GROUP_NUMBER = re.compile(r"0|[1-9][0-9]{0,8}")

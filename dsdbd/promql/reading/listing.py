@@ -25,7 +25,7 @@ from dsdbd.query.cancel import QueryCancelled
 from dsdbd.query.shard_reader import ShardReader
 from dsdbd.query.show.conditions import take_series
 from dsdbd.query.show.series_in_time import SeriesInTime
-from dsdbd.system import query_memory
+from dsdbd.system.memory import query_memory
 
 _SERIES_AT_ONCE = 10_000
 

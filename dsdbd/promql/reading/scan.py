@@ -31,7 +31,7 @@ from dsdbd.promql.reading.summaries import expand, needed_states
 from dsdbd.query.cancel import QueryCancelled
 from dsdbd.query.shard_reader import ShardReader
 from dsdbd.storage.nonblocking import check_may_scan
-from dsdbd.system import query_memory
+from dsdbd.system.memory import query_memory
 
 
 class TooManySamples(Exception):

@@ -18,7 +18,7 @@ from dsdbd.query.tables.column_ops import fill_missing, take_or_missing
 from dsdbd.query.tables.sorting import run_lengths, run_starts
 from dsdbd.query.tables.table import Table
 from dsdbd.query.time_zones import list_bucket_starts
-from dsdbd.system import query_memory
+from dsdbd.system.memory import query_memory
 
 _MAX_COMPILED_ROWS = 16_384
 """The maximum number of rows that the compiled implementation of ``fill()`` may produce.

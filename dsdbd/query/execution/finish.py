@@ -23,7 +23,7 @@ from dsdbd.query.tables.column_ops import fill_missing, take_or_missing
 from dsdbd.query.tables.series_rows import SeriesBlock
 from dsdbd.query.tables.sorting import run_lengths, run_starts
 from dsdbd.query.tables.table import NO_SERIES_KEYS, Table, align_groups
-from dsdbd.system import query_memory
+from dsdbd.system.memory import query_memory
 
 _KEEP_ORDER_IN_BUCKET = MULTI_POINT_SELECTORS | {"distinct"}
 

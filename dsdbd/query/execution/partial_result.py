@@ -16,7 +16,7 @@ from dsdbd.query.functions import aggregates
 from dsdbd.query.logical_plan import SelectPlan
 from dsdbd.query.schema import MeasurementSchema
 from dsdbd.query.tables.table import Table, concat_tables, sort_table
-from dsdbd.system import query_memory
+from dsdbd.system.memory import query_memory
 
 _FOLD_ROWS = 1 << 20
 """The number of newly collected aggregate state rows that triggers a merge."""

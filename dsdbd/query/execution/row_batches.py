@@ -15,7 +15,7 @@ from dsdbd.query.execution.scan import ScannedRows
 from dsdbd.query.logical_plan import SelectPlan
 from dsdbd.query.shard_reader import ShardReader
 from dsdbd.query.tables.column_ops import is_dictionary
-from dsdbd.system import query_memory
+from dsdbd.system.memory import query_memory
 
 TIME = "time"
 

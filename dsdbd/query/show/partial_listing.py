@@ -18,7 +18,7 @@ from dsdbd.limits import MAX_WILDCARD_TAGS
 from dsdbd.model.scan import SeriesSet, TagColumn
 from dsdbd.model.string_dictionary import StringDictionary
 from dsdbd.storage.index.series_index import SeriesIndex
-from dsdbd.system import query_memory
+from dsdbd.system.memory import query_memory
 
 _MAX_PLAIN_LIST = 4_096
 """The maximum number of strings in a SHOW result that are sent to another node as a plain list.

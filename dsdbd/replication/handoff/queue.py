@@ -24,8 +24,8 @@ from dsdbd.storage.problems import CORRUPT_DIR
 from dsdbd.storage.settings import ShardKey
 from dsdbd.storage.wal.format import CorruptionReport, Record, RecordKind, encode_record, read_records
 from dsdbd.storage.wal.log import LogWriter, Position, log_files
-from dsdbd.system import durable_files
-from dsdbd.system.free_space import Disks
+from dsdbd.system.disk import durable_files
+from dsdbd.system.disk.free_space import Disks
 
 _CURSOR = "cursor"
 _QUARANTINE_FILE = "aside.wal"

@@ -29,8 +29,8 @@ from dsdbd.replication.handoff.coalesce import MergedHints, merge_hints
 from dsdbd.replication.handoff.messages import encode_delete_hint
 from dsdbd.replication.handoff.queue import HandoffQueue
 from dsdbd.storage import Record, RecordKind, ShardKey
-from dsdbd.system import durable_files
-from dsdbd.system.memory_budget import Share
+from dsdbd.system.disk import durable_files
+from dsdbd.system.memory.memory_budget import Share
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Mapping, Sequence

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from dsdbd.decoding import decode_json
-from dsdbd.system import durable_files
+from dsdbd.system.disk import durable_files
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable

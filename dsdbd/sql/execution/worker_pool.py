@@ -14,7 +14,7 @@ from dsdbd.errors import Unavailable
 from dsdbd.limits import SQL_WORKER_BUFFER_BYTES
 from dsdbd.sql.execution.worker_process import WorkerProcess
 from dsdbd.sql.execution.worker_setup import WORKER_BYTES, WorkerSetups, hidden_paths, slot_count
-from dsdbd.system.memory_budget import MemoryBudget, Share
+from dsdbd.system.memory.memory_budget import MemoryBudget, Share
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Hashable

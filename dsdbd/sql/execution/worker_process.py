@@ -16,8 +16,8 @@ import msgspec
 from dsdbd.limits import MAX_SQL_ROW_BYTES, SQL_WORKER_BUFFER_BYTES
 from dsdbd.sql import protocol
 from dsdbd.sql.interface import SqlError
-from dsdbd.system.interpreter import module_command, module_environment
-from dsdbd.system.memory import private_memory_bytes
+from dsdbd.system.memory.usage import private_memory_bytes
+from dsdbd.system.process.interpreter import module_command, module_environment
 from dsdbd.version import VERSION
 
 if TYPE_CHECKING:

@@ -13,11 +13,11 @@ import structlog
 
 from dsdbd.config.initial_objects import value_files
 from dsdbd.sql.protocol import FunctionsSource, InstanceLimits, Ready, Setup
-from dsdbd.system.config_discovery import find_service
-from dsdbd.system.control_group import cpu_count
-from dsdbd.system.free_space import space_of
-from dsdbd.system.memory_budget import MemoryBudget, Share
-from dsdbd.system.service_settings import FILE_VARIABLE
+from dsdbd.system.disk.free_space import space_of
+from dsdbd.system.installation.config_discovery import find_service
+from dsdbd.system.installation.service_settings import FILE_VARIABLE
+from dsdbd.system.memory.memory_budget import MemoryBudget, Share
+from dsdbd.system.process.control_group import cpu_count
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

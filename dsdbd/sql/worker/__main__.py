@@ -13,8 +13,8 @@ import socket
 import sys
 from pathlib import Path
 
-from dsdbd.system import confinement
-from dsdbd.system.signals import ignore_meaningless_signals
+from dsdbd.system.process import confinement
+from dsdbd.system.process.signals import ignore_meaningless_signals
 from dsdbd.version import VERSION
 
 

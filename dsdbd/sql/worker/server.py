@@ -16,7 +16,7 @@ from dsdbd.sql.worker.daemon_link import DaemonLink, RequestFailed
 from dsdbd.sql.worker.functions import Functions, load_functions
 from dsdbd.sql.worker.instance import Instance
 from dsdbd.sql.worker.statement_run import StatementRun
-from dsdbd.system.confinement import limit_memory_growth
+from dsdbd.system.process.confinement import limit_memory_growth
 
 if TYPE_CHECKING:
     import socket

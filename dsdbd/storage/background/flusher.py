@@ -15,8 +15,8 @@ from dsdbd.storage.background.compactor import Compactor
 from dsdbd.storage.settings import StoreSettings
 from dsdbd.storage.shard.shard import Shard
 from dsdbd.storage.wal.log import is_disk_full
-from dsdbd.system import durable_files
-from dsdbd.system.free_space import space_of
+from dsdbd.system.disk import durable_files
+from dsdbd.system.disk.free_space import space_of
 
 _FLUSH_INTERVAL_S = 1.0
 """Interval between checks for in-memory rows to flush. A check starts earlier if they exceed their size limit."""

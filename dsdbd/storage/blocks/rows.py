@@ -16,7 +16,7 @@ from dsdbd.model.columns import Bools, Column, Int64s, concat_columns
 from dsdbd.model.field_type import FieldType
 from dsdbd.model.versions import NODES
 from dsdbd.storage.blocks.row_ranges import slice_column
-from dsdbd.system import query_memory
+from dsdbd.system.memory import query_memory
 
 _SCALAR_CONCAT_THRESHOLD_ROWS = 8
 

@@ -22,8 +22,8 @@ from dsdbd.storage.segment.format import DEFAULT_LAYOUT, SegmentLayout
 from dsdbd.storage.segment.reader import Segment, schema_of
 from dsdbd.storage.segment.writer import SegmentWriter, unthrottled
 from dsdbd.storage.settings import StoreSettings
-from dsdbd.system import durable_files
-from dsdbd.system.free_space import reserve_of, space_of
+from dsdbd.system.disk import durable_files
+from dsdbd.system.disk.free_space import reserve_of, space_of
 
 _RESERVE_BYTES = 64 << 20
 """Minimum disk space that a compaction leaves free, regardless of the settings."""

@@ -28,7 +28,7 @@ from dsdbd.storage.scan.scan import Scan, buffer_batches
 from dsdbd.storage.segment.reader import Segment
 from dsdbd.storage.settings import StoreSettings
 from dsdbd.storage.shard.state import ShardState
-from dsdbd.system import query_memory
+from dsdbd.system.memory import query_memory
 
 _MIN_SHARDS_FOR_COMBINED_SORT = 4
 _MAX_TABLE_ROWS_FOR_COMBINED_SORT = 1_024

@@ -18,7 +18,7 @@ from dsdbd.decoding import decode_json
 from dsdbd.storage.segment.column_cache import ColumnCache
 from dsdbd.storage.segment.encodings import COMPRESSION
 from dsdbd.storage.segment.reader import Segment
-from dsdbd.system import durable_files
+from dsdbd.system.disk import durable_files
 
 LIST_FILE = ".read-cache.json"
 """The name of the file that lists the cached columns.

@@ -38,7 +38,7 @@ from dsdbd.storage.segment.shared_format import (
     encode_columns,
     find_shared_footer,
 )
-from dsdbd.system import durable_files
+from dsdbd.system.disk import durable_files
 
 GROUP_ROWS = 131_072
 """Rows per row group. Reading a single measurement decodes at least one whole row group."""

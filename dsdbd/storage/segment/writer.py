@@ -33,7 +33,7 @@ from dsdbd.storage.segment.format import (
     encode_runs,
     group_end,
 )
-from dsdbd.system import durable_files
+from dsdbd.system.disk import durable_files
 
 _TIME_TYPE = pa.timestamp("us", tz="UTC")
 _FIRST_TIME_TYPE = pa.timestamp("ns", tz="UTC")

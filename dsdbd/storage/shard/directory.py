@@ -42,8 +42,8 @@ from dsdbd.storage.segment.writer import write_segment
 from dsdbd.storage.settings import ShardKey, StoreSettings
 from dsdbd.storage.shard.generations import FileRef
 from dsdbd.storage.wal.checkpoint import remove_checkpoint
-from dsdbd.system import durable_files
-from dsdbd.system.free_space import reserve_of, space_of
+from dsdbd.system.disk import durable_files
+from dsdbd.system.disk.free_space import reserve_of, space_of
 
 _File = TypeVar("_File", Segment, SharedSegment)
 SHARD_INFO_FILE = "shard.json"

@@ -25,7 +25,7 @@ from dsdbd.storage.segment.reader import Segment
 from dsdbd.storage.segment.shared_segment import SharedSegment
 from dsdbd.storage.shard.directory import SHARED_DIR
 from dsdbd.storage.shard.state import ShardState
-from dsdbd.system import durable_files
+from dsdbd.system.disk import durable_files
 
 _File = TypeVar("_File")
 

@@ -36,7 +36,7 @@ from dsdbd.storage.shard.schema import ShardSchema
 from dsdbd.storage.shard.state import ShardState
 from dsdbd.storage.wal.checkpoint import load_checkpoint
 from dsdbd.storage.wal.log import Position
-from dsdbd.system import durable_files
+from dsdbd.system.disk import durable_files
 
 _key_of = itemgetter(1)
 

@@ -19,7 +19,7 @@ from dsdbd.storage.measurement.memory_block import MemoryBlock
 from dsdbd.storage.segment.reader import Segment
 from dsdbd.storage.segment.shared_segment import SharedSegment
 from dsdbd.storage.shard.state import ShardState
-from dsdbd.system import durable_files
+from dsdbd.system.disk import durable_files
 
 _MAX_COMPACTION_VALUES = 8 << 20
 """The maximum number of values in a compaction of shared segments, except when purging deleted rows.

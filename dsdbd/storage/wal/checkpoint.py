@@ -17,7 +17,7 @@ import msgspec
 
 from dsdbd.decoding import decode_json
 from dsdbd.storage.wal.log import Position
-from dsdbd.system import durable_files
+from dsdbd.system.disk import durable_files
 
 CHECKPOINT_FILE = "log-mark.json"
 LOG_ID_FILE = "log.id"

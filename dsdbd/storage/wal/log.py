@@ -29,8 +29,8 @@ from dsdbd.storage.wal.format import (
     read_records,
     shards_of_corrupt_records,
 )
-from dsdbd.system import durable_files
-from dsdbd.system.free_space import FULL_ERRNOS, space_of
+from dsdbd.system.disk import durable_files
+from dsdbd.system.disk.free_space import FULL_ERRNOS, space_of
 
 _SUFFIX = ".wal"
 

@@ -10,7 +10,7 @@ import pytest
 
 from dsdb_cli.server.endpoint import Endpoint
 from dsdb_cli.server.local_node import local_endpoints
-from dsdbd.system.config_discovery import Service
+from dsdbd.system.installation.config_discovery import Service
 
 
 def resolve(host: str, port: int, *, type: int, lookup: Any = socket.getaddrinfo) -> Any:  # noqa: A002

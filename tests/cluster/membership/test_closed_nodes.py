@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from dsdbd.cluster.membership.closed_nodes import closed_nodes
 from dsdbd.meta.state import DataNode
-from dsdbd.system.free_space import Disk, Space
+from dsdbd.system.disk.free_space import Disk, Space
 from tests.helpers.lone_node import lone_node, services_of, state_of
 
 if TYPE_CHECKING:

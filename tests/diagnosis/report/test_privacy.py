@@ -51,7 +51,7 @@ def test_running_statements_lose_their_literals() -> None:
 def test_logs_lose_literals_and_the_messages_that_may_quote_them(form: str) -> None:
     program = """if True:
         import sys, structlog
-        from dsdbd.system.logs import set_up_logging
+        from dsdbd.system.log.logs import set_up_logging
         set_up_logging({"DSDB_LOG_FORMAT": sys.argv[1]})
         value, log = sys.argv[2], structlog.get_logger
         log("query").warning("slow query", text=f"FROM\\n/{value}/ WHERE a =\\n$${value}\\u2028$$", qid=1)

@@ -18,7 +18,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from dsdbd.system.durable_files import fsync_dir, write_atomic
+from dsdbd.system.disk.durable_files import fsync_dir, write_atomic
 from tests.fault.machine.clock import Clock
 from tests.fault.machine.disk import Disk
 from tests.fault.machine.netns import Network, address

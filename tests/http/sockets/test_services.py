@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dsdbd.http.sockets.services import Service, listening_sockets, services_at
-from dsdbd.system.listening import ListenAddress
+from dsdbd.system.network.listening import ListenAddress
 
 NODE, META, PUBLIC = frozenset({Service.NODE}), frozenset({Service.META}), frozenset({Service.PUBLIC})
 

@@ -116,7 +116,7 @@ class Session:
         """Return the event names in the source, because a run logs only a few of them, depending on its timing."""
         levels = log_page.LEVELS | {"info": "info"}
         names = {event.text for event in log_page.events(self._source / "dsdbd", levels)}
-        if (table := self._source / "dsdbd/system/legacy_events.py").exists():
+        for table in self._source.glob("dsdbd/system/**/legacy_events.py"):  # The directory depends on the release.
             legacy = runpy.run_path(str(table))["LEGACY_EVENTS"]
             names |= {old for name in names for old in legacy.get(name, "").split(" | ") if old}
         return names

@@ -10,7 +10,7 @@ import pytest
 from dsdbd.config import load_config
 from dsdbd.coordinator.reads.cancellation import Cancellation
 from dsdbd.sql.execution.worker_pool import WorkerPool
-from dsdbd.system.memory_budget import MemoryBudget
+from dsdbd.system.memory.memory_budget import MemoryBudget
 from tests.live.coordinator.test_running_queries import Stalled
 from tests.live.daemons import Daemon, wait_until
 from tests.live.sql.workers import (

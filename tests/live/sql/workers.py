@@ -18,7 +18,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from dsdbd.system.memory import private_memory_bytes
+from dsdbd.system.memory.usage import private_memory_bytes
 from tests.live.daemons import Daemon, request, wait_until
 
 UNINTERRUPTIBLE = "SELECT levenshtein(repeat('a', 1000000), repeat('b', 1000000))"

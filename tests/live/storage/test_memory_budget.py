@@ -8,7 +8,7 @@ import random
 import pytest
 
 from benchmarks import memory_limit
-from dsdbd.system.memory_budget import Share
+from dsdbd.system.memory.memory_budget import Share
 from tests.helpers.control_group import ControlGroup
 from tests.helpers.examples import by_profile
 from tests.live.daemons import Cluster, request

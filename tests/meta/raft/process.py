@@ -10,7 +10,7 @@ import time
 from pathlib import Path
 
 from dsdbd.meta.raft import NotCommitted
-from dsdbd.system.logs import set_up_logging
+from dsdbd.system.log.logs import set_up_logging
 from tests.meta.raft.harness import Member
 from tests.meta.raft.machines import POISON, set_command
 

@@ -13,7 +13,7 @@ from dsdbd.config import load_config
 from dsdbd.sql.execution.worker_setup import WorkerSetups
 from dsdbd.sql.protocol import FunctionsSource, Ready
 from dsdbd.sql.worker.functions import add_functions, load_functions
-from dsdbd.system.memory_budget import MemoryBudget
+from dsdbd.system.memory.memory_budget import MemoryBudget
 
 FILE = """
 {future}

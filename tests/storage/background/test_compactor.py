@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from dsdbd.storage import Store
-from dsdbd.system import durable_files
+from dsdbd.system.disk import durable_files
 from tests.storage.storage_model import KEY, eventually, open_store, put, scan
 
 pytestmark = pytest.mark.slow

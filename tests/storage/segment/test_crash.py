@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from dsdbd.storage import Shard
-from dsdbd.system import durable_files
+from dsdbd.system.disk import durable_files
 from tests.storage.storage_model import Model, Row, make_batch, make_shard, scan
 
 CALLS: dict[str, Any] = {

@@ -13,7 +13,7 @@ from dsdbd.errors import CorruptData, ShardUnavailable
 from dsdbd.storage import Store
 from dsdbd.storage.blocks.tombstone import Tombstone
 from dsdbd.storage.compaction.merge import Throttle
-from dsdbd.system import durable_files
+from dsdbd.system.disk import durable_files
 from tests.storage.crash_disk import CrashDisk, Image, write_image
 from tests.storage.storage_model import KEY, MAX_NS, MIN_NS, Model, Row, open_store, put, scan, whole
 

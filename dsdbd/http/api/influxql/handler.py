@@ -27,7 +27,7 @@ from dsdbd.http.server.responses import no_content
 from dsdbd.influxql import ast, ast_show, parse
 from dsdbd.limits import MAX_ASYNC_QUERIES, MAX_MSGPACK_BYTES_HELD
 from dsdbd.query import QueryCancelled
-from dsdbd.system.memory_budget import Share
+from dsdbd.system.memory.memory_budget import Share
 from dsdbd.text.redaction import redact
 
 if TYPE_CHECKING:

@@ -5,14 +5,14 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from dsdbd.http.api.metrics.families import counter, gauge, gauges
-from dsdbd.system.memory_budget import Share
+from dsdbd.system.memory.memory_budget import Share
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from prometheus_client.core import Metric
 
-    from dsdbd.system.memory_budget import MemoryBudget
+    from dsdbd.system.memory.memory_budget import MemoryBudget
 
 
 def memory_families(budget: MemoryBudget) -> Iterator[Metric]:

@@ -27,7 +27,7 @@ from dsdbd.promql.labels import BOUND_LABEL
 from dsdbd.promql.reading.runs import FoundSamples
 from dsdbd.promql.reading.sparse_buckets import Scope, needs_all_bounds, selected_samples
 from dsdbd.query.tables.series_rows import iterate_series
-from dsdbd.system.memory_budget import Share
+from dsdbd.system.memory.memory_budget import Share
 
 if TYPE_CHECKING:
     from dsdbd.cluster.load.byte_budget import Hold

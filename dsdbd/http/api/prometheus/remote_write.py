@@ -16,7 +16,7 @@ from dsdbd.inputs.intake import INLINE_BYTES
 from dsdbd.inputs.prometheus.samples import RemoteWrite
 from dsdbd.inputs.prometheus.write_request import RemoteWriteReader
 from dsdbd.limits import MAX_KNOWN_LABELS_BYTES
-from dsdbd.system.memory_budget import MemoryBudget, Share
+from dsdbd.system.memory.memory_budget import MemoryBudget, Share
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping

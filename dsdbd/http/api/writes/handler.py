@@ -18,7 +18,7 @@ from dsdbd.http.server.request_body import GZIP_MAGIC, decompress_gzip, read_bod
 from dsdbd.http.server.responses import no_content
 from dsdbd.inputs.intake import INLINE_BYTES
 from dsdbd.limits import MAX_WRITE_BYTES_HELD
-from dsdbd.system.memory_budget import Share
+from dsdbd.system.memory.memory_budget import Share
 from dsdbd.text.redaction import redact
 
 if TYPE_CHECKING:

@@ -7,7 +7,7 @@ import os
 from pathlib import Path
 
 from dsdbd.errors import IdentityError
-from dsdbd.system import durable_files
+from dsdbd.system.disk import durable_files
 
 
 class DirectoryLock:

@@ -18,7 +18,7 @@ from dsdbd.errors import CorruptData
 from dsdbd.meta.raft.faults import read_file
 from dsdbd.meta.raft.log import records
 from dsdbd.meta.raft.log.records import JournalContent, LogEntry, RecordType
-from dsdbd.system import durable_files
+from dsdbd.system.disk import durable_files
 
 _BEFORE_THE_FIRST: Final = LogEntry(b"", 0, 0)
 

@@ -20,7 +20,7 @@ from dsdbd.meta.raft.log.directory_lock import DirectoryLock
 from dsdbd.meta.raft.log.membership import Change, encode_change, recover
 from dsdbd.meta.raft.log.records import LogEntry
 from dsdbd.meta.raft.log.snapshot import SnapshotHeader, decode_snapshot, encode_snapshot
-from dsdbd.system import durable_files
+from dsdbd.system.disk import durable_files
 
 _JOURNAL: Final = "raft.journal"
 _SNAPSHOT: Final = "raft.snap"

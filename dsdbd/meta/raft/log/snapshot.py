@@ -22,7 +22,7 @@ from dsdbd.meta.raft import codec
 from dsdbd.meta.raft.faults import read_file
 from dsdbd.meta.raft.library import LONG_AGO_S, SERIALIZER_STATE, Node, TCPNode, monotonic_s
 from dsdbd.meta.raft.log.records import LogEntry
-from dsdbd.system import durable_files
+from dsdbd.system.disk import durable_files
 
 log = structlog.get_logger("raft")
 

@@ -15,7 +15,7 @@ from dsdbd.errors import CorruptData
 from dsdbd.meta.raft.log import records
 from dsdbd.meta.raft.log.journal import Journal
 from dsdbd.meta.raft.log.records import FILE_HEADER_BYTES, LogEntry, RecordType
-from dsdbd.system import durable_files
+from dsdbd.system.disk import durable_files
 from tests.helpers.examples import examples
 
 MEMBERS = ("a:1", "b:1")

@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from dsdbd.errors import ConfigError
-from dsdbd.system.config_discovery import Service, Sources, bucket_variables, discover
-from dsdbd.system.service_settings import FILE_VARIABLE, lost_settings
+from dsdbd.system.installation.config_discovery import Service, Sources, bucket_variables, discover
+from dsdbd.system.installation.service_settings import FILE_VARIABLE, lost_settings
 
 ROOT_UID, ORDINARY_UID = 0, 54321
 

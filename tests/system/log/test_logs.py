@@ -1,4 +1,4 @@
-"""Tests of ``dsdbd.system.logs``: format and levels of log lines, and removal of passwords."""
+"""Tests of ``dsdbd.system.log.logs``: format and levels of log lines, and removal of passwords."""
 
 from __future__ import annotations
 
@@ -15,8 +15,8 @@ import structlog
 
 from dsdbd.config.schema import table
 from dsdbd.errors import ConfigError
-from dsdbd.system.logs import LEVELS, MAX_TEXT_CHARACTERS, RECENT, get_logger, set_up_logging
-from dsdbd.system.recent_log import RecentLog
+from dsdbd.system.log.logs import LEVELS, MAX_TEXT_CHARACTERS, RECENT, get_logger, set_up_logging
+from dsdbd.system.log.recent_log import RecentLog
 from dsdbd.text.redaction import REDACTED
 
 

@@ -8,7 +8,7 @@ from typing import TypeVar
 
 from dsdbd.errors import RequestError
 from dsdbd.limits import MAX_SLICE_BYTES
-from dsdbd.system.memory_budget import MemoryBudget, Share
+from dsdbd.system.memory.memory_budget import MemoryBudget, Share
 
 _Result = TypeVar("_Result")
 _COPIES = 4

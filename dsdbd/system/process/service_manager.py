@@ -18,7 +18,7 @@ from types import TracebackType
 from typing import Self
 
 from dsdbd.errors import StartError
-from dsdbd.system.durable_files import make_dirs
+from dsdbd.system.disk.durable_files import make_dirs
 
 READY = "READY=1"
 STOPPING = "STOPPING=1"

@@ -1,4 +1,4 @@
-"""Tests of ``dsdbd.system.service_manager``: readiness messages and the pid file."""
+"""Tests of ``dsdbd.system.process.service_manager``: readiness messages and the pid file."""
 
 from __future__ import annotations
 
@@ -14,9 +14,9 @@ from pathlib import Path
 import pytest
 
 from dsdbd.errors import StartError
-from dsdbd.system.service_manager import READY, STOPPING, PidFile, notify, status
+from dsdbd.system.process.service_manager import READY, STOPPING, PidFile, notify, status
 
-REPOSITORY = Path(__file__).resolve().parents[2]
+REPOSITORY = Path(__file__).resolve().parents[3]
 
 
 @pytest.mark.parametrize("kind", ["path", "abstract"])
@@ -100,7 +100,7 @@ def test_a_replaced_pid_file_is_not_removed(tmp_path: Path) -> None:
 def test_lock_is_released_when_daemon_is_killed(tmp_path: Path) -> None:
     path = tmp_path / "dsdb.pid"
     code = (
-        "import signal, sys; from pathlib import Path; from dsdbd.system.service_manager import PidFile\n"
+        "import signal, sys; from pathlib import Path; from dsdbd.system.process.service_manager import PidFile\n"
         "with PidFile(Path(sys.argv[1])):\n    print('held', flush=True); signal.pause()"
     )
     command = [sys.executable, "-c", code, str(path)]

@@ -17,8 +17,8 @@ from collections.abc import Callable
 
 from dsdbd.errors import ConfigError, Overloaded
 from dsdbd.limits import MIN_MEMORY_BYTES
-from dsdbd.system.control_group import memory_limit_bytes
-from dsdbd.system.memory import physical_memory_bytes, private_memory_bytes, return_freed_memory
+from dsdbd.system.memory.usage import physical_memory_bytes, private_memory_bytes, return_freed_memory
+from dsdbd.system.process.control_group import memory_limit_bytes
 
 
 class Share(enum.StrEnum):

@@ -13,7 +13,7 @@ import pytest
 def test_freed_memory_is_reused_without_page_faults() -> None:
     program = """
 import resource
-from dsdbd.system.memory import keep_freed_memory
+from dsdbd.system.memory.usage import keep_freed_memory
 keep_freed_memory(8 << 30)
 for turn in range(20):
     if turn == 5:
@@ -30,7 +30,7 @@ print(resource.getrusage(resource.RUSAGE_SELF).ru_minflt - before)
 def test_fragmented_free_memory_is_returned_to_kernel() -> None:
     program = """
 from pathlib import Path
-from dsdbd.system.memory import keep_freed_memory, return_freed_memory
+from dsdbd.system.memory.usage import keep_freed_memory, return_freed_memory
 def resident_pages():
     return int(Path("/proc/self/statm").read_text().split()[1])
 keep_freed_memory(8 << 30)

@@ -16,8 +16,8 @@ from collections.abc import Collection, Iterable, Iterator
 from pathlib import Path
 
 from dsdbd.errors import StartError, StorageFull
-from dsdbd.system.config_discovery import STATE_DIR_VARIABLE
-from dsdbd.system.free_space import FULL_ERRNOS
+from dsdbd.system.disk.free_space import FULL_ERRNOS
+from dsdbd.system.installation.config_discovery import STATE_DIR_VARIABLE
 
 _FSTAB = Path("/etc/fstab")
 _OCTAL = re.compile(r"\\([0-7]{3})")

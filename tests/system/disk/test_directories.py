@@ -1,4 +1,4 @@
-"""Tests of ``dsdbd.system.directories``: startup errors for unmounted disks, full disks and missing permissions."""
+"""Tests of ``dsdbd.system.disk.directories``: startup errors for unmounted or full disks and missing permissions."""
 
 from __future__ import annotations
 
@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 
 from dsdbd.errors import ConfigError, StartError, StorageCorrupt, StorageFull
-from dsdbd.system.directories import refusal, reject_unmounted
-from dsdbd.system.durable_files import TEMPORARY_SUFFIX, write_atomic
+from dsdbd.system.disk.directories import refusal, reject_unmounted
+from dsdbd.system.disk.durable_files import TEMPORARY_SUFFIX, write_atomic
 
 
 def test_a_node_does_not_start_on_an_unmounted_disk(tmp_path: Path) -> None:

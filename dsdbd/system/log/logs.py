@@ -21,8 +21,8 @@ from structlog.typing import EventDict, FilteringBoundLogger, Processor
 
 from dsdbd.errors import ConfigError
 from dsdbd.limits import MAX_RECENT_LOG_CHARS
-from dsdbd.system.legacy_events import LEGACY_EVENTS
-from dsdbd.system.recent_log import RecentLog
+from dsdbd.system.log.legacy_events import LEGACY_EVENTS
+from dsdbd.system.log.recent_log import RecentLog
 from dsdbd.text.redaction import redact
 from dsdbd.text.typed_text import unquoted
 

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from dsdbd.system.service_settings import FILE_VARIABLE, lost_settings
+from dsdbd.system.installation.service_settings import FILE_VARIABLE, lost_settings
 
 JOIN = "-join dsdb1:8091"
 
@@ -68,7 +68,7 @@ def test_non_utf8_file_is_reported_but_missing_file_is_not(tmp_path: Path) -> No
 
 
 def test_packaged_file_and_its_examples_produce_no_warnings(tmp_path: Path) -> None:
-    packaged = Path(__file__).parents[2] / "packaging" / "default" / "dsdb"
+    packaged = Path(__file__).parents[3] / "packaging" / "default" / "dsdb"
     assert lost(tmp_path / "dsdb", packaged.read_bytes()) == []
     # Every example in the file is valid shell syntax.
     examples = "\n".join(line[1:] for line in packaged.read_text().splitlines() if line[:1] == "#" and line[1:2] != " ")

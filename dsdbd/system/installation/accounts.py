@@ -6,7 +6,7 @@ import os
 import pwd
 from pathlib import Path
 
-from dsdbd.system.config_discovery import ACCOUNT
+from dsdbd.system.installation.config_discovery import ACCOUNT
 
 _SERVICE_UMASK = 0o027
 

@@ -15,7 +15,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from dsdbd.errors import ConfigError
-from dsdbd.system.service_settings import FILE_VARIABLE, ServiceSettings, read_service_settings
+from dsdbd.system.installation.service_settings import FILE_VARIABLE, ServiceSettings, read_service_settings
 from dsdbd.text.typed_text import unquoted
 
 ACCOUNT = "dsdb"

@@ -11,9 +11,9 @@ from msgspec.structs import replace
 
 from dsdbd.coordinator.writes.backpressure import wait_for_memory
 from dsdbd.errors import Overloaded, RequestError
-from dsdbd.system import query_memory
-from dsdbd.system.memory import private_memory_bytes, return_freed_memory
-from dsdbd.system.memory_budget import PROGRAM_BYTES, MemoryBudget, Share, available_memory
+from dsdbd.system.memory import query_memory
+from dsdbd.system.memory.memory_budget import PROGRAM_BYTES, MemoryBudget, Share, available_memory
+from dsdbd.system.memory.usage import private_memory_bytes, return_freed_memory
 from tests.helpers.lone_node import lone_node, state_of
 from tests.live.daemons import wait_until
 

@@ -6,7 +6,7 @@ import os
 
 import pytest
 
-from dsdbd.system.control_group import memory_limit_bytes, usable_cpus
+from dsdbd.system.process.control_group import memory_limit_bytes, usable_cpus
 
 _V1 = "4:memory:/docker/abc\n2:cpu,cpuacct:/docker/abc\n0::/\n"
 _V2 = "0::/system.slice/dsdb.service\n"

@@ -1,0 +1,1 @@
+"""Disks and directories: crash-safe file operations, free space, and errors for unusable directories."""

@@ -1,0 +1,1 @@
+"""The node that is installed on this host: its configuration file, service settings and account."""

@@ -1,0 +1,1 @@
+"""The names, addresses and listening sockets of this host."""
