@@ -40,7 +40,6 @@ from dsdbd.coordinator.health_checks import HealthChecks
 from dsdbd.coordinator.metrics.activity import Activity
 from dsdbd.coordinator.metrics.node_metrics import NodeMetrics
 from dsdbd.coordinator.reads.replica_health import ReplicaHealth
-from dsdbd.coordinator.reads.running_queries import RunningQueries
 from dsdbd.coordinator.reads.select_executor import SelectExecutor
 from dsdbd.coordinator.schema_changes.service import SchemaChanges
 from dsdbd.coordinator.services import Services
@@ -56,6 +55,7 @@ from dsdbd.inputs.intake import Intake
 from dsdbd.inputs.listeners.service import Inputs
 from dsdbd.model.line_protocol.parser import IS_COMPILED
 from dsdbd.pgsql.listener import PgsqlListener
+from dsdbd.query_tracking.running_queries import RunningQueries
 from dsdbd.replication.handoff.service import HintedHandoff
 from dsdbd.replication.repair.service import AntiEntropy
 from dsdbd.replication.repair.tombstone_grace import TombstoneGrace

@@ -23,11 +23,11 @@ if TYPE_CHECKING:
     from dsdbd.coordinator.health_checks import HealthChecks
     from dsdbd.coordinator.metrics.activity import Activity
     from dsdbd.coordinator.metrics.node_metrics import NodeMetrics
-    from dsdbd.coordinator.reads.running_queries import RunningQueries
     from dsdbd.coordinator.reads.select_executor import SelectExecutor
     from dsdbd.coordinator.schema_changes.service import SchemaChanges
     from dsdbd.coordinator.writes.deletes import Deleter
     from dsdbd.coordinator.writes.points_writer import PointsWriter
+    from dsdbd.query_tracking.running_queries import RunningQueries
     from dsdbd.replication.handoff.service import HintedHandoff
     from dsdbd.replication.repair.service import AntiEntropy
     from dsdbd.replication.repair.tombstone_grace import TombstoneGrace

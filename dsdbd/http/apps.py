@@ -25,9 +25,9 @@ from dsdbd.http.api.writes.handler import LINE_PROTOCOL, WriteHandler
 from dsdbd.http.api.writes.opentsdb import PutHandler
 from dsdbd.http.api.writes.otlp import OtlpFormat
 from dsdbd.http.api.writes.v3 import V3Format
-from dsdbd.http.auth.authorizer import Authorizer
 from dsdbd.http.auth.browser_requests import cross_site_middleware
 from dsdbd.http.auth.node_signature import NodeSignatures
+from dsdbd.http.auth.request_authorizer import RequestAuthorizer
 from dsdbd.http.fast_path.connection import FastPath
 from dsdbd.http.internal.routes import NodeApi
 from dsdbd.http.page.assets import PageFiles
@@ -55,7 +55,7 @@ class Applications:
     def __init__(self, services: Services, intake: Intake, sql: SqlEngine) -> None:
         node = services.node
         self._node = node
-        self.auth = Authorizer(node)
+        self.auth = RequestAuthorizer(node)
         self.signatures = NodeSignatures(node)
         self._node_api = NodeApi(services, self.signatures)
         self.node_connections = self._node_api.connections()

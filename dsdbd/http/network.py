@@ -18,9 +18,9 @@ from dsdbd.errors import AddressError, ConfigError
 from dsdbd.http.internal.node_connection import NodeConnection
 from dsdbd.http.server.aiohttp_connection import AiohttpConnection, track_requests
 from dsdbd.http.sockets.connection_limit import limited
-from dsdbd.http.sockets.idle_connections import IdleConnections, close_idle, max_connection_files
 from dsdbd.http.sockets.listener import AcceptThread, Endpoint, Listener
 from dsdbd.http.sockets.services import API, Service, listening_sockets, services_at
+from dsdbd.system.network.idle_connections import IdleConnections, close_idle, max_connection_files
 from dsdbd.system.network.listening import IPV6_ERRORS, ListenAddress, bind_error, listen, resolve
 from dsdbd.system.tls.server_certificate import server_tls, valid_until_s
 

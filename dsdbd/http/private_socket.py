@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 from aiohttp import web
 
-from dsdbd.http.auth.authorizer import IS_PRIVATE
+from dsdbd.http.auth.request_authorizer import IS_PRIVATE
 from dsdbd.http.server.middleware import handle_errors
 from dsdbd.http.server.responses import add_common_headers
 

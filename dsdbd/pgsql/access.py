@@ -10,7 +10,7 @@ from dsdbd.sql.interface import SqlSession
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from dsdbd.http.auth.authorizer import Authorizer
+    from dsdbd.auth.authorizer import Authorizer
     from dsdbd.meta.state import MetaState, User
 
 

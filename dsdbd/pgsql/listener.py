@@ -13,7 +13,6 @@ import structlog
 from dsdbd.config import join_address, split_address
 from dsdbd.config.optional_listeners import pgsql_address
 from dsdbd.errors import AddressError, DSDBError, Unavailable
-from dsdbd.http.sockets.idle_connections import IdleConnections
 from dsdbd.limits import MAX_LOGGED_HEADER_CHARS, MAX_SQL_CONNECTIONS, MAX_SQL_ROW_BYTES_HELD, PREAMBLE_TIMEOUT_S
 from dsdbd.pgsql.link import ClientLink
 from dsdbd.pgsql.login import log_in
@@ -25,15 +24,16 @@ from dsdbd.pgsql.session_settings import SessionSettings
 from dsdbd.pgsql.sqlstate import PgsqlError, SqlState, pgsql_error
 from dsdbd.pgsql.statement_runner import IDLE, StatementRunner
 from dsdbd.system.memory.memory_budget import Share
+from dsdbd.system.network.idle_connections import IdleConnections
 from dsdbd.system.network.listening import IPV6_ERRORS, bind_error, listen, resolve
 
 if TYPE_CHECKING:
     import ssl
     from collections.abc import Callable
 
+    from dsdbd.auth.authorizer import Authorizer
     from dsdbd.cluster.local_node import LocalNode
     from dsdbd.cluster.metadata_catch_up import MetadataCatchUp
-    from dsdbd.http.auth.authorizer import Authorizer
     from dsdbd.pgsql.access import Login
     from dsdbd.sql.engine import SqlEngine
 

@@ -4,18 +4,18 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from dsdbd.auth.credentials import UserPassword
 from dsdbd.errors import Unauthenticated, Unavailable
-from dsdbd.http.auth.credentials import UserPassword
-from dsdbd.http.auth.node_signature import is_loopback_ip
 from dsdbd.pgsql.access import Login
 from dsdbd.pgsql.messages import client, server
 from dsdbd.pgsql.messages.reader import ProtocolViolation
 from dsdbd.pgsql.sqlstate import PgsqlError, SqlState
+from dsdbd.system.network.own_names import is_loopback_ip
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Mapping
 
-    from dsdbd.http.auth.authorizer import Authorizer
+    from dsdbd.auth.authorizer import Authorizer
     from dsdbd.meta.state import MetaState, User
     from dsdbd.pgsql.link import ClientLink
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from dsdbd.http.api.influxql.query_tracking import log_statement
+from dsdbd.query_tracking.registration import log_statement
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

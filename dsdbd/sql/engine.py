@@ -9,10 +9,10 @@ from typing import TYPE_CHECKING, Any
 
 from dsdbd.coordinator.reads.cancellation import Cancellation
 from dsdbd.coordinator.reads.cluster_reader import ScanInterrupted
-from dsdbd.coordinator.reads.query_watch import QueryWatch
 from dsdbd.errors import RequestError
 from dsdbd.limits import MAX_QUERY_CHARS, MAX_SHOWN_QUERY_CHARS
 from dsdbd.meta.state import lookups
+from dsdbd.query_tracking.query_watch import QueryWatch
 from dsdbd.sql import protocol
 from dsdbd.sql.catalog import session_view
 from dsdbd.sql.execution.conversation import Conversation

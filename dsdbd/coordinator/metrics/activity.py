@@ -16,8 +16,8 @@ from dsdbd.system.process.control_group import cpu_count
 if TYPE_CHECKING:
     from dsdbd.cluster.local_node import LocalNode
     from dsdbd.cluster.statistics import TaggedCounters
-    from dsdbd.coordinator.reads.running_queries import RunningQueries
     from dsdbd.coordinator.writes.points_writer import PointsWriter
+    from dsdbd.query_tracking.running_queries import RunningQueries
 
 _MAX_REPORTED_RATES = 50
 """How many of its busiest measurements and writing clients a node reports to ``dsdb top``.

@@ -21,8 +21,8 @@ if TYPE_CHECKING:
     from dsdbd.cluster.local_node import LocalNode
     from dsdbd.cluster.local_store import LocalStore
     from dsdbd.cluster.membership.failure_detector import FailureDetector
-    from dsdbd.coordinator.reads.running_queries import RunningQueries
     from dsdbd.coordinator.writes.replica_writer import WriteStats
+    from dsdbd.query_tracking.running_queries import RunningQueries
     from dsdbd.storage.reading.series_counts import SeriesCounts
     from dsdbd.storage.shard.shard import Shard
 

@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 from dsdbd import query
 from dsdbd.coordinator.reads.read_options import ReadOptions
-from dsdbd.coordinator.reads.running_queries import INTERRUPTED
 from dsdbd.query.select_limits import PointBudget
+from dsdbd.query_tracking.running_queries import INTERRUPTED
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterator, Sequence

@@ -11,18 +11,18 @@ import structlog
 
 from dsdbd.cluster.membership.messages import QueryActivity, StatusResponse
 from dsdbd.cluster.rpc.message_codec import decode_response, encode
-from dsdbd.coordinator.reads.running_queries import COLUMNS, Row, row_of
 from dsdbd.coordinator.statements.context import table_rows
 from dsdbd.coordinator.statements.users import is_administrator
 from dsdbd.coordinator.statements.visibility import for_older_node, may_see_query
 from dsdbd.decoding import decode_json
 from dsdbd.errors import DSDBError, Forbidden, RequestError, Unavailable
+from dsdbd.query_tracking.running_queries import COLUMNS, Row, row_of
 
 if TYPE_CHECKING:
     from dsdbd.cluster.local_node import LocalNode
-    from dsdbd.coordinator.reads.running_queries import RunningQueries
     from dsdbd.meta.state import MetaState
     from dsdbd.query import SeriesRows
+    from dsdbd.query_tracking.running_queries import RunningQueries
 
 log = structlog.get_logger("query")
 _REQUEST_TIMEOUT_S = 2.0

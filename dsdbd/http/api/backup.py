@@ -30,7 +30,7 @@ from dsdbd.version import VERSION
 
 if TYPE_CHECKING:
     from dsdbd.coordinator.services import Services
-    from dsdbd.http.auth.authorizer import Authorizer
+    from dsdbd.http.auth.request_authorizer import RequestAuthorizer
     from dsdbd.meta.state import MetaState
 
 _MAX_DIGITS = 18
@@ -39,7 +39,7 @@ _MAX_DIGITS = 18
 class BackupRoutes:
     """The backup and restore endpoints, which require an administrator if authentication is enabled."""
 
-    def __init__(self, services: Services, auth: Authorizer) -> None:
+    def __init__(self, services: Services, auth: RequestAuthorizer) -> None:
         self._node = services.node
         self._auth = auth
         self._source = BackupSource(services.node, services.storage)

@@ -18,7 +18,7 @@ from dsdbd.replication.transfer.operations import OperationRequest, ShardOperati
 
 if TYPE_CHECKING:
     from dsdbd.coordinator.services import Services
-    from dsdbd.http.auth.authorizer import Authorizer
+    from dsdbd.http.auth.request_authorizer import RequestAuthorizer
 
 _MAX_BODY_BYTES = 4096
 
@@ -26,7 +26,7 @@ _MAX_BODY_BYTES = 4096
 class ClusterAdmin:
     """The cluster management endpoints, which require an administrator if authentication is enabled."""
 
-    def __init__(self, services: Services, auth: Authorizer) -> None:
+    def __init__(self, services: Services, auth: RequestAuthorizer) -> None:
         self._services = services
         self._operations = ShardOperations(services.node, services.detector, services.membership)
         self._auth = auth

@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from dsdbd.cluster.statistics import StatisticsRow
     from dsdbd.config import Config
     from dsdbd.coordinator.services import Services
-    from dsdbd.http.auth.authorizer import Authorizer
+    from dsdbd.http.auth.request_authorizer import RequestAuthorizer
     from dsdbd.http.server.request_stats import RequestStats
 
 _CONTENT_TYPE = {"Content-Type": "application/json; charset=utf-8"}
@@ -35,7 +35,7 @@ _MAX_PROFILE_S = 6 * 3600
 class DebugPages:
     """The monitoring endpoints, restricted to administrators because they reveal database and client names."""
 
-    def __init__(self, services: Services, auth: Authorizer, stats: RequestStats) -> None:
+    def __init__(self, services: Services, auth: RequestAuthorizer, stats: RequestStats) -> None:
         self._services = services
         self._auth = auth
         self._stats = stats

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
     from dsdbd.coordinator.services import Services
     from dsdbd.http.api.metrics.page import MetricsPage
-    from dsdbd.http.auth.authorizer import Authorizer
+    from dsdbd.http.auth.request_authorizer import RequestAuthorizer
 
 _WAIT = re.compile(r"(\d+(?:\.\d+)?)(ms|s|m|h)?")
 _UNIT_S = {"ms": 0.001, "s": 1.0, "m": 60.0, "h": 3600.0, None: 1.0}
@@ -35,7 +35,7 @@ _FLUX_DISABLED = (
 class HealthPages:
     """The endpoints for load balancers and monitoring systems."""
 
-    def __init__(self, services: Services, auth: Authorizer) -> None:
+    def __init__(self, services: Services, auth: RequestAuthorizer) -> None:
         self._services = services
         self._node = services.node
         self._auth = auth

@@ -16,7 +16,7 @@ from dsdbd.http.server.request_body import read_body
 
 if TYPE_CHECKING:
     from dsdbd.cluster.local_node import LocalNode
-    from dsdbd.http.auth.authorizer import Authorizer
+    from dsdbd.http.auth.request_authorizer import RequestAuthorizer
 
 _MAX_BODY_BYTES = 4096
 _TIMEOUT_S = 50.0
@@ -34,7 +34,7 @@ class LossAdmin:
     That node is reporting shards that it has lost, or shards that are missing from the metadata.
     """
 
-    def __init__(self, node: LocalNode, auth: Authorizer) -> None:
+    def __init__(self, node: LocalNode, auth: RequestAuthorizer) -> None:
         self._node = node
         self._auth = auth
 

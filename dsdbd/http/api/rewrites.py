@@ -14,7 +14,7 @@ from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
 
 if TYPE_CHECKING:
     from dsdbd.cluster.metadata_catch_up import MetadataCatchUp
-    from dsdbd.http.auth.authorizer import Authorizer
+    from dsdbd.http.auth.request_authorizer import RequestAuthorizer
     from dsdbd.meta.metadata import Metadata
 
 _BARRIER_TIMEOUT_S = 2.0
@@ -23,7 +23,7 @@ _BARRIER_TIMEOUT_S = 2.0
 class RewritesHandler:
     """Returns a marker for the present, and the rewrites that are running or followed the marker ``since``."""
 
-    def __init__(self, metadata: Metadata, auth: Authorizer, catch_up: MetadataCatchUp) -> None:
+    def __init__(self, metadata: Metadata, auth: RequestAuthorizer, catch_up: MetadataCatchUp) -> None:
         self._metadata = metadata
         self._auth = auth
         self._catch_up = catch_up

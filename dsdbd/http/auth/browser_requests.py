@@ -15,14 +15,15 @@ from urllib.parse import urlsplit
 from aiohttp import web
 
 from dsdbd.errors import Forbidden
-from dsdbd.http.auth.node_signature import FORWARDED, is_loopback_ip
+from dsdbd.http.auth.node_signature import FORWARDED
 from dsdbd.http.server.request_stats import kind_of
 from dsdbd.influxql import ast, ast_show
+from dsdbd.system.network.own_names import is_loopback_ip
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterable, Mapping
 
-    from dsdbd.http.auth.authorizer import Authorizer
+    from dsdbd.http.auth.request_authorizer import RequestAuthorizer
 
     Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]
 
@@ -175,7 +176,7 @@ def _only_reads(statement: ast.Statement) -> bool:
     return isinstance(statement, ast.Explain | ast.ExplainDelete) or type(statement).__module__ == ast_show.__name__
 
 
-def cross_site_middleware(auth: Authorizer) -> Callable[[web.Request, Handler], Awaitable[web.StreamResponse]]:
+def cross_site_middleware(auth: RequestAuthorizer) -> Callable[[web.Request, Handler], Awaitable[web.StreamResponse]]:
     """Return middleware that rejects cross-site changes. ``/query`` is exempt because it checks each statement."""
 
     @web.middleware

@@ -15,7 +15,7 @@ from dsdbd.system.memory.memory_budget import Share
 
 if TYPE_CHECKING:
     from dsdbd.cluster.load.byte_budget import Hold
-    from dsdbd.http.auth.authorizer import Authorizer
+    from dsdbd.http.auth.request_authorizer import RequestAuthorizer
     from dsdbd.system.memory.memory_budget import MemoryBudget
 
 _SMALL_FORM_BYTES = 64 << 10
@@ -30,7 +30,7 @@ _BODY_COPIES = 4
 class FormLogin:
     """Limits the memory and the work that a client can cause before it is authenticated."""
 
-    def __init__(self, auth: Authorizer, memory: MemoryBudget) -> None:
+    def __init__(self, auth: RequestAuthorizer, memory: MemoryBudget) -> None:
         self._memory = memory
         self._auth = auth
         self._budget = ByteBudget(MAX_LOGIN_FORM_BYTES_HELD, "form data from unauthenticated clients")

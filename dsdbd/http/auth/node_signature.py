@@ -13,6 +13,7 @@ from dsdbd.errors import INVITATION_ADVICE, Overloaded, SecretRejected
 from dsdbd.http.server.request_body import read_body
 from dsdbd.http.server.responses import FROM_NODE
 from dsdbd.system.memory.memory_budget import Share
+from dsdbd.system.network.own_names import is_loopback_ip
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
@@ -183,8 +184,3 @@ def is_between_loopback(transport: Any) -> bool:
     """Return True if both ends of a connection have loopback addresses."""
     ends = () if transport is None else (transport.get_extra_info("peername"), transport.get_extra_info("sockname"))
     return bool(ends) and all(end and is_loopback_ip(end[0]) for end in ends)
-
-
-def is_loopback_ip(address: str) -> bool:
-    """Return True if an IP address is a loopback address."""
-    return address.removeprefix("::ffff:").startswith("127.") or address == "::1"

@@ -12,9 +12,9 @@ from collections.abc import Mapping
 from typing import NamedTuple
 from urllib.parse import parse_qsl
 
+from dsdbd.auth.credentials import Credentials, UserPassword, credentials_of
 from dsdbd.errors import RequestError, Unauthenticated
 from dsdbd.http.api.writes.formats import Target, target_of
-from dsdbd.http.auth.credentials import Credentials, UserPassword, credentials_of
 from dsdbd.http.server.request_params import normalize_params
 from dsdbd.http.server.responses import JSON, content_type_for
 from dsdbd.text.redaction import RedactedText, redact

@@ -2,6 +2,5 @@
 
 ``listener`` accepts connections on a dedicated thread and event loop, so a busy API neither delays Raft connections nor
 causes an election. It distinguishes Raft from HTTP by the first bytes, so several services can share a port.
-``idle_connections`` closes idle connections when file descriptors run low, and ``connection_limit`` enforces ``[http]
-max-connection-limit``.
+``connection_limit`` enforces ``[http] max-connection-limit``.
 """

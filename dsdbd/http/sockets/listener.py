@@ -20,7 +20,7 @@ import uvloop
 
 from dsdbd import limits
 from dsdbd.errors import ConfigError
-from dsdbd.http.sockets.idle_connections import IdleConnections, max_connection_files
+from dsdbd.system.network.idle_connections import IdleConnections, max_connection_files
 from dsdbd.system.tls.dialing import HANDSHAKE_TIMEOUT_S, PREAMBLE_BYTES, Purpose
 
 if TYPE_CHECKING:

@@ -21,6 +21,11 @@ def is_own_address(host: str) -> bool:
     return any(_can_bind(family, address) for family, _, _, _, address in found)
 
 
+def is_loopback_ip(address: str) -> bool:
+    """Return True if an IP address is a loopback address."""
+    return address.removeprefix("::ffff:").startswith("127.") or address == "::1"
+
+
 def _can_bind(family: int, address: tuple[str, int] | tuple[str, int, int, int] | tuple[int, bytes]) -> bool:
     if ipaddress.ip_address(str(address[0]).partition("%")[0]).is_loopback:
         return False

@@ -8,9 +8,9 @@ import random
 import pytest
 from yarl import URL
 
+from dsdbd.auth.credentials import BearerToken, UserPassword
 from dsdbd.coordinator.writes.consistency import Consistency
 from dsdbd.http.api.writes.formats import Target
-from dsdbd.http.auth.credentials import BearerToken, UserPassword
 from dsdbd.http.fast_path.request_head import parse_head, parse_query
 from dsdbd.http.server.aiohttp_connection import body_bytes_after
 

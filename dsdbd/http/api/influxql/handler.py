@@ -15,10 +15,10 @@ from dsdbd.coordinator.statements import StatementContext
 from dsdbd.decoding import json_decoder
 from dsdbd.errors import DSDBError, Overloaded, ReadOnly, RequestError
 from dsdbd.http.api.influxql.max_points import parse_max_points, thin_series
-from dsdbd.http.api.influxql.query_tracking import audit_statement, log_statement, track
 from dsdbd.http.api.influxql.response_stream import DOCUMENTS, ResponseStream, is_chunked
 from dsdbd.http.api.influxql.result_events import NOT_EXECUTED, ResultBegin, ResultEnd, ResultEvent
 from dsdbd.http.api.influxql.row_limit import limit_rows
+from dsdbd.http.api.influxql.statement_audit import audit_statement
 from dsdbd.http.api.influxql.statement_runner import StatementRunner
 from dsdbd.http.auth.browser_requests import changes, reject_cross_site
 from dsdbd.http.auth.form_login import FormLogin
@@ -27,6 +27,7 @@ from dsdbd.http.server.responses import no_content
 from dsdbd.influxql import ast, ast_show, parse
 from dsdbd.limits import MAX_ASYNC_QUERIES, MAX_MSGPACK_BYTES_HELD
 from dsdbd.query import QueryCancelled
+from dsdbd.query_tracking.registration import log_statement, track
 from dsdbd.system.memory.memory_budget import Share
 from dsdbd.text.redaction import redact
 
@@ -35,10 +36,10 @@ if TYPE_CHECKING:
 
     from aiohttp import web
 
+    from dsdbd.auth.credentials import HasCredentials
     from dsdbd.cluster.metadata_catch_up import MetadataCatchUp
     from dsdbd.coordinator.services import Services
-    from dsdbd.http.auth.authorizer import Authorizer
-    from dsdbd.http.auth.credentials import HasCredentials
+    from dsdbd.http.auth.request_authorizer import RequestAuthorizer
     from dsdbd.influxql import ast
 
     _Audit = Callable[[ast.Statement, str], None]
@@ -65,7 +66,7 @@ class Query(msgspec.Struct, frozen=True):
 class QueryHandler:
     """Serves ``GET`` and ``POST /query``."""
 
-    def __init__(self, services: Services, auth: Authorizer, catch_up: MetadataCatchUp) -> None:
+    def __init__(self, services: Services, auth: RequestAuthorizer, catch_up: MetadataCatchUp) -> None:
         self._services = services
         self._node = services.node
         self._reader = services.reader

@@ -9,10 +9,8 @@ import msgspec
 from aiohttp import web
 
 from dsdbd.coordinator.reads.cancellation import Cancellation
-from dsdbd.coordinator.reads.running_queries import INTERRUPTED, TIMED_OUT
 from dsdbd.errors import DSDBError, NotFound, Overloaded, RequestError, ShardUnavailable, Unavailable
 from dsdbd.http.api.block_response import BlockResponse, next_block
-from dsdbd.http.api.influxql.query_tracking import log_statement, track_text
 from dsdbd.http.api.influxql.response_stream import PARTIAL_HEADER
 from dsdbd.http.api.prometheus import query_parameters
 from dsdbd.http.api.prometheus.read_access import readable_policy
@@ -30,16 +28,18 @@ from dsdbd.promql.reading.runs import SERIES_COST
 from dsdbd.promql.reading.samples import Samples
 from dsdbd.promql.reading.selection import NS_PER_MS
 from dsdbd.query import QueryCancelled
+from dsdbd.query_tracking.registration import log_statement, track_text
+from dsdbd.query_tracking.running_queries import INTERRUPTED, TIMED_OUT
 from dsdbd.version import VERSION
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping, Sequence
 
+    from dsdbd.auth.credentials import HasCredentials
     from dsdbd.cluster.metadata_catch_up import MetadataCatchUp
     from dsdbd.coordinator.reads.queried_shards import Source
     from dsdbd.coordinator.services import Services
-    from dsdbd.http.auth.authorizer import Authorizer
-    from dsdbd.http.auth.credentials import HasCredentials
+    from dsdbd.http.auth.request_authorizer import RequestAuthorizer
     from dsdbd.http.server.client import Client
 
 _Response = TypeVar("_Response")
@@ -85,7 +85,7 @@ class _Data(NamedTuple):
 class QueryApi:
     """Serves PromQL queries and lists of series and labels."""
 
-    def __init__(self, services: Services, auth: Authorizer, catch_up: MetadataCatchUp) -> None:
+    def __init__(self, services: Services, auth: RequestAuthorizer, catch_up: MetadataCatchUp) -> None:
         self._node = services.node
         self._reader = services.reader
         self._queries = services.queries

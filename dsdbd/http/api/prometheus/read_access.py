@@ -10,12 +10,12 @@ from dsdbd.meta.state import lookups
 if TYPE_CHECKING:
     from dsdbd.cluster.local_node import LocalNode
     from dsdbd.cluster.metadata_catch_up import MetadataCatchUp
-    from dsdbd.http.auth.authorizer import Authorizer
+    from dsdbd.http.auth.request_authorizer import RequestAuthorizer
     from dsdbd.meta.state import RetentionPolicy
 
 
 async def readable_policy(
-    node: LocalNode, auth: Authorizer, catch_up: MetadataCatchUp, user: str | None, database: str, name: str
+    node: LocalNode, auth: RequestAuthorizer, catch_up: MetadataCatchUp, user: str | None, database: str, name: str
 ) -> RetentionPolicy:
     """Return a retention policy, refreshing the metadata if it is not known locally. Raises Forbidden and NotFound."""
     if auth.enabled and not auth.may_read(user, database):

@@ -12,7 +12,6 @@ from aiohttp import web
 from dsdbd.cluster.load.byte_budget import ByteBudget
 from dsdbd.coordinator.reads.cancellation import Cancellation
 from dsdbd.errors import RequestError
-from dsdbd.http.api.influxql.query_tracking import track
 from dsdbd.http.api.influxql.response_stream import PARTIAL_HEADER, WARNING_HEADER
 from dsdbd.http.api.prometheus.read_access import readable_policy
 from dsdbd.http.server.client import AiohttpClient
@@ -27,6 +26,7 @@ from dsdbd.promql.labels import BOUND_LABEL
 from dsdbd.promql.reading.runs import FoundSamples
 from dsdbd.promql.reading.sparse_buckets import Scope, needs_all_bounds, selected_samples
 from dsdbd.query.tables.series_rows import iterate_series
+from dsdbd.query_tracking.registration import track
 from dsdbd.system.memory.memory_budget import Share
 
 if TYPE_CHECKING:
@@ -34,7 +34,7 @@ if TYPE_CHECKING:
     from dsdbd.cluster.metadata_catch_up import MetadataCatchUp
     from dsdbd.coordinator.reads.read_options import ReadOptions
     from dsdbd.coordinator.services import Services
-    from dsdbd.http.auth.authorizer import Authorizer
+    from dsdbd.http.auth.request_authorizer import RequestAuthorizer
     from dsdbd.meta.state import RetentionPolicy
     from dsdbd.promql.reading.selection import Selection
     from dsdbd.query import ResultPart
@@ -43,7 +43,7 @@ if TYPE_CHECKING:
 class RemoteReadHandler:
     """Executes each remote read query as a SELECT across all shards in the cluster."""
 
-    def __init__(self, services: Services, auth: Authorizer, catch_up: MetadataCatchUp) -> None:
+    def __init__(self, services: Services, auth: RequestAuthorizer, catch_up: MetadataCatchUp) -> None:
         self._services = services
         self._node = services.node
         self._auth = auth

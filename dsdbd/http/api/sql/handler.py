@@ -11,7 +11,6 @@ import structlog
 from dsdbd.coordinator.reads.cancellation import Cancellation
 from dsdbd.errors import DSDBError, Forbidden, RequestError
 from dsdbd.http.api.block_response import BlockResponse, next_block
-from dsdbd.http.api.influxql.query_tracking import log_statement
 from dsdbd.http.api.influxql.response_stream import PARTIAL_HEADER, WARNING_HEADER
 from dsdbd.http.api.sql.request import CONTENT_TYPES, SqlRequest, read_request
 from dsdbd.http.auth.form_login import FormLogin
@@ -20,6 +19,7 @@ from dsdbd.http.server.client_disconnect import cancel_when_gone
 from dsdbd.http.server.responses import error_response, header_text, request_id
 from dsdbd.limits import SMALL_RESPONSE_CELLS
 from dsdbd.query import QueryCancelled
+from dsdbd.query_tracking.registration import log_statement
 from dsdbd.sql.interface import SqlError, SqlSession
 from dsdbd.text.typed_text import visible_in_json
 
@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 
     from dsdbd.cluster.metadata_catch_up import MetadataCatchUp
     from dsdbd.coordinator.services import Services
-    from dsdbd.http.auth.authorizer import Authorizer
+    from dsdbd.http.auth.request_authorizer import RequestAuthorizer
     from dsdbd.sql.engine import SqlEngine
     from dsdbd.sql.output import TableDocument
 
@@ -56,7 +56,9 @@ class _ErrorBody(msgspec.Struct, omit_defaults=True):
 class SqlHandler:
     """Serves ``GET`` and ``POST /sql``."""
 
-    def __init__(self, services: Services, engine: SqlEngine, auth: Authorizer, catch_up: MetadataCatchUp) -> None:
+    def __init__(
+        self, services: Services, engine: SqlEngine, auth: RequestAuthorizer, catch_up: MetadataCatchUp
+    ) -> None:
         self._node = services.node
         self._reader = services.reader
         self._engine = engine

@@ -10,28 +10,29 @@ from typing import TYPE_CHECKING, TypeVar
 import msgspec
 from aiohttp import web
 
+from dsdbd.auth.credentials import LOGIN_HINT
 from dsdbd.coordinator.reads.cancellation import Cancellation
 from dsdbd.coordinator.statements import StatementContext
 from dsdbd.coordinator.writes.consistency import delete_level
 from dsdbd.decoding import decode_json
 from dsdbd.errors import NotFound, RequestError
-from dsdbd.http.api.influxql.query_tracking import audit_statement, log_statement
+from dsdbd.http.api.influxql.statement_audit import audit_statement
 from dsdbd.http.api.influxql.statement_runner import StatementRunner
 from dsdbd.http.api.v2.bucket import ORGANIZATION_ID, Bucket, BucketRequest, bucket_of, change, creation
 from dsdbd.http.api.v2.bucket_name import split_bucket
 from dsdbd.http.api.v2.delete_predicate import DeleteRequest, deletion
-from dsdbd.http.auth.credentials import LOGIN_HINT
 from dsdbd.http.server.request_body import read_body
 from dsdbd.http.server.responses import header_text, json_response, no_content, request_id
 from dsdbd.influxql import ast, ast_show, to_text
 from dsdbd.meta.state import lookups
+from dsdbd.query_tracking.registration import log_statement
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
     from dsdbd.cluster.metadata_catch_up import MetadataCatchUp
     from dsdbd.coordinator.services import Services
-    from dsdbd.http.auth.authorizer import Authorizer
+    from dsdbd.http.auth.request_authorizer import RequestAuthorizer
 
 _Body = TypeVar("_Body")
 _MAX_BODY_BYTES = 64 << 10
@@ -42,7 +43,7 @@ _DEFAULT_PAGE_SIZE = 100
 class V2Routes:
     """The InfluxDB 2.x bucket, organization and delete endpoints, which any node can serve."""
 
-    def __init__(self, services: Services, auth: Authorizer, catch_up: MetadataCatchUp) -> None:
+    def __init__(self, services: Services, auth: RequestAuthorizer, catch_up: MetadataCatchUp) -> None:
         self._services = services
         self._node = services.node
         self._runner = StatementRunner(services, catch_up)

@@ -26,14 +26,14 @@ if TYPE_CHECKING:
 
     from aiohttp import web
 
+    from dsdbd.auth.credentials import HasCredentials
     from dsdbd.cluster.local_node import LocalNode
     from dsdbd.cluster.metadata_catch_up import MetadataCatchUp
     from dsdbd.coordinator.writes.field_types import DroppedPoints
     from dsdbd.http.api.writes.coalescer import Done
     from dsdbd.http.api.writes.formats import Target
     from dsdbd.http.api.writes.sample_coalescer import Result
-    from dsdbd.http.auth.authorizer import Authorizer
-    from dsdbd.http.auth.credentials import HasCredentials
+    from dsdbd.http.auth.request_authorizer import RequestAuthorizer
     from dsdbd.http.server.request_stats import RequestStats
     from dsdbd.inputs.intake import Intake
     from dsdbd.model.line_protocol.parsed import Parsed
@@ -48,7 +48,7 @@ class WriteHandler:
     """Authorizes a write request, parses its body and stores its points."""
 
     def __init__(
-        self, node: LocalNode, intake: Intake, auth: Authorizer, catch_up: MetadataCatchUp, stats: RequestStats
+        self, node: LocalNode, intake: Intake, auth: RequestAuthorizer, catch_up: MetadataCatchUp, stats: RequestStats
     ) -> None:
         self._stats = stats
         self.intake = intake

@@ -5,8 +5,8 @@ from __future__ import annotations
 from hypothesis import given
 from hypothesis import strategies as st
 
-from dsdbd.coordinator.reads.running_queries import RunningQueries
 from dsdbd.limits import MAX_SHOWN_QUERY_CHARS, MAX_SLOW_QUERIES
+from dsdbd.query_tracking.running_queries import RunningQueries
 
 START_NS = 1_700_000_000 * 10**9
 

@@ -6,11 +6,11 @@ import asyncio
 
 import pytest
 
+from dsdbd.auth import password_cache as logins_module
+from dsdbd.auth.credentials import UserPassword
+from dsdbd.auth.password_cache import PasswordCache
 from dsdbd.coordinator.statements.passwords import hash_password
 from dsdbd.errors import Overloaded
-from dsdbd.http.auth import password_cache as logins_module
-from dsdbd.http.auth.credentials import UserPassword
-from dsdbd.http.auth.password_cache import PasswordCache
 from dsdbd.limits import MAX_PASSWORDS_WAITING
 
 

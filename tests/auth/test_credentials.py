@@ -8,8 +8,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from dsdbd.auth.credentials import BearerToken, UserPassword, credentials_of
 from dsdbd.errors import Unauthenticated
-from dsdbd.http.auth.credentials import BearerToken, UserPassword, credentials_of
 
 NAME = st.text(st.characters(codec="utf-8"), min_size=1, max_size=20).filter(lambda name: ":" not in name)
 PASSWORD = st.text(st.characters(codec="utf-8"), max_size=20)

@@ -13,8 +13,8 @@ from jwt import InvalidTokenError, PyJWS
 from jwt.utils import base64url_decode
 from jwt.warnings import InsecureKeyLengthWarning
 
+from dsdbd.auth.credentials import LOGIN_HINT
 from dsdbd.errors import Unauthenticated
-from dsdbd.http.auth.credentials import LOGIN_HINT
 
 _HMAC = ("HS256", "HS384", "HS512")
 _REJECTED_ALGORITHMS = frozenset(

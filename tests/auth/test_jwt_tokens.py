@@ -9,8 +9,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from dsdbd.auth.jwt_tokens import user_of_token
 from dsdbd.errors import Unauthenticated
-from dsdbd.http.auth.jwt_tokens import user_of_token
 
 SECRET = "a secret that is long enough for every hash that there is: " + "x" * 32
 

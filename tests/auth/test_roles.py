@@ -2,7 +2,7 @@
 
 import pytest
 
-from dsdbd.http.auth.authorizer import why_forbidden
+from dsdbd.auth.authorizer import why_forbidden
 from dsdbd.influxql import parse
 from dsdbd.meta import commands as c
 from dsdbd.meta.state import Privilege

@@ -11,11 +11,11 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from dsdbd.cluster.membership.messages import QueryActivity
-from dsdbd.coordinator.reads.slow_queries import SlowQueries
 from dsdbd.errors import Overloaded, RequestError
 from dsdbd.limits import MAX_RUNNING_QUERIES
 from dsdbd.meta.show_tables import duration_text
 from dsdbd.query import QueryCancelled
+from dsdbd.query_tracking.slow_queries import SlowQueries
 from dsdbd.text.redaction import redact
 
 if TYPE_CHECKING:

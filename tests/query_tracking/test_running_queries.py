@@ -7,11 +7,11 @@ from hypothesis import given
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
 
-from dsdbd.coordinator.reads.running_queries import RunningQueries, RunningQuery, row_of
 from dsdbd.coordinator.statements.show_queries import find_host
 from dsdbd.errors import RequestError
 from dsdbd.meta.state import DataNode, MetaNode, MetaState
 from dsdbd.query import QueryCancelled
+from dsdbd.query_tracking.running_queries import RunningQueries, RunningQuery, row_of
 
 
 class Listing(RuleBasedStateMachine):

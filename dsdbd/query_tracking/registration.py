@@ -3,29 +3,22 @@
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Protocol
 
 import structlog
 
-from dsdbd.coordinator.reads.query_watch import QueryWatch
-from dsdbd.coordinator.statements.executor import statement_keywords
-from dsdbd.http.auth.browser_requests import changes
-from dsdbd.http.server.audit_log import log_operation
 from dsdbd.influxql import ast, ast_show
 from dsdbd.influxql.format.expressions import to_text
 from dsdbd.influxql.privileges import referenced_databases
 from dsdbd.limits import MAX_LOGGED_HEADER_CHARS, MAX_SHOWN_QUERY_CHARS
+from dsdbd.query_tracking.query_watch import QueryWatch
 from dsdbd.text.redaction import redact
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from aiohttp import web
-
     from dsdbd.cluster.local_node import LocalNode
-    from dsdbd.coordinator.reads.cancellation import Cancellation
-    from dsdbd.coordinator.reads.running_queries import RunningQueries
-    from dsdbd.http.server.client import Client
+    from dsdbd.query_tracking.running_queries import RunningQueries
 
 log = structlog.get_logger("query")
 _GRACE_S = 1.0
@@ -33,6 +26,30 @@ _GRACE_S = 1.0
 _UNLIMITED = (ast_show.ShowQueries, ast.KillQuery)
 """Statements exempt from ``[cluster] max-concurrent-queries``, because they list and kill other queries."""
 _READS = (ast.Select, ast.Explain, ast.ExplainDelete, ast_show.SchemaStatement)
+
+
+class QueryClient(Protocol):
+    """The sender of a query. ``address`` and ``user`` are empty if they are unknown."""
+
+    address: str
+    user: str
+
+    @property
+    def is_streaming(self) -> bool:
+        """Whether a streamed response has started."""
+
+    def abort(self) -> None:
+        """Reset the connection."""
+
+
+class Cancellable(Protocol):
+    """The work of a query."""
+
+    def cancel(self, reason: str) -> None:
+        """Stop the work."""
+
+    def __call__(self) -> bool:
+        """Return True if the work has been cancelled."""
 
 
 def log_statement(text: str, database: str, user: str | None, remote: str, request_id: str) -> None:
@@ -47,22 +64,14 @@ def log_statement(text: str, database: str, user: str | None, remote: str, reque
     )
 
 
-def audit_statement(request: web.Request, statement: ast.Statement, database: str) -> None:
-    """Write a statement to the audit log, unless it only reads or writes points."""
-    if changes([statement]) and not isinstance(statement, ast.Select):
-        name = getattr(statement, "name", "") or getattr(statement, "user", "")
-        database = getattr(statement, "database", "") or database
-        log_operation(request, statement_keywords(statement), text=to_text(statement), database=database, name=name)
-
-
 def track(
     node: LocalNode,
     queries: RunningQueries,
-    client: Client[object],
+    client: QueryClient,
     statements: tuple[ast.Statement, ...],
     text: str,
     database: str,
-    cancelled: Cancellation,
+    cancelled: Cancellable,
 ) -> QueryWatch:
     """Register a request as a running query, and return a context manager that unregisters it.
 
@@ -88,7 +97,7 @@ def track(
 
 
 def track_text(
-    node: LocalNode, queries: RunningQueries, client: Client[object], text: str, database: str, cancelled: Cancellation
+    node: LocalNode, queries: RunningQueries, client: QueryClient, text: str, database: str, cancelled: Cancellable
 ) -> QueryWatch:
     """Register a request that reads one database in a language other than InfluxQL, like ``track``."""
     shown = text if len(text) <= MAX_SHOWN_QUERY_CHARS else text[:MAX_SHOWN_QUERY_CHARS] + "…"
@@ -98,9 +107,9 @@ def track_text(
 def _register(
     node: LocalNode,
     queries: RunningQueries,
-    client: Client[object],
+    client: QueryClient,
     database: str,
-    cancelled: Cancellation,
+    cancelled: Cancellable,
     *,
     text: Callable[[], str],
     databases: Callable[[], tuple[str, ...] | None],

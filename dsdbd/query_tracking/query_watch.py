@@ -10,9 +10,10 @@ import structlog
 from dsdbd.meta.show_tables import duration_text
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from dsdbd.cluster.local_node import LocalNode
-    from dsdbd.coordinator.reads.cancellation import Cancellation
-    from dsdbd.coordinator.reads.running_queries import RunningQueries, RunningQuery
+    from dsdbd.query_tracking.running_queries import RunningQueries, RunningQuery
 
 log = structlog.get_logger("query")
 
@@ -21,7 +22,7 @@ class QueryWatch:
     """A context manager that unregisters a running query and cancels its ``timers`` on exit."""
 
     def __init__(
-        self, node: LocalNode, queries: RunningQueries, running: RunningQuery, cancelled: Cancellation
+        self, node: LocalNode, queries: RunningQueries, running: RunningQuery, cancelled: Callable[[], bool]
     ) -> None:
         self.timers: list[asyncio.TimerHandle] = []
         self._node = node

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from dsdbd.http.auth.authorizer import why_forbidden
+from dsdbd.auth.authorizer import why_forbidden
 from dsdbd.influxql import ast, parse
 from dsdbd.meta.state import Database, MetaState, Privilege, User
 

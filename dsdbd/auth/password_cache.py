@@ -11,15 +11,15 @@ from collections import OrderedDict
 from concurrent.futures import ThreadPoolExecutor
 from typing import TYPE_CHECKING, NamedTuple
 
+from dsdbd.auth.login_queue import LoginQueue, network_of
 from dsdbd.coordinator.statements.passwords import hash_password, verify_password
 from dsdbd.errors import Overloaded
-from dsdbd.http.auth.login_queue import LoginQueue, network_of
 from dsdbd.limits import MAX_CACHED_PASSWORD_CHECKS
 from dsdbd.system.process.control_group import cpu_count
 
 if TYPE_CHECKING:
-    from dsdbd.http.auth.credentials import UserPassword
-    from dsdbd.http.auth.login_queue import Sender
+    from dsdbd.auth.credentials import UserPassword
+    from dsdbd.auth.login_queue import Sender
 
 _THREADS = max(1, min(2, cpu_count() // 2))
 """The number of password hashing threads, which is limited so that password guessing cannot occupy every core.

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from dsdbd.http.auth.login_queue import LoginQueue, network_of
+from dsdbd.auth.login_queue import LoginQueue, network_of
 from dsdbd.limits import MAX_LOGINS_WAITING, MAX_PASSWORDS_WAITING
 
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dsdbd.http.sockets.idle_connections import IdleConnections
+from dsdbd.system.network.idle_connections import IdleConnections
 
 
 def test_address_with_most_connections_is_evicted_first() -> None:

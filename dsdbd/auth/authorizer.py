@@ -1,16 +1,13 @@
-"""Authenticates the clients of requests, and checks their privileges as InfluxDB 1.x does."""
+"""Authenticates clients, and checks their privileges as InfluxDB 1.x does."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from aiohttp import web
-
+from dsdbd.auth.credentials import LOGIN_HINT, BearerToken
+from dsdbd.auth.password_cache import PasswordCache
 from dsdbd.coordinator.statements.users import is_administrator, login_required
-from dsdbd.errors import DSDBError, Forbidden, Unauthenticated
-from dsdbd.http.auth.credentials import LOGIN_HINT, BearerToken, credentials_of
-from dsdbd.http.auth.password_cache import PasswordCache
-from dsdbd.http.server.responses import USER_NAME
+from dsdbd.errors import Forbidden, Unauthenticated
 from dsdbd.influxql import ast, ast_show
 from dsdbd.influxql.format.expressions import to_text
 from dsdbd.influxql.privileges import required_privileges
@@ -18,10 +15,8 @@ from dsdbd.meta.state import Privilege, lookups
 from dsdbd.text.redaction import redact
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
-
+    from dsdbd.auth.credentials import Credentials, UserPassword
     from dsdbd.cluster.local_node import LocalNode
-    from dsdbd.http.auth.credentials import Credentials, UserPassword
     from dsdbd.meta.state import MetaState
 
 _PRIVILEGES = {
@@ -30,12 +25,6 @@ _PRIVILEGES = {
     ast.Privilege.ALL: Privilege.ALL,
     ast.Privilege.NONE: Privilege.NONE,
 }
-
-IS_PRIVATE = web.AppKey("is_private", bool)
-"""Marks an aiohttp application that only this node's own processes can reach.
-
-Its clients are treated as administrators.
-"""
 
 
 class Authorizer:
@@ -60,21 +49,6 @@ class Authorizer:
         """Whether an administrator exists. No client can log in until one has been created."""
         return self._has_admin
 
-    async def user_of(self, request: web.Request, form: Mapping[str, str]) -> str | None:
-        """Return the authenticated user, or None if authentication is disabled or no administrator exists yet.
-
-        Raises Unauthenticated with InfluxDB 1.x's error messages.
-        """
-        if not self.enabled or not self._has_admin:
-            return None
-        params = {key: form.get(key) or request.query.get(key, "") for key in ("u", "p")}
-        credentials = credentials_of(params, request.headers.get("Authorization", ""))
-        if isinstance(credentials, BearerToken):
-            name = request[USER_NAME] = self._bearer_user(credentials)
-            return name
-        request[USER_NAME] = credentials.name
-        return await self.log_in(credentials, request.remote or "")
-
     async def log_in(self, credentials: UserPassword, address: str) -> str:
         """Verify a password sent from ``address``, and return the user name. Raises Unauthenticated or Overloaded."""
         user = self._node.metadata.state.users.get(credentials.name)
@@ -85,25 +59,25 @@ class Authorizer:
     def known_user(self, credentials: Credentials | None) -> str | None:
         """Return the user if the credentials can be verified without hashing a password.
 
-        Otherwise return None; the caller must then call ``user_of``.
+        Otherwise return None; the caller must then call ``log_in`` or ``bearer_user``.
         """
         if credentials is None or not self._has_admin:
             return None
         if isinstance(credentials, BearerToken):
             try:
-                return self._bearer_user(credentials)
+                return self.bearer_user(credentials)
             except Unauthenticated:
                 return None
         user = self._node.metadata.state.users.get(credentials.name)
         return credentials.name if user is not None and self._passwords.known(credentials, user.hash) else None
 
-    def _bearer_user(self, token: BearerToken) -> str:
+    def bearer_user(self, token: BearerToken) -> str:
         """Return the user that a bearer token identifies. Raises Unauthenticated if the token is invalid."""
         secret = self._node.config.http.shared_secret
         if not secret:
             raise Unauthenticated(f"bearer auth disabled because [http] shared-secret is not set: {LOGIN_HINT}")
         # Imported lazily, because few clusters use bearer tokens.
-        from dsdbd.http.auth.jwt_tokens import user_of_token
+        from dsdbd.auth.jwt_tokens import user_of_token
 
         name = user_of_token(token.text, secret, self._node.clock.now_ns() / 1e9)
         if name not in self._node.metadata.state.users:
@@ -138,22 +112,6 @@ class Authorizer:
             raise Forbidden(f'user is required to write to database "{database}"')
         if not self.may_write(user, database):
             raise Forbidden(f'"{user}" user is not authorized to write to database "{database}"')
-
-    async def require_admin(self, request: web.Request) -> None:
-        """Raise Unauthenticated or Forbidden unless the request is from an administrator."""
-        if request.app.get(IS_PRIVATE):
-            return
-        user = await self.user_of(request, {})
-        if self.enabled and not is_administrator(self._node.metadata.state, user or ""):
-            raise Forbidden("this request requires admin privilege")
-
-    async def is_admin(self, request: web.Request) -> bool:
-        """Return True if the request is from an administrator or authentication is disabled."""
-        try:
-            await self.require_admin(request)
-        except DSDBError:
-            return False
-        return True
 
 
 def why_forbidden(state: MetaState, user: str | None, statement: ast.Statement, database: str) -> str:
