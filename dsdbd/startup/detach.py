@@ -150,4 +150,5 @@ def _move_hints_aside(directory: Path, origin: Origin) -> None:
     for queue in [one for one in directory.glob("*") if one.name.isdecimal()]:
         make_dirs(place)
         queue.rename(place / queue.name)
+        fsync_dir(place)
         fsync_dir(directory)

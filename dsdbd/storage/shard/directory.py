@@ -384,6 +384,7 @@ class ShardDirectory:
             path.rename(quarantine_path)
             quarantine.add(quarantine_path, self._key.shard_id)
             quarantine.forget(path)
+            durable_files.fsync_dir(quarantine_path.parent)
             durable_files.fsync_dir(path.parent)
             message = (
                 f"{error.message}; the file is kept in quarantine as {quarantine_path}; "
