@@ -87,7 +87,7 @@ class SimNode:
         self.machine = CountingMachine(cluster, address)
         self.transport = PeerTransport(address)
         kind = MortalJournal if cluster.barrier else UnsyncedJournal
-        self.journal = kind(self.directory / "raft.journal", first_members=bootstrap, sync_file=lambda _fd: None)
+        self.journal = kind(self.directory / "raft.journal", first_members=bootstrap)
         self.core = RaftCore(
             address,
             self.directory,

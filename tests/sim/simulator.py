@@ -1,8 +1,9 @@
-"""Virtual clock and seeded event queue. Only one simulation per process: it replaces the clock of the Raft library."""
+"""Virtual clock and seeded event queue. A simulation replaces the Raft clock and the sync calls of its process."""
 
 from __future__ import annotations
 
 import heapq
+import os
 import random
 from collections.abc import Callable
 
@@ -23,6 +24,7 @@ class Simulator:
         self._queue: list[tuple[float, int, Callable[[], None]]] = []
         self._order = 0
         _syncobj.monotonicTime = self._clock
+        os.fsync = os.fdatasync = lambda _descriptor: None  # nodes simulate their own power cuts
 
     def _clock(self) -> float:
         # Time also advances within an event, so that no loop in the library can spin indefinitely.

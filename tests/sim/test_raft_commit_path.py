@@ -76,16 +76,18 @@ def test_simultaneous_startup_elects_leader_before_first_timeout(trio):
     assert trio.cluster.sim.now_s - trio.started_s < trio.leader.core.timings.election_timeout_s
 
 
-def test_leader_sends_appends_before_sync_and_commits_after_it(trio):
+def test_leader_sends_appends_before_sync_and_commits_after_it(trio, monkeypatch):
     leader = trio.leader
     seen: list[tuple[bool, bool]] = []
 
-    def sync_file(_descriptor: int) -> None:
+    def sync_file(descriptor: int) -> None:
+        if descriptor != leader.journal._descriptor:
+            return
         index = leader.journal.last.log_index
         appends = [message for sender, _, message in trio.sent if sender == leader.address and message.get("entries")]
         seen.append((any(m["entries"][-1][1] == index for m in appends), leader.core.raftCommitIndex < index))
 
-    leader.journal._sync_file = sync_file
+    monkeypatch.setattr("os.fdatasync", sync_file)
     trio.commit_in_a_row(leader, 10)
     assert seen == [(True, True)] * 10
 

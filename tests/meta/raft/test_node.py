@@ -257,7 +257,7 @@ def test_a_snapshot_replaces_the_log_and_survives_a_restart(tmp_path):
     run(body)
 
 
-def test_failed_sync_reports_one_fatal_error(tmp_path):
+def test_failed_sync_reports_one_fatal_error(tmp_path, monkeypatch):
     async def body() -> None:
         address = free_address()
         member = await Member(address, tmp_path, [address]).start()
@@ -265,7 +265,7 @@ def test_failed_sync_reports_one_fatal_error(tmp_path):
         def broken(_descriptor: int) -> None:
             raise OSError(errno.EIO, "Input/output error")
 
-        member.node._core.journal._sync_file = broken
+        monkeypatch.setattr("os.fdatasync", broken)
         with pytest.raises(NotCommitted) as refused:
             await member.node.propose(set_command("r", "k", 1), 3)
         assert refused.value.outcome_unknown

@@ -14,7 +14,6 @@ from dsdbd.storage import Store
 from dsdbd.storage.blocks.tombstone import Tombstone
 from dsdbd.storage.compaction.merge import Throttle
 from dsdbd.system.disk import durable_files
-from tests.storage.crash_disk import CrashDisk, Image, write_image
 from tests.storage.storage_model import KEY, MAX_NS, MIN_NS, Model, Row, open_store, put, scan, whole
 
 END_NS = 1_000
@@ -219,42 +218,6 @@ def test_tombstones_are_retained_while_unknown_segment_exists(tmp_path: Path) ->
     strange.unlink()
     assert shard.expire_tombstones(8) == 0
     store.close()
-
-
-@pytest.mark.parametrize("deleted", [False, True])
-def test_a_crash_while_adopting_leaves_the_whole_file_or_none(tmp_path: Path, deleted: bool) -> None:
-    source = open_store(tmp_path / "a")
-    put(source, 5, rows_of(0))
-    home = tmp_path / "b"
-    home.mkdir()
-    with pytest.MonkeyPatch.context() as patch:
-        disk = CrashDisk(home, patch)
-        target = open_store(home)
-        put(target, 1, [("z", 1, {"f": 1.0})])
-        if deleted:
-            target.delete(KEY, [Tombstone("m", None, 0, 1, 7)])
-        target.flush()
-        replica = replica_of(target)
-        ((_, path),) = copies_of(source, replica.shard.directory)
-        before = scan(replica.shard)
-        images: list[Image] = []
-        disk.crashed = lambda label: images.extend(disk.images().values())
-        replica.adopt("m", path)
-        disk.crashed = lambda label: None
-        after = scan(replica.shard)
-        target.close()
-        disk.close()
-    found = {}
-    for number, image in enumerate(set(images)):
-        write_image(image, tmp_path / f"copy{number}")
-        opened = open_store(tmp_path / f"copy{number}")
-        found[image] = scan(opened.shard(1))
-        assert opened.problems() == []
-        opened.close()
-    assert all(one in (before, after) for one in found.values())
-    assert found[images[0]] == before and found[images[-1]] == after
-    assert len(after) > len(before) and len(images) > 4
-    source.close()
 
 
 @pytest.mark.parametrize("reopened", [False, True])

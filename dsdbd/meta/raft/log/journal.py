@@ -10,7 +10,7 @@ from __future__ import annotations
 import contextlib
 import errno
 import os
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Any, Final, overload
 
@@ -30,11 +30,8 @@ class Journal:
     the file is corrupt, and OSError if it cannot be read or written.
     """
 
-    def __init__(
-        self, path: Path, *, first_members: Sequence[str], sync_file: Callable[[int], None] = os.fdatasync
-    ) -> None:
+    def __init__(self, path: Path, *, first_members: Sequence[str]) -> None:
         self.path = path
-        self._sync_file = sync_file
         self._failure: OSError | None = None
         self.fsyncs = 0
         self.compactions = 0
@@ -91,7 +88,7 @@ class Journal:
         if not self._unsynced:
             return
         try:
-            self._sync_file(self._descriptor)
+            os.fdatasync(self._descriptor)
         except OSError as error:
             # The kernel may have dropped the pages, and would report success the next time.
             self._failure = error

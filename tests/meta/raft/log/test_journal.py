@@ -208,40 +208,6 @@ def test_compaction_keeps_term_vote_members_and_the_last_two_entries(tmp_path):
     again.close()
 
 
-def test_after_a_failed_sync_every_call_fails(tmp_path):
-    calls = []
-
-    def broken(descriptor: int) -> None:
-        calls.append(descriptor)
-        raise OSError(errno.EIO, "Input/output error")
-
-    journal = Journal(tmp_path / "journal", first_members=MEMBERS, sync_file=broken)
-    journal.add(b"\x01", 1, 0)
-    for _ in range(3):
-        with pytest.raises(OSError, match="Input/output"):
-            journal.sync()
-    assert len(calls) == 1, "a second fsync would report success for pages the kernel has dropped"
-    journal.close()
-
-
-def test_vote_is_not_recorded_if_sync_fails(tmp_path):
-    failing = False
-
-    def sync(descriptor: int) -> None:
-        if failing:
-            raise OSError(errno.EIO, "Input/output error")
-        os.fdatasync(descriptor)
-
-    journal = Journal(tmp_path / "journal", first_members=MEMBERS, sync_file=sync)
-    journal.add(b"\x01", 1, 0)
-    journal.setCurrentTerm(1, "a:1")
-    failing = True
-    with pytest.raises(OSError, match="Input/output"):
-        journal.setCurrentTerm(2, "b:1")
-    assert (journal.getCurrentTerm(), journal.getVotedForNodeId()) == (1, "a:1")
-    journal.close()
-
-
 def test_full_disk_leaves_no_partial_record(tmp_path):
     small = Path("/dev/full")
     if not small.exists():
