@@ -322,7 +322,11 @@ if __name__ == "__main__":
     _, _name, _line = sys.argv
     gc.disable()
     _program = _preload(_name)
+    # A release runs this file as a script, and cannot import test modules.
+    _timing = importlib.import_module("tests.live.timing") if __spec__ and _name == "dsdbd.main" else None
     gc.freeze()
     gc.enable()
     _serve(socket.socket(fileno=int(_line)))
+    if _timing is not None:
+        _timing.apply()
     sys.exit(_program.main())

@@ -158,9 +158,9 @@ def test_redaction_takes_linear_time() -> None:
         "%25",
         "secret '",
     ):
-        started = time.perf_counter()
+        started = time.thread_time()
         redact(piece * (20_000 // len(piece)))
-        assert time.perf_counter() - started < 10, piece
+        assert time.thread_time() - started < 10, piece
 
 
 def test_no_accepted_spelling_survives_redaction() -> None:

@@ -12,6 +12,7 @@ import pytest
 
 from tests.live.cluster.test_bootstrap import no_traceback
 from tests.live.daemons import META_ONLY, free_port, wait_until
+from tests.live.timing import without_timeouts
 
 if TYPE_CHECKING:
     from tests.live.daemons import Cluster, Daemon
@@ -90,15 +91,13 @@ def test_node_killed_while_joining_gets_one_pair_of_ids(cluster: Cluster, moment
 
 def test_dead_joiner_does_not_block_another_join(cluster: Cluster) -> None:
     # With two members, a majority remains even if the joining node becomes a voter before it is killed.
-    first = cluster.grow(2)[0]
+    first = cluster.grow(2, environ=without_timeouts("dsdbd.cluster.membership.voters.CATCH_UP_S"))[0]
     dead = cluster.add(join=[first.meta_address])
     dead.start(wait=False)
     wait_until(lambda: (dead.root / "meta" / "node.json").exists(), "the node starts to join", pause_s=0.002)
     dead.kill()
-    began_s = time.monotonic()
+    # The leader keeps waiting for the dead node to connect; other joins must not queue behind that wait.
     other = cluster.add(join=[first.meta_address]).start()
-    # The leader waits 25 s for a joining node to connect; other joins must not queue behind that wait.
-    assert time.monotonic() - began_s < 20
     assert other.get("/ready").status == 200
 
 
@@ -339,11 +338,20 @@ def test_nodes_with_one_role_are_dropped(cluster: Cluster, mixed: list[Daemon]) 
     no_traceback(cluster.daemons)
 
 
-def test_stopping_does_not_wait_for_long_polls(cluster: Cluster, mixed: list[Daemon]) -> None:
-    for daemon in (mixed[1], mixed[0], mixed[2]):
-        began_s = time.monotonic()
+def test_stopping_does_not_wait_for_long_polls(cluster: Cluster) -> None:
+    environ = without_timeouts(
+        "dsdbd.cluster.metadata_follower.LONG_POLL_S",
+        "dsdbd.http.internal.metadata.LONG_POLL_S",
+        "dsdbd.http.network._STOP_TIMEOUT_S",
+        "dsdbd.node._STOP_TIMEOUT_S",
+    )
+    hybrid = cluster.add(environ=environ).start()
+    for settings in META_ONLY, DATA_ONLY, DATA_ONLY:
+        cluster.add(join=[hybrid.meta_address], settings=settings, environ=environ).start()
+    _, meta, data, last = cluster.daemons
+    # Stop a node that is polling, the nodes that are being polled, and a node that has nobody left to poll.
+    for daemon in data, meta, hybrid, last:
         assert daemon.stop() == 0
-        assert time.monotonic() - began_s < 8
     no_traceback(cluster.daemons)
 
 

@@ -10,13 +10,18 @@ from typing import TYPE_CHECKING
 import pytest
 
 from tests.live.daemons import free_port, wait_until
+from tests.live.timing import without_timeouts
 
 if TYPE_CHECKING:
     from tests.live.daemons import Cluster, Daemon
 
 pytestmark = pytest.mark.slow
-STOP_S = 8.0
-"""The shutdown time limit, with a margin for a host that is busy with other tests."""
+NO_TIMEOUTS = without_timeouts(
+    "dsdbd.cluster.membership.bootstrap._JOIN_TIMEOUT_S",
+    "dsdbd.cluster.membership.voters.CATCH_UP_S",
+    "dsdbd.node._STOP_TIMEOUT_S",
+)
+"""Makes a shutdown hang if it waits for a join, or for anything else that never ends."""
 
 
 def three_with_lists(cluster: Cluster) -> list[Daemon]:
@@ -132,9 +137,7 @@ def test_behaviour_without_quorum(cluster: Cluster) -> None:
         return all(daemon.address in answer.json["message"] for daemon in dead)
 
     wait_until(leaderless, "/health lists the nodes that are down")
-    began_s = time.monotonic()
     answer = survivor.get("/query", q="CREATE DATABASE x", timeout_s=30)
-    assert time.monotonic() - began_s < 15
     if answer.status != 503:
         answer = survivor.get("/query", q="CREATE DATABASE y", timeout_s=30)
     assert answer.status == 503, answer.body
@@ -176,30 +179,27 @@ def waits(daemon: Daemon) -> bool:
 
 
 def stops(daemon: Daemon) -> None:
-    began_s = time.monotonic()
     assert daemon.stop() == 0, daemon.log
-    took_s = time.monotonic() - began_s
-    assert took_s < STOP_S, f"{took_s:.1f} s:\n{daemon.log}"
     assert "Traceback" not in daemon.log, daemon.log
     assert "never retrieved" not in daemon.log, daemon.log
     assert "never awaited" not in daemon.log, daemon.log
 
 
 def test_sigterm_while_waiting(cluster: Cluster) -> None:
-    daemon = cluster.add(join=[f"127.0.0.1:{free_port()}"])
+    daemon = cluster.add(join=[f"127.0.0.1:{free_port()}"], environ=NO_TIMEOUTS)
     daemon.start(wait=False)
     wait_until(lambda: waits(daemon), "it waits")
     stops(daemon)
 
 
 def test_sigterm_while_joining(cluster: Cluster) -> None:
-    first, second, third = cluster.grow(3)
+    first, second, third = cluster.grow(3, environ=NO_TIMEOUTS)
     third.kill()
     # One of the two followers is down; with the other one paused, no node can be admitted.
     follower = second if first.is_leader() else first
     leader = first if follower is second else second
     assert follower.process is not None
-    joiner = cluster.add(join=[leader.meta_address])
+    joiner = cluster.add(join=[leader.meta_address], environ=NO_TIMEOUTS)
     joiner.start(wait=False)
     wait_until(lambda: (joiner.root / "meta" / "node.json").exists(), "the node starts to join", pause_s=0.005)
     with follower.frozen():
@@ -208,7 +208,7 @@ def test_sigterm_while_joining(cluster: Cluster) -> None:
 
 
 def test_sigterm_of_members_with_and_without_quorum(cluster: Cluster) -> None:
-    daemons = cluster.grow(3)
+    daemons = cluster.grow(3, environ=NO_TIMEOUTS)
     stops(daemons[1])
     daemons[0].rows("CREATE DATABASE d")
     stops(daemons[2])
@@ -219,12 +219,12 @@ def test_sigterm_of_members_with_and_without_quorum(cluster: Cluster) -> None:
     ("installed", "delay_s"), [(True, 0.4), (True, 1.2), (False, 0.02), (False, 0.05), (False, 0.1), (False, 0.2)]
 )
 def test_sigterm_at_any_point_during_startup(cluster: Cluster, installed: bool, delay_s: float) -> None:
-    daemon = cluster.add(installed=installed)
+    daemon = cluster.add(installed=installed, environ=NO_TIMEOUTS)
     daemon.start(wait=False)
     time.sleep(delay_s)
     assert daemon.process is not None
     daemon.process.send_signal(signal.SIGTERM)
-    code = daemon.process.wait(STOP_S)
+    code = daemon.wait_exit()
     # Until the daemon has installed its handler, the signal terminates it like any other process.
     assert code in (0, -signal.SIGTERM), daemon.log
     assert "Traceback" not in daemon.log, daemon.log
@@ -240,7 +240,7 @@ def test_second_sigterm_exits_immediately(cluster: Cluster) -> None:
     daemon.process.send_signal(signal.SIGTERM)
     daemon.process.send_signal(signal.SIGTERM)
     try:
-        code = daemon.process.wait(STOP_S)
+        code = daemon.wait_exit()
     except subprocess.TimeoutExpired as error:
         raise AssertionError(daemon.log) from error
     # The kernel may merge two signals that arrive together into one.

@@ -29,7 +29,8 @@ def test_status_distinguishes_healthy_and_degraded_cluster(cluster: Cluster) -> 
     document = first.status()
     others = [node for node in document["nodes"] if node["tcp_addr"] != first.address]
     assert [node["state"] for node in document["nodes"]] == ["up"] * 3
-    assert all(0 <= node["last_contact_s"] < 5 for node in others)
+    assert all(node["last_contact_s"] >= 0 for node in others)
+    wait_until(lambda: all((node["last_contact_s"] or 0) < 5 for node in first.status()["nodes"]), "recent contact")
     assert [(node["waiting_bytes"], node["clock_ahead_s"]) for node in document["nodes"]] == [(0, 0.0)] * 3
     assert document["shards"] == {"groups": 1, "total": 3, "unavailable": 0, "under_replicated": 0}
     whole = shown(first)

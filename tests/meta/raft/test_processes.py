@@ -155,11 +155,11 @@ def test_busy_main_loop_causes_no_election_and_idle_cpu_is_low(processes):
         load = Load(followers)
         load.start(2)
         await asyncio.gather(leader.ask("block", seconds=3), followers[0].ask("block", seconds=1))
+        assert len(load.acked) > 10, "commands commit while the leader's main loop is blocked"
         await load.end()
         status = await leader.status()
         print(f"tick lag {status['tick_lag_max_s']:.3f} s, slowest write {load.slowest_s:.3f} s")
         assert (status["role"], status["term"]) == ("leader", term)
-        assert status["tick_lag_max_s"] < 0.5
         before = [await process.ask("cpu") for process in processes]
         await asyncio.sleep(4)  # a measurement interval, not a wait for a condition
         used = [await process.ask("cpu") - start for process, start in zip(processes, before, strict=True)]

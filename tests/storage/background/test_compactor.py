@@ -67,11 +67,10 @@ def test_slow_compaction_delays_neither_flushes_nor_shutdown(tmp_path: Path) -> 
     store = open_store(tmp_path, merge_files=2, merge_bytes_per_s=1, flush_age_s=0.05)
     for number in range(4):
         put(store, number + 1, [("a", number, {"i": number})])
-        eventually(lambda: store.stats()["head_bytes"] == 0, 5.0)
+        eventually(lambda: store.stats()["head_bytes"] == 0)
     assert store.stats()["merges"] == 0 and len(scan(store.shard(1))) == 4
-    began_s = time.monotonic()
     store.close()
-    assert time.monotonic() - began_s < 10.0
+    assert store.stats()["merges"] == 0, "the shutdown interrupts the compaction"
     store = open_store(tmp_path)
     assert len(scan(store.shard(KEY.shard_id))) == 4 and store.problems() == []
     store.close()

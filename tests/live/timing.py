@@ -1,0 +1,62 @@
+"""Changes the timing of forked test daemons (``tests.live.preloaded``). Installed and released daemons are unaffected.
+
+``pytest --stalls=SEED`` blocks each daemon's event loop at random, and delays its view of committed metadata. This
+exposes races, such as a test that reads from one node before it has applied a change that another node confirmed.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import importlib
+import os
+import random
+import sys
+import time
+from pathlib import Path
+from typing import Any
+
+STALLS_VARIABLE = "TEST_STALLS"
+_TIMEOUTS_VARIABLE = "TEST_DISABLED_TIMEOUTS"
+_MAX_STALL_S = 0.15
+"""Much shorter than the timeouts of failure detection, so a stalled cluster must remain healthy."""
+_MAX_INTERVAL_S = 1.0
+
+
+def without_timeouts(*constants: str) -> dict[str, str]:
+    """Return environment variables that set these constants, given by their full names, to an hour in a daemon.
+
+    An operation that wrongly waits for one of these timeouts then hangs, so a test does not have to measure it.
+    """
+    return {_TIMEOUTS_VARIABLE: " ".join(constants)}
+
+
+def apply() -> None:
+    """Make the changes that the environment requests. Runs in the daemon, before it starts."""
+    for constant in os.environ.get(_TIMEOUTS_VARIABLE, "").split():
+        module, _, name = constant.rpartition(".")
+        values = vars(importlib.import_module(module))
+        assert name in values, f"{constant} does not exist"
+        values[name] = 3600.0
+    if seed := os.environ.get(STALLS_VARIABLE):
+        node = [Path(word).parent.name for word in sys.argv if word.endswith(".conf")]
+        _inject_stalls(random.Random(f"{seed} {os.environ.get('PYTEST_CURRENT_TEST')} {node}"))
+
+
+def _inject_stalls(rng: random.Random) -> None:
+    from dsdbd.meta.metadata import Metadata
+
+    initialize, take_published = Metadata.__init__, Metadata._take_published
+
+    def stall() -> None:
+        duration_s = rng.uniform(0, _MAX_STALL_S)
+        time.sleep(duration_s)
+        asyncio.get_running_loop().call_later(duration_s + rng.uniform(0, _MAX_INTERVAL_S), stall)
+
+    def initialize_and_stall(self: Metadata, *arguments: Any) -> None:
+        initialize(self, *arguments)
+        asyncio.get_running_loop().call_soon(stall)
+
+    def take_published_later(self: Metadata) -> None:
+        asyncio.get_running_loop().call_later(rng.choice([0, rng.uniform(0, _MAX_STALL_S)]), take_published, self)
+
+    Metadata.__init__, Metadata._take_published = initialize_and_stall, take_published_later
