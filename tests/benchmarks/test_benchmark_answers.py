@@ -171,7 +171,7 @@ def test_the_report_lists_differences_and_failures() -> None:
 
 @pytest.mark.slow
 def test_charts_are_written(tmp_path: Any) -> None:
-    pytest.importorskip("matplotlib", reason="matplotlib is not installed")
+    pytest.importorskip("matplotlib", reason="install the Python package matplotlib")
     assert plot(FIGURES, "a title", tmp_path / "one.png") is None
     assert (tmp_path / "one.png").read_bytes()[:4] == b"\x89PNG"
 

@@ -11,16 +11,11 @@ from typing import Any
 import pytest
 
 from benchmarks.tsbs.queries import KINDS
-from benchmarks.tsbs.systems import SYSTEMS
+from tests.helpers.tools import needs
 
 REPOSITORY = Path(__file__).resolve().parents[2]
 # All tests run on one worker, so that the shared benchmark runs only once.
 pytestmark = [pytest.mark.slow]
-
-
-def needs(name: str) -> Any:
-    reason = SYSTEMS[name].missing()
-    return pytest.mark.skipif(reason is not None, reason=reason or "")
 
 
 def run(module: str, directory: Path, *arguments: str) -> subprocess.CompletedProcess[str]:
@@ -61,8 +56,8 @@ def test_every_phase_runs(document: Any) -> None:
 @pytest.mark.parametrize(
     "pair",
     [
-        pytest.param("influxdb and dsdb", marks=needs("influxdb")),
-        pytest.param("influxdb and victoria-metrics", marks=[needs("influxdb"), needs("victoria-metrics")]),
+        pytest.param("influxdb and dsdb", marks=needs("influxd")),
+        pytest.param("influxdb and victoria-metrics", marks=[needs("influxd"), needs("victoria-metrics")]),
     ],
 )
 def test_all_fifteen_queries_have_equal_results(document: Any, pair: str) -> None:
@@ -70,7 +65,7 @@ def test_all_fifteen_queries_have_equal_results(document: Any, pair: str) -> Non
 
 
 @pytest.mark.debian
-@needs("influxdb")
+@needs("influxd")
 def test_cardinality_benchmark_has_equal_results(tmp_path: Path) -> None:
     done = run("benchmarks.cardinality", tmp_path, "--systems", "dsdb,influxdb", "--series", "2000")
     assert done.returncode == 0, done.stdout + done.stderr
@@ -81,7 +76,7 @@ def test_cardinality_benchmark_has_equal_results(tmp_path: Path) -> None:
 
 
 @pytest.mark.debian
-@needs("influxdb")
+@needs("influxd")
 def test_household_benchmark_has_equal_results(tmp_path: Path) -> None:
     sizes = ("--items", "20", "--weeks", "3", "--measurements", "30", "--fields", "50", "--agent-rows", "900")
     done = run("benchmarks.household", tmp_path, *sizes, "--requests", "100", "--budget-s", "0.02")

@@ -16,13 +16,14 @@ from benchmarks.live.client import Client
 from benchmarks.live.deployments import LAYOUTS, Deployment
 from benchmarks.live.panels import DASHBOARD
 from benchmarks.live.traffic import Traffic
-from benchmarks.tsbs.systems import Influxdb, ServerFailed
+from benchmarks.tsbs.systems import ServerFailed
+from tests.helpers.tools import needs
 
 REPOSITORY = Path(__file__).resolve().parents[2]
 BODY = b'{"results":[]}\r\n0\r\n\r\n' * 3
 COMPRESSED = gzip.compress(BODY)
 
-needs_influxdb = pytest.mark.skipif(Influxdb.missing() is not None, reason="influxdb is not installed")
+needs_influxdb = needs("influxd")
 
 
 def run_benchmark(directory: Path, systems: str) -> subprocess.CompletedProcess[str]:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import shutil
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -13,6 +12,7 @@ import pytest
 
 from dsdb_cli.dispatch import CLI_COMMANDS, DAEMON_COMMANDS
 from tests.cli.terminals import Terminal
+from tests.helpers.tools import needs, require
 
 PACKAGING = Path(__file__).resolve().parents[2] / "packaging"
 SHELLS = {
@@ -31,8 +31,7 @@ def test_committed_files_are_up_to_date(tmp_path: Path) -> None:
 @pytest.fixture(scope="module", params=SHELLS)
 def shell(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Terminal]:
     """Start a shell in which `dsdb` and `dsdbd` print their last argument."""
-    if shutil.which(request.param) is None:
-        pytest.skip(f"{request.param} is not installed")
+    require(request.param)
     home = tmp_path_factory.mktemp("home")
     (home / "my file.txt").touch()
     flags, setup = SHELLS[request.param]
@@ -92,7 +91,7 @@ def test_every_command_is_completed(shell: Terminal) -> None:
 
 
 @pytest.mark.debian
-@pytest.mark.skipif(not (shutil.which("man") and shutil.which("groff")), reason="man-db is not installed")
+@needs("man", "groff")
 @pytest.mark.parametrize(
     ("page", "text"),
     [

@@ -8,6 +8,7 @@ import sys
 import pytest
 
 from dsdb_cli.process_list import without_passwords
+from tests.helpers.tools import needs
 
 
 @pytest.mark.parametrize(
@@ -32,7 +33,9 @@ def test_secrets_are_masked_in_place(words: str, shown: str) -> None:
     assert without_passwords(memory(words)) == memory(shown)
 
 
+@pytest.mark.slow
 @pytest.mark.debian
+@needs("ps")
 def test_process_list_hides_password() -> None:
     code = (
         "import sys; from dsdb_cli.process_list import hide_passwords; hide_passwords(); "

@@ -3,29 +3,28 @@
 from __future__ import annotations
 
 import json
-import shutil
 import subprocess
 from typing import TYPE_CHECKING
 
 import pytest
 
 from tests.clients.conftest import PASSWORD, ROOT
+from tests.helpers.tools import needs
 
 if TYPE_CHECKING:
     from pathlib import Path
 
     from tests.live.daemons import Daemon
 
-_PROGRAM = shutil.which("influx")
 pytestmark = [
     pytest.mark.slow,
     pytest.mark.debian,
-    pytest.mark.skipif(_PROGRAM is None, reason="influx (Debian package influxdb-client) is not installed"),
+    needs("influx"),
 ]
 
 
 def influx(daemon: Daemon, *arguments: str) -> str:
-    command = [str(_PROGRAM), "-host", daemon.host, "-port", str(daemon.http_port), *arguments]
+    command = ["influx", "-host", daemon.host, "-port", str(daemon.http_port), *arguments]
     done = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
     return done.stdout + done.stderr
 

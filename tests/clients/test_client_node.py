@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from tests.clients.conftest import PASSWORD, ROOT
+from tests.helpers.tools import needs
 
 if TYPE_CHECKING:
     from tests.live.daemons import Daemon
@@ -18,7 +19,7 @@ if TYPE_CHECKING:
 pytestmark = [
     pytest.mark.slow,
     pytest.mark.debian,
-    pytest.mark.skipif(not (shutil.which("npm") and shutil.which("node")), reason="npm or node is not installed"),
+    needs("node", "npm"),
 ]
 PACKAGES = (
     "influx@5.12.0",
@@ -32,11 +33,11 @@ PACKAGES = (
 @pytest.fixture(scope="module")
 def library(tmp_path_factory: pytest.TempPathFactory) -> Path:
     directory = tmp_path_factory.mktemp("npm")
-    command = ["npm", "install", "--no-audit", "--no-fund", "--ignore-scripts", "--fetch-retries=0", *PACKAGES]
+    command = ["npm", "install", "--no-audit", "--no-fund", "--ignore-scripts", "--fetch-retries=1", *PACKAGES]
     try:
-        done = subprocess.run(command, cwd=directory, capture_output=True, text=True, timeout=60, check=False)
+        done = subprocess.run(command, cwd=directory, capture_output=True, text=True, timeout=240, check=False)
     except subprocess.TimeoutExpired:
-        pytest.skip("npm could not get the libraries within a minute")
+        pytest.skip("npm could not get the libraries within four minutes")
     if done.returncode != 0:
         pytest.skip(f"npm cannot get the libraries: {done.stderr.strip().splitlines()[-1:]}")
     return directory

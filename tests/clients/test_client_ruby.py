@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import shutil
 import subprocess
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -12,6 +11,7 @@ import pytest
 
 from dsdbd.version import INFLUXDB_VERSION
 from tests.clients.conftest import PASSWORD, ROOT
+from tests.helpers.tools import needs
 
 if TYPE_CHECKING:
     from tests.live.daemons import Daemon
@@ -19,11 +19,10 @@ if TYPE_CHECKING:
 _SCRIPT = str(Path(__file__).with_name("ruby_client.rb"))
 
 
-_HAS_LIBRARY = shutil.which("ruby") and any(Path("/usr/share/rubygems-integration").glob("*/gems/influxdb-*"))
 pytestmark = [
     pytest.mark.slow,
     pytest.mark.debian,
-    pytest.mark.skipif(not _HAS_LIBRARY, reason="the Debian packages ruby and ruby-influxdb are not installed"),
+    needs("ruby", "/usr/share/rubygems-integration/*/gems/influxdb-*"),
 ]
 
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import os
-import shutil
 import subprocess
 import warnings
 from datetime import UTC, datetime
@@ -15,6 +14,8 @@ import asyncpg
 import psycopg
 import pytest
 import sqlalchemy
+
+from tests.helpers.tools import require
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -41,8 +42,7 @@ def address(server: Daemon) -> Iterator[str]:
 
 
 def test_psql(address: str) -> None:
-    if not shutil.which("psql"):
-        pytest.skip("the Debian package postgresql-client is not installed")
+    require("psql")
 
     def psql(*commands: str) -> str:
         options = [part for command in commands for part in ("-c", command)]
@@ -128,8 +128,8 @@ def test_adbc(address: str) -> None:
 
 @pytest.mark.debian
 def test_jdbc(address: str) -> None:
-    if not shutil.which("javac") or not _JDBC.exists():
-        pytest.skip("the Debian packages default-jdk-headless and libpostgresql-jdbc-java are not installed")
+    require("javac")
+    require(str(_JDBC))
     program = str(Path(__file__).with_name("JdbcClient.java"))
     # Use only the first JIT compiler tier, because the program is short-lived.
     command = ["java", "-XX:TieredStopAtLevel=1", "-cp", str(_JDBC), program, f"jdbc:postgresql://{address}"]

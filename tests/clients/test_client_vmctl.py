@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import json
 import shlex
-import shutil
 import subprocess
 from typing import TYPE_CHECKING
 
 import pytest
 
+from tests.helpers.tools import needs
 from tests.live.daemons import free_port, request, wait_until
 
 if TYPE_CHECKING:
@@ -21,10 +21,7 @@ if TYPE_CHECKING:
 pytestmark = [
     pytest.mark.slow,
     pytest.mark.debian,
-    pytest.mark.skipif(
-        not (shutil.which("vmctl") and shutil.which("victoria-metrics")),
-        reason="vmctl and victoria-metrics (Debian package victoria-metrics) are not installed",
-    ),
+    needs("vmctl", "victoria-metrics"),
 ]
 NOW_S = 1_767_225_600
 

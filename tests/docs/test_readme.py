@@ -5,7 +5,6 @@ from __future__ import annotations
 import contextlib
 import os
 import re
-import shutil
 import signal
 import socket
 import subprocess
@@ -19,6 +18,7 @@ import pytest
 
 from dsdbd.config import Flags, load_config
 from tests.docs.readme import REPOSITORY, Step, blocks, matches, quote_is_open, section, steps
+from tests.helpers.tools import needs
 from tests.live.daemons import free_port
 from tests.packaging.manual.pages import block
 
@@ -154,7 +154,7 @@ def tour(tmp_path: Path) -> Iterator[Tour]:
 
 @pytest.mark.slow
 @pytest.mark.skipif(not (REPOSITORY / ".venv/bin/dsdb").exists(), reason="the tour uses .venv, made by `make setup`")
-@pytest.mark.skipif(shutil.which("curl") is None, reason="the tour uses curl")
+@needs("curl")
 def test_the_tour_has_the_expected_output(tour: Tour) -> None:
     assert len([step for step in TOUR if step.runs_on]) == 3
     for step in TOUR:

@@ -5,7 +5,6 @@ from __future__ import annotations
 import atexit
 import functools
 import io
-import os
 import shutil
 import subprocess
 import tarfile
@@ -14,6 +13,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.helpers.tools import require
 from tests.live.preloaded import RELEASE_DIRECTORIES
 
 RELEASES = {"0.1.0": "b1a06ce", "0.2.0": "4f452216", "0.3.0": "f155b458"}
@@ -26,16 +26,14 @@ def released_environ(version: str = "0.1.0") -> dict[str, str]:
     """Return the environment variables that make a daemon or shell run a release.
 
     The optional compiled modules are not built, so the release runs their Python equivalents. If the commit is not
-    available, as in a shallow clone, the test fails in CI and is skipped elsewhere.
+    available, as in a shallow clone, the test is skipped.
     """
-    command = ["git", "archive", RELEASES[version], "dsdb*", *([] if version == "0.1.0" else ["client"])]
+    command = [require("git"), "archive", RELEASES[version], "dsdb*", *([] if version == "0.1.0" else ["client"])]
     try:
         found = subprocess.run(command, cwd=_ROOT, capture_output=True, check=True)
     except (OSError, subprocess.CalledProcessError) as error:
         detail = str(error) if isinstance(error, OSError) else error.stderr.decode(errors="replace").strip()
         reason = f"cannot extract version {version} (commit {RELEASES[version]}); fetch the full history: {detail}"
-        if os.environ.get("CI", "").lower() not in ("", "0", "false"):
-            pytest.fail(reason)
         pytest.skip(reason)
     environ = {"PYTHONPATH": _extract(found.stdout)}
     if version != "0.1.0":

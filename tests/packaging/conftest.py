@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import fcntl
 import os
-import shutil
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path
@@ -15,6 +14,7 @@ from pathlib import Path
 import pytest
 
 from tests.helpers.examples import by_profile
+from tests.helpers.tools import require
 from tests.packaging.hosts import Host, missing, network
 
 REPOSITORY = Path(__file__).resolve().parents[2]
@@ -39,8 +39,8 @@ def built_deb(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """
     if given := os.environ.get("TEST_DEB"):
         return Path(given).resolve()
-    if shutil.which("dpkg-deb") is None:
-        pytest.skip("dpkg-deb is not installed")
+    require("dpkg-deb")
+    require("g++")
     base = tmp_path_factory.getbasetemp()
     shared = base.parent if "PYTEST_XDIST_WORKER" in os.environ else base
     output = shared / "deb"

@@ -22,6 +22,8 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
+from tests.helpers.tools import missing_tools
+
 ENVIRON = {
     "PATH": "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin",
     "HOME": "/root",
@@ -109,8 +111,8 @@ def missing() -> str:
     """Return the reason why this machine cannot run test hosts, or an empty string."""
     if os.geteuid() != 0:
         return "test hosts need root"
-    if absent := [name for name in _PROGRAMS if shutil.which(name, path=ENVIRON["PATH"]) is None]:
-        return f"test hosts need {', '.join(absent)}"
+    if reason := missing_tools(*_PROGRAMS):
+        return reason
     if Path("/etc/dsdb").exists() or Path("/var/lib/dsdb").exists():
         return "DSDB is installed on this machine, so its copies would not be new hosts"
     tried = subprocess.run(["unshare", "--user", "--net", "--mount", "true"], capture_output=True, env=ENVIRON)

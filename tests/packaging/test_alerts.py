@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-import shutil
 import subprocess
 from pathlib import Path
 
@@ -12,14 +11,13 @@ import pytest
 from dsdbd.http.server.request_stats import WRITE_PATHS
 from tests.docs.markdown import anchors, named, part
 from tests.docs.readme import REPOSITORY
+from tests.helpers.tools import needs
 
 ALERTS = (REPOSITORY / "packaging" / "prometheus" / "alerts.yml").read_text(encoding="utf-8")
 UNIT_TESTS = sorted(Path(__file__).parent.glob("*_test.yml"))
 NAMES = set(re.findall(r"- alert: (\w+)", ALERTS))
 
-needs_promtool = pytest.mark.skipif(
-    shutil.which("promtool") is None, reason="promtool (Debian package prometheus) is not installed"
-)
+needs_promtool = needs("promtool")
 
 
 @pytest.mark.debian

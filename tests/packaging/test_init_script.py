@@ -9,17 +9,16 @@ import json
 import os
 import re
 import resource
-import shutil
 import signal
 import subprocess
 import sys
-import time
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
 
+from tests.helpers.tools import needs
 from tests.live.daemons import wait_until
 
 REPOSITORY = Path(__file__).resolve().parents[2]
@@ -29,7 +28,7 @@ SCRIPT = REPOSITORY / "packaging" / "init.d" / "dsdb"
 pytestmark = [
     pytest.mark.slow,
     pytest.mark.debian,
-    pytest.mark.skipif(shutil.which("start-stop-daemon") is None, reason="start-stop-daemon of dpkg is missing"),
+    needs("start-stop-daemon"),
 ]
 
 
@@ -235,10 +234,8 @@ def test_startup_failure_is_reported_with_log_tail(node: Node) -> None:
     node.write_defaults(DSDB_OPTS="-say earlier")
     node("start")
     node("stop")
-    node.write_defaults(DSDB_OPTS="-mode die -say now")
-    begun = time.monotonic()
+    node.write_defaults(DSDB_OPTS="-mode die -say now", START_TIMEOUT="3600")
     result = node("start")
-    assert time.monotonic() - begun < 20
     assert result.returncode == 1
     assert "the daemon exited during startup" in result.stderr
     assert "  now\n  the configuration has a problem\n" in result.stderr

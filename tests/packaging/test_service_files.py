@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import os
 import re
-import shutil
 import subprocess
 from pathlib import Path
 
 import pytest
+
+from tests.helpers.tools import needs
 
 PACKAGING = Path(__file__).resolve().parents[2] / "packaging"
 UNIT = PACKAGING / "systemd" / "dsdb.service"
@@ -18,18 +19,13 @@ SHELL_SCRIPTS = [
     PACKAGING.parent / ".ci" / "run",
 ]
 
-needs = {
-    program: pytest.mark.skipif(shutil.which(program) is None, reason=f"{program} is not installed")
-    for program in ("systemd-analyze", "systemd-sysusers", "systemd-tmpfiles", "logrotate", "shellcheck")
-}
-
 
 def run(*command: str | Path, **options: object) -> subprocess.CompletedProcess[str]:
     return subprocess.run(command, capture_output=True, text=True, timeout=60, stdin=subprocess.DEVNULL, **options)  # type: ignore[call-overload]
 
 
 @pytest.mark.debian
-@needs["systemd-analyze"]
+@needs("systemd-analyze")
 @pytest.mark.parametrize("name", ["dsdb.service", "dsdb@1.service", "dsdb-directories@1.service"])
 def test_systemd_accepts_the_unit(tmp_path: Path, name: str) -> None:
     # systemd-analyze rejects a unit whose executable does not exist, so substitute another executable.
@@ -41,7 +37,7 @@ def test_systemd_accepts_the_unit(tmp_path: Path, name: str) -> None:
 
 
 @pytest.mark.debian
-@needs["systemd-analyze"]
+@needs("systemd-analyze")
 def test_the_daemon_is_confined() -> None:
     result = run("systemd-analyze", "security", "--offline=true", "--threshold=30", "--no-pager", UNIT)
     level = re.search(r"exposure level for dsdb.service: ([\d.]+)", result.stdout)
@@ -99,7 +95,7 @@ def test_options_are_split_into_words() -> None:
 
 
 @pytest.mark.debian
-@needs["logrotate"]
+@needs("logrotate")
 def test_logrotate_accepts_its_file(tmp_path: Path) -> None:
     log = tmp_path / "dsdb.log"
     log.write_text("line\n")
@@ -132,8 +128,8 @@ def test_log_size_is_checked_every_ten_minutes() -> None:
 
 @pytest.mark.debian
 @pytest.mark.root
-@needs["systemd-sysusers"]
-@needs["systemd-tmpfiles"]
+@needs("systemd-sysusers")
+@needs("systemd-tmpfiles")
 @pytest.mark.skipif(os.getuid() != 0, reason="needs root to make accounts in a tree")
 def test_account_and_directories_are_created(tmp_path: Path) -> None:
     (tmp_path / "etc").mkdir()
@@ -172,7 +168,7 @@ def test_shell_scripts_parse(script: Path) -> None:
     assert os.access(script, os.X_OK)
 
 
-@needs["shellcheck"]
+@needs("shellcheck")
 @pytest.mark.debian
 @pytest.mark.parametrize("script", SHELL_SCRIPTS, ids=lambda path: f"{path.parent.name}/{path.name}")
 def test_shellcheck_finds_nothing(script: Path) -> None:

@@ -6,10 +6,9 @@ libraries that are unpacked only once. ``test_deb.py`` installs, upgrades and re
 
 from __future__ import annotations
 
-import shutil
-
 import pytest
 
+from tests.helpers.tools import needs
 from tests.packaging.hosts import Host
 
 REPACK = """\
@@ -38,9 +37,7 @@ echo "$*" >>/run/told
 case " $* " in *able\\ * | *enabled\\ * | *preset\\ *) exec /usr/bin/systemctl --root=/ "$@" ;; esac
 """
 
-pytestmark = pytest.mark.skipif(
-    not all(map(shutil.which, ("systemctl", "deb-systemd-invoke"))), reason="needs systemd and init-system-helpers"
-)
+pytestmark = [pytest.mark.slow, needs("systemctl", "deb-systemd-invoke")]
 
 
 @pytest.fixture(scope="module")

@@ -11,6 +11,7 @@ from dsdbd.config.docs import render_example
 from dsdbd.errors import ConfigError, UsageError
 from dsdbd.startup.command_line import HELP, Command, Invocation, parse, run_config, source_state, version_text
 from dsdbd.version import VERSION
+from tests.helpers.tools import needs
 
 RUN = Invocation(Command.RUN)
 
@@ -125,6 +126,8 @@ def test_version_text() -> None:
     assert version_text("main", "abc") == f"DSDB v{VERSION} (git: main abc)"
 
 
+@pytest.mark.slow
+@needs("git")
 def test_source_state_matches_git(tmp_path: Path) -> None:
     def git(*words: str) -> str:
         command = ["git", "-C", str(tmp_path), "-c", "user.name=n", "-c", "user.email=e@example.org", *words]

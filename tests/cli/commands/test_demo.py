@@ -146,11 +146,15 @@ def test_daemon_commands_exec_the_daemon(install: Install, shell_environment: An
 
 @pytest.mark.slow
 def test_a_missing_daemon_is_reported(install: Install, shell_environment: Any) -> None:
-    if Path(sys.executable).with_name("dsdbd").exists():
-        pytest.skip("this interpreter's directory has the daemon")
-    command = install(None)
+    _, program = install(None)
+    # The real interpreter's directory has the daemon.
+    interpreter = Path(program).with_name("python")
+    interpreter.symlink_to(Path(sys.executable).resolve())
+    command = [str(interpreter), program]
     for words in (["run"], ["demo"]):
-        done = run([*command, *words], {**shell_environment, "PATH": "/nowhere"})
+        done = run(
+            [*command, *words], {**shell_environment, "PATH": "/nowhere", "PYTHONPATH": os.pathsep.join(sys.path)}
+        )
         assert done.returncode == 1
         assert done.stderr.startswith("Cannot find the daemon dsdbd next to dsdb or in PATH: ")
         assert done.stderr.count("\n") == 1

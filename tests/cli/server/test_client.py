@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import gzip
 import json
-import shutil
 import socket
 import ssl
 import subprocess
@@ -20,6 +19,7 @@ from dsdb_cli.server import connect as connecting
 from dsdb_cli.server.client import Client, Credentials
 from dsdb_cli.server.cluster_status import STATUS_PATH
 from dsdb_cli.server.endpoint import Endpoint
+from tests.helpers.tools import require
 
 PONG = b"HTTP/1.1 204 No Content\r\nX-Influxdb-Version: 1.6.7\r\nX-DSDB-Version: 0.1.0\r\n\r\n"
 
@@ -202,9 +202,7 @@ def test_plain_http_to_tls_server_suggests_ssl_flag(peer: Any, reply: bytes) -> 
 
 @pytest.mark.debian
 def test_untrusted_certificate_is_rejected(tmp_path: Path) -> None:
-    openssl = shutil.which("openssl")
-    if openssl is None:
-        pytest.skip("openssl is not installed")
+    openssl = require("openssl")
     key, certificate = tmp_path / "key", tmp_path / "certificate"
     words = ["req", "-x509", "-newkey", "rsa:2048", "-nodes", "-subj", "/CN=x", "-keyout", key, "-out", certificate]
     subprocess.run([openssl, *words], check=True, capture_output=True, timeout=60)

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import json
-import shutil
 import subprocess
 from typing import Any
 
 import pytest
 
 from dsdbd.version import VERSION
+from tests.helpers.tools import require
 
 pytestmark = [pytest.mark.slow, pytest.mark.debian]
 
@@ -21,9 +21,7 @@ mem u=2.7e-5 3
 
 
 def influx(port: int, *words: str) -> str:
-    program = shutil.which("influx")
-    if program is None:
-        pytest.skip("influx is not installed")
+    program = require("influx")
     command = [program, "-host", "127.0.0.1", "-port", str(port), *words]
     return subprocess.run(command, capture_output=True, text=True, timeout=30, check=False).stdout
 

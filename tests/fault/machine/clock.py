@@ -6,9 +6,7 @@ import struct
 import subprocess
 from pathlib import Path
 
-import pytest
-
-from tests.fault.machine.sandbox import program
+from tests.helpers.tools import find, require
 
 _SOURCE = r"""
 #define _GNU_SOURCE
@@ -64,7 +62,7 @@ time_t time(time_t *t) {
 
 def build(directory: Path) -> Path | None:
     """Compile the library into ``directory``. Return None if that is not possible, which disables clock faults."""
-    compiler = program("gcc") or program("cc")
+    compiler = find("gcc") or find("cc")
     if compiler is None:
         return None
     source, library = directory / "clock.c", directory / "clock.so"
@@ -77,9 +75,9 @@ def build(directory: Path) -> Path | None:
 
 def build_or_skip(directory: Path) -> Path:
     """Compile the library, or skip the test if no compiler is available."""
+    require("cc")
     library = build(directory)
-    if library is None:
-        pytest.skip("no C compiler for the clock library")
+    assert library is not None, "the clock library does not compile"
     return library
 
 

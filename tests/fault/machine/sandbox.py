@@ -8,12 +8,13 @@ from __future__ import annotations
 
 import ctypes
 import os
-import shutil
 import signal
 import subprocess
 import sys
 import time
 from pathlib import Path
+
+from tests.helpers.tools import find, missing_tools
 
 ROOT = Path(__file__).resolve().parents[3]
 """The source tree that contains the daemon and the harness."""
@@ -27,7 +28,6 @@ _PROGRAMS = (
     "umount",
     "mkfs.ext4",
     "fsfreeze",
-    "cp",
 )
 _END_TIMEOUT_S = 30.0
 END_FILE = "end"
@@ -41,9 +41,8 @@ def missing() -> str:
         return "needs Linux"
     if os.geteuid() != 0:
         return "needs root, for namespaces and loop mounts"
-    absent = [name for name in _PROGRAMS if program(name) is None]
-    if absent:
-        return f"needs {', '.join(absent)} (Debian: iproute2, iptables, util-linux, mount, e2fsprogs)"
+    if reason := missing_tools(*_PROGRAMS):
+        return reason
     tried = subprocess.run(
         _unshare(["sh", "-c", "ip link add fault0 type bridge && iptables -A INPUT -s 10.77.0.9 -j DROP"]),
         capture_output=True,
@@ -57,14 +56,9 @@ def missing() -> str:
     return ""
 
 
-def program(name: str) -> str | None:
-    """Return the path of an executable, also searching ``/usr/sbin`` and ``/sbin``."""
-    return shutil.which(name, path=os.environ.get("PATH", "") + ":/usr/sbin:/sbin")
-
-
 def _unshare(command: list[str]) -> list[str]:
     flags = ["--net", "--mount", "--propagation", "private", "--pid", "--fork", "--mount-proc"]
-    return [program("unshare") or "unshare", *flags, "--kill-child=SIGTERM", "--", *command]
+    return [find("unshare") or "unshare", *flags, "--kill-child=SIGTERM", "--", *command]
 
 
 def run(module: str, arguments: list[str], work: Path, timeout_s: float) -> int:
@@ -107,7 +101,7 @@ def _end(process: subprocess.Popen[bytes], work: Path) -> None:
     if process.poll() is None and inner:
         for mounted in sorted(work.glob("node*/disk")):
             inside = f"/proc/{inner}/root{mounted}"
-            subprocess.run([program("fsfreeze") or "fsfreeze", "-u", inside], capture_output=True, check=False)
+            subprocess.run([find("fsfreeze") or "fsfreeze", "-u", inside], capture_output=True, check=False)
         os.kill(inner, signal.SIGKILL)
     process.wait()
 

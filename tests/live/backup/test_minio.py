@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import os
-import shutil
 import socket
 import ssl
 import subprocess
@@ -16,6 +15,7 @@ import pytest
 from dsdb_tools.backup.files.destination import open_destination
 from tests.helpers.buckets import ENVIRONMENT
 from tests.helpers.certificates import make_certificate
+from tests.helpers.tools import needs
 from tests.live.backup.programs import must_run, run
 from tests.live.daemons import wait_until
 
@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 
     from tests.live.daemons import Cluster
 
-pytestmark = [pytest.mark.slow, pytest.mark.skipif(shutil.which("minio") is None, reason="minio is not on PATH")]
+pytestmark = [pytest.mark.slow, needs("minio")]
 REGION = "cellar"
 KEY, SECRET = ENVIRONMENT["AWS_ACCESS_KEY_ID"], ENVIRONMENT["AWS_SECRET_ACCESS_KEY"]
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shutil
 import sys
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -10,6 +9,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from tests.docs.readme import REPOSITORY, blocks
+from tests.helpers.tools import needs
 from tests.storage.segment.encoded_files import check_reader
 
 if TYPE_CHECKING:
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 pytestmark = [
     pytest.mark.slow,
-    pytest.mark.skipif(shutil.which("java") is None, reason="java is not installed"),
+    needs("java"),
 ]
 JAVA_OPTIONS = (
     "-XX:TieredStopAtLevel=1 -XX:CompileThresholdScaling=5 -XX:+UnlockDiagnosticVMOptions "
@@ -43,7 +43,7 @@ HOUR_S, HOURS = 3600, 24 * 14
 
 @pytest.fixture(scope="module")
 def spark(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Any]:
-    sql = pytest.importorskip("pyspark.sql", reason="pyspark is not installed; .ci/run shows how")
+    sql = pytest.importorskip("pyspark.sql", reason="install the Python package pyspark")
     # Spark's six kinds of Python workers would each compile PySpark from the archive in SPARK_HOME/python. Without that
     # directory, they import the installed package, which has bytecode.
     home = tmp_path_factory.mktemp("spark")

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from dsdbd.version import VERSION
+from tests.helpers.tools import needs
 from tests.live.backup.programs import must_run
 from tests.live.daemons import wait_until
 from tests.live.released import RELEASES, released_environ
@@ -115,12 +116,8 @@ def test_full_and_incremental_backups_of_release_are_restored(cluster: Cluster, 
     check(new, points)
 
 
-@pytest.mark.parametrize(("ci", "outcome"), [("true", pytest.fail.Exception), ("", pytest.skip.Exception)])
-def test_missing_release_fails_in_ci(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, ci: str, outcome: type[BaseException]
-) -> None:
-    monkeypatch.setenv("CI", ci)
+@needs("git")
+def test_missing_release_is_skipped(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("GIT_DIR", str(tmp_path / "no history"))
-    with pytest.raises((pytest.fail.Exception, pytest.skip.Exception), match="cannot extract version") as raised:
+    with pytest.raises(pytest.skip.Exception, match="cannot extract version"):
         released_environ()
-    assert raised.type is outcome

@@ -306,7 +306,7 @@ def test_a_response_that_has_started_ends_with_an_error(source: Source) -> None:
 
 
 def test_spark_reads_a_stale_replica_only_on_request(cluster: Cluster, tmp_path: Path) -> None:
-    pytest.importorskip("pyspark", reason="pyspark is not installed; .ci/run shows how")
+    pytest.importorskip("pyspark", reason="install the Python package pyspark")
     stale, *_ = start_stale_replica(cluster)
     source = Source(stale, stale, stale, "d", tmp_path)
     assert "may be out of date" in source.spark("v", path="m0")

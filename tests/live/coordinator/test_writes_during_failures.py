@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import http.client
 import os
-import shutil
 import signal
 import subprocess
 import threading
@@ -15,6 +14,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
+from tests.helpers.tools import needs
 from tests.live.daemons import Cluster, Daemon, wait_until
 
 if TYPE_CHECKING:
@@ -361,11 +361,8 @@ def term_of(node: Daemon) -> list[int]:
     return [series["values"][0][series["columns"].index("term")]]
 
 
-CLI = shutil.which("influx")
-
-
 @pytest.mark.debian
-@pytest.mark.skipif(CLI is None, reason="influx of Debian's influxdb-client is not installed")
+@needs("influx")
 def test_debian_influx_shell_works_against_cluster(cluster: Cluster, tmp_path: Path) -> None:
     nodes = cluster.grow(3)
 

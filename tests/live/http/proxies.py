@@ -5,14 +5,12 @@ from __future__ import annotations
 import contextlib
 import os
 import re
-import shutil
 import socket
 import subprocess
 from typing import TYPE_CHECKING
 
-import pytest
-
 from tests.docs.readme import REPOSITORY
+from tests.helpers.tools import require
 from tests.live.daemons import Daemon, free_port, wait_until
 
 if TYPE_CHECKING:
@@ -59,9 +57,7 @@ def haproxy(directory: Path, configuration: str) -> AbstractContextManager[Daemo
 @contextlib.contextmanager
 def _running(directory: Path, port: int, name: str, *arguments: str) -> Iterator[Daemon]:
     """Run a proxy. The yielded Daemon has no process: it sends requests to the proxy and reads the proxy's log."""
-    program = shutil.which(name) or shutil.which(name, path="/usr/sbin")
-    if program is None:
-        pytest.skip(f"{name} is not installed")
+    program = require(name)
     front = Daemon(directory, http_port=port)
     with front.log_path.open("wb") as log:
         process = subprocess.Popen([program, *arguments], stdin=subprocess.DEVNULL, stdout=log, stderr=log)

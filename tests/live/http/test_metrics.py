@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-import shutil
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
 from typing import TYPE_CHECKING
@@ -16,6 +15,7 @@ from dsdb_tools.backup import program
 from tests.docs.markdown import first_cells, named, part
 from tests.docs.readme import REPOSITORY
 from tests.helpers.certificates import make_certificate
+from tests.helpers.tools import needs
 from tests.live.daemons import Cluster, Daemon, free_port, request, wait_until
 from tests.live.released import released_environ
 
@@ -99,7 +99,7 @@ def test_alerts_use_only_exported_metrics_and_labels(page: str) -> None:
 
 
 @pytest.mark.debian
-@pytest.mark.skipif(shutil.which("promtool") is None, reason="promtool (Debian package prometheus) is not installed")
+@needs("promtool")
 def test_promtool_reports_no_problems(page: str) -> None:
     done = subprocess.run(["promtool", "check", "metrics"], input=page, capture_output=True, text=True, timeout=60)
     assert (done.returncode, done.stdout, done.stderr) == (0, "", "")

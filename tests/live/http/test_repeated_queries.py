@@ -6,7 +6,6 @@ import base64
 import json
 import re
 import resource
-import shutil
 import ssl
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -259,7 +258,6 @@ def resident_bytes(daemon: Daemon) -> int:
     return int(Path(f"/proc/{daemon.process.pid}/statm").read_text().split()[1]) * resource.getpagesize()
 
 
-@pytest.mark.skipif(shutil.which("openssl") is None, reason="openssl makes the certificate")
 def test_users_are_checked_over_tls(tmp_path: Path) -> None:
     pem = tmp_path / "both.pem"
     make_certificate(pem)

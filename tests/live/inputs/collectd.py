@@ -2,18 +2,16 @@
 
 from __future__ import annotations
 
-import shutil
 import subprocess
 from contextlib import contextmanager
 from typing import TYPE_CHECKING
 
-import pytest
+from tests.helpers.tools import needs, require
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
     from pathlib import Path
 
-_PROGRAM = shutil.which("collectd", path="/usr/sbin:/usr/local/sbin")
 TYPES = "load shortterm:GAUGE:0:U, midterm:GAUGE:0:U, longterm:GAUGE:0:U\nuptime value:GAUGE:0:U\n"
 _CONFIG = """Hostname "web1"
 FQDNLookup false
@@ -29,7 +27,7 @@ LoadPlugin {plugin}
 </Plugin>
 """
 
-needs_collectd = pytest.mark.skipif(_PROGRAM is None, reason="collectd (Debian package collectd-core) is not installed")
+needs_collectd = needs("collectd")
 
 
 @contextmanager
@@ -38,7 +36,7 @@ def running_collectd(directory: Path, plugin: str, settings: str) -> Iterator[No
     (directory / "types.db").write_text(TYPES)
     config = directory / "collectd.conf"
     config.write_text(_CONFIG.format(directory=directory, plugin=plugin, settings=settings))
-    with subprocess.Popen([str(_PROGRAM), "-f", "-C", str(config)], stderr=subprocess.DEVNULL) as process:
+    with subprocess.Popen([require("collectd"), "-f", "-C", str(config)], stderr=subprocess.DEVNULL) as process:
         try:
             yield
         finally:

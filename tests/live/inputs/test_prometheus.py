@@ -6,7 +6,6 @@ import contextlib
 import http.client
 import json
 import math
-import shutil
 import subprocess
 import threading
 import time
@@ -19,6 +18,7 @@ import pytest
 
 from dsdbd.model.metric_storage import original_label
 from tests.helpers.captures import read_capture
+from tests.helpers.tools import needs
 from tests.inputs.labels import label_sets
 from tests.inputs.prometheus.requests import DATA, STALE_NAN, TIME_MS, request_1, request_2, series
 from tests.live.daemons import free_port, request, wait_until
@@ -184,7 +184,7 @@ def test_keep_alive_connection_gets_same_responses(cluster: Cluster) -> None:
 
 
 @pytest.mark.debian
-@pytest.mark.skipif(not shutil.which("prometheus"), reason="prometheus (Debian package) is not installed")
+@needs("prometheus")
 def test_prometheus_writes_and_reads(cluster: Cluster, tmp_path: Path) -> None:
     (node,) = cluster.grow(1)
     node.query("CREATE DATABASE prometheus")

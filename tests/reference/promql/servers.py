@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import shutil
 import subprocess
 import tempfile
 import urllib.parse
@@ -11,14 +10,11 @@ import uuid
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 
-import pytest
-
+from tests.helpers.tools import needs
 from tests.live.daemons import Daemon, free_port, request, wait_until
 from tests.reference.promql.api import Api
 
-needs_prometheus = pytest.mark.skipif(
-    not shutil.which("prometheus"), reason="prometheus (Debian package) is not installed"
-)
+needs_prometheus = needs("prometheus")
 
 
 def database_api(url: str, database: str) -> Api:

@@ -2,23 +2,19 @@
 
 from __future__ import annotations
 
-import shutil
 import subprocess
 import urllib.parse
 from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
-import pytest
-
+from tests.helpers.tools import needs, require
 from tests.live.daemons import Answer, free_port, request, wait_until
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
     from pathlib import Path
 
-_PROGRAM = shutil.which("influxd")
-_MISSING = "influxd (Debian package influxdb) is not installed"
 _START_TIMEOUT_S = 60.0
 _CONFIG = """reporting-disabled = true
 bind-address = "{host}:{backup_port}"
@@ -37,7 +33,7 @@ store-enabled = false
 {sections}
 """
 
-needs_influxd = pytest.mark.skipif(_PROGRAM is None, reason=_MISSING)
+needs_influxd = needs("influxd")
 
 
 @dataclass(frozen=True)
@@ -69,9 +65,7 @@ class Influxd:
     def backup(self, target: Path, *flags: str) -> None:
         """Run `influxd backup`, which also flushes the WAL to data files."""
         address = f"{self.host}:{self.backup_port}"
-        subprocess.run(
-            [str(_PROGRAM), "backup", "-host", address, *flags, str(target)], check=True, capture_output=True
-        )
+        subprocess.run(["influxd", "backup", "-host", address, *flags, str(target)], check=True, capture_output=True)
 
     def write(self, database: str, lines: str) -> None:
         """Write lines that must all be accepted."""
@@ -88,8 +82,7 @@ def influxd(
     ``http`` lists additional lines for the ``[http]`` section, and ``sections`` holds additional configuration
     sections.
     """
-    if _PROGRAM is None:
-        pytest.skip(_MISSING)
+    program = require("influxd")
     server = Influxd(host, free_port(host), free_port(host))
     config, log_path = directory / "influxd.conf", directory / "influxd.log"
     config.write_text(
@@ -104,7 +97,7 @@ def influxd(
         )
     )
     with log_path.open("wb") as log:
-        process = subprocess.Popen([_PROGRAM, "-config", str(config)], stdout=log, stderr=subprocess.STDOUT)
+        process = subprocess.Popen([program, "-config", str(config)], stdout=log, stderr=subprocess.STDOUT)
 
     def answers() -> bool:
         assert process.poll() is None, log_path.read_text()

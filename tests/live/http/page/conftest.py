@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from pathlib import Path
 from typing import TYPE_CHECKING
 
 import pytest
 
 from tests.helpers.browser import PROGRAM, Browser
+from tests.helpers.tools import require
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -15,19 +15,10 @@ if TYPE_CHECKING:
     from tests.helpers.browser import Page
 
 
-def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Mark the tests in this directory. They need Chromium, which can fail independently, so allow one rerun."""
-    for item in items:
-        if item.path.parent == Path(__file__).parent:
-            item.add_marker(pytest.mark.slow)
-            item.add_marker(pytest.mark.debian)
-            item.add_marker(pytest.mark.flaky(reruns=1))
-
-
 @pytest.fixture(scope="session")
 def browser() -> Iterator[Browser]:
     if PROGRAM is None:
-        pytest.skip("there is no chromium")
+        require("chromium")
     made = Browser()
     yield made
     made.close()

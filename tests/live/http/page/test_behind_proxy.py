@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+import pytest
+
 from tests.helpers.browser import LOOPBACK_NAME
 from tests.live.daemons import request, wait_until
 from tests.live.http.proxies import bare_nginx, nginx
@@ -13,6 +15,8 @@ if TYPE_CHECKING:
 
     from tests.helpers.browser import Page
     from tests.live.daemons import Cluster
+
+pytestmark = pytest.mark.slow
 
 
 def test_web_ui_can_make_changes_but_other_sites_cannot(cluster: Cluster, page: Page, tmp_path: Path) -> None:

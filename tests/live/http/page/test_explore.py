@@ -14,6 +14,8 @@ if TYPE_CHECKING:
 
     from tests.helpers.browser import Page
 
+pytestmark = pytest.mark.slow
+
 MINUTES = 50
 BAD_NAME = "<img src=x onerror=document.title='run'>"
 CHART = ".answer canvas"

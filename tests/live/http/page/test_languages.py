@@ -15,6 +15,8 @@ if TYPE_CHECKING:
 
     from tests.helpers.browser import Page
 
+pytestmark = pytest.mark.slow
+
 FIRST_HOUR = {"from": 0, "to": 3_600_000}
 QUERY_BOX = "document.querySelector('textarea').value"
 

@@ -13,6 +13,8 @@ if TYPE_CHECKING:
 
     from tests.helpers.browser import Page
 
+pytestmark = pytest.mark.slow
+
 ROOT = {"u": "root", "p": "rootword"}
 READER = ("Jürgen", "le se:r")
 

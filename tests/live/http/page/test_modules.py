@@ -16,6 +16,8 @@ if TYPE_CHECKING:
     from tests.helpers.browser import Browser, Page
     from tests.live.daemons import Daemon
 
+pytestmark = pytest.mark.slow
+
 
 def call(page: Page, module: str, function: str, *arguments: Any) -> Any:
     """Call a function of a web UI module and return its result."""

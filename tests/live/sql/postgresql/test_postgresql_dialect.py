@@ -12,15 +12,15 @@ import psycopg
 import pytest
 
 from tests.helpers.examples import by_profile
+from tests.helpers.tools import needs
 from tests.live.sql.postgresql import generated, listed
 from tests.live.sql.postgresql.servers import Servers, difference, result_of, started
 from tests.sql.catalog.asking import DATABASE
-from tests.sql.catalog.record import PROGRAMS
 
 pytestmark = [
     pytest.mark.slow,
     pytest.mark.debian,
-    pytest.mark.skipif(not (PROGRAMS / "initdb").exists(), reason="needs the Debian package postgresql-15"),
+    needs("/usr/lib/postgresql/15/bin/initdb"),
 ]
 
 
