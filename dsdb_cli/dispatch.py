@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import NoReturn
 
 from dsdb_cli.errors import ShellError
-from dsdb_cli.flags import Kind, flag_name
+from dsdbd.text.flags import Kind, flag_name
 
 DAEMON = "dsdbd"
 START = "start"

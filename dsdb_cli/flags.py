@@ -1,100 +1,28 @@
-"""Parses command-line flags in the style of Go's flag package, as InfluxDB's tools do.
-
-A flag is written ``-name value`` or ``-name=value``, with one or two dashes. A boolean flag takes a value only after
-``=``. Parsing stops at ``--``, at a lone ``-`` and at the first argument that is not a flag.
-"""
+"""Applies the flag parser in ``dsdbd.text.flags`` to a ``dsdb`` command, and reports mistakes as usage errors."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
-from enum import Enum
 
 from dsdb_cli.errors import UsageError
-
-
-class Kind(Enum):
-    """Type of a flag's value."""
-
-    TEXT = "string"
-    INTEGER = "whole number"
-    SWITCH = "boolean"
-
-
-Value = str | int | bool
-
-_TRUE = frozenset({"1", "t", "T", "true", "TRUE", "True"})
-_FALSE = frozenset({"0", "f", "F", "false", "FALSE", "False"})
-
-
-@dataclass(frozen=True, slots=True)
-class Parsed:
-    """A parsed command line: the flag values by name, and the remaining arguments."""
-
-    values: Mapping[str, Value]
-    rest: tuple[str, ...]
-
-    def text(self, name: str, default: str = "") -> str:
-        """Return the value of a string flag, or ``default`` if the flag was not given."""
-        return str(self.values.get(name, default))
-
-    def integer(self, name: str, default: int = 0) -> int:
-        """Return the value of an integer flag, or ``default`` if the flag was not given."""
-        return int(self.values.get(name, default))
-
-    def switch(self, name: str) -> bool:
-        """Return the value of a boolean flag, or False if the flag was not given."""
-        return bool(self.values.get(name, False))
-
-
-def flag_name(word: str) -> str | None:
-    """Return the name in ``-name``, ``--name`` or ``-name=value``, or None if the argument is not a flag."""
-    if len(word) < 2 or word[0] != "-" or word == "--":
-        return None
-    return word.removeprefix("-").removeprefix("-").partition("=")[0]
+from dsdbd.text.flags import FlagError, Kind, Parsed, Value, split_flags
 
 
 def parse_flags(kinds: Mapping[str, Kind], args: Sequence[str]) -> Parsed:
-    """Split ``args`` into flags and remaining arguments. If a flag is repeated, the last value wins.
+    """Parse the flags that precede the first other argument. Raises UsageError."""
+    try:
+        return split_flags(kinds, args)
+    except FlagError as error:
+        raise UsageError(str(error)) from error
 
-    Raises UsageError if a flag is unknown, or if its value is missing or has the wrong type.
-    """
+
+def parse_interspersed(kinds: Mapping[str, Kind], args: Sequence[str]) -> Parsed:
+    """Parse flags that may appear before, between and after the other arguments. Raises UsageError."""
     values: dict[str, Value] = {}
-    index = 0
-    while index < len(args):
-        word = args[index]
-        if word == "--":
-            index += 1
-            break
-        name = flag_name(word)
-        if name is None:
-            break
-        kind = kinds.get(name)
-        if kind is None:
-            raise UsageError(f"flag provided but not defined: -{name}")
-        index += 1
-        _, equals, raw = word.partition("=")
-        if not equals and kind is Kind.SWITCH:
-            raw = "true"
-        elif not equals:
-            if index >= len(args):
-                raise UsageError(f"flag needs an argument: -{name}")
-            raw = args[index]
-            index += 1
-        values[name] = _convert(name, kind, raw)
-    return Parsed(values, tuple(args[index:]))
-
-
-def _convert(name: str, kind: Kind, raw: str) -> Value:
-    if kind is Kind.TEXT:
-        return raw
-    if kind is Kind.SWITCH and raw in _TRUE:
-        return True
-    if kind is Kind.SWITCH and raw in _FALSE:
-        return False
-    if kind is Kind.INTEGER:
-        try:
-            return int(raw)
-        except ValueError:
-            pass
-    raise UsageError(f'invalid value "{raw}" for flag -{name}: expected a {kind.value}')
+    rest: list[str] = []
+    while args:
+        parsed = parse_flags(kinds, args)
+        values |= parsed.values
+        rest += parsed.rest[:1]
+        args = parsed.rest[1:]
+    return Parsed(values, tuple(rest))

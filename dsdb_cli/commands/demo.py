@@ -29,10 +29,11 @@ from dsdb_cli.commands.demo_plan import (
 )
 from dsdb_cli.dispatch import find_daemon
 from dsdb_cli.errors import ShellError, UsageError
-from dsdb_cli.flags import Kind, parse_flags
+from dsdb_cli.flags import parse_flags
 from dsdb_cli.scratch import scratch_directory
 from dsdb_cli.server.client import Client
 from dsdb_cli.server.endpoint import Endpoint
+from dsdbd.text.flags import Kind
 
 USAGE = """\
 Usage of dsdb demo:

@@ -18,7 +18,7 @@ from dsdb_cli.exporting.ranges import TimeRange
 from dsdb_cli.exporting.stale_results import StaleResults
 from dsdb_cli.exporting.target import Target
 from dsdb_cli.exporting.target_path import is_stream, new_directory, new_file
-from dsdb_cli.flags import Kind, Parsed, Value, parse_flags
+from dsdb_cli.flags import parse_interspersed
 from dsdb_cli.importing.options import parse_time_flag
 from dsdb_cli.importing.report import Report
 from dsdb_cli.output.table import counted
@@ -27,6 +27,7 @@ from dsdb_cli.server.connect import open_client
 from dsdb_cli.server.options import SERVER_FLAGS, ServerOptions, server_options
 from dsdb_cli.server.rewrites import RewriteWatch, SourceRewritten
 from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
+from dsdbd.text.flags import Kind
 
 EXPORT_FLAGS: Mapping[str, Kind] = {
     **SERVER_FLAGS,
@@ -91,15 +92,8 @@ def parse_export(args: Sequence[str], environ: Mapping[str, str]) -> ExportOptio
 
     Flags may also follow the output path.
     """
-    values: dict[str, Value] = {}
-    targets: list[str] = []
-    unread = tuple(args)
-    while unread:
-        parsed = parse_flags(EXPORT_FLAGS, unread)
-        values |= parsed.values
-        targets += parsed.rest[:1]
-        unread = parsed.rest[1:]
-    parsed = Parsed(values, ())
+    parsed = parse_interspersed(EXPORT_FLAGS, args)
+    targets = parsed.rest
     show_help = parsed.switch("h") or parsed.switch("help")
     if len(targets) != 1 and not show_help:
         raise UsageError(

@@ -8,13 +8,14 @@ from dataclasses import dataclass
 
 from dsdb_cli.commands.table_options import TABLE_FLAGS, table_options
 from dsdb_cli.errors import UsageError
-from dsdb_cli.flags import Kind, Parsed, Value, parse_flags
+from dsdb_cli.flags import parse_interspersed
 from dsdb_cli.importing.copier import CopyOptions
 from dsdb_cli.importing.node_directories import absolute_path, is_node_directory, reject_unreadable
 from dsdb_cli.importing.options import SourceOptions, parse_time_flag
 from dsdb_cli.server.client import Credentials
 from dsdb_cli.server.options import SERVER_FLAGS, ServerOptions, server_options
 from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS, PRECISION_NS
+from dsdbd.text.flags import Kind, Parsed
 
 _NODE_FLAGS: Mapping[str, Kind] = {
     "wal-dir": Kind.TEXT,
@@ -77,15 +78,8 @@ def parse_import(args: Sequence[str], environ: Mapping[str, str]) -> ImportOptio
 
     Flags may appear between and after the sources.
     """
-    values: dict[str, Value] = {}
-    locations: list[str] = []
-    unread = tuple(args)
-    while unread:
-        parsed = parse_flags(IMPORT_FLAGS, unread)
-        values |= parsed.values
-        locations += parsed.rest[:1]
-        unread = parsed.rest[1:]
-    parsed = Parsed(values, ())
+    parsed = parse_interspersed(IMPORT_FLAGS, args)
+    locations = parsed.rest
     show_help = parsed.switch("h") or parsed.switch("help")
     if not locations and not show_help:
         raise UsageError("dsdb import needs a source: a file, a directory, or the address of a server")
@@ -99,10 +93,10 @@ def parse_import(args: Sequence[str], environ: Mapping[str, str]) -> ImportOptio
         )
     return ImportOptions(
         server_options(parsed, environ),
-        tuple(locations),
+        locations,
         _source_options(parsed, environ),
         CopyOptions(consistency, max(0, parsed.integer("pps"))),
-        "source-password" in values and not values["source-password"],
+        "source-password" in parsed.values and not parsed.values["source-password"],
         parsed.switch("dry-run"),
         show_help,
         reads_nodes,

@@ -7,8 +7,9 @@ from dataclasses import dataclass
 
 from dsdb_cli.commands.node_losses import LOSS_COMMANDS
 from dsdb_cli.errors import UsageError
-from dsdb_cli.flags import Kind, Parsed, Value, parse_flags
+from dsdb_cli.flags import parse_interspersed
 from dsdb_cli.server.options import SERVER_FLAGS, ServerOptions, server_options, text_or_json
+from dsdbd.text.flags import Kind
 
 NODE_FLAGS: Mapping[str, Kind] = {**SERVER_FLAGS, "dry-run": Kind.SWITCH, "detach": Kind.SWITCH, "for": Kind.TEXT}
 NODE_COMMANDS = {
@@ -51,17 +52,9 @@ def parse_node(args: Sequence[str], environ: Mapping[str, str]) -> NodeOptions:
 
     Flags may appear between and after the positional arguments.
     """
-    values: dict[str, Value] = {}
-    arguments: list[str] = []
-    unread = tuple(args)
-    while unread:
-        parsed = parse_flags(NODE_FLAGS, unread)
-        values |= parsed.values
-        arguments += parsed.rest[:1]
-        unread = parsed.rest[1:]
-    parsed = Parsed(values, ())
+    parsed = parse_interspersed(NODE_FLAGS, args)
     show_help = parsed.switch("h") or parsed.switch("help")
-    command, *texts = arguments or [""]
+    command, *texts = parsed.rest or ("",)
     if not show_help and command not in NODE_COMMANDS:
         wrong = f'unknown command "{command}" for dsdb node' if command else "dsdb node needs a command"
         raise UsageError(f"{wrong}: expected one of {', '.join(NODE_COMMANDS)}")
@@ -70,9 +63,9 @@ def parse_node(args: Sequence[str], environ: Mapping[str, str]) -> NodeOptions:
         raise UsageError(
             f"dsdb node {command} takes {_ID_COUNTS[NODE_COMMANDS[command]]}, but got {len(nodes) or 'none'}"
         )
-    if "for" in values and command != "pause":
+    if "for" in parsed.values and command != "pause":
         raise UsageError(f"-for applies only to dsdb node pause, not to {command}")
-    if "dry-run" in values and command in LOSS_COMMANDS:
+    if "dry-run" in parsed.values and command in LOSS_COMMANDS:
         raise UsageError(f"dsdb node {command} does not support -dry-run")
     output_format = text_or_json(parsed, "node")
     node, to = (*nodes, 0, 0)[:2]

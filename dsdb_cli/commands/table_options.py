@@ -7,11 +7,11 @@ import zoneinfo
 from collections.abc import Mapping
 
 from dsdb_cli.errors import UsageError
-from dsdb_cli.flags import Kind, Parsed
 from dsdb_cli.importing.table_options import TableOptions
 from dsdb_cli.importing.tables.times.epochs import EXCEL
 from dsdb_cli.importing.tables.times.patterns import format_pattern
 from dsdb_cli.importing.tables.times.zones import fixed_offset_s
+from dsdbd.text.flags import Kind, Parsed
 
 _TEXT_FLAGS = (
     "time", "time-format", "timezone", "dates", "decimal", "types", "encoding", "header", "delimiter", "missing"

@@ -8,12 +8,13 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
 from dsdb_cli.errors import BadResponse, ConnectionFailed, RequestRejected, UsageError
-from dsdb_cli.flags import Kind, parse_flags
+from dsdb_cli.flags import parse_flags
 from dsdb_cli.output import exact_json
 from dsdb_cli.server.connect import open_client
 from dsdb_cli.server.options import SERVER_FLAGS, ServerOptions, reject_arguments, server_options, text_or_json
 from dsdb_cli.top.cluster import ClusterSource
 from dsdb_cli.top.screen import TIME_FORMAT, View, plain_text, screen_lines
+from dsdbd.text.flags import Kind
 
 USAGE = """\
 Usage of dsdb top:

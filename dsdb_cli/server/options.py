@@ -6,12 +6,12 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 
 from dsdb_cli.errors import UsageError
-from dsdb_cli.flags import Kind, Parsed
 from dsdb_cli.server.client import Credentials
 from dsdb_cli.server.endpoint import Address, split_hosts
-from dsdbd.text.typed_text import TextError, to_utf8
+from dsdbd.system.installation.password_file import NotAPassword, read_password_file
+from dsdbd.text.flags import Kind, Parsed
+from dsdbd.text.typed_text import TextError
 
-_MAX_PASSWORD_FILE_BYTES = 4096
 SERVER_FLAGS: Mapping[str, Kind] = {
     "host": Kind.TEXT,
     "port": Kind.INTEGER,
@@ -88,16 +88,15 @@ def _password(parsed: Parsed, environ: Mapping[str, str], username: str) -> str:
     if not path or not username or any(map(parsed.switch, ("h", "help", "version"))):
         return environ.get("INFLUX_PASSWORD", "")
     try:
-        with open(path, "rb") as file:
-            content = file.read(_MAX_PASSWORD_FILE_BYTES + 1)
-        password = to_utf8(content).decode(errors="surrogateescape").rstrip("\r\n")
+        return read_password_file(path, is_new=False)
     except OSError as error:
         raise UsageError(
             f"cannot read the password from {path}: {error.strerror}. Correct or unset DSDB_PASSWORD_FILE."
         ) from error
     except TextError as error:
         raise UsageError(f"cannot read the password from {path}: {error.cause}") from error
-    if not password or len(content) > _MAX_PASSWORD_FILE_BYTES:
-        problem = "too large for a password" if password else "empty"
-        raise UsageError(f"{path} is {problem}. Set DSDB_PASSWORD_FILE to a file that contains only the password.")
-    return password
+    except NotAPassword as error:
+        problem = "empty" if error.is_empty else "too large for a password"
+        raise UsageError(
+            f"{path} is {problem}. Set DSDB_PASSWORD_FILE to a file that contains only the password."
+        ) from error

@@ -6,8 +6,9 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
 from dsdb_cli.errors import UsageError
-from dsdb_cli.flags import Kind, parse_flags
+from dsdb_cli.flags import parse_flags
 from dsdb_cli.server.options import SERVER_FLAGS, ServerOptions, reject_arguments, server_options
+from dsdbd.text.flags import Kind
 
 SHELL_FLAGS: Mapping[str, Kind] = {
     **SERVER_FLAGS,

@@ -9,12 +9,13 @@ from datetime import UTC, datetime
 import msgspec
 
 from dsdb_cli.errors import ShellError, UsageError
-from dsdb_cli.flags import Kind, Parsed, parse_flags
+from dsdb_cli.flags import parse_flags
 from dsdb_cli.server.options import SERVER_FLAGS, ServerOptions, server_options
 from dsdbd.config.values import parse_duration, parse_size
 from dsdbd.coordinator.backup.manifest import Scope
 from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
 from dsdbd.text.bucket_address import is_bucket, parse_bucket
+from dsdbd.text.flags import Kind, Parsed
 
 _SERVER: Mapping[str, Kind] = {name: kind for name, kind in SERVER_FLAGS.items() if name != "format"}
 _SCOPE: Mapping[str, Kind] = {"database": Kind.TEXT, "retention": Kind.TEXT, "shard": Kind.INTEGER}

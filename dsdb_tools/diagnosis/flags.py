@@ -8,9 +8,10 @@ from pathlib import Path
 import msgspec
 
 from dsdb_cli.errors import UsageError
-from dsdb_cli.flags import Kind, Parsed, Value, parse_flags
+from dsdb_cli.flags import parse_flags, parse_interspersed
 from dsdb_cli.server.options import SERVER_FLAGS, ServerOptions, reject_arguments, server_options, text_or_json
 from dsdbd.config import Flags
+from dsdbd.text.flags import Kind
 
 LOG_FILE = Path("/var/log/dsdb/dsdb.log")
 REPORT_FLAGS: Mapping[str, Kind] = {
@@ -80,15 +81,8 @@ class DoctorOptions(msgspec.Struct, frozen=True):
 
 def parse_report(args: Sequence[str], environ: Mapping[str, str]) -> ReportOptions | None:
     """Parse the arguments of ``dsdb report``, or return None if they request help. Raises UsageError."""
-    values: dict[str, Value] = {}
-    files: list[str] = []
-    unread = tuple(args)
-    while unread:
-        parsed = parse_flags(REPORT_FLAGS, unread)
-        values |= parsed.values
-        files += parsed.rest[:1]
-        unread = parsed.rest[1:]
-    parsed = Parsed(values, ())
+    parsed = parse_interspersed(REPORT_FLAGS, args)
+    files = parsed.rest
     if parsed.switch("h") or parsed.switch("help"):
         return None
     if len(files) != 1 or not files[0]:

@@ -12,7 +12,8 @@ from typing import NamedTuple
 
 from dsdbd.config.schema.table import ENVIRONMENT_PREFIXES
 from dsdbd.errors import ConfigError
-from dsdbd.text.typed_text import TextError, decode_text, unquoted
+from dsdbd.system.installation.password_file import NotAPassword, read_password_file
+from dsdbd.text.typed_text import TextError, unquoted
 
 ADMIN = "ADMIN_USER"
 PASSWORD_VARIABLES = {
@@ -26,7 +27,6 @@ VARIABLES = frozenset(
     name + suffix for name in ("DB", *PASSWORD_VARIABLES, *PASSWORD_VARIABLES.values()) for suffix in ("", "_FILE")
 )
 _DEFAULT_ADMIN = "admin"
-_MAX_FILE_BYTES = 4096
 
 
 class InitialUser(NamedTuple):
@@ -86,16 +86,13 @@ def _value(environ: Mapping[str, str], suffix: str) -> str:
 
 def _read(variable: str, path: Path) -> str:
     try:
-        with path.open("rb") as file:
-            content = file.read(_MAX_FILE_BYTES + 1)
-        text = decode_text(content).rstrip("\r\n")
+        return read_password_file(path, is_new=True)
     except OSError as error:
         raise ConfigError(
             f"{variable}: cannot read {path}: {error.strerror}; check that the file is mounted and readable"
         ) from error
     except TextError as error:
         raise ConfigError(f"{variable}: {path}: {error.cause}") from error
-    if not text.strip() or "\n" in text or len(content) > _MAX_FILE_BYTES:
-        found = "has several lines or is too long" if text.strip() else "is empty"
-        raise ConfigError(f"{variable}: {path} {found}; it must contain only the value, on one line")
-    return text
+    except NotAPassword as error:
+        found = "is empty" if error.is_empty else "has several lines or is too long"
+        raise ConfigError(f"{variable}: {path} {found}; it must contain only the value, on one line") from error

@@ -16,6 +16,7 @@ import msgspec
 from dsdbd.config import PACKAGED_BASE, Flags, load_config, render_config
 from dsdbd.errors import UsageError
 from dsdbd.system.installation.config_discovery import config_path, discover
+from dsdbd.text.flags import FlagError, InvalidValue, Kind, UnknownFlag, split_flags
 from dsdbd.version import VERSION
 
 HELP = """\
@@ -73,18 +74,14 @@ class Command(StrEnum):
     HELP = "help"
 
 
-_TEXT_FLAGS: Mapping[Command, tuple[str, ...]] = {
-    Command.RUN: ("config", "join", "invitation", "hostname", "cluster", "pidfile", "accept-lost-data"),
-    Command.CONFIG: ("config", "join", "invitation", "hostname", "cluster"),
-    Command.RECOVER: ("config", "join", "invitation", "hostname", "cluster"),
-    Command.DETACH: ("config", "join", "invitation", "hostname", "cluster"),
-    Command.VERSION: (),
-    Command.HELP: (),
-}
-_SWITCHES: Mapping[Command, tuple[str, ...]] = {
-    Command.CONFIG: ("packaged",),
-    Command.RECOVER: ("yes",),
-    Command.DETACH: ("yes",),
+_NODE_FLAGS = dict.fromkeys(("config", "join", "invitation", "hostname", "cluster"), Kind.TEXT)
+FLAGS: Mapping[Command, Mapping[str, Kind]] = {
+    Command.RUN: {**_NODE_FLAGS, "pidfile": Kind.TEXT, "accept-lost-data": Kind.TEXT},
+    Command.CONFIG: {**_NODE_FLAGS, "packaged": Kind.SWITCH},
+    Command.RECOVER: {**_NODE_FLAGS, "yes": Kind.SWITCH},
+    Command.DETACH: {**_NODE_FLAGS, "yes": Kind.SWITCH},
+    Command.VERSION: {},
+    Command.HELP: {},
 }
 
 
@@ -118,40 +115,33 @@ def parse(argv: Sequence[str]) -> Invocation:
         command = Command.VERSION
     if command is Command.HELP:
         return Invocation(command)
-    texts: dict[str, str] = {}
-    switches: dict[str, bool] = {}
-    while args:
-        word = args.pop(0)
-        if word == "--" and not args:
-            break
-        if not word.startswith("-") or word in ("-", "--"):
-            extra = args[0] if word == "--" else word
-            raise _unexpected(f'unexpected argument "{extra}" for {command}', extra)
-        match = re.fullmatch(r"--?([^-=][^=]*)(?:=(.*))?", word, re.DOTALL)
-        if match is None:
-            raise UsageError(f"bad flag syntax: {word}\n{_USAGE}")
-        name, value = match[1], match[2]
-        if name in ("h", "help"):
+    try:
+        parsed = split_flags(FLAGS[command], args)
+    except UnknownFlag as error:
+        if error.name in ("h", "help"):  # The arguments after a request for help are not checked.
             return Invocation(Command.HELP)
-        if name in _SWITCHES.get(command, ()):
-            switches[name] = _switch(name, value)
-        elif name in _TEXT_FLAGS[command]:
-            if value is None:
-                if not args:
-                    raise UsageError(f"flag needs an argument: -{name}\n{_USAGE}")
-                value = args.pop(0)
-            texts[name] = value
-        else:
-            raise _unexpected(f"unknown flag -{name} for {command}", name)
+        if error.name[:1] in ("", "-"):
+            raise UsageError(f"bad flag syntax: {error.word}\n{_USAGE}") from error
+        raise _unexpected(f"unknown flag -{error.name} for {command}", error.name) from error
+    except InvalidValue as error:
+        raise UsageError(
+            f'invalid boolean value "{error.value}" for -{error.name}; use true or false\n{_USAGE}'
+        ) from error
+    except FlagError as error:
+        raise UsageError(f"{error}\n{_USAGE}") from error
+    if parsed.rest:
+        raise _unexpected(f'unexpected argument "{parsed.rest[0]}" for {command}', parsed.rest[0])
     return Invocation(
         command,
-        config_path=_path(texts.get("config")),
-        flags=Flags(**{name: texts.get(name, "") for name in Flags.__struct_fields__}),
-        pidfile=_path(texts.get("pidfile")),
-        packaged=switches.get("packaged", False),
-        yes=switches.get("yes", False),
-        accept_lost_data=texts.get("accept-lost-data", ""),
-        has_empty_join=any(not texts[name].strip("\"', \t") for name in ("join", "cluster") if name in texts),
+        config_path=_path(parsed.text("config")),
+        flags=Flags(**{name: parsed.text(name) for name in Flags.__struct_fields__}),
+        pidfile=_path(parsed.text("pidfile")),
+        packaged=parsed.switch("packaged"),
+        yes=parsed.switch("yes"),
+        accept_lost_data=parsed.text("accept-lost-data"),
+        has_empty_join=any(
+            not parsed.text(name).strip("\"', \t") for name in ("join", "cluster") if name in parsed.values
+        ),
     )
 
 
@@ -176,15 +166,7 @@ def _unexpected(message: str, word: str) -> UsageError:
     return UsageError(f"{message}{hint}\n{_USAGE}")
 
 
-def _switch(name: str, value: str | None) -> bool:
-    if value is None or value.lower() in ("true", "t", "1"):
-        return True
-    if value.lower() in ("false", "f", "0"):
-        return False
-    raise UsageError(f'invalid boolean value "{value}" for -{name}; use true or false\n{_USAGE}')
-
-
-def _path(text: str | None) -> Path | None:
+def _path(text: str) -> Path | None:
     return Path(text) if text else None
 
 

@@ -1,1 +1,1 @@
-"""Pure text utilities: lenient handling of typed or pasted input, and redaction of passwords."""
+"""Pure text utilities: lenient handling of typed or pasted input, command-line flags, and redaction of passwords."""

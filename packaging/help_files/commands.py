@@ -13,13 +13,13 @@ from help_text import blocks
 
 from dsdb_cli import dispatch
 from dsdb_cli.commands import demo, export_data, import_data, import_options, node, node_options, status, top
-from dsdb_cli.flags import Kind
 from dsdb_cli.server.options import SERVER_FLAGS
 from dsdb_cli.shell import help_texts
 from dsdb_cli.shell.options import SHELL_FLAGS
 from dsdb_tools.backup import flags as backup
 from dsdb_tools.diagnosis import flags as diagnosis
 from dsdbd.startup import command_line as daemon
+from dsdbd.text.flags import Kind
 
 _PATH_PLACEHOLDERS = {"file", "path", "dir", "directory"}
 
@@ -89,8 +89,7 @@ def _command(name: str, kinds: Mapping[str, Kind], usage: str) -> Command:
 
 
 def _daemon_command(command: daemon.Command) -> Command:
-    kinds = dict.fromkeys(daemon._TEXT_FLAGS[command], Kind.TEXT)
-    kinds |= dict.fromkeys((*daemon._SWITCHES.get(command, ()), "help"), Kind.SWITCH)
+    kinds = {**daemon.FLAGS[command], "help": Kind.SWITCH}
     summary = _summary(command.value, daemon.HELP).removesuffix(" (the default command)")
     return Command(command.value, summary, "", _flags(kinds, daemon.HELP))
 

@@ -5,7 +5,8 @@ from __future__ import annotations
 import pytest
 
 from dsdb_cli.errors import UsageError
-from dsdb_cli.flags import Kind, parse_flags
+from dsdb_cli.flags import parse_flags
+from dsdbd.text.flags import Kind
 
 KINDS = {"t": Kind.TEXT, "n": Kind.INTEGER, "s": Kind.SWITCH}
 
@@ -20,6 +21,7 @@ KINDS = {"t": Kind.TEXT, "n": Kind.INTEGER, "s": Kind.SWITCH}
         ("-t= -- -s", {"t": ""}, ["-s"]),
         ("- -s", {}, ["-", "-s"]),
         ("-t a=b", {"t": "a=b"}, []),
+        ("-s=tRue", {"s": True}, []),
         ("--n=-4", {"n": -4}, []),
     ],
 )

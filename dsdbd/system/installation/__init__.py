@@ -1,1 +1,1 @@
-"""The node that is installed on this host: its configuration file, service settings and account."""
+"""The node that is installed on this host: its configuration file, service settings, account and password files."""

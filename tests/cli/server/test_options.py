@@ -12,6 +12,7 @@ from dsdb_cli.server.client import Credentials
 from dsdb_cli.server.endpoint import split_address
 from dsdb_cli.shell.options import parse_shell
 from dsdbd.config.initial_objects import read_initial_objects
+from dsdbd.errors import ConfigError
 
 
 @pytest.mark.parametrize(
@@ -104,3 +105,13 @@ def test_shell_and_daemon_read_the_same_password_from_a_file(tmp_path, encoding)
     environ = {"DSDB_USERNAME": "admin", "DSDB_PASSWORD_FILE": str(path), "DSDB_ADMIN_PASSWORD_FILE": str(path)}
     stored = read_initial_objects(environ).users["ADMIN_USER"].password
     assert parse_shell([], environ).server.credentials.password == stored == "pässword"
+
+
+@pytest.mark.parametrize(("content", "password"), [(b"a\r\nb\n", "a\r\nb"), (b" \n", " "), (b"p\xe4ss", "p\udce4ss")])
+def test_unusual_password_can_log_in_but_cannot_create_a_user(tmp_path: Path, content: bytes, password: str) -> None:
+    path = tmp_path / "password"
+    path.write_bytes(content)
+    environ = {"DSDB_USERNAME": "admin", "DSDB_PASSWORD_FILE": str(path), "DSDB_ADMIN_PASSWORD_FILE": str(path)}
+    assert parse_shell([], environ).server.credentials.password == password
+    with pytest.raises(ConfigError, match="DSDB_ADMIN_PASSWORD_FILE"):
+        read_initial_objects(environ)
