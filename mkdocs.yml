@@ -81,6 +81,7 @@ nav:
       - development/README.md
       - development/architecture.md
       - development/fault-campaign.md
+      - development/mutation.md
       - development/release.md
       - Decision records:
           - adr/README.md

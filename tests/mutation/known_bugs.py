@@ -1,0 +1,45 @@
+"""One-line bugs that the fast tests once missed. ``make mutation`` fails unless every one is caught."""
+
+from __future__ import annotations
+
+import ast
+
+from tests.mutation.mutants import PACKAGE, Mutant, span
+
+KNOWN_BUGS = {
+    "unsynced-append": ("storage/wal/log.py _append", "os.fdatasync(fd)", "None"),
+    "unsynced-rename": ("system/disk/durable_files.py replacing", "os.fsync(fd)", "None"),
+    "half-is-a-quorum": ("coordinator/writes/consistency.py required_acks", "owners // 2 + 1", "(owners + 1) // 2"),
+    "shard-omitted": (
+        "coordinator/reads/scatter_gather.py _choose_untried",
+        "cancelled.options.may_omit(place.shard.id)",
+        "True",
+    ),
+    "millisecond-skipped": ("coordinator/reads/promql_executor.py _read", "middle_ms + 1", "middle_ms + 2"),
+    "read-permits-writes": ("auth/authorizer.py may_write", "Privilege.WRITE", "Privilege.READ"),
+    "parse-errors-ignored": ("http/api/writes/coalescer.py _store_together", "parsed.error_count", "0"),
+    "counter-reset-ignored": ("promql/evaluation/range_functions.py _irate", "last < previous", "False"),
+    "empty-summary-verified": ("query/downsampling/verify.py _are_equal", "expected is found", "True"),
+    "unstable-clock-trusted": (
+        "services/retention.py run_once",
+        "stood_s < min(CLOCK_SETTLE_S, self._interval_s / 2)",
+        "False",
+    ),
+}
+"""The module and function, the correct expression and the wrong expression of each bug."""
+
+
+def known_bug(name: str) -> Mutant:
+    """Locate a bug in the current source. Raises LookupError unless its expression occurs exactly once."""
+    place, correct, wrong = KNOWN_BUGS[name]
+    path, function = place.split()
+    found = [
+        node
+        for scope in ast.walk(ast.parse((PACKAGE / path).read_text()))
+        if isinstance(scope, ast.FunctionDef | ast.AsyncFunctionDef) and scope.name == function
+        for node in ast.walk(scope)
+        if isinstance(node, ast.expr) and ast.unparse(node) == correct
+    ]
+    if len(found) != 1:
+        raise LookupError(f"{place} contains `{correct}` {len(found)} times; update {name} in {__file__}")
+    return Mutant(name, "known bugs", path, span(found[0]), correct, wrong)
