@@ -90,7 +90,7 @@ from dsdbd.system.process import service_manager
 from dsdbd.system.process.compiled_modules import compiled_module_warnings
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Mapping
 
     from dsdbd.cluster.disks.marks import DiskMarks
     from dsdbd.cluster.local_node import LocalNode
@@ -110,7 +110,8 @@ Unflushed rows are replayed from the WAL at startup.
 
 def run(invocation: Invocation, config: Config) -> int:
     """Run this process as a node until it stops, and return the exit code. Raises DSDBError on a fatal error."""
-    return process.run(invocation, config, partial(serve, partial(process.read_config, invocation)))
+    process.start_logging(config)
+    return process.run(invocation, config, partial(serve, partial(process.read_config, invocation), os.environ))
 
 
 def create_services(node: LocalNode, marks: DiskMarks, forward: Forward | None = None) -> Services:
@@ -187,18 +188,25 @@ def leader_jobs(services: Services) -> list[LeaderJob]:
     return jobs
 
 
-async def serve(read_config: Callable[[], Config], config: Config, marks: DiskMarks) -> None:
+async def serve(
+    read_config: Callable[[], Config],
+    environ: Mapping[str, str],
+    config: Config,
+    marks: DiskMarks,
+    on_created: Callable[[Services], None] = lambda _: None,
+) -> None:
     """Run the node until it receives a termination signal or a fatal error is raised.
 
-    ``read_config`` is called to reload the configuration.
+    ``read_config`` is called to reload the configuration. ``on_created`` receives the services before they start.
     """
     if not IS_COMPILED:
         log.warning("compiled reader of line protocol is missing, writes take many times the processor time")
     node = await create_local_node(config, marks)
-    provisioning = Provisioning(node, os.environ)
+    provisioning = Provisioning(node, environ)
     node.health.register_warnings("compiled", cache(compiled_module_warnings))
     subscriptions = Subscriptions(node) if config.subscriber.enabled else None
     services = create_services(node, marks, None if subscriptions is None else subscriptions.forward)
+    on_created(services)
     intake = Intake(node, services.writer)
     inputs = Inputs(node, intake)
     # Bind the input listeners first, so that an optional listener cannot take one of their ports.
@@ -209,11 +217,8 @@ async def serve(read_config: Callable[[], Config], config: Config, marks: DiskMa
     node.statistics.register_tagged("certificate", lambda: [*network.certificates(), *inputs.certificates()])
     # Touch the directories only after binding the ports, because another process may be using them.
     await _open_directories(services)
-    loop = asyncio.get_running_loop()
-    for number in (signal.SIGINT, signal.SIGTERM):
-        loop.add_signal_handler(number, _on_signal, node)
     reloading = ConfigReloader(node, read_config, partial(_renew_certificates, network, inputs))
-    loop.add_signal_handler(signal.SIGHUP, reloading.request)
+    _handle_signals(node, reloading)
     sql = SqlEngine(services)
     applications = Applications(services, intake, sql)
     pgsql = PgsqlListener(node, sql, applications.auth, applications.catch_up, network.client_tls)
@@ -225,14 +230,15 @@ async def serve(read_config: Callable[[], Config], config: Config, marks: DiskMa
         _notify_service_manager(
             service_manager.READY + "\n" + service_manager.status("serving HTTP; joining the cluster")
         )
-        tasks.append(
-            asyncio.create_task(_run_member(services, network, applications, inputs, provisioning), name="live")
-        )
-        tasks.append(asyncio.create_task(node.loop_lag.watch(), name="loop-lag"))
-        tasks.append(asyncio.create_task(services.activity.run(), name="activity"))
-        tasks.append(asyncio.create_task(services.detector.run(), name="detector"))
-        tasks.append(asyncio.create_task(node.disks.watch(), name="disks"))
-        tasks.append(asyncio.create_task(reloading.run(), name="reloading"))
+        work = {
+            "live": _run_member(services, network, applications, inputs, provisioning),
+            "loop-lag": node.loop_lag.watch(),
+            "activity": services.activity.run(),
+            "detector": services.detector.run(),
+            "disks": node.disks.watch(),
+            "reloading": reloading.run(),
+        }
+        tasks = [asyncio.create_task(coroutine, name=name) for name, coroutine in work.items()]
         await _wait_for_shutdown(node, tasks)
     finally:
         _notify_service_manager(service_manager.STOPPING)
@@ -358,6 +364,13 @@ def _primary_error(group: ExceptionGroup[Exception]) -> Exception:
 def _renew_certificates(network: Network, inputs: Inputs) -> None:
     network.renew_certificates()
     inputs.renew_certificates()
+
+
+def _handle_signals(node: LocalNode, reloading: ConfigReloader) -> None:
+    loop = asyncio.get_running_loop()
+    for number in (signal.SIGINT, signal.SIGTERM):
+        loop.add_signal_handler(number, _on_signal, node)
+    loop.add_signal_handler(signal.SIGHUP, reloading.request)
 
 
 def _on_signal(node: LocalNode) -> None:

@@ -31,6 +31,12 @@ Serve = Callable[[Config, DiskMarks], Coroutine[Any, Any, None]]
 log = structlog.get_logger("daemon")
 
 
+def start_logging(config: Config) -> None:
+    """Set up the log of this process. Raises ConfigError."""
+    set_up_logging(os.environ)
+    set_level(config.logging.level)
+
+
 def run(invocation: Invocation, config: Config, serve: Serve) -> int:
     """Run ``serve`` until it finishes, and return the exit code. Raises DSDBError."""
     try:
@@ -52,8 +58,6 @@ def read_config(invocation: Invocation) -> Config:
 
 
 def _run(invocation: Invocation, config: Config, serve: Serve) -> None:
-    set_up_logging(os.environ)
-    set_level(config.logging.level)
     log.info("starting", version=VERSION, pid=os.getpid(), config=str(config.source or "built-in defaults"))
     for warning in config.warnings:
         log.warning(warning.event, **warning.values)

@@ -60,7 +60,7 @@ def free_port(host: str = "127.0.0.1") -> int:
     worker = os.environ.get("PYTEST_XDIST_WORKER", "gw0").removeprefix("gw")
     mine = _PORTS[int(worker) % _SLICES :: _SLICES]
     while True:
-        port = random.choice(mine)
+        port = random.SystemRandom().choice(mine)
         if port in _given_ports and len(_given_ports) < len(mine) // 2:
             continue
         with socket.socket() as sock, contextlib.suppress(OSError):
@@ -69,20 +69,37 @@ def free_port(host: str = "127.0.0.1") -> int:
             return port
 
 
+class Timekeeper:
+    """The clock on which tests wait. An in-process cluster replaces it with its own while it is open."""
+
+    def now_s(self) -> float:
+        return time.monotonic()
+
+    def sleep(self, seconds: float) -> None:
+        time.sleep(seconds)
+
+    def exchange(self, url: str, send: Callable[[], Answer]) -> Answer:
+        """Call a function that sends a request and waits for the response."""
+        return send()
+
+
+timekeeper = Timekeeper()
+
+
 def wait_until(condition: Callable[[], Any], what: str, timeout_s: float = 20.0, pause_s: float = 0.02) -> Any:
     """Poll ``condition`` and return its first true value; fail with the message ``what`` after ``timeout_s``.
 
     The pause grows during a long wait, because polling takes CPU time from the daemons.
     """
-    started_s = time.monotonic()
+    started_s = timekeeper.now_s()
     deadline_s = started_s + timeout_s
     while True:
         value = condition()
         if value:
             return value
-        if time.monotonic() > deadline_s:
+        if timekeeper.now_s() > deadline_s:
             raise AssertionError(f"not within {timeout_s:g}s: {what}")
-        time.sleep(max(pause_s, min(pause_s * 10, 0.2, (time.monotonic() - started_s) / 8)))
+        timekeeper.sleep(max(pause_s, min(pause_s * 10, 0.2, (timekeeper.now_s() - started_s) / 8)))
 
 
 def request(
@@ -90,6 +107,10 @@ def request(
 ) -> Answer:
     """Send an HTTP request and return the response, whatever its status. Raise OSError if the connection fails."""
     prepared = urllib.request.Request(url, data=body, method=method, headers=dict(headers or {}))
+    return timekeeper.exchange(url, lambda: _send(prepared, timeout_s))
+
+
+def _send(prepared: urllib.request.Request, timeout_s: float) -> Answer:
     try:
         with urllib.request.urlopen(prepared, timeout=timeout_s) as response:
             return Answer(response.status, dict(response.headers), response.read())
@@ -180,14 +201,17 @@ class Daemon:
         arguments = ["-config", str(config), *self.arguments]
         if self.join:
             arguments += ["-join", ",".join(self.join)]
-        environ = {key: value for key, value in os.environ.items() if not key.startswith(("DSDB_", "INFLUXDB_"))}
-        with self.log_path.open("ab") as log:
-            self.process = start_dsdbd(
-                arguments, {**environ, **self.environ}, log, installed=self.installed, prefix=self.prefix
-            )
+        self.process = self._spawn(arguments)
         if wait:
             self.wait_ready()
         return self
+
+    def _spawn(self, arguments: Sequence[str]) -> subprocess.Popen[bytes] | ForkedProcess:
+        environ = {key: value for key, value in os.environ.items() if not key.startswith(("DSDB_", "INFLUXDB_"))}
+        with self.log_path.open("ab") as log:
+            return start_dsdbd(
+                arguments, {**environ, **self.environ}, log, installed=self.installed, prefix=self.prefix
+            )
 
     def wait_ready(self, timeout_s: float = START_TIMEOUT_S) -> None:
         def ready() -> bool:

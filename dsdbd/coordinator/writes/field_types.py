@@ -10,8 +10,8 @@ are stored and returned.
 from __future__ import annotations
 
 import asyncio
+import time
 from itertools import takewhile
-from time import monotonic
 from typing import TYPE_CHECKING
 
 import msgspec
@@ -236,7 +236,7 @@ class FieldTypes:
         if state.feature_level < 1:
             # Nodes running version 0.1.0 can read only one type per field.
             return {name: dict(policy.schema.get(name) or {}) for name in names}
-        now_s, cache, shards = monotonic(), self._type_cache, tuple(shard.id for shard in group.shards)
+        now_s, cache, shards = time.monotonic(), self._type_cache, tuple(shard.id for shard in group.shards)
         types: dict[str, dict[str, FieldType]] = {}
         for name in names:
             until_s, cached = cache.get((shards, name), (0.0, {}))

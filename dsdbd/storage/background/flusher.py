@@ -95,8 +95,8 @@ class FlushDeadline:
     shutdown.
     """
 
-    def __init__(self, deadline_s: float, now_s: Callable[[], float] = time.monotonic) -> None:
-        self._deadline_s, self._now_s = deadline_s, now_s
+    def __init__(self, deadline_s: float, now_s: Callable[[], float] | None = None) -> None:
+        self._deadline_s, self._now_s = deadline_s, now_s or time.monotonic
         self._first_call: tuple[int, float] | None = None
 
     def __call__(self, left: int) -> bool:
