@@ -80,6 +80,7 @@ nav:
   - Development:
       - development/README.md
       - development/architecture.md
+      - development/in-process-cluster.md
       - development/fault-campaign.md
       - development/mutation.md
       - development/release.md

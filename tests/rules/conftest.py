@@ -1,0 +1,12 @@
+"""Fixtures for tests with an in-process cluster."""
+
+import pytest
+
+from tests.inprocess.cluster import InProcessCluster
+
+
+@pytest.fixture
+def cluster(tmp_path):
+    """An empty in-process cluster whose nodes are killed at the end of the test."""
+    with InProcessCluster(tmp_path) as made:
+        yield made
