@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 import pytest
+from hypothesis import Phase, given, settings, strategies
 
 from tests.mutation.forked import Run, run_tests
 from tests.mutation.mutants import Mutant
@@ -49,13 +50,19 @@ class Trial:
         self._switches = Switches(self.package, self.mutants)
         assert not self._switches.modules.keys() & sys.modules.keys(), "the modules must not be imported yet"
         sys.meta_path.insert(0, self._switches)
-        options = ["-qq", "-m", "not slow", "--tb=line", "--capture=sys", "--assert=plain", "-p", "no:cacheprovider"]
+        options = ["-qq", "-m", "not slow", "--tb=native", "--capture=sys", "--assert=plain", "-pno:cacheprovider"]
         return pytest.main([*options, *arguments], [self])
+
+    def pytest_sessionstart(self) -> None:
+        """Do not shrink failing examples, because only the failure matters."""
+        settings.register_profile("mutation", settings.default, phases=[Phase.explicit, Phase.generate], database=None)
+        settings.load_profile("mutation")
 
     @pytest.hookimpl(tryfirst=True)
     def pytest_runtestloop(self, session: pytest.Session) -> bool:
         for module in self._switches.modules:
             importlib.import_module(module)
+        given(strategies.text())(lambda _: None)()  # Hypothesis scans all modules on its first use
         self._items = {item.nodeid: item for item in session.items}
         files: dict[Path, list[str]] = defaultdict(list)
         for item in session.items:
