@@ -30,16 +30,8 @@ class Journal:
     the file is corrupt, and OSError if it cannot be read or written.
     """
 
-<<<<<<< Updated upstream
     def __init__(self, path: Path, *, first_members: Sequence[str]) -> None:
         self.path = path
-=======
-    def __init__(
-        self, path: Path, *, first_members: Sequence[str], sync_file: Callable[[int], None] | None = None
-    ) -> None:
-        self.path = path
-        self._sync_file = sync_file or os.fdatasync
->>>>>>> Stashed changes
         self._failure: OSError | None = None
         self.fsyncs = 0
         self.compactions = 0
