@@ -13,7 +13,6 @@ import jwt
 import pytest
 
 from tests.live.daemons import wait_until
-from tests.live.services.sinks import HttpSink
 from tests.reference.servers.http_pair import (
     SECRET,
     HttpPair,
@@ -25,6 +24,7 @@ from tests.reference.servers.http_pair import (
     running_http_pair,
 )
 from tests.reference.servers.influxd import needs_influxd
+from tests.rules.services.sinks import HttpSink
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -6,7 +6,7 @@ import pytest
 
 from tests.live.backup.programs import must_run, run
 from tests.live.daemons import wait_until
-from tests.live.replication.test_corrupt_files import COUNT, SETTINGS, damage, fill, segments, wait_for_health
+from tests.rules.replication.test_corrupt_files import COUNT, SETTINGS, damage, fill, segments, wait_for_health
 
 pytestmark = pytest.mark.slow
 

@@ -21,7 +21,7 @@ from dsdbd.storage.blocks.tombstone import encode_tombstones
 from tests.live.backup.programs import must_run, run
 from tests.live.backup.test_point_in_time import now
 from tests.live.daemons import Cluster, wait_until
-from tests.live.downsampling import history
+from tests.rules.downsampling import history
 
 pytestmark = pytest.mark.slow
 WEEK_S = 7 * 86_400

@@ -16,7 +16,7 @@ from tests.live.backup.programs import must_run, run
 from tests.live.cluster.test_renaming import wait_known
 from tests.live.daemons import free_port, wait_until
 from tests.live.preloaded import DSDBD, start_dsdbd
-from tests.live.replication.test_read_failures import serves_queries
+from tests.rules.replication.test_read_failures import serves_queries
 
 pytestmark = pytest.mark.slow
 DATA_ONLY = {"meta": ["enabled = false"]}

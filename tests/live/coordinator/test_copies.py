@@ -26,7 +26,7 @@ from tests.live.coordinator.test_schema_change_faults import Node
 from tests.live.daemons import Cluster, Daemon, request, wait_until
 from tests.live.preloaded import module_starter, run_cli
 from tests.live.released import released_environ
-from tests.live.replication.test_stale_reads import start_stale_replica
+from tests.rules.replication.test_stale_reads import start_stale_replica
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator

@@ -17,8 +17,8 @@ from dsdbd.http.server.responses import ARROW
 from dsdbd.model.timestamps import format_rfc3339nano
 from tests.live.coordinator.test_writes_during_failures import create
 from tests.live.daemons import Cluster, Daemon, request, wait_until
-from tests.live.downsampling import history
-from tests.live.downsampling.history import DAY, HOUR, START, result, write
+from tests.rules.downsampling import history
+from tests.rules.downsampling.history import DAY, HOUR, START, result, write
 
 pytestmark = [pytest.mark.slow]
 

@@ -14,7 +14,7 @@ import pytest
 from dsdb_cli.main import run
 from tests.live.backup.programs import must_run
 from tests.live.daemons import Cluster, Daemon, free_port, wait_until
-from tests.live.services.sinks import HttpSink
+from tests.rules.services.sinks import HttpSink
 
 pytestmark = pytest.mark.slow
 

@@ -10,7 +10,7 @@ import pytest
 from tests.live.coordinator.test_writes_during_failures import data_id
 from tests.live.daemons import wait_until
 from tests.live.digests import are_equal
-from tests.live.replication.test_add_node import done
+from tests.rules.replication.test_add_node import done
 
 if TYPE_CHECKING:
     from pathlib import Path

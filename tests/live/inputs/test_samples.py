@@ -13,7 +13,7 @@ from tests.live.backup.test_backups import run
 from tests.live.daemons import free_port, request, wait_until
 from tests.live.digests import are_equal
 from tests.live.released import released_environ
-from tests.live.services.sinks import HttpSink
+from tests.rules.services.sinks import HttpSink
 
 if TYPE_CHECKING:
     from pathlib import Path

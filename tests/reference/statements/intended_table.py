@@ -28,7 +28,7 @@ _SHOW = "tests/reference/test_show_and_ddl.py"
 _USERS = "tests/reference/test_reference_http_users.py"
 _MIXED_TYPES = "tests/live/coordinator/test_mixed_field_types.py"
 _NO_OPERATION = b"must contain at least one variable|incompatible types"
-_CQ = "tests/live/services/test_continuous_queries.py"
+_CQ = "tests/rules/services/test_continuous_queries.py"
 
 INTENDED: tuple[Intended, ...] = (
     Intended(
@@ -279,7 +279,7 @@ INTENDED: tuple[Intended, ...] = (
     Intended("`CREATE SUBSCRIPTION` with a port above 65535", proof=_SHOW),
     Intended("`CREATE CONTINUOUS QUERY … ON e` in a request for another database", proof=_CQ),
     Intended("Continuous queries after a restart", proof=_CQ),
-    Intended("Continuous queries and late points", proof="tests/live/services/test_continuous_query_corrections.py"),
+    Intended("Continuous queries and late points", proof="tests/rules/services/test_continuous_query_corrections.py"),
     Intended(
         "`RESAMPLE EVERY` that is neither a divisor nor a multiple of the interval",
         proof="tests/coordinator/continuous/test_schedule.py",

@@ -6,9 +6,9 @@ import pytest
 
 from tests.live.backup.programs import must_run, run
 from tests.live.daemons import Cluster, request
-from tests.live.downsampling import history
-from tests.live.downsampling.history import DAY, END, HOUR, RAW_FROM, START, is_close, result
 from tests.live.preloaded import run_cli
+from tests.rules.downsampling import history
+from tests.rules.downsampling.history import DAY, END, HOUR, RAW_FROM, START, is_close, result
 
 pytestmark = pytest.mark.slow
 ALL = f"time >= {START}s AND time < {END}s"

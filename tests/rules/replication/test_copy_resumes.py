@@ -9,7 +9,7 @@ import pytest
 from dsdbd.storage.segment.file_digest import FILE_CHUNK_BYTES
 from tests.live.coordinator.test_writes_during_failures import create, data_id, owned
 from tests.live.daemons import Cluster, Daemon, wait_until
-from tests.live.replication.test_add_node import SETTLE_S, moves, write_everywhere
+from tests.rules.replication.test_add_node import SETTLE_S, moves, write_everywhere
 
 pytestmark = [pytest.mark.slow]
 SELDOM = {"transfer": ['max-throughput = "700k"', 'retry-interval = "1h"', 'retry-max-interval = "1h"']}

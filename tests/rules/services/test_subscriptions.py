@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from tests.live.daemons import Daemon, wait_until
-from tests.live.services.sinks import HttpSink, UdpSink
+from tests.rules.services.sinks import HttpSink, UdpSink
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -13,7 +13,7 @@ from dsdbd.storage.segment.file_digest import FILE_CHUNK_BYTES
 from tests.helpers.examples import by_profile
 from tests.live.coordinator.test_writes_during_failures import create, data_id, owned
 from tests.live.daemons import Cluster, Daemon, wait_until
-from tests.live.replication.test_add_node import SETTLE_S, Writer, done, fill, holdings, moves, write_everywhere
+from tests.rules.replication.test_add_node import SETTLE_S, Writer, done, fill, holdings, moves, write_everywhere
 
 if TYPE_CHECKING:
     from pathlib import Path

@@ -10,7 +10,7 @@ import pytest
 from tests.helpers.examples import by_profile
 from tests.live.coordinator.test_writes_during_failures import create, data_id, owned
 from tests.live.daemons import Cluster, Daemon, wait_until
-from tests.live.replication.test_add_node import SETTLE_S, Client, Writer, done, fill, is_settled, values
+from tests.rules.replication.test_add_node import SETTLE_S, Client, Writer, done, fill, is_settled, values
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

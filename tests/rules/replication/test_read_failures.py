@@ -11,7 +11,7 @@ import pytest
 from dsdbd.errors import STALE_RESULT
 from tests.live.daemons import free_port, request, wait_until
 from tests.live.links import DETECTION_S, linked_cluster
-from tests.live.replication.readers import READERS, ReadFailed
+from tests.rules.replication.readers import READERS, ReadFailed
 
 pytestmark = pytest.mark.slow
 POINTS = 200

@@ -6,7 +6,7 @@ import pytest
 
 from tests.live.coordinator.test_writes_during_failures import create, data_id
 from tests.live.daemons import Cluster, Daemon, wait_until
-from tests.live.replication.test_add_node import values
+from tests.rules.replication.test_add_node import values
 
 pytestmark = [pytest.mark.slow]
 QUICK = {"hinted-handoff": ['retry-interval = "100ms"', 'retry-max-interval = "500ms"']}

@@ -5,7 +5,7 @@ import random
 import pytest
 
 from tests.helpers.examples import by_profile
-from tests.live.downsampling import history
+from tests.rules.downsampling import history
 
 pytestmark = pytest.mark.slow
 

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from tests.live.daemons import Cluster, Daemon, wait_until
-from tests.live.services.sinks import HttpSink
+from tests.rules.services.sinks import HttpSink
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -9,10 +9,10 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from tests.live.daemons import request, wait_until
-from tests.live.downsampling import history
-from tests.live.downsampling.history import DAY, HOUR, OLD_DAYS, RAW_FROM, START, is_close, result
 from tests.live.preloaded import run_cli
 from tests.live.released import released_environ
+from tests.rules.downsampling import history
+from tests.rules.downsampling.history import DAY, HOUR, OLD_DAYS, RAW_FROM, START, is_close, result
 
 pytestmark = pytest.mark.slow
 TOTALS = "SELECT count(*), sum(*), stddev(*), first(*) FROM /.*/ GROUP BY *"

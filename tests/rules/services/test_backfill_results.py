@@ -10,9 +10,9 @@ import pytest
 from dsdbd.coordinator.continuous.schedule import due_run, parse_query, schedule_of, select_for_range
 from dsdbd.influxql import to_text
 from tests.live.daemons import Cluster, wait_until
-from tests.live.downsampling import history
-from tests.live.downsampling.history import DAY, HOUR, RAW_FROM, START, result
-from tests.live.services.test_continuous_query_corrections import OFTEN, create, values
+from tests.rules.downsampling import history
+from tests.rules.downsampling.history import DAY, HOUR, RAW_FROM, START, result
+from tests.rules.services.test_continuous_query_corrections import OFTEN, create, values
 
 pytestmark = pytest.mark.slow
 INCREASE = (
