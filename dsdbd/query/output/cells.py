@@ -21,7 +21,6 @@ from dsdbd.query.output.text_matrix import (
     fixed_width,
     format_with_arrow,
     integer_parts,
-    long_decimal_parts,
     longest_text,
     overwrite_cells,
     rfc3339_parts,
@@ -128,11 +127,7 @@ def float_parts(values: Any, *, exponents: bool = True) -> list[Part]:
     if others is None:
         return parts
     if not parts:
-        parts, others = long_decimal_parts(values)
-    if bool(others.all()):
         return [fixed_width(format_floats(values, exponents=exponents))]
-    if not bool(others.any()):
-        return parts
     other_values = values[others]
     if exponents:
         texts = _encode(floats_for_encoder(other_values))[1:-1].split(b",")
@@ -174,7 +169,8 @@ def format_floats(values: Any, *, exponents: bool = True) -> Any:
         texts = pc.if_else(pa.array(finite), texts, pa.array(infinite, pa.string()))
     if not bool(unusual.any()):
         return texts
-    written = pa.array([_without_exponent(value) for value in values[unusual].tolist()], pa.string())
+    shortest = _encode(values[unusual].tolist())[1:-1].decode().split(",")  # faster than repr
+    written = pa.array(list(map(_without_exponent, shortest)), pa.string())
     return pc.replace_with_mask(texts, pa.array(unusual), written)
 
 
@@ -202,14 +198,13 @@ def format_float(value: float) -> str:
     if "e" not in text:
         return text.removesuffix(".0")
     if 1e-6 <= abs(value) < 1e21:
-        return _without_exponent(value)
+        return _without_exponent(text)
     mantissa, _, exponent = text.partition("e")
     return f"{mantissa}e{exponent[0]}{exponent[1:].lstrip('0')}"
 
 
-def _without_exponent(value: float) -> str:
-    text = f"{Decimal(repr(value)):f}"
-    return text.removesuffix(".0")
+def _without_exponent(text: str) -> str:
+    return (f"{Decimal(text):f}" if "e" in text else text).removesuffix(".0")
 
 
 def json_string(text: str) -> str:

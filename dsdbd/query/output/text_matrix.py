@@ -2,8 +2,8 @@
 
 A part is either an array with one fixed-width, zero-padded item per row, or constant bytes for all rows. ``join_rows``
 places the parts side by side and removes the zero bytes. Digits come from four-digit lookup tables, which is several
-times faster than calling a formatting function per cell. Arrow formats the rare floats whose digits cannot be
-determined this way.
+times faster than calling a formatting function per cell. Arrow formats the floats that have more than four
+decimal places.
 """
 
 from __future__ import annotations
@@ -17,7 +17,6 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from dsdbd.model.columns import Bools, Int64s
-from dsdbd.query.output.float_digits import FRACTION_DIGITS, shortest_digits
 
 ZERO_BYTE = b"\xff"
 """The placeholder for a real zero byte in a string. This byte never occurs in valid UTF-8."""
@@ -201,36 +200,6 @@ def short_decimal_parts(values: Any) -> tuple[list[Part], Bools | None]:
     if bool(fraction.any()):
         parts.append(_fractions().take(fraction))
     return parts, None if bool(fits.all()) else ~fits
-
-
-def long_decimal_parts(values: Any) -> tuple[list[Part], Bools]:
-    """Format floats with many decimal places, and return a mask of the floats that could not be formatted."""
-    whole, fraction, unknown = shortest_digits(np.abs(values))
-    zero = values == 0
-    if bool(zero.any()):
-        unknown = unknown & ~zero
-        whole = np.where(zero, 0, whole)
-    negative = np.signbit(values)
-    parts = [_signs(negative)] if bool(negative.any()) else []
-    parts += [*whole_parts(whole), np.where(fraction != 0, np.uint8(ord(".")), np.uint8(0))]
-    groups = []
-    ended: Any = np.zeros(len(values), dtype=np.bool_)
-    digits = _digits_of_fractions()
-    for _ in range(FRACTION_DIGITS // 4):
-        above = fraction // _GROUP
-        group = fraction - above * _GROUP
-        # Omit trailing zeros.
-        groups.append(digits.take(np.where(ended, group, group + _GROUP)))
-        ended = ended | (group != 0)
-        fraction = above
-    return [*parts, *groups[::-1]], unknown
-
-
-@cache
-def _digits_of_fractions() -> Any:
-    """Return two concatenated uint32 tables of four-digit groups: zero-padded, and without trailing zeros."""
-    padded = _four_digits()
-    return np.concatenate([padded, _strip_trailing_zeros(padded)]).view(np.uint32).ravel()
 
 
 @cache

@@ -30,7 +30,6 @@ from dsdbd.query import (
 )
 from dsdbd.query.execution.wire_format import decode_parts
 from dsdbd.query.output.cells import float_parts, format_float, format_floats, json_string
-from dsdbd.query.output.float_digits import shortest_digits
 from dsdbd.query.output.text_matrix import Part, integer_parts, join_rows, rfc3339_parts
 from dsdbd.query.tables.column_ops import decode_dictionary, dictionary_column
 from dsdbd.query.tables.groups import GroupSet
@@ -111,19 +110,24 @@ def test_floats_round_trip_and_use_exponents_only_when_extreme(values: list[floa
         assert "e" not in text
 
 
-@given(st.lists(st.floats(0.5, 2e9) | st.floats(1, 100).map(lambda value: float(f"{value:.16g}")), min_size=1))
-@example([2.0**power for power in range(32)])
-@example([1 / 3 + whole for whole in range(1, 5000)])
-@example([math.nextafter(whole / 100, 0) for whole in range(100, 5000)])
-def test_digits_are_the_shortest_or_unknown(values: list[float]) -> None:
-    whole, fraction, unknown = shortest_digits(np.array(values))
-    for value, above, below, missing in zip(values, whole, fraction, unknown, strict=True):
-        if not missing:
-            assert f"{above}.{below:016d}".rstrip("0").rstrip(".") == repr(value).removesuffix(".0")
-        if not 1 <= value < 1e9:
-            assert missing
-    if len(values) > 1000:
-        assert np.count_nonzero(unknown) < len(values) // 10
+@pytest.mark.parametrize("exponents", [True, False])
+@pytest.mark.parametrize("short_share", [0, 0.2, 0.7])
+def test_floats_have_the_same_digits_as_in_numpy(exponents: bool, short_share: float) -> None:
+    """The share of short decimals in a column determines which formatter writes the other floats."""
+    source = np.random.default_rng(1)
+    edges = np.concatenate([2.0 ** np.arange(-80, 80), 10.0 ** np.arange(-25, 25), np.arange(2000) / 100])
+    bits = np.frombuffer(source.bytes(8000), np.float64)
+    neighbours = np.nextafter(edges, 0), np.nextafter(edges, np.inf)
+    values = np.concatenate([edges[:300], *neighbours, 10 ** source.uniform(-9, 23, 4000), bits[np.isfinite(bits)]])
+    short = source.uniform(0, 1000, int(len(values) * short_share / (1 - short_share))).round(2)
+    values = source.permutation(np.concatenate([values, short]))
+    values *= source.choice([-1, 1], len(values))
+    assert lines(float_parts(values, exponents=exponents), len(values)) == [
+        np.format_float_scientific(value, trim="-", exp_digits=1)
+        if exponents and value and not 1e-6 <= abs(value) < 1e21
+        else np.format_float_positional(value, trim="-")
+        for value in values
+    ]
 
 
 @given(st.lists(st.integers(-(2**63), 2**63 - 1), min_size=1))
