@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
+import msgspec
 import numpy as np
 import pytest
 from hypothesis import given
@@ -141,22 +142,10 @@ def test_target_samples_are_single_value_points(rows: list[tuple[int, int, float
     assert len(samples.keys) == len({TARGETS[place] for place in index}) and samples.rows == len(rows)
 
 
-def test_legacy_sample_format_is_decoded() -> None:
-    """The bytes were written by the first version that supported samples, which had one float per sample."""
-    encoded = (
-        b"\x93\x04\x07\x91\x93\xa0\x93\xc4\ncpu,host=a\xc4\ncpu,host=b\xc4\nmem,host=a\xc4{\x95\x92\x92\xa3cpu\xa5value"
-        b"\x92\xa3mem\xa4free\xc4\x0c\0\0\0\0\0\0\0\0\1\0\0\0\xc4\x10\0\0\0\0\2\0\0\0\1\0\0\0\0\0\0\0"
-        b"\xc4 \5\0\0\0\0\0\0\0\6\0\0\0\0\0\0\0\7\0\0\0\0\0\0\0\x08\0\0\0\0\0\0\0"
-        b"\xc4 \0\0\0\0\0\0\xf8?\0\0\0\0\0\0\0\xc0\0\0\0\0\0\0\xd0?\0\0\0\0\0\0\x08@"
-    )
-    assert rows_of(list(decode_batch(encoded).points)) == [
-        (b"cpu,host=a", 5, {"value": 1.5}),
-        (b"cpu,host=a", 8, {"value": 3.0}),
-        (b"cpu,host=b", 7, {"value": 0.25}),
-        (b"mem,host=a", 6, {"free": -2.0}),
-    ]
-    with pytest.raises(CorruptData):
-        decode_batch(encoded.replace(b"\1\0\0\0\xc4", b"\2\0\0\0\xc4"))
+@pytest.mark.parametrize("batch_format", [1, 4, 7])
+def test_unknown_batch_format_is_rejected(batch_format: int) -> None:
+    with pytest.raises(CorruptData, match=f"has format {batch_format}; this version reads formats 2, 3, 5 and 6"):
+        decode_batch(msgspec.msgpack.encode([batch_format, 7, [["", [], b""]]]))
 
 
 @given(written.filter(bool), st.integers(1, 5))

@@ -181,7 +181,6 @@ NOT_LOWERED: dict[str, tuple[str, ...]] = {
         "segment.file_digest.DIGEST_BYTES",
         "segment.format.FIRST_FORMAT",
         "segment.format.FORMAT",
-        "segment.shared_format.FIRST_SHARED_FORMAT",
         "segment.shared_format.SHARED_FORMAT",
         "segment.shared_format._DIGEST_BYTES",
         "segment.shared_format._MAX_VARINT_BYTES",

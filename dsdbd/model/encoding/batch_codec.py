@@ -19,7 +19,7 @@ from dsdbd.decoding import msgpack_decoder
 from dsdbd.errors import CorruptData
 from dsdbd.model.columns import Batch, Column, Points
 from dsdbd.model.encoding.arrow_layout import layout_of, names_at
-from dsdbd.model.encoding.samples_codec import decode_numbers, decode_samples, encode_samples
+from dsdbd.model.encoding.samples_codec import decode_samples, encode_samples
 from dsdbd.model.field_type import FieldType
 from dsdbd.model.samples import Samples
 
@@ -51,11 +51,7 @@ class _WireBatch(msgspec.Struct, array_like=True, forbid_unknown_fields=True):
 _FORMAT = 2
 _FORMAT_VERSIONS = 3
 """The format ID of an encoded write batch in which at least one measurement has per-row versions."""
-_FORMAT_NUMBERS = 4
-"""The format ID of legacy write batches that hold only float ``Samples``. This format is read but not written.
-
-The samples are stored like a single measurement with an empty name.
-"""
+# Only development builds wrote format 4. Do not reuse the number: releases 0.2.0 and 0.3.0 would decode it.
 _FORMAT_COMPRESSED = 5
 """The format ID of a compressed write batch.
 
@@ -257,13 +253,13 @@ def _decode(data: bytes | memoryview, keys: Callable[[str, memoryview], Sequence
         if wire.format == _FORMAT_COMPRESSED:
             (item,) = wire.points
             wire = _decoder.decode(_decompress(item.table))
-        if wire.format in (_FORMAT_NUMBERS, _FORMAT_SAMPLES):
+        if wire.format == _FORMAT_SAMPLES:
             (item,) = wire.points
-            decode_columns = decode_numbers if wire.format == _FORMAT_NUMBERS else decode_samples
-            return Batch(wire.version, decode_columns(decode_keys(item.series), item.table))
+            return Batch(wire.version, decode_samples(decode_keys(item.series), item.table))
         if wire.format not in (_FORMAT, _FORMAT_VERSIONS):
             raise CorruptData(
-                f"batch has format {wire.format}; this version reads formats {_FORMAT} to {_FORMAT_SAMPLES}"
+                f"batch has format {wire.format}; this version reads formats "
+                f"{_FORMAT}, {_FORMAT_VERSIONS}, {_FORMAT_COMPRESSED} and {_FORMAT_SAMPLES}"
             )
         points = [_decode_points(item, keys(item.measurement, memoryview(item.series))) for item in wire.points]
         return Batch(wire.version, tuple(points))

@@ -40,19 +40,8 @@ class _WireSamples(msgspec.Struct, array_like=True, forbid_unknown_fields=True):
     texts: bytes
 
 
-class _WireNumbers(msgspec.Struct, array_like=True, forbid_unknown_fields=True):
-    """The legacy encoding of float-only samples, in which each series key has exactly one field."""
-
-    fields: list[tuple[str, str]]
-    field_of: bytes
-    key_of: bytes
-    time_ns: bytes
-    values: bytes
-
-
 _encoder = msgspec.msgpack.Encoder()
 _samples_decoder = msgpack_decoder(_WireSamples)
-_numbers_decoder = msgpack_decoder(_WireNumbers)
 _new_tuple = tuple.__new__
 """A shortcut that creates a named tuple three times faster than the tuple's own constructor."""
 _KEY_BYTES, _FIELD_BYTES, _SAMPLE_BYTES = 3, 64, 24
@@ -102,19 +91,6 @@ def decode_samples(keys: list[bytes], encoded: bytes) -> Samples:
     return samples
 
 
-def decode_numbers(keys: list[bytes], encoded: bytes) -> Samples:
-    """Decode samples in the legacy float-only format. Raises the same errors as ``decode_samples``."""
-    wire = _numbers_decoder.decode(encoded)
-    field_of, key_of = np.frombuffer(wire.field_of, "<i4"), np.frombuffer(wire.key_of, "<i4")
-    times, values = np.frombuffer(wire.time_ns, "<i8"), np.frombuffer(wire.values, "<i8")
-    if len(field_of) != len(keys) or not _are_valid_indices(key_of, keys):
-        raise _inconsistent_columns()
-    fields = [SampledField(*field) for field in wire.fields]
-    samples = Samples(keys, fields, key_of.astype(np.int32), field_of.astype(np.int32)[key_of], times, values)
-    _check(samples)
-    return samples
-
-
 def _check(samples: Samples) -> None:
     """Raise CorruptData if the columns of decoded samples differ in length or contain invalid indices."""
     count = len(samples.key_of)
@@ -129,11 +105,7 @@ def _check(samples: Samples) -> None:
         places = samples.words[np.array(texts)[samples.field_of]]
         fits = int(places.min()) >= 0 and int(places.max()) < len(samples.texts)
     if not fits:
-        raise _inconsistent_columns()
-
-
-def _inconsistent_columns() -> CorruptData:
-    return CorruptData("batch of samples has inconsistent columns")
+        raise CorruptData("batch of samples has inconsistent columns")
 
 
 def _are_valid_indices(places: Int32s, things: Sequence[object]) -> bool:

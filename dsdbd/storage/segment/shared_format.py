@@ -11,9 +11,7 @@ from __future__ import annotations
 
 import hashlib
 import zlib
-from collections.abc import Iterable, Sequence
-from itertools import chain
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 import msgspec
 import numpy as np
@@ -21,10 +19,9 @@ import numpy as np
 from dsdbd.decoding import decode_json, decode_msgpack
 from dsdbd.errors import CorruptData
 from dsdbd.model.columns import Int64s
-from dsdbd.model.field_type import TYPES, FieldType
+from dsdbd.model.field_type import TYPES
 from dsdbd.storage.segment.format import RunTableLocation, checked_content
 
-FIRST_SHARED_FORMAT = 1
 SHARED_FORMAT = 2
 SHARED_KEY = b"dsdb.shared"
 """The key of DSDB's entry in the Parquet footer of a shared segment."""
@@ -134,26 +131,17 @@ class ColumnTable:
     Files of consecutive shards often have identical names, which then need to be decoded only once.
     """
 
-    def __init__(self, encoded: bytes, file_format: int) -> None:
-        self._first: list[_Format1Measurement] | None = None
-        if file_format == FIRST_SHARED_FORMAT:
-            self._first = decode_msgpack(zlib.decompress(encoded), list[_Format1Measurement])
-            self.digest = hashlib.blake2b(encoded, digest_size=_DIGEST_BYTES).digest()
-            self.bounds = _format1_bounds(self._first)
-        else:
-            table = decode_msgpack(encoded, _Table)
-            self._names = table.names
-            self.digest = hashlib.blake2b(table.names, digest_size=_DIGEST_BYTES).digest()
-            self.bounds = ColumnBounds(*np.frombuffer(zlib.decompress(table.bounds), "<i8").reshape(4, -1))
+    def __init__(self, encoded: bytes) -> None:
+        table = decode_msgpack(encoded, _Table)
+        self._names = table.names
+        self.digest = hashlib.blake2b(table.names, digest_size=_DIGEST_BYTES).digest()
+        self.bounds = ColumnBounds(*np.frombuffer(zlib.decompress(table.bounds), "<i8").reshape(4, -1))
 
     def names(self) -> ColumnNames:
         """Decode and validate the column names."""
-        if self._first is not None:
-            names = _format1_names(self._first)
-        else:
-            found = decode_msgpack(zlib.decompress(self._names), _Names)
-            places = (np.frombuffer(array, "<i4").astype(np.int64) for array in found.places)
-            names = ColumnNames(found.measurements, found.fields, found.series, *places)
+        found = decode_msgpack(zlib.decompress(self._names), _Names)
+        places = (np.frombuffer(array, "<i4").astype(np.int64) for array in found.places)
+        names = ColumnNames(found.measurements, found.fields, found.series, *places)
         names.check()
         if len(names.column_field) != len(self.bounds.lengths):
             raise CorruptData("corrupt column table: the number of column names does not match the number of columns")
@@ -178,64 +166,6 @@ def find_shared_footer(end: bytes) -> bytes | None:
 def decode_shared_footer(encoded: bytes) -> SharedFooter:
     """Decode the footer of a shared segment. Raises CorruptData or ValueError if the footer is invalid."""
     footer = decode_json(checked_content(encoded), SharedFooter)
-    if not FIRST_SHARED_FORMAT <= footer.format <= SHARED_FORMAT:
-        raise CorruptData(
-            f"unsupported file format {footer.format}; this version reads formats {FIRST_SHARED_FORMAT} and "
-            f"{SHARED_FORMAT}"
-        )
+    if footer.format != SHARED_FORMAT:
+        raise CorruptData(f"unsupported file format {footer.format}; this version reads format {SHARED_FORMAT}")
     return footer
-
-
-# --- format 1
-
-
-class _Format1Field(msgspec.Struct, frozen=True, array_like=True):
-    """The metadata of one field in version 1 of the shared segment format.
-
-    It holds the indexes of the field's series within the measurement, and the value count of each series.
-    """
-
-    key: str
-    type: str
-    series: list[int]
-    lengths: list[int]
-
-
-class _Format1Measurement(msgspec.Struct, frozen=True, array_like=True):
-    """The metadata of one measurement in version 1 of the shared segment format.
-
-    It holds the series keys, the fields in row order, and the time and version bounds.
-    """
-
-    name: str
-    series: list[bytes]
-    fields: list[_Format1Field]
-    min_ns: int
-    max_ns: int
-    newest_version: int
-
-
-def _format1_bounds(measurements: Sequence[_Format1Measurement]) -> ColumnBounds:
-    counts = [sum(len(field.lengths) for field in one.fields) for one in measurements]
-    bounds = np.array([(one.min_ns, one.max_ns, one.newest_version) for one in measurements], np.int64).reshape(-1, 3)
-    lengths = _array(chain.from_iterable(field.lengths for one in measurements for field in one.fields))
-    return ColumnBounds(lengths, *np.repeat(bounds, counts, axis=0).T)
-
-
-def _format1_names(measurements: Sequence[_Format1Measurement]) -> ColumnNames:
-    fields = [(at, field) for at, one in enumerate(measurements) for field in one.fields]
-    first_series = np.cumsum([0, *(len(one.series) for one in measurements)]).tolist()
-    return ColumnNames(
-        [one.name for one in measurements],
-        [field.key for _, field in fields],
-        [key for one in measurements for key in one.series],
-        _array(at for at, _ in fields),
-        _array(TYPES.index(FieldType(field.type)) for _, field in fields),
-        np.repeat(np.arange(len(measurements)), [len(one.series) for one in measurements]),
-        np.repeat(np.arange(len(fields)), [len(field.series) for _, field in fields]),
-        _array(place + first_series[at] for at, field in fields for place in field.series),
-    )
-
-
-def _array(numbers: Iterable[int]) -> Any:
-    return np.fromiter(numbers, np.int64)

@@ -215,7 +215,7 @@ class SharedSegment:
                 encoded = os.pread(file.fileno(), at.size_bytes, at.offset)
         if zlib.crc32(encoded) != at.crc32:
             raise CorruptData("checksum mismatch in the column table")
-        self._table = ColumnTable(encoded, footer.format)
+        self._table = ColumnTable(encoded)
         self.values = footer.values
         self.bounds = self._table.bounds
         self.starts: Int64s = np.append(0, np.cumsum(self.bounds.lengths))

@@ -21,7 +21,8 @@ from dsdbd.storage.measurement.column_names import fields_in_file_order, in_file
 from dsdbd.storage.measurement.shared_rows import SharedRows
 from dsdbd.storage.segment import shared_segment
 from dsdbd.storage.segment.column_cache import ColumnCache
-from dsdbd.storage.segment.shared_format import ColumnNames
+from dsdbd.storage.segment.format import RunTableLocation, encode_footer
+from dsdbd.storage.segment.shared_format import ColumnNames, SharedFooter, decode_shared_footer
 from dsdbd.storage.segment.shared_segment import SharedSegment, write_shared_segment
 from tests.helpers.examples import examples
 
@@ -119,23 +120,10 @@ def test_selected_series_are_read_from_file_and_cache(tmp_path, monkeypatch, gro
         assert sorted(found) == sorted(one for one in written if one[0] == "m" and one[1] in tags and one[2] == key)
 
 
-FIRST = Path(__file__).parent / "data" / "shared-format-1.parquet"
-
-
-def test_format_1_files_are_readable() -> None:
-    """The file has four measurements with eight rows each, and alternate rows have different fields."""
-    catalog, file = SeriesCatalog(), SharedSegment(FIRST, 1, 1)
-    file.number_columns(lambda columns: number_columns(columns, catalog))
-    found = found_in(file.read(), catalog)
-    expected = []
-    for number in range(4):
-        for n in range(8):
-            host = f"h{n % 3}" if n % 4 else ""
-            key = f"m{number}" + (f",host={host},zone=z{host[-1]}" if host else "")
-            cells = {"f": n / 2, "i": n} if n % 2 else {"s": f"t{n}", "b": n % 4 == 0, "i": -n}
-            place = f"m{number}", key.encode()
-            expected += [(*place, field, number * 10 + n, number + 1, value) for field, value in cells.items()]
-    assert found == sorted(expected, key=lambda one: one[:5])
+@pytest.mark.parametrize("file_format", [1, 3])
+def test_unknown_format_is_rejected(file_format: int) -> None:
+    with pytest.raises(CorruptData, match=f"unsupported file format {file_format}; this version reads format 2"):
+        decode_shared_footer(encode_footer(SharedFooter(file_format, 1, RunTableLocation(0, 0, 0))))
 
 
 def test_inconsistent_column_table_is_rejected(tmp_path: Path) -> None:
