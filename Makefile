@@ -5,10 +5,10 @@ BIN := $(VENV)/bin
 STAMP := $(VENV)/.stamp
 TOOLS := build/tools
 
-.PHONY: help setup run test check fast lint types layers reference soak fault containers bench docs format dependencies deb dist distcheck clean
+.PHONY: help setup run test test-system check lint types layers reference soak fault containers bench docs format dependencies deb dist distcheck clean
 
 help:            ## list the targets
-	@grep -hE '^[a-z]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 16
+	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 16
 
 # If a C++ compiler and the Python headers are installed, this also builds the native extensions.
 # Bytecode is compiled in advance, because an environment that forbids caching it would slow down every startup.
@@ -45,26 +45,26 @@ types: setup
 layers: setup
 	$(BIN)/lint-imports
 
-# PACKAGE limits `make test` and `make fast` to the tests of one package, for example PACKAGE=storage/index.
+check: lint layers types docs  ## run only the static checks
+
+# PACKAGE limits a tier to the tests of one package, without the static checks, for example PACKAGE=storage/index.
 PACKAGE ?= $(ROOM)
-TESTS = $(if $(PACKAGE),$(or $(wildcard tests/$(PACKAGE) tests/live/$(PACKAGE)),$(error no tests found for $(PACKAGE))))
+PACKAGE_TESTS = $(wildcard $(addsuffix /$(PACKAGE),tests tests/rules tests/live))
+TESTS = $(if $(PACKAGE),$(or $(PACKAGE_TESTS),$(error no tests found for $(PACKAGE))))
 
 # Bytecode caching is enabled regardless of the environment, because it shortens test collection.
-FAST_TESTS = PYTHONDONTWRITEBYTECODE= $(BIN)/pytest -q -n 2 -m 'not slow' --hypothesis-profile=quick
+PYTEST = PYTHONDONTWRITEBYTECODE= $(BIN)/pytest -q --hypothesis-profile=quick --durations=15
+STATIC_CHECKS = $(if $(PACKAGE),true,$(MAKE) --no-print-directory check)
 
-fast: setup      ## run all tests that start no processes
-	$(FAST_TESTS) $(TESTS)
+# Every worker collects all tests, so there is only one per core. The static checks run at the same time.
+test: setup      ## run the static checks and the fast tests; for one package: make test PACKAGE=storage/index
+	$(STATIC_CHECKS) & checks=$$!; \
+	$(PYTEST) -m 'not slow' -n logical --maxprocesses=8 $(PYTEST_FLAGS) $(TESTS); tests=$$?; \
+	wait $$checks || { echo 'The static checks failed. To repeat them, run `make check`.'; exit 1; }; exit $$tests
 
-# pytest exits with 5 if all of the selected tests are slow.
-check: lint types layers  ## run the static checks, and the fast tests of the packages with uncommitted changes
-	@tests=$$($(BIN)/python -m tests.changed) || exit; \
-	[ -z "$$tests" ] || $(FAST_TESTS) $$tests || [ $$? = 5 ]
-
-# Many tests wait for daemons, so there are more workers than cores, and mypy runs at the same time.
-test: lint layers $(if $(PACKAGE),,docs)  ## run everything that CI runs; for one package: make test PACKAGE=storage/index
-	$(BIN)/mypy & types=$$!; \
-	$(BIN)/pytest -n 4 --hypothesis-profile=quick --durations=30 $(TESTS); tests=$$?; \
-	wait $$types && exit $$tests
+# Many of these tests wait for daemons, so two cores can serve four workers.
+test-system: setup ## run the remaining tests: real processes, clients, packages, upgrades and faults
+	$(PYTEST) -m slow -n 4 $(PYTEST_FLAGS) $(TESTS)
 
 # SEED and N select the random statements.
 reference: setup ## compare InfluxQL results with a real InfluxDB: make reference SEED=7 N=5000

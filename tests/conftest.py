@@ -1,7 +1,7 @@
-"""Shared test configuration: the number of property test examples, and the distribution of tests to workers.
+"""Shared test configuration: the number of property test examples, and the plugins in ``tests/runner``.
 
-``--hypothesis-profile=quick``, used by ``make test``, runs a fifth as many examples as ``full`` and is deterministic,
-so a failure is caused by the change under test. ``full`` tries new examples in every run, to search for bugs.
+``--hypothesis-profile=quick``, used by both test tiers, runs a fifth as many examples as ``full`` and is
+deterministic, so a failure is caused by the change under test. ``full`` tries new examples in every run.
 
 All workers must collect the same tests, so a test ID must not depend on the current time, as it would if a parameter
 were a gzip body with a timestamp. Every second worker's clock runs behind during collection, so such an ID fails every
@@ -16,10 +16,9 @@ import sys
 import time
 from pathlib import Path
 
-import pytest
 from hypothesis import settings
-from xdist.remote import Producer
-from xdist.scheduler import LoadScopeScheduling
+
+pytest_plugins = [f"tests.runner.{name}" for name in ("seeds", "skips", "tiers", "workers")]
 
 # Tests start hundreds of daemons, and startup takes four times as long without cached bytecode.
 os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
@@ -36,19 +35,6 @@ gc.disable()
 settings.register_profile("full", max_examples=100, deadline=None)
 settings.register_profile("quick", max_examples=20, deadline=None, derandomize=True)
 settings.load_profile("full")
-
-_TOGETHER = (
-    "tests/clients/",
-    "tests/fault/",
-    "tests/live/http/page/",
-    "tests/live/http/",
-    "tests/packaging/",
-    "tests/reference/",
-)
-"""Directories whose modules share a server, a browser, or a host resource that only one test can use at a time.
-
-A subdirectory must be listed before its parent.
-"""
 
 _BEHIND_S = 3
 _behind_s = _BEHIND_S * (int(os.environ.get("PYTEST_XDIST_WORKER", "gw0").removeprefix("gw")) % 2)
@@ -71,18 +57,3 @@ def pytest_collection_finish() -> None:
 def pytest_unconfigure() -> None:
     """Let the interpreter free all objects at exit, so that DuckDB does not report them as leaked."""
     gc.unfreeze()
-
-
-class _ByModule(LoadScopeScheduling):
-    """Assigns whole modules to workers in alphabetical order, and each ``_TOGETHER`` directory to one worker."""
-
-    def _split_scope(self, nodeid: str) -> str:
-        folder = next((folder for folder in _TOGETHER if nodeid.startswith(folder)), "")
-        return folder or nodeid.partition("::")[0]
-
-
-@pytest.hookimpl(optionalhook=True)
-def pytest_xdist_make_scheduler(config: pytest.Config, log: Producer) -> _ByModule:
-    """Distribute tests so that module-scoped fixtures, which may be slow, are set up only once."""
-    config.option.loadscopereorder = False
-    return _ByModule(config, log)

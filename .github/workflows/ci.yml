@@ -23,4 +23,8 @@ jobs:
         with:
           fetch-depth: 0 # the upgrade tests run earlier releases
       - run: git config --system --add safe.directory "$GITHUB_WORKSPACE"
+      - uses: mamba-org/setup-micromamba@v2 # .ci/run installs MinIO with it
+        with:
+          micromamba-binary-path: /usr/local/bin/micromamba
+          init-shell: none
       - run: .ci/run

@@ -22,6 +22,10 @@ jobs:
         with:
           fetch-depth: 0
       - run: git config --system --add safe.directory "$GITHUB_WORKSPACE"
+      - uses: mamba-org/setup-micromamba@v2 # .ci/run installs MinIO with it
+        with:
+          micromamba-binary-path: /usr/local/bin/micromamba
+          init-shell: none
       - run: .ci/run # also installs the programs that the long tests need
       - run: make soak
         if: ${{ !cancelled() }}

@@ -50,6 +50,7 @@ def test_a_small_run_succeeds_and_a_different_result_fails(tmp_path: Path) -> No
     assert "loading" not in done.stderr
 
 
+@pytest.mark.slow
 @needs_influxdb
 def test_error_responses_and_empty_results_fail(tmp_path: Path) -> None:
     with Deployment(LAYOUTS["influxdb"], tmp_path, "127.0.0.1", is_loading=True) as deployment:

@@ -50,6 +50,7 @@ def completed(shell: Terminal, typed: str) -> str:
     return shell.expect(">").removesuffix("=")
 
 
+@pytest.mark.slow
 @pytest.mark.debian
 @pytest.mark.parametrize(
     ("typed", "expected"),
@@ -84,12 +85,14 @@ def test_tab_completes(shell: Terminal, typed: str, expected: str) -> None:
     assert completed(shell, typed) == expected
 
 
+@pytest.mark.slow
 @pytest.mark.debian
 def test_every_command_is_completed(shell: Terminal) -> None:
     for command in CLI_COMMANDS | DAEMON_COMMANDS:
         assert completed(shell, f"dsdb {command[:-1]}") == command
 
 
+@pytest.mark.slow
 @pytest.mark.debian
 @needs("man", "groff")
 @pytest.mark.parametrize(

@@ -10,7 +10,7 @@ from tests.fault.marks import IN_SANDBOX
 from tests.fault.report import failed_checkers, problems, render
 from tests.fault.short_run import run
 
-pytestmark = [*IN_SANDBOX, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.slow, *IN_SANDBOX, pytest.mark.timeout(900)]
 
 
 def test_lost_writes_of_a_build_without_fsync_are_found(tmp_path: Path) -> None:

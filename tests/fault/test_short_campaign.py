@@ -11,7 +11,7 @@ from tests.fault.marks import IN_SANDBOX
 from tests.fault.report import acknowledged, faults, problems, render
 from tests.fault.short_run import run
 
-pytestmark = [*IN_SANDBOX, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.slow, *IN_SANDBOX, pytest.mark.timeout(900)]
 
 
 def test_no_fault_loses_data(tmp_path: Path) -> None:

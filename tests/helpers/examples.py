@@ -15,7 +15,7 @@ def examples(full: int) -> int:
 
 
 def by_profile(*, quick: _T, full: _T) -> _T:
-    """Choose the seeds or the length of a randomized run: ``quick`` for ``make test``, ``full`` for ``make soak``.
+    """Choose the seeds or the length of a randomized run: ``quick`` for both tiers, ``full`` for ``make soak``.
 
     ``make soak`` runs the test modules that contain the name of this function, so call it in the test module itself.
     """

@@ -1,6 +1,6 @@
 """Fixtures of the Debian package: ``built_deb`` is its path, and ``host`` is a test host that has a copy of it.
 
-Tests that use the package are marked slow and debian here, and tests that use hosts are also marked root.
+Tests that use the package are marked debian here, and tests that use hosts are also marked root.
 """
 
 from __future__ import annotations
@@ -24,7 +24,6 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     for item in items:
         names = getattr(item, "fixturenames", ())
         if "built_deb" in names:
-            item.add_marker(pytest.mark.slow)
             item.add_marker(pytest.mark.debian)
             item.add_marker(pytest.mark.timeout(1200))
         if "hosts_available" in names:

@@ -20,6 +20,7 @@ NAMES = set(re.findall(r"- alert: (\w+)", ALERTS))
 needs_promtool = needs("promtool")
 
 
+@pytest.mark.slow
 @pytest.mark.debian
 @needs_promtool
 def test_each_alert_fires_when_it_should() -> None:

@@ -12,6 +12,7 @@ import pytest
 
 from tests.packaging.hosts import ENVIRON, Host
 
+pytestmark = pytest.mark.slow
 REPOSITORY = Path(__file__).resolve().parents[2]
 PROGRAMS = Path("/usr/bin/dsdbd"), Path("/usr/bin/dsdb")
 INSTALL = "dpkg --install --force-confold dist/dsdb_*.deb"

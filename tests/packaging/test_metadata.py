@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import re
-import subprocess
 import tomllib
 from pathlib import Path
 
 import pytest
 from packaging.requirements import Requirement
 from packaging.utils import canonicalize_name
+
+from tests.tidy.rules import tracked_files
 
 REPOSITORY = Path(__file__).resolve().parents[2]
 PROJECTS = ["pyproject.toml", "client/pyproject.toml"]
@@ -56,9 +57,8 @@ def test_installation_by_name_is_recognized(arguments: str, is_by_name: bool) ->
     assert bool(INSTALL_BY_NAME.search(f"pip install {arguments}")) == is_by_name
 
 
-@pytest.mark.skipif(not (REPOSITORY / ".git").exists(), reason="needs a git checkout")
 def test_no_file_suggests_installation_by_name() -> None:
     """Such a command would install an unrelated project."""
-    search = ["git", "grep", "--untracked", "-lIE", "pip|uv|poetry"]
-    names = subprocess.check_output(search, cwd=REPOSITORY, text=True).splitlines()
-    assert [name for name in names if INSTALL_BY_NAME.search((REPOSITORY / name).read_text(errors="replace"))] == []
+    texts = ((path, path.read_text(errors="replace")) for path in tracked_files(REPOSITORY))
+    candidates = ((path, text) for path, text in texts if any(word in text for word in ("pip", "uv", "poetry")))
+    assert [path for path, text in candidates if INSTALL_BY_NAME.search(text)] == []

@@ -24,6 +24,7 @@ def run(*command: str | Path, **options: object) -> subprocess.CompletedProcess[
     return subprocess.run(command, capture_output=True, text=True, timeout=60, stdin=subprocess.DEVNULL, **options)  # type: ignore[call-overload]
 
 
+@pytest.mark.slow
 @pytest.mark.debian
 @needs("systemd-analyze")
 @pytest.mark.parametrize("name", ["dsdb.service", "dsdb@1.service", "dsdb-directories@1.service"])
@@ -36,6 +37,7 @@ def test_systemd_accepts_the_unit(tmp_path: Path, name: str) -> None:
     assert (result.returncode, complaints) == (0, [])
 
 
+@pytest.mark.slow
 @pytest.mark.debian
 @needs("systemd-analyze")
 def test_the_daemon_is_confined() -> None:
@@ -94,6 +96,7 @@ def test_options_are_split_into_words() -> None:
     assert line[1] == "/usr/bin/dsdbd -config /etc/dsdb/dsdb.conf $INFLUXD_OPTS $DSDB_OPTS $DSDBD_OPTS"
 
 
+@pytest.mark.slow
 @pytest.mark.debian
 @needs("logrotate")
 def test_logrotate_accepts_its_file(tmp_path: Path) -> None:
@@ -126,6 +129,7 @@ def test_log_size_is_checked_every_ten_minutes() -> None:
     assert re.search(r"^Wants=.*dsdb-logrotate.timer", UNIT.read_text(), re.MULTILINE)
 
 
+@pytest.mark.slow
 @pytest.mark.debian
 @pytest.mark.root
 @needs("systemd-sysusers")
@@ -169,6 +173,7 @@ def test_shell_scripts_parse(script: Path) -> None:
 
 
 @needs("shellcheck")
+@pytest.mark.slow
 @pytest.mark.debian
 @pytest.mark.parametrize("script", SHELL_SCRIPTS, ids=lambda path: f"{path.parent.name}/{path.name}")
 def test_shellcheck_finds_nothing(script: Path) -> None:

@@ -200,6 +200,7 @@ def test_plain_http_to_tls_server_suggests_ssl_flag(peer: Any, reply: bytes) -> 
         client.ping()
 
 
+@pytest.mark.slow
 @pytest.mark.debian
 def test_untrusted_certificate_is_rejected(tmp_path: Path) -> None:
     openssl = require("openssl")

@@ -50,6 +50,7 @@ def shared_path() -> Iterator[Path]:
         yield Path(name)
 
 
+@pytest.mark.slow
 @pytest.mark.root
 def test_directory_inaccessible_to_service_account_is_reported(shared_path: Path) -> None:
     data = shared_path / "data"
@@ -64,6 +65,7 @@ def test_directory_inaccessible_to_service_account_is_reported(shared_path: Path
     assert found(data, OTHER, "directory").measured == f"dsdb cannot access {shared_path}"
 
 
+@pytest.mark.slow
 @pytest.mark.root
 def test_unprivileged_user_is_advised_to_run_as_root(shared_path: Path) -> None:
     data = shared_path / "closed" / "data"

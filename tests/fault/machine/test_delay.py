@@ -10,7 +10,7 @@ import pytest
 from tests.fault.machine import sandbox
 from tests.fault.marks import IN_SANDBOX
 
-pytestmark = [*IN_SANDBOX, pytest.mark.timeout(200)]
+pytestmark = [pytest.mark.slow, *IN_SANDBOX, pytest.mark.timeout(200)]
 
 
 def test_packets_of_one_node_are_delayed_in_both_directions(tmp_path: Path) -> None:

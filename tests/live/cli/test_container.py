@@ -15,7 +15,7 @@ from tests.cli.terminals import Terminal
 from tests.fault.marks import IN_SANDBOX
 from tests.live.daemons import Cluster, free_port
 
-pytestmark = IN_SANDBOX
+pytestmark = [pytest.mark.slow, *IN_SANDBOX]
 CONTAINER = """
 mount --bind "$VOLUME" "$VOLUME"
 mount -t tmpfs -o size=64m shm /dev/shm

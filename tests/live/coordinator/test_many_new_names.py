@@ -9,6 +9,8 @@ import pytest
 if TYPE_CHECKING:
     from tests.live.daemons import Cluster
 
+pytestmark = pytest.mark.slow
+
 LINES = 5_000
 
 

@@ -8,9 +8,12 @@ import socket
 from concurrent.futures import ThreadPoolExecutor
 
 import pyarrow as pa
+import pytest
 
 from tests.inputs.prometheus.requests import request_1, series
 from tests.live.daemons import Cluster, Daemon, free_port, request, wait_until
+
+pytestmark = pytest.mark.slow
 
 
 def lines(hosts: range, time_s: int = 1, name: str = "cpu") -> str:

@@ -19,6 +19,8 @@ if TYPE_CHECKING:
     import subprocess
     from collections.abc import Iterator
 
+pytestmark = pytest.mark.slow
+
 ROOT = {"u": "root", "p": "rootword"}
 DATABASE = "my data?"
 
@@ -108,7 +110,6 @@ def test_completion_offers_only_existing_functions(daemon: Daemon) -> None:
     assert [name for name in (*PROMQL_FUNCTIONS, "nonsense") if is_unknown(name)] == ["nonsense"]
 
 
-@pytest.mark.slow
 def test_interactive_shell_completes_metric_names(daemon: Daemon, tmp_path: Path) -> None:
     terminal = Terminal(login(daemon), {**os.environ, "HOME": str(tmp_path), "TERM": "xterm"})
     try:

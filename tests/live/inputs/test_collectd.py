@@ -16,6 +16,8 @@ from tests.live.inputs.collectd import TYPES, needs_collectd, running_collectd
 if TYPE_CHECKING:
     from tests.live.daemons import Cluster, Daemon
 
+pytestmark = pytest.mark.slow
+
 _CAPTURES = Path(__file__).parents[2] / "inputs" / "collectd" / "data"
 
 

@@ -14,6 +14,8 @@ from tests.live.inputs.collectd import needs_collectd, running_collectd
 if TYPE_CHECKING:
     from tests.live.daemons import Cluster, Daemon
 
+pytestmark = pytest.mark.slow
+
 _SAMPLE = (Path(__file__).parents[2] / "inputs" / "graphite" / "data" / "collectd.txt").read_bytes()
 _STORED = {line.split()[0].decode(): float(line.split()[1]) for line in _SAMPLE.splitlines() if b" nan " not in line}
 """The expected values. The sample has each name once, and the first value of a counter is NaN."""

@@ -13,6 +13,8 @@ from tests.live.daemons import free_port, wait_until
 if TYPE_CHECKING:
     from tests.live.daemons import Cluster, Daemon
 
+pytestmark = pytest.mark.slow
+
 DATABASE = "agents"
 
 
@@ -62,7 +64,6 @@ def test_port_in_use_prevents_startup(cluster: Cluster) -> None:
     assert f"[[udp]] cannot listen on 127.0.0.1:{port}: the port is in use" in daemon.log
 
 
-@pytest.mark.slow
 def test_points_are_buffered_while_cluster_is_unavailable(cluster: Cluster) -> None:
     port = free_port()
     first = cluster.add(settings=settings(port, **{"batch-timeout": '"10ms"'})).start()

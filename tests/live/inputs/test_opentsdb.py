@@ -22,6 +22,8 @@ from tests.live.inputs.collectd import needs_collectd, running_collectd
 if TYPE_CHECKING:
     from tests.live.daemons import Daemon
 
+pytestmark = pytest.mark.slow
+
 _CAPTURES = Path(__file__).parents[2] / "inputs" / "opentsdb" / "data"
 _NOON_S = 1_797_636_100
 _POINT = {"metric": "cpu", "timestamp": _NOON_S, "value": 1, "tags": {"host": "a"}}

@@ -20,6 +20,8 @@ from tests.live.daemons import request
 if TYPE_CHECKING:
     from tests.live.daemons import Answer, Cluster, Daemon
 
+pytestmark = pytest.mark.slow
+
 JSON = {"Content-Type": "application/json"}
 PROTOBUF = {"Content-Type": "application/x-protobuf"}
 POINT = {"timeUnixNano": "5", "asInt": "1"}

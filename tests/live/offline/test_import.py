@@ -23,6 +23,8 @@ if TYPE_CHECKING:
 
     from tests.live.daemons import Daemon
 
+pytestmark = pytest.mark.slow
+
 DAY_NS = 86_400 * 10**9
 MEASUREMENTS = {"cpu": "cpu", "corrupt": "corrupt", "../ü x.tmp": r"../ü\ x.tmp", "l" * 200: "l" * 200}
 """Measurement names and their escaped form in line protocol."""

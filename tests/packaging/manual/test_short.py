@@ -11,6 +11,8 @@ from tests.packaging.manual import procedures
 if TYPE_CHECKING:
     from pathlib import Path
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.mark.usefixtures("hosts_available")
 def test_form_invite_back_up_restore_and_recover(built_deb: Path, tmp_path: Path) -> None:

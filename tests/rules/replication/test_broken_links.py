@@ -16,7 +16,7 @@ from tests.live.daemons import META_ONLY, Daemon, wait_until
 from tests.live.links import DETECTION_S, LinkedCluster, linked_cluster
 from tests.live.released import released_environ
 
-pytestmark = [*IN_SANDBOX, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.slow, *IN_SANDBOX, pytest.mark.timeout(300)]
 DATA_ONLY = {"meta": ["enabled = false"]}
 SERIES = 12
 WEEK_NS = 7 * 86_400 * 10**9

@@ -1,0 +1,101 @@
+"""Tests of the project's pytest plugins, on small test suites of their own."""
+
+from __future__ import annotations
+
+import os
+import re
+import shlex
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from tests.live.daemons import Cluster, wait_until
+from tests.live.timing import STALLS_VARIABLE
+
+pytestmark = pytest.mark.slow
+REPOSITORY = Path(__file__).resolve().parents[2]
+
+
+def write_suite(directory: Path, *plugins: str, **modules: str) -> None:
+    options = " ".join(f"-p {plugin}" for plugin in plugins)
+    (directory / "pytest.ini").write_text(f"[pytest]\nmarkers = slow\naddopts = -rA {options}\n")
+    for name, text in modules.items():
+        (directory / f"{name}.py").write_text(f"import pytest\n{text}\n")
+
+
+def run(directory: Path, *arguments: str) -> str:
+    environ = {"PYTHONPATH": str(REPOSITORY), "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1", "PYTEST_ADDOPTS": "", "PATH": ""}
+    command = [sys.executable, "-m", "pytest", *arguments]
+    return subprocess.run(command, cwd=directory, env=os.environ | environ, stdout=subprocess.PIPE, text=True).stdout
+
+
+def outcomes(output: str) -> dict[str, str]:
+    return {name: word for word, name in re.findall(r"(?m)^(PASSED|FAILED|ERROR) (?:\S+::)?test_(\w+)", output)}
+
+
+def test_every_test_runs_or_fails_in_exactly_one_tier(tmp_path: Path) -> None:
+    write_suite(
+        tmp_path,
+        "tests.runner.tiers",
+        test_fast="print('fast module')\ndef test_a(): pass",
+        test_slow="print('slow module')\npytestmark = [\n    pytest.mark.slow,\n]\ndef test_b(): pass",
+        test_mixed="def test_c(): pass\n@pytest.mark.slow\ndef test_d(): pass",
+        test_indirect="pytestmark = getattr(pytest.mark, 'slow')\ndef test_e(): pass",
+        test_replaced="pytestmark = pytest.mark.slow\npytestmark = []\ndef test_f(): pass",
+    )
+    fast, slow = run(tmp_path, "-s", "-m", "not slow"), run(tmp_path, "-s", "-m", "slow")
+    assert outcomes(fast) == {"a": "PASSED", "c": "PASSED", "e": "ERROR"}
+    assert outcomes(slow) == {"b": "PASSED", "d": "PASSED", "f": "ERROR"}
+    assert re.findall(r"(fast|slow) module", fast + slow) == ["fast", "slow"]
+
+
+def test_only_listed_skips_are_allowed_in_ci(tmp_path: Path) -> None:
+    write_suite(
+        tmp_path,
+        "tests.runner.skips",
+        test_listed="def test_a(): pytest.skip('old kernel: 3.10')",
+        test_mark="from tests.helpers.tools import needs\n@needs('psql')\ndef test_b(): pass",
+        test_call="from tests.helpers.tools import require\ndef test_c(): require('psql')",
+        test_module="pytest.importorskip('no_such_library')",
+    )
+    output = run(tmp_path)
+    assert "= 4 skipped in" in output
+    assert output.count("psql is missing: install the Debian package postgresql-client") == 2
+    (tmp_path / "skips").write_text("# A comment.\n\nold kernel\n")
+    output = run(tmp_path, "--expected-skips=skips", "--continue-on-collection-errors")
+    assert outcomes(output) == {"b": "ERROR", "c": "FAILED", "module": "ERROR"}
+
+
+def test_printed_command_repeats_the_random_examples(tmp_path: Path) -> None:
+    module = """
+from hypothesis import given, settings, strategies
+@pytest.mark.parametrize("name", ["it's two words", "other"])
+def test_a(name):
+    drawn = []
+    @settings(max_examples=9, deadline=None)
+    @given(strategies.integers())
+    def draw(number):
+        drawn.append(number)
+    draw()
+    print("drawn", drawn)
+    assert name == "other"
+"""
+    write_suite(tmp_path, "_hypothesis_pytestplugin", "tests.runner.seeds", test_random=module)
+    first = run(tmp_path, "--stalls=7")
+    (command,) = re.findall(r"To repeat this test -+\n(.*)", first)
+    assert "--stalls=7" in command
+    second = run(tmp_path, *shlex.split(command)[3:])
+    assert "= 1 failed in" in second
+    assert re.findall(r"drawn \[.*", second) == re.findall(r"drawn \[.*", first)[:1] != []
+
+
+def test_stalls_block_the_event_loop(tmp_path: Path) -> None:
+    cluster = Cluster(tmp_path)
+    try:
+        node = cluster.add(environ={STALLS_VARIABLE: "1"}).start()
+        node.rows("CREATE DATABASE d")
+        wait_until(lambda: node.metric("dsdb_loop_lag_seconds") > 0.1, "a stall", 60, 0.2)
+    finally:
+        cluster.close()

@@ -1,0 +1,57 @@
+"""A pytest plugin that distributes tests, so that fixtures are set up only once and all workers finish together."""
+
+from __future__ import annotations
+
+import pytest
+from xdist.remote import Producer
+from xdist.scheduler import LoadScopeScheduling
+
+_TOGETHER = (
+    "tests/clients/",
+    "tests/fault/",
+    "tests/live/http/page/",
+    "tests/live/http/",
+    "tests/packaging/",
+    "tests/reference/",
+)
+"""Directories whose slow tests share a server, a browser, or a host resource that only one test can use at a time.
+
+A subdirectory must be listed before its parent.
+"""
+_LONGEST = (
+    "tests/packaging/",
+    "tests/model_based/",
+    "tests/live/http/",
+    "tests/reference/",
+    "tests/fault/",
+    "tests/benchmarks/",
+    "tests/sql_reference/",
+    "tests/clients/",
+    "tests/live/",
+    "tests/rules/",
+    "tests/sim/",
+    "tests/storage/",
+)
+"""The directories with the longest-running modules, in the order in which they start. Short modules fill the end."""
+
+
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    def rank(item: pytest.Item) -> int:
+        return next((index for index, start in enumerate(_LONGEST) if item.nodeid.startswith(start)), len(_LONGEST))
+
+    if hasattr(config, "workerinput"):
+        items.sort(key=rank)
+
+
+class _ByModule(LoadScopeScheduling):
+    """Assigns whole modules to workers, and each ``_TOGETHER`` directory to one worker."""
+
+    def _split_scope(self, nodeid: str) -> str:
+        folder = next((folder for folder in _TOGETHER if nodeid.startswith(folder)), "")
+        return folder or nodeid.partition("::")[0]
+
+
+@pytest.hookimpl(optionalhook=True)
+def pytest_xdist_make_scheduler(config: pytest.Config, log: Producer) -> _ByModule:
+    config.option.loadscopereorder = False
+    return _ByModule(config, log)
