@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from dsdbd.cluster.disks.identity import RECORD_FILE
-from tests.live.coordinator.test_writes_during_failures import data_id
+from tests.helpers.databases import data_id
 from tests.live.daemons import wait_until
 from tests.live.released import released_environ
 

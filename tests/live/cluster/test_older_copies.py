@@ -15,8 +15,8 @@ from msgspec.structs import replace
 from dsdbd.model.columns import Batch
 from dsdbd.model.encoding.batch_codec import encode_batch
 from dsdbd.storage import Store
+from tests.helpers.databases import data_id
 from tests.live.cluster.test_disks import checks, count, fill
-from tests.live.coordinator.test_writes_during_failures import data_id
 from tests.live.daemons import META_ONLY, request, wait_until
 from tests.live.preloaded import run_cli
 from tests.storage.storage_model import make_points

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from tests.live.coordinator.test_writes_during_failures import data_id, owned
+from tests.helpers.databases import data_id, owned
 from tests.live.daemons import request, wait_until
 
 if TYPE_CHECKING:

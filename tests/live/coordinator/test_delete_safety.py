@@ -15,7 +15,7 @@ import pytest
 
 from dsdbd.http.server.responses import ARROW
 from dsdbd.model.timestamps import format_rfc3339nano
-from tests.live.coordinator.test_writes_during_failures import create
+from tests.helpers.databases import create
 from tests.live.daemons import Cluster, Daemon, request, wait_until
 from tests.rules.downsampling import history
 from tests.rules.downsampling.history import DAY, HOUR, START, result, write

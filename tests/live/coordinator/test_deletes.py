@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.live.coordinator.test_writes_during_failures import create
+from tests.helpers.databases import create
 from tests.live.daemons import Cluster, Daemon, wait_until
 from tests.live.digests import are_equal
 

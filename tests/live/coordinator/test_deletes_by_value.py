@@ -8,7 +8,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.live.coordinator.test_writes_during_failures import create
+from tests.helpers.databases import create
 from tests.live.daemons import Cluster, Daemon, request
 
 pytestmark = [pytest.mark.slow]

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
+from tests.helpers.databases import create
 from tests.live.coordinator.test_deletes import DONE, HOUR_NS, counts, fill
-from tests.live.coordinator.test_writes_during_failures import create
 from tests.live.daemons import Cluster, wait_until
 from tests.live.digests import are_equal
 

@@ -12,8 +12,8 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
+from tests.helpers.databases import create
 from tests.live.coordinator.test_deletes import DONE, HOUR_NS
-from tests.live.coordinator.test_writes_during_failures import create
 from tests.live.daemons import Cluster, Daemon, wait_until
 from tests.live.preloaded import module_starter
 from tests.live.released import released_environ

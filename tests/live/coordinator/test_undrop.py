@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from tests.live.coordinator.test_writes_during_failures import data_id
+from tests.helpers.databases import data_id
 from tests.live.daemons import wait_until
 from tests.live.digests import are_equal
 from tests.rules.replication.test_add_node import done

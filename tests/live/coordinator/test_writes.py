@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
+from tests.helpers.databases import create
 from tests.helpers.examples import by_profile
-from tests.live.coordinator.test_writes_during_failures import create
 from tests.live.daemons import Cluster, Daemon, wait_until
 from tests.live.digests import are_equal
 

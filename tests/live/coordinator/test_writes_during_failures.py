@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
+from tests.helpers.databases import create, data_id, owned
 from tests.helpers.tools import needs
 from tests.live.daemons import Cluster, Daemon, wait_until
 
@@ -23,20 +24,6 @@ if TYPE_CHECKING:
 
 pytestmark = [pytest.mark.slow]
 HOUR_NS = 3600 * 10**9
-
-
-def create(nodes: list[Daemon], name: str, policy: str) -> None:
-    assert nodes[0].query(f"CREATE DATABASE {name} WITH {policy}") == {"results": [{"statement_id": 0}]}
-    wait_until(lambda: all([name] in node.rows("SHOW DATABASES") for node in nodes), "the database is known everywhere")
-
-
-def data_id(node: Daemon) -> str:
-    return next(str(row[0]) for row in node.servers()["data_nodes"] if row[2] == node.address)
-
-
-def owned(node: Daemon, database: str) -> dict[str, set[str]]:
-    """Map each shard ID to the IDs of its owners."""
-    return {str(row[0]): set(row[7].split(",")) for row in node.rows("SHOW SHARDS") if row[1] == database}
 
 
 def count(node: Daemon, database: str) -> int:

@@ -5,15 +5,11 @@ from __future__ import annotations
 import subprocess
 from typing import TYPE_CHECKING
 
-import pytest
-
+from tests.inprocess.programs import run_cli
 from tests.live.daemons import wait_until
-from tests.live.preloaded import run_cli
 
 if TYPE_CHECKING:
     from tests.live.daemons import Cluster, Daemon
-
-pytestmark = pytest.mark.slow
 
 
 def shown(daemon: Daemon) -> subprocess.CompletedProcess[str]:
