@@ -18,7 +18,7 @@ from tests.inprocess.simulation import Simulation
 from tests.live.daemons import START_TIMEOUT_S, Cluster, Daemon, wait_until
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator, Sequence
+    from collections.abc import Callable, Iterable, Iterator, Sequence
     from pathlib import Path
 
     from dsdbd.coordinator.services import Services
@@ -153,6 +153,11 @@ class InProcessCluster(Cluster):
         """Start a concurrent client. It may send requests and call ``time.sleep``, but must not run programs."""
         self._background.append(Background(self.scheduler, self._clients, lambda: function(*args, **kwargs)))
         return self._background[-1]
+
+    def map(self, function: Callable[[Any], Any], items: Iterable[Any]) -> list[Any]:
+        """Start one concurrent client for each item at the same moment, and return their results."""
+        clients = self.scheduler.run(lambda: [self.background(function, item) for item in items])
+        return [client.result() for client in clients]
 
     def barrier(self, *nodes: Node, timeout_s: float = 20.0) -> None:
         """Wait until the given nodes, or all running nodes, have applied all metadata changes made so far."""
