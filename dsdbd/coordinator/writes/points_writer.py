@@ -12,6 +12,7 @@ import time
 from collections.abc import Callable
 from typing import TYPE_CHECKING, cast
 
+import msgspec
 import structlog
 
 from dsdbd import limits
@@ -68,6 +69,33 @@ class CombinedWriteOutcome(enum.Enum):
     MAYBE_STORED = enum.auto()
 
 
+class _Kind(enum.Enum):
+    """The origin of a write's points, which determines the rules that apply to them."""
+
+    SINGLE = enum.auto()
+    """The new points of one request."""
+    COMBINED = enum.auto()
+    """The new points of several requests. Nothing is stored if any point is dropped."""
+    RESTORED = enum.auto()
+    """Rows that already have versions, and whose fields already have their storage keys."""
+    RESTORED_SUMMARIES = enum.auto()
+    """Restored rows of a downsampled shard. Only these may be stored in downsampled shard groups."""
+
+
+class _Write(msgspec.Struct, frozen=True):
+    """The description of a write. ``newest_version`` is the highest version of restored rows."""
+
+    kind: _Kind
+    database: str
+    policy: str
+    points: Sequence[Points]
+    consistency: Consistency | None
+    newest_version: int = 0
+
+
+_NEW_KINDS = (_Kind.SINGLE, _Kind.COMBINED)
+
+
 class PointsWriter:
     """Coordinates writes. Each node has one instance."""
 
@@ -113,13 +141,14 @@ class PointsWriter:
         If ``consistency`` is None, the retention policy's consistency level applies, if it has one. Raises NotFound,
         RequestError, Unavailable (nothing was stored) or OutcomeUnknown.
         """
+        write = _Write(_Kind.SINGLE, database, policy, points, consistency)
         if database == self._node.config.monitor.store_database:
             # Internal metrics are not counted in the client write statistics.
-            return await self._write(database, policy, points, consistency)
+            return await self._write(write)
         self.stats.req += 1
         self.stats.point_req += count_rows(points)
         try:
-            dropped = await self._write(database, policy, points, consistency)
+            dropped = await self._write(write)
         except OutcomeUnknown:
             self.stats.write_timeout += 1
             raise
@@ -150,9 +179,8 @@ class PointsWriter:
         newest = max((part.newest_version(0) for part in points), default=0)
         # Subsequent writes must have higher versions than the restored rows.
         self.clock.observe(newest)
-        return await self._write(
-            database, policy, points, consistency, newest, has_keys=True, into_downsampled=is_downsampled
-        )
+        kind = _Kind.RESTORED_SUMMARIES if is_downsampled else _Kind.RESTORED
+        return await self._write(_Write(kind, database, policy, points, consistency, newest))
 
     def idle_s(self, shard_id: int) -> float:
         """Return the seconds since the last write to a local shard, or since startup if there has been none."""
@@ -181,7 +209,7 @@ class PointsWriter:
         """
         began_s, error = time.monotonic(), None
         try:
-            if await self._write(database, policy, points, consistency, is_all_or_nothing=True):
+            if await self._write(_Write(_Kind.COMBINED, database, policy, points, consistency)):
                 return CombinedWriteOutcome.NOT_STORED
         except DSDBError as raised:
             if time.monotonic() - began_s < _SEPARATE_RETRY_DEADLINE_S:
@@ -208,53 +236,28 @@ class PointsWriter:
         await self._replicas.finish()
         await self.clock.close()
 
-    async def _write(
-        self,
-        database: str,
-        policy_name: str,
-        points: Sequence[Points],
-        consistency: Consistency | None,
-        newest_version: int | None = None,
-        *,
-        has_keys: bool = False,
-        is_all_or_nothing: bool = False,
-        into_downsampled: bool = False,
-    ) -> list[DroppedPoints]:
-        """Run all steps of a write, and return the points that were dropped.
-
-        ``newest_version`` is the highest row version if the rows already have versions, or None to assign a new
-        version. ``has_keys`` means that the fields already have their storage keys, as in a backup.
-        ``is_all_or_nothing`` stores nothing if any point is dropped. ``into_downsampled`` also stores points in
-        downsampled shard groups.
-        """
-        policy = self._policy(database, policy_name)
+    async def _write(self, write: _Write) -> list[DroppedPoints]:
+        """Run all steps of a write, and return the points that were dropped."""
+        database, consistency, is_new = write.database, write.consistency, write.kind in _NEW_KINDS
+        policy = self._policy(database, write.policy)
         if consistency is None and policy.consistency is not None:
             consistency = Consistency(policy.consistency)
-        points = self._sendable(points)
         finished: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self.in_flight.add(finished)
         try:
-            policy, points, dropped = await self._storable(
-                database,
-                policy,
-                points,
-                finished,
-                is_new=newest_version is None,
-                is_copy=has_keys,
-                is_all_or_nothing=is_all_or_nothing,
-            )
-            if not into_downsampled:
+            policy, points, dropped = await self._storable(write, policy, finished)
+            if write.kind is not _Kind.RESTORED_SUMMARIES:
                 points, late = await drop_late_points(points, policy, self._node.shards.closed())
                 dropped += late
-            if not points or (dropped and is_all_or_nothing):
+            if not points or (dropped and write.kind is _Kind.COMBINED):
                 return dropped
-            version = await self.clock.next_reserved() if newest_version is None else newest_version
+            version = await self.clock.next_reserved() if is_new else write.newest_version
             if is_small(points):
                 parts = self._split(database, policy, points, version)
             else:
                 parts = await asyncio.to_thread(self._split, database, policy, points, version)
             shard_ids = [part.key.shard_id for part in parts]
-            storing = self._replicas.store(parts, consistency, is_new=newest_version is None)
+            storing = self._replicas.store(parts, consistency, is_new=is_new)
             if self._propagated.has_all(shard_ids):
                 await storing
             else:
@@ -264,29 +267,22 @@ class PointsWriter:
         finally:
             self.in_flight.discard(finished)
             finished.set_result(None)
-        if newest_version is None and policy.subscriptions and self._forward is not None:
+        if is_new and policy.subscriptions and self._forward is not None:
             self._forward(database, policy.name, points)
         return dropped
 
     # --- preparing the metadata
 
     async def _storable(
-        self,
-        database: str,
-        policy: RetentionPolicy,
-        points: Sequence[Points],
-        finished: asyncio.Future[None],
-        *,
-        is_new: bool,
-        is_copy: bool,
-        is_all_or_nothing: bool,
+        self, write: _Write, policy: RetentionPolicy, finished: asyncio.Future[None]
     ) -> tuple[RetentionPolicy, Sequence[Points], list[DroppedPoints]]:
         """Create shard groups and fields. Return the updated policy, the points to store, and the dropped points."""
+        database, points, is_new = write.database, self._sendable(write.points), write.kind in _NEW_KINDS
         dropped: list[DroppedPoints] = []
         is_quick = bool(points) and has_few_columns(points)
         is_ready = is_quick and self._is_covered(points, policy, self._node.clock.now_ns())
         if not is_ready:
-            if is_all_or_nothing and await has_mixed_types(points):
+            if write.kind is _Kind.COMBINED and await has_mixed_types(points):
                 # Reject the write before registering anything: a field's first type must be registered by the write
                 # that stores it, because other writes wait for that write.
                 return policy, [], [DroppedPoints("a field has conflicting types", count_rows(points))]
@@ -300,7 +296,7 @@ class PointsWriter:
             points, rejected = await self.admission.filter_new_fields(database, policy, points)
             dropped += rejected
         if not is_ready:
-            points, conflicting = await self._field_types.settle(database, policy, points, finished, is_copy=is_copy)
+            points, conflicting = await self._field_types.settle(database, policy, points, finished, is_copy=not is_new)
             dropped += conflicting
         return policy, points, dropped
 
