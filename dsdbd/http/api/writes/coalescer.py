@@ -1,36 +1,54 @@
-"""Coalesces concurrent line protocol writes.
+"""Coalesces concurrent line protocol writes, and concurrent Prometheus remote writes.
 
-Request bodies that arrive while a write is in progress are grouped into the next write. They are parsed together, and
-produce one batch and one WAL record per shard. If any line or point in the group is rejected, or the write fails, the
-bodies are stored separately, so that each request gets its own result.
+Requests that arrive while a write is in progress are grouped into the next write, which produces one batch and one WAL
+record per shard. If any line or point in the group is rejected, or the write fails, the requests are stored separately,
+so that each request gets its own result.
+
+The line protocol bodies of a group are parsed together. A remote write is parsed on arrival, while the previous group
+waits for the disk, and keeps its own parse errors.
 """
 
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING
+from functools import partial
+from typing import TYPE_CHECKING, TypeVar
 
 import msgspec
 import structlog
 
+from dsdbd.coordinator.writes.consistency import client_error
 from dsdbd.coordinator.writes.points_writer import CombinedWriteOutcome
-from dsdbd.errors import OutcomeUnknown
-from dsdbd.http.api.writes.group_queue import GroupQueue, after_unknown_outcome
+from dsdbd.errors import DSDBError, OutcomeUnknown
+from dsdbd.http.api.writes.group_queue import GroupQueue
 from dsdbd.http.server.request_body import GZIP_MAGIC
 from dsdbd.inputs.intake import INLINE_COMPILED_BYTES
+from dsdbd.model.encoding.samples_codec import estimate_encoded_bytes
+from dsdbd.model.line_protocol.parsed import Parsed
 from dsdbd.model.line_protocol.parser import parse_bodies
+from dsdbd.model.samples import Samples
 from dsdbd.model.timestamps import PRECISION_NS
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
+    from collections.abc import Awaitable, Callable, Sequence
 
     from dsdbd.cluster.local_node import LocalNode
+    from dsdbd.coordinator.writes.field_types import DroppedPoints
     from dsdbd.http.api.writes.formats import Target
     from dsdbd.http.server.request_stats import RequestStats
     from dsdbd.inputs.intake import Intake
-    from dsdbd.model.line_protocol.parsed import Parsed
+    from dsdbd.model.columns import Points
 
     Done = Callable[[BaseException | None], None]
+    Result = list[DroppedPoints] | Exception
+    """The points that a write dropped, or its error."""
+    _Joined = tuple[Sequence[Points], list[int]] | None
+    """The points of a group and the row count of each request, or None if the requests cannot be combined."""
+
+try:
+    from dsdbd.model.compiled_samples import concat_samples
+except ImportError:
+    concat_samples = Samples.concat
 
 log = structlog.get_logger("http")
 _MAX_BODY_BYTES = 64 << 10
@@ -39,11 +57,18 @@ _MAX_BODY_BYTES = 64 << 10
 Larger bodies are parsed in parallel instead. Their batches still share WAL syncs and requests to other shard owners.
 """
 _MAX_GROUP_BYTES = 512 << 10
+_MAX_SAMPLE_GROUP_BYTES = 400 << 10
+"""The maximum estimated size of a group's encoded samples, which is enough for about 2,000 samples.
+
+A larger group would take in the requests of all connections, and leave none to parse while it waits for the disk.
+"""
+_MAX_SAMPLES = 4_096
+"""The number of points above which ``store_samples`` does not coalesce a request, whose fixed costs are negligible."""
 _SPECIAL_STARTS = frozenset(b"{ \t\n\r\x0b\x0c" + GZIP_MAGIC[:1])
 """The first bytes that can indicate a JSON or gzip body, which only the regular write handler recognizes."""
 
 
-class _Write(msgspec.Struct):
+class _Lines(msgspec.Struct):
     body: bytes
     now_ns: int
     """The timestamp for lines that have none.
@@ -52,6 +77,20 @@ class _Write(msgspec.Struct):
     """
     sender: str
     done: Done
+
+    def finish(self, result: Result) -> None:
+        """Report the result. For line protocol, dropped points have already been converted to an error."""
+        self.done(result if isinstance(result, Exception) else None)
+
+
+class _Samples(msgspec.Struct):
+    parsed: Parsed
+    samples: Samples
+    sender: str
+    finish: Callable[[Result], None]
+
+
+_Request = TypeVar("_Request", bound=_Lines | _Samples)
 
 
 class WriteCoalescer:
@@ -65,17 +104,21 @@ class WriteCoalescer:
         node: LocalNode,
         intake: Intake,
         stats: RequestStats,
-        store_alone: Callable[[bytes, Target, str, int], Awaitable[None]],
+        store_lines: Callable[[bytes, Target, str, int], Awaitable[None]],
+        store_parsed: Callable[[Parsed, Target, str], Awaitable[list[DroppedPoints]]],
     ) -> None:
         """Create a coalescer.
 
-        ``store_alone(body, target, sender, now_ns)`` stores a single body and raises on failure.
+        ``store_lines(body, target, sender, now_ns)`` and ``store_parsed(parsed, target, sender)`` store a single
+        request, count its points in ``stats``, and raise on failure.
         """
         self._now_ns = node.clock.now_ns
         self._intake = intake
         self._stats = stats
-        self._store_alone = store_alone
-        self._queue: GroupQueue[_Write] = GroupQueue(self._store_group, _MAX_GROUP_BYTES)
+        self._store_lines = store_lines
+        self._store_parsed = store_parsed
+        self._lines = GroupQueue[_Lines](partial(self._store_group, self._join_lines), _MAX_GROUP_BYTES)
+        self._samples = GroupQueue[_Samples](partial(self._store_group, _join_samples), _MAX_SAMPLE_GROUP_BYTES)
 
     @staticmethod
     def accepts(body: bytes) -> bool:
@@ -87,7 +130,7 @@ class WriteCoalescer:
 
         ``done`` is called with None on success or with the error on failure, but never before this method returns.
         """
-        self._queue.add(target, _Write(body, self._now_ns(), sender, done), len(body))
+        self._lines.add(target, _Lines(body, self._now_ns(), sender, done), len(body))
 
     async def store(self, target: Target, body: bytes, sender: str) -> None:
         """Queue a body with ``add``, wait until it is stored, and raise the error if the write fails."""
@@ -96,51 +139,95 @@ class WriteCoalescer:
         if (error := await result) is not None:
             raise error
 
-    async def _store_group(self, target: Target, group: list[_Write]) -> None:
+    def add_samples(self, parsed: Parsed, target: Target, sender: str, finish: Callable[[Result], None]) -> None:
+        """Queue float samples for writing, and call ``finish`` with the result after this method has returned."""
+        samples = parsed.points
+        if not parsed.rows:
+            asyncio.get_running_loop().call_soon(finish, [])
+            return
+        assert type(samples) is Samples, "remote writes are parsed into samples"
+        self._samples.add(target, _Samples(parsed, samples, sender, finish), estimate_encoded_bytes(samples))
+
+    async def store_samples(self, parsed: Parsed, target: Target, sender: str) -> list[DroppedPoints]:
+        """Store float samples. The result and the errors are the same as for ``Intake.store``."""
+        if parsed.rows > _MAX_SAMPLES:
+            return await self._store_parsed(parsed, target, sender)
+        future: asyncio.Future[Result] = asyncio.get_running_loop().create_future()
+        self.add_samples(parsed, target, sender, lambda result: None if future.done() else future.set_result(result))
+        if isinstance(result := await future, Exception):
+            raise result
+        return result
+
+    async def _store_group(
+        self, join: Callable[[Target, list[_Request]], Awaitable[_Joined]], target: Target, group: list[_Request]
+    ) -> None:
+        """Store requests as one write if possible, and otherwise separately. Every request gets a result."""
         if len(group) == 1:
             await self._store_separately(target, group[0], CombinedWriteOutcome.NOT_STORED)
-        elif (result := await self._store_together(target, group)) is not CombinedWriteOutcome.STORED:
-            await asyncio.gather(*(self._store_separately(target, write, result) for write in group))
+            return
+        outcome = CombinedWriteOutcome.NOT_STORED
+        rows: list[int] = []
+        try:
+            if (joined := await join(target, group)) is not None:
+                points, rows = joined
+                senders = [(request.sender, count) for request, count in zip(group, rows, strict=True)]
+                outcome = await self._intake.store_together(points, target.destination, senders)
+        except OutcomeUnknown as error:  # No time is left for separate writes.
+            self._stats.count_points(0, failed=sum(rows))
+            for request in group:
+                request.finish(OutcomeUnknown(error.message))
+            return
+        except Exception:
+            if isinstance(group[0], _Lines):
+                log.exception("internal error in a request", method="POST", path="/write")
+            else:
+                log.exception("internal error in a combined write", database=target.database)
+            outcome = CombinedWriteOutcome.MAYBE_STORED
+        if outcome is CombinedWriteOutcome.STORED:
+            self._stats.count_points(sum(rows))
+            for request in group:
+                request.finish([])
+        else:
+            await asyncio.gather(*(self._store_separately(target, request, outcome) for request in group))
 
-    async def _store_together(self, target: Target, group: list[_Write]) -> CombinedWriteOutcome:
-        """Store a group of write requests as one write.
+    async def _store_separately(self, target: Target, request: _Lines | _Samples, before: CombinedWriteOutcome) -> None:
+        dropped: list[DroppedPoints] = []
+        try:
+            if isinstance(request, _Lines):
+                await self._store_lines(request.body, target, request.sender, request.now_ns)
+            else:
+                dropped = await self._store_parsed(request.parsed, target, request.sender)
+        except Exception as error:  # the client gets a response in every case
+            request.finish(_after_unknown_outcome(error) if before is CombinedWriteOutcome.MAYBE_STORED else error)
+        else:
+            request.finish(dropped)
 
-        If the result is ``STORED``, every request's callback has been called.
-        """
+    async def _join_lines(self, target: Target, group: list[_Lines]) -> _Joined:
         unit_ns = PRECISION_NS[target.precision]
         rows: list[int] = []
 
         def read() -> Parsed:
-            bodies = [(write.body, write.now_ns - write.now_ns % unit_ns) for write in group]
+            bodies = [(lines.body, lines.now_ns - lines.now_ns % unit_ns) for lines in group]
             return parse_bodies(bodies, unit_ns=unit_ns, rows=rows)
 
         try:
-            parsed = await self._intake.decode(read, sum([len(write.body) for write in group]), INLINE_COMPILED_BYTES)
+            parsed = await self._intake.decode(read, sum([len(lines.body) for lines in group]), INLINE_COMPILED_BYTES)
         except Exception:  # the bodies are retried separately, and each reports its own error
-            return CombinedWriteOutcome.NOT_STORED
+            return None
         if parsed.error_count or parsed.conflict_count or not parsed.rows:
-            return CombinedWriteOutcome.NOT_STORED
-        error = None
-        try:
-            senders = [(write.sender, count) for write, count in zip(group, rows, strict=True)]
-            result = await self._intake.store_together(parsed.points, target.destination, senders)
-            if result is not CombinedWriteOutcome.STORED:
-                return result
-            self._stats.count_points(parsed.rows)
-        except OutcomeUnknown as raised:
-            error = raised
-            self._stats.count_points(0, failed=parsed.rows)
-        except Exception:
-            log.exception("internal error in a request", method="POST", path="/write")
-            return CombinedWriteOutcome.MAYBE_STORED
-        for write in group:
-            write.done(error)
-        return CombinedWriteOutcome.STORED
+            return None
+        return parsed.points, rows
 
-    async def _store_separately(self, target: Target, write: _Write, before: CombinedWriteOutcome) -> None:
-        try:
-            await self._store_alone(write.body, target, write.sender, write.now_ns)
-        except Exception as error:  # the client gets a response in every case
-            write.done(after_unknown_outcome(error) if before is CombinedWriteOutcome.MAYBE_STORED else error)
-        else:
-            write.done(None)
+
+async def _join_samples(_target: Target, group: list[_Samples]) -> _Joined:
+    return concat_samples([one.samples for one in group]), [one.parsed.rows for one in group]
+
+
+def _after_unknown_outcome(error: Exception) -> Exception:
+    """Return the error for a request that was retried separately after a combined write had an unknown outcome.
+
+    A server error becomes OutcomeUnknown, because the combined write may have succeeded.
+    """
+    if not isinstance(error, DSDBError) or isinstance(error, OutcomeUnknown) or client_error(error).http_status < 500:
+        return error
+    return OutcomeUnknown(f"{error.message}; an earlier attempt may have stored the points, and it is safe to retry")

@@ -6,9 +6,6 @@ import asyncio
 from collections import deque
 from typing import TYPE_CHECKING, Generic, TypeVar
 
-from dsdbd.coordinator.writes.consistency import client_error
-from dsdbd.errors import DSDBError, OutcomeUnknown
-
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
@@ -95,13 +92,3 @@ class GroupQueue(Generic[_Write]):
                 else:
                     # Clients can name any database and write options, so idle queues must not accumulate.
                     del self._queues[target]
-
-
-def after_unknown_outcome(error: Exception) -> Exception:
-    """Return the error for a request that was retried separately after a combined write had an unknown outcome.
-
-    A server error becomes OutcomeUnknown, because the combined write may have succeeded.
-    """
-    if not isinstance(error, DSDBError) or isinstance(error, OutcomeUnknown) or client_error(error).http_status < 500:
-        return error
-    return OutcomeUnknown(f"{error.message}; an earlier attempt may have stored the points, and it is safe to retry")

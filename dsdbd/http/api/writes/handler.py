@@ -13,7 +13,6 @@ from dsdbd.coordinator.writes.consistency import client_error
 from dsdbd.errors import TOO_LARGE, BodyTooLarge, DSDBError, NotFound, RequestError
 from dsdbd.http.api.writes.coalescer import WriteCoalescer
 from dsdbd.http.api.writes.formats import BodyFormat
-from dsdbd.http.api.writes.sample_coalescer import SampleCoalescer
 from dsdbd.http.server.request_body import GZIP_MAGIC, decompress_gzip, read_body
 from dsdbd.http.server.responses import no_content
 from dsdbd.inputs.intake import INLINE_BYTES
@@ -30,9 +29,8 @@ if TYPE_CHECKING:
     from dsdbd.cluster.local_node import LocalNode
     from dsdbd.cluster.metadata_catch_up import MetadataCatchUp
     from dsdbd.coordinator.writes.field_types import DroppedPoints
-    from dsdbd.http.api.writes.coalescer import Done
+    from dsdbd.http.api.writes.coalescer import Done, Result
     from dsdbd.http.api.writes.formats import Target
-    from dsdbd.http.api.writes.sample_coalescer import Result
     from dsdbd.http.auth.request_authorizer import RequestAuthorizer
     from dsdbd.http.server.request_stats import RequestStats
     from dsdbd.inputs.intake import Intake
@@ -52,8 +50,7 @@ class WriteHandler:
     ) -> None:
         self._stats = stats
         self.intake = intake
-        self.coalescer = WriteCoalescer(node, intake, stats, self._store_lines)
-        self._samples = SampleCoalescer(intake)
+        self.coalescer = WriteCoalescer(node, intake, stats, self._store_lines, self._store_parsed)
         self._node = node
         self._catch_up = catch_up
         self._auth = auth
@@ -155,10 +152,8 @@ class WriteHandler:
 
         def finish(result: Result) -> None:
             if isinstance(result, Exception):
-                self._stats.count_points(0, failed=parsed.rows)
                 done(result)
                 return
-            self._count_points(parsed, result)
             try:
                 body_format.check(parsed, result)
             except DSDBError as error:
@@ -166,7 +161,7 @@ class WriteHandler:
             else:
                 done(None)
 
-        self._samples.add(parsed, target, sender, finish)
+        self.coalescer.add_samples(parsed, target, sender, finish)
         return True
 
     async def _store_lines(self, body: bytes, target: Target, sender: str, now_ns: int) -> None:
@@ -200,17 +195,15 @@ class WriteHandler:
 
         inline_bytes = INLINE_BYTES if is_packed else body_format.inline_bytes
         parsed = await self.intake.decode(read, len(body), inline_bytes)
+        store = self.coalescer.store_samples if body_format.has_only_floats else self._store_parsed
+        return parsed, await store(parsed, target, sender)
+
+    async def _store_parsed(self, parsed: Parsed, target: Target, sender: str) -> list[DroppedPoints]:
         try:
-            if body_format.has_only_floats:
-                dropped = await self._samples.store(parsed, target, sender)
-            else:
-                dropped = await self.intake.store(parsed, target.destination, sender)
+            dropped = await self.intake.store(parsed, target.destination, sender)
         except Exception:
             self._stats.count_points(0, failed=parsed.rows)
             raise
-        self._count_points(parsed, dropped)
-        return parsed, dropped
-
-    def _count_points(self, parsed: Parsed, dropped: list[DroppedPoints]) -> None:
         lost = sum([drop.count for drop in dropped])
         self._stats.count_points(parsed.rows - lost, dropped=lost + parsed.conflict_count)
+        return dropped
