@@ -58,6 +58,8 @@ class DSDBError(Exception):
 
     http_status: ClassVar[int] = 500
     code: ClassVar[str] = "internal"
+    subcode: ClassVar[str] = ""
+    """Identifies a subclass to peers. It cannot have its own code, which older peers would treat as Unavailable."""
 
     @property
     def message(self) -> str:
@@ -120,6 +122,10 @@ class BodyTooLarge(RequestError):
     code = "body_too_large"
 
 
+class MaxBodySizeExceeded(BodyTooLarge):
+    """A request body has more bytes than its route accepts, as opposed to, for example, too many series."""
+
+
 class UnsupportedFormat(RequestError):
     """The endpoint does not support the format or encoding of the request body."""
 
@@ -152,6 +158,11 @@ class MetaRejected(DSDBError):
 
     http_status = 400
     code = "meta_refused"
+
+    def __init__(self, message: str, refusal: str = "") -> None:
+        """Create the error. ``refusal`` is the state machine's code (``meta.refusals``), if this node proposed."""
+        super().__init__(message)
+        self.refusal = refusal
 
 
 class MembershipRejected(DSDBError):

@@ -14,6 +14,7 @@ from urllib.parse import quote_plus
 import structlog
 
 from dsdbd.cluster.rpc.channel import PeerUnreachable
+from dsdbd.cluster.rpc.outcomes import NotAVoter, polled_metadata
 from dsdbd.errors import DiskFull, DSDBError, NodeRemoved, NoLeader, OutcomeUnknown, RemovedError, Unavailable
 from dsdbd.meta.metadata import Metadata, ProposalFailed
 from dsdbd.meta.state import MetaState, decode_state
@@ -30,8 +31,6 @@ LONG_POLL_S = 5.0
 """How long a meta node keeps a long poll for metadata open while neither the metadata nor the leader changes."""
 EXECUTE_TIMEOUT_S = 5.0
 """How long a meta node tries to commit a command before it responds."""
-NO_VOTE = "does not vote on the metadata"
-"""The suffix of the error that a non-voting meta node returns for a metadata follower's request."""
 _GRACE_S = 2.0
 _PAUSE_S = 0.5
 _DOWN_TIMEOUT_S = 0.5
@@ -109,7 +108,7 @@ class MetadataFollower:
             except DiskFull:
                 raise
             except Unavailable as error:
-                if not error.message.endswith(NO_VOTE):
+                if not isinstance(error, NotAVoter):
                     reasons.append(error.message)
         raise ProposalFailed("; ".join(reasons) or "no meta node is known", outcome_unknown=outcome_unknown)
 
@@ -120,7 +119,7 @@ class MetadataFollower:
             try:
                 return int(await self._peers.call(address, "POST", "/cluster/barrier", timeout_s=timeout_s + 1.0))
             except (DSDBError, ValueError) as error:
-                if not str(error).endswith(NO_VOTE):
+                if not isinstance(error, NotAVoter):
                     reasons.append(str(error))
         raise ProposalFailed("; ".join(reasons) or "no meta node is known", outcome_unknown=False)
 
@@ -144,7 +143,7 @@ class MetadataFollower:
                     return
                 except DSDBError as error:
                     self._leader = ""
-                    if error.message not in said and not error.message.endswith(NO_VOTE):
+                    if error.message not in said and not isinstance(error, NotAVoter):
                         said.add(error.message)
                         log.warning("waiting for the metadata", reason=error.message)
             else:
@@ -159,10 +158,9 @@ class MetadataFollower:
         path = f"/?index={index if self._leader else max(0, index - 1)}&leader={quote_plus(self._leader, safe=':')}"
         timeout_s = _DOWN_TIMEOUT_S if self._peers.is_down(address) else LONG_POLL_S + _GRACE_S
         raw = await self._peers.call(address, "GET", path, timeout_s=timeout_s)
-        leader, _, blob = raw.partition(b"\n")
-        self._leader = leader.decode(errors="replace")
+        self._leader, blob = polled_metadata(raw)
         self.last_contact_s = asyncio.get_running_loop().time()
-        if not blob:
+        if blob is None:
             return
         state = await asyncio.to_thread(decode_state, blob)
         if state.index <= self._metadata.state.index:

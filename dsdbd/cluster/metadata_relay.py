@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING
 from dsdbd.cluster.membership.peer_state import PROBE_PERIOD_S
 from dsdbd.cluster.metadata_catch_up import MetadataCatchUp
 from dsdbd.cluster.metadata_follower import LONG_POLL_S
+from dsdbd.cluster.rpc.outcomes import polled_metadata
 from dsdbd.errors import DSDBError
 from dsdbd.meta.state import decode_state
 from dsdbd.system.clock import until_next_period_s
@@ -112,7 +113,7 @@ class MetadataRelay:
         path = f"/?index={metadata.state.index}&relay=1" + ("" if wait else "&leader=")
         try:
             raw = await self._node.peers.call(address, "GET", path, timeout_s=_TIMEOUT_S + wait * LONG_POLL_S)
-            if blob := raw.partition(b"\n")[2]:
+            if (blob := polled_metadata(raw)[1]) is not None:
                 metadata.adopt(await asyncio.to_thread(decode_state, blob))
         except DSDBError:
             return False

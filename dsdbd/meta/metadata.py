@@ -166,7 +166,7 @@ class Metadata:
         result = decode_result(raw)
         applied = await self.wait_index(result.index, _CATCH_UP_S)
         if result.error is not None:
-            raise MetaRejected(for_display(result.error.message))
+            raise MetaRejected(for_display(result.error.message), result.error.code)
         if not applied:
             raise OutcomeUnknown(
                 f"the metadata change is committed (index {result.index}), but this node has not applied it yet "

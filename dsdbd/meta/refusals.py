@@ -16,6 +16,9 @@ LISTED_SHARDS = 10
 NOT_REPLICATED = "shard not replicated"
 """The prefix of the error for a command that would remove the last replica of a shard."""
 
+NO_DATABASE_CODE = "database_not_found"
+NOT_REPLICATED_CODE = "shard_not_replicated"
+
 
 class Refusal(Exception):
     """Raised by a handler to reject its command; ``apply`` converts it into an error Result."""
@@ -72,7 +75,7 @@ def named_shards(shard_ids: Sequence[int]) -> str:
 
 def database_not_found(name: str) -> Refusal:
     """Return the error for a database that does not exist."""
-    return Refusal("database_not_found", f"database not found: {name}")
+    return Refusal(NO_DATABASE_CODE, f"database not found: {name}")
 
 
 def policy_not_found(name: str) -> Refusal:
@@ -106,7 +109,7 @@ def shard_not_found(shard_id: int) -> Refusal:
 
 def shards_not_replicated(shard_ids: Sequence[int]) -> Refusal:
     """Return the error for a command that would remove the last replica of the given shards."""
-    return Refusal("shard_not_replicated", f"{NOT_REPLICATED}: {shard_list(shard_ids)}")
+    return Refusal(NOT_REPLICATED_CODE, f"{NOT_REPLICATED}: {shard_list(shard_ids)}")
 
 
 def too_many_groups(allowed: int) -> Refusal:

@@ -1,4 +1,4 @@
-"""The errors of PromQL queries."""
+"""The errors and notes of PromQL queries."""
 
 from __future__ import annotations
 
@@ -14,6 +14,12 @@ class EvaluationError(RequestError):
 
 class TooLarge(EvaluationError):
     """A query exceeds a limit on samples or intermediate results. A shorter range of steps may fit."""
+
+
+class Info(str):
+    """A note about a result that is only informational. All other notes are warnings."""
+
+    __slots__ = ()
 
 
 def parse_error(query: str, position: int, reason: str) -> QueryParseError:

@@ -9,6 +9,7 @@ import numpy as np
 
 from dsdbd.model.columns import Int64s
 from dsdbd.promql import kernel
+from dsdbd.promql.errors import Info
 from dsdbd.promql.evaluation.evaluator import Value
 from dsdbd.promql.evaluation.vector import Vector
 from dsdbd.promql.labels import Labels
@@ -27,7 +28,7 @@ def document(data: Iterable[bytes], notes: Collection[str] = ()) -> Iterator[byt
     yield b'{"status":"success","data":'
     yield from data
     for key, is_info in ((b"warnings", False), (b"infos", True)) if notes else ():
-        if chosen := sorted(note for note in notes if note.startswith("PromQL info") == is_info):
+        if chosen := sorted(str(note) for note in notes if isinstance(note, Info) == is_info):
             yield b',"%b":%b' % (key, _encode(chosen[:_MAX_NOTES]))
     yield b"}"
 

@@ -15,16 +15,15 @@ from dsdbd.errors import Overloaded, RequestError
 from dsdbd.limits import MAX_RUNNING_QUERIES
 from dsdbd.meta.show_tables import duration_text
 from dsdbd.query import QueryCancelled
+from dsdbd.query.cancel import StopReason
 from dsdbd.query_tracking.slow_queries import SlowQueries
 from dsdbd.text.redaction import redact
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-INTERRUPTED = "query interrupted"
-TIMED_OUT = "query-timeout limit exceeded"
 _RUNNING, _KILLED = "running", "killed"
-_ENDS = {INTERRUPTED: "killed", TIMED_OUT: "timed out"}
+_ENDS: dict[StopReason | None, str] = {StopReason.INTERRUPTED: "killed", StopReason.TIMED_OUT: "timed out"}
 _UNITS_NS = (10**9, 10**6, 10**3)
 
 Row = tuple[int, str, str, str, str]
@@ -52,8 +51,8 @@ class RunningQuery(msgspec.Struct, eq=False):
 
     If unset, the query is visible only to its own user and to administrators.
     """
-    ended_by: str = ""
-    """The reason why the query was cancelled; empty if it has not been cancelled."""
+    ended_by: StopReason | None = None
+    """The reason why the query was cancelled; None if it has not been cancelled."""
 
 
 class RunningQueries:
@@ -117,16 +116,16 @@ class RunningQueries:
         if query.ended_by:
             raise RequestError("already killed")
         self._killed += 1
-        self._stop(query, INTERRUPTED)
+        self._stop(query, StopReason.INTERRUPTED)
 
     def time_out(self, query: RunningQuery) -> None:
         """Cancel a query that has exceeded the query timeout."""
         if query.qid in self._queries and not query.ended_by:
             self._timed_out += 1
-            self._stop(query, TIMED_OUT)
+            self._stop(query, StopReason.TIMED_OUT)
 
     @staticmethod
-    def _stop(query: RunningQuery, reason: str) -> None:
+    def _stop(query: RunningQuery, reason: StopReason) -> None:
         query.ended_by = reason
         query.stop(reason)
 

@@ -17,7 +17,6 @@ import structlog
 from dsdbd.cluster.membership.bootstrap import hello
 from dsdbd.cluster.membership.lost_node import require_other_replicas
 from dsdbd.cluster.membership.messages import (
-    ADDRESS_TAKEN,
     PROTOCOL,
     HelloResponse,
     JoinRequest,
@@ -29,6 +28,7 @@ from dsdbd.cluster.membership.messages import (
     encode,
 )
 from dsdbd.cluster.membership.voters import CATCH_UP_S
+from dsdbd.cluster.rpc.outcomes import ADDRESS_TAKEN, AddressTaken
 from dsdbd.decoding import decode_json
 from dsdbd.errors import (
     DSDBError,
@@ -50,7 +50,7 @@ from dsdbd.meta.commands import (
 from dsdbd.meta.identity import MOVE_ASIDE, Phase
 from dsdbd.meta.placement.votes import wanted_votes
 from dsdbd.meta.raft import NotCommitted
-from dsdbd.meta.refusals import NOT_REPLICATED
+from dsdbd.meta.refusals import NOT_REPLICATED_CODE
 from dsdbd.meta.results import NodeRegistered
 from dsdbd.meta.state import FEATURE_LEVEL, ROLE_SWITCHED_OFF, DataNode, MetaNode, Role, lookups
 from dsdbd.system.clock import until_next_period_s
@@ -114,7 +114,7 @@ def refusal(state: MetaState, request: JoinRequest, replaced: str = "") -> DSDBE
         return None
     names = " and ".join(f"{role.value} node {node.id} ({node.tcp_addr}, uuid {node.uuid})" for role, node in taken)
     drops = " and ".join(role.drop_statement(node.id) for role, node in taken)
-    return MembershipRejected(
+    return AddressTaken(
         f"{ADDRESS_TAKEN}: {names} {('is' if len(taken) == 1 else 'are')} registered at this node's address "
         "with another identity. If this is the same host, mount the disk with its metadata directory; if that "
         f"disk is lost, run {drops} on a member and start this node again. If the statement is rejected because "
@@ -449,7 +449,7 @@ class Admission:
         try:
             result = await self._node.metadata.propose(DropDataNode(data.id, force))
         except MetaRejected as error:
-            if not error.message.startswith(NOT_REPLICATED):
+            if error.refusal != NOT_REPLICATED_CODE:
                 raise
             dropped = [
                 str(entry.id)

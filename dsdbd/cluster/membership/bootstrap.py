@@ -28,7 +28,6 @@ from dsdbd.cluster.membership.join_decision import (
     heard_by,
 )
 from dsdbd.cluster.membership.messages import (
-    ADDRESS_TAKEN,
     PROTOCOL,
     HelloResponse,
     JoinRequest,
@@ -36,6 +35,7 @@ from dsdbd.cluster.membership.messages import (
     PrepareResponse,
     encode,
 )
+from dsdbd.cluster.rpc.outcomes import AddressTaken
 from dsdbd.cluster.rpc.secret import copy_secret
 from dsdbd.decoding import decode_json
 from dsdbd.errors import (
@@ -252,7 +252,7 @@ class Bootstrap:
             )
         except DSDBError as error:
             # Ask for a replacement only if it is needed, because leaders of earlier releases reject that request.
-            if self._replaces_lost_node and not replacing and error.message.startswith(ADDRESS_TAKEN):
+            if self._replaces_lost_node and not replacing and isinstance(error, AddressTaken):
                 return await self._prepare(address, replacing=True)
             self._fail_if_final(error, address)
             self._progress.say(f"waiting for {address}: {error.message}")

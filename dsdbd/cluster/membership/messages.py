@@ -9,8 +9,6 @@ from dsdbd.meta.state.lineage import Lineage
 
 PROTOCOL = 1
 """The version of the node-to-node API. A node cannot join through a member that uses a different version."""
-ADDRESS_TAKEN = "node already exists"
-"""The start of the error message for a joining node whose address is registered to another member."""
 
 
 class Member(msgspec.Struct, frozen=True):

@@ -19,6 +19,7 @@ from dsdbd import errors, limits
 from dsdbd.cluster.rpc import signing, tcp_info
 from dsdbd.cluster.rpc.channel import Channel, Lane, PeerUnreachable, lane_of
 from dsdbd.cluster.rpc.connection import NoConnection, connect
+from dsdbd.cluster.rpc.outcomes import refined_class
 from dsdbd.cluster.rpc.rejected_peers import SecretVerdicts
 from dsdbd.cluster.rpc.response_reader import MalformedResponse, ResponseTooLarge
 from dsdbd.decoding import decode_json
@@ -41,6 +42,7 @@ class ErrorBody(msgspec.Struct, omit_defaults=True):
     """The newest write version that the peer has seen; set only for a VersionBehind error."""
     file: str = ""
     """The path of the peer's secret file; set only for SecretRejected."""
+    subcode: str = ""
 
 
 def _classes(root: type[DSDBError]) -> list[type[DSDBError]]:
@@ -74,7 +76,7 @@ def error_from_body(status: int, body: bytes, peer: str) -> DSDBError:
     except msgspec.MsgspecError:
         kind = UnknownRoute if status == 404 else Unavailable
         return kind(f"{peer} returned status {status} without an error message; is it a DSDB node?")
-    found = _by_code().get(decoded.code, Unavailable)
+    found = refined_class(_by_code().get(decoded.code, Unavailable), decoded.subcode, decoded.error)
     if issubclass(found, errors.WrongNode):
         return PeerUnreachable(decoded.error, sent=False, refused=True)
     if issubclass(found, errors.VersionBehind):

@@ -27,8 +27,7 @@ from dsdbd.coordinator.backup.restore_plan import (
     target_name,
     user_commands,
 )
-from dsdbd.coordinator.writes.field_types import DroppedPoints, split_fields
-from dsdbd.coordinator.writes.late_points import DOWNSAMPLED_REASON
+from dsdbd.coordinator.writes.field_types import DropCause, DroppedPoints, split_fields
 from dsdbd.coordinator.writes.shard_mapper import covered_rows, split_by_shard
 from dsdbd.decoding import json_decoder
 from dsdbd.errors import DSDBError, FieldTypeConflict, RequestError, ShardUnavailable, Unavailable
@@ -120,7 +119,7 @@ class Restore:
             is_downsampled=bool(downsampled),
         )
         return [
-            DroppedPoints(OTHER_RESOLUTION, one.count) if one.reason == DOWNSAMPLED_REASON else one for one in dropped
+            DroppedPoints(OTHER_RESOLUTION, one.count) if one.cause is DropCause.DOWNSAMPLED else one for one in dropped
         ]
 
     async def _ensure_downsampled_group(self, database: str, policy: str, downsampled: str) -> bool:

@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 from dsdbd import query
 from dsdbd.coordinator.reads.read_options import ReadOptions
+from dsdbd.query.cancel import StopReason
 from dsdbd.query.select_limits import PointBudget
-from dsdbd.query_tracking.running_queries import INTERRUPTED
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterator, Sequence
@@ -30,7 +30,7 @@ class Cancellation:
 
     def __init__(self, options: ReadOptions | None = None) -> None:
         self.options = ReadOptions() if options is None else options
-        self.reason = INTERRUPTED
+        self.reason: str = StopReason.INTERRUPTED
         self.points = PointBudget()
         self.fetches = 0
         self.observer: Observer | None = None
@@ -47,7 +47,7 @@ class Cancellation:
         finally:
             self.options = before
 
-    def cancel(self, reason: str = INTERRUPTED) -> None:
+    def cancel(self, reason: str = StopReason.INTERRUPTED) -> None:
         """Stop the query's local work and its requests to other nodes. Call on the event loop."""
         if not self._set:
             self.reason = reason
@@ -65,7 +65,7 @@ class Cancellation:
         except asyncio.CancelledError:
             task = asyncio.current_task()
             if self._set and (task is None or not task.cancelling()):
-                raise query.QueryCancelled(self.reason) from None
+                raise self.error() from None
             raise
         finally:
             self._waiting.discard(future)
@@ -73,7 +73,11 @@ class Cancellation:
     def check(self) -> None:
         """Raise QueryCancelled if the query has been cancelled."""
         if self._set:
-            raise query.QueryCancelled(self.reason)
+            raise self.error()
+
+    def error(self) -> query.QueryCancelled:
+        """Return the error that reports why the query was cancelled."""
+        return query.QueryCancelled(str(self.reason), self.reason if isinstance(self.reason, StopReason) else None)
 
     def __call__(self) -> bool:
         """Return True if the query has been cancelled."""

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any
 from dsdbd import query
 from dsdbd.cluster.metadata_catch_up import reach_index
 from dsdbd.cluster.rpc.message_codec import decode_request
+from dsdbd.cluster.rpc.outcomes import ENCODED_NO_RESULT, NoResult
 from dsdbd.coordinator.reads.local.executor import LocalExecutor, encode_response, requested_plan
 from dsdbd.coordinator.reads.local.shards import LocalShards
 from dsdbd.coordinator.reads.owner_response import MAX_INLINE_BYTES, size_bytes
@@ -222,7 +223,7 @@ class ClusterReader:
         request = decode_request(body, ReadRequest)
         if request.kind == "statement":
             # On an empty response, a coordinator running version 0.2.0 requests the schema and the rows separately.
-            return b""
+            return ENCODED_NO_RESULT
         await reach_index(self._node, request.metadata_index, self._node.config.cluster.shard_mapper_timeout_s / 2)
         places = requested_shards(self._node.metadata.state, request)
         if len(places) != len(request.shards):
@@ -238,6 +239,8 @@ class ClusterReader:
         answer = await self._run(request, self._executor.shards(places), plan, cancelled, when_behind)
         if isinstance(answer, bytes):
             return answer
+        if isinstance(answer, NoResult):
+            return ENCODED_NO_RESULT
         is_small = size_bytes(answer) <= MAX_INLINE_BYTES
         return await self._threads.step(partial(encode_response, answer), cancelled, may_be_small=is_small)
 

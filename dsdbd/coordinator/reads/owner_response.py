@@ -2,15 +2,22 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import TypeAlias
 
+from dsdbd.cluster.rpc.outcomes import NoResult
 from dsdbd.promql.reading.runs import FoundSamples
 from dsdbd.query import Listing, PartialResult, RowBatches, SchemaAndPartial
 
-OwnerResponse: TypeAlias = bytes | FoundSamples | Listing | PartialResult | RowBatches | SchemaAndPartial
-"""An in-memory result if the owner is local, or encoded bytes if it is remote."""
+OwnerResponse: TypeAlias = bytes | FoundSamples | Listing | NoResult | PartialResult | RowBatches | SchemaAndPartial
+"""An in-memory result if the owner is local, or encoded bytes if it is remote, or the reason for no result."""
 MAX_INLINE_BYTES = 256 << 10
 """The maximum size of a partial result that is encoded, decoded and merged on the event loop."""
+
+
+def lacks_result(responses: Iterable[OwnerResponse]) -> bool:
+    """Return True if any owner has returned no result, in which case the other responses are incomplete."""
+    return NoResult in map(type, responses)
 
 
 def size_bytes(answer: OwnerResponse) -> int:
@@ -19,4 +26,6 @@ def size_bytes(answer: OwnerResponse) -> int:
         return 0 if answer.partial is None else answer.partial.size_bytes()
     if isinstance(answer, RowBatches):
         return sum(batch.nbytes for batch in answer.batches)
-    return len(answer) if isinstance(answer, bytes) else answer.size_bytes()
+    if isinstance(answer, bytes):
+        return len(answer)
+    return 0 if isinstance(answer, NoResult) else answer.size_bytes()

@@ -13,6 +13,7 @@ import msgspec
 
 from dsdbd import query
 from dsdbd.cluster.rpc.message_codec import decode_response, encode
+from dsdbd.cluster.rpc.outcomes import NoResult, read_result
 from dsdbd.coordinator.reads.queried_shards import SchemaAndResult, SchemaAndSelect
 from dsdbd.limits import MAX_STATEMENT_CACHE_BYTES
 from dsdbd.model.memo import BoundedCache
@@ -103,11 +104,11 @@ def split_responses(
     for response in responses:
         if isinstance(response, query.SchemaAndPartial):
             schemas.append(response.schema)
-            partials.append(b"" if response.partial is None else response.partial)
-        elif isinstance(response, bytes) and response:
+            partials.append(NoResult.DECLINED if response.partial is None else response.partial)
+        elif isinstance(response, bytes):
             decoded = decode_response(response, SchemaAndResult, "a shard owner")
             schemas.append(query.decode_schema(decoded.schema))
-            partials.append(decoded.partial)
+            partials.append(read_result(decoded.partial))
         else:
             return None
     return query.merge_schemas(schemas), partials

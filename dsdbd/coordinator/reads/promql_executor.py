@@ -10,6 +10,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from dsdbd.cluster.rpc.message_codec import encode
+from dsdbd.coordinator.reads.owner_response import lacks_result
 from dsdbd.coordinator.reads.scatter_gather import ReadRequest
 from dsdbd.limits import MAX_INTERNAL_BODY_BYTES, MAX_PROMQL_SAMPLES, SMALL_QUERY_VALUES
 from dsdbd.promql.errors import TooLarge
@@ -100,7 +101,7 @@ class PromqlExecutor:
         responses = await self._cluster.gather(request, None, times_ns, cancelled)
         if len(responses) == 1 and isinstance(responses[0], FoundSamples):
             return responses[0]
-        if not any(isinstance(one, bytes) and not one for one in responses):
+        if not lacks_result(responses):
             parts = [one for one in responses if isinstance(one, FoundSamples)]
             for data in (one for one in responses if isinstance(one, bytes)):
                 is_small = len(data) <= SMALL_QUERY_VALUES * SAMPLE_BYTES // 4

@@ -106,6 +106,8 @@ class ReadOptions(msgspec.Struct):
     """The metadata index at which the statement began to read, or 0 before that."""
     schema_change: str = ""
     """A warning that the statement has read rows during a schema change; empty if it has not."""
+    omits_stale: bool = False
+    """Whether the first ``missing`` shard, whose reason the warning quotes, was omitted because it may be stale."""
 
     def begin_statement(self, *, stores_result: bool) -> None:
         """Reset the per-statement state, because the next statement reads different shards and time ranges."""
@@ -114,7 +116,7 @@ class ReadOptions(msgspec.Struct):
         self.first_index = 0
         self.repaired = {}
         self.unverified = ""
-        self.answer_begun = False
+        self.answer_begun = self.omits_stale = False
         self.stores_result = stores_result
 
     def warn_of_downsampling(self, warning: str) -> None:

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any
 import msgspec
 
 from dsdbd import query
+from dsdbd.coordinator.reads.owner_response import lacks_result
 from dsdbd.coordinator.reads.queried_shards import WITH_MIXED_FIELDS, shards_between
 from dsdbd.coordinator.reads.scatter_gather import ReadRequest
 from dsdbd.errors import ShardUnavailable
@@ -81,7 +82,7 @@ class RowReader:
         """
         request, places = _request("aggregates", plan, MAX_SQL_PUSHDOWN_GROUPS), self._places(plan, shards)
         responses = await self._cluster.gather(request, plan, (plan.min_ns, plan.max_ns), cancelled, places)
-        if any(response == b"" for response in responses if isinstance(response, bytes)):
+        if lacks_result(responses):
             return None
         self._counters["aggregates"] += 1
         if len(responses) == 1 and isinstance(responses[0], query.PartialResult):
@@ -131,7 +132,7 @@ class RowReader:
             part = msgspec.structs.replace(plan, min_ns=slices.first_ns, max_ns=slices.last_ns)
             request, times = _request("rows", plan, slices.most_rows), (part.min_ns, part.max_ns)
             responses = await self._cluster.gather(request, part, times, cancelled, places_of(part))
-            if any(response == b"" for response in responses):
+            if lacks_result(responses):
                 slices.advance(None)
                 continue
             batches = await cancelled.guard(self._threads.run(_batches, responses))

@@ -24,6 +24,7 @@ import msgspec
 
 from dsdbd import query
 from dsdbd.cluster.rpc.message_codec import encode
+from dsdbd.cluster.rpc.outcomes import NoResult, UnknownReadKind, read_result
 from dsdbd.coordinator.reads.read_options import ReadRange, StaleRead
 from dsdbd.coordinator.reads.replica_health import fewest_owners
 from dsdbd.errors import (
@@ -33,7 +34,6 @@ from dsdbd.errors import (
     Overloaded,
     ReplicaBehind,
     ReplicaCorrupt,
-    RequestError,
     ShardUnavailable,
     Unavailable,
 )
@@ -59,7 +59,7 @@ class ReadRequest(msgspec.Struct, array_like=True, forbid_unknown_fields=True):
     ``kind`` determines ``argument``: the encoded plan for ``select``, ``groups``, ``rows`` and ``aggregates``, the
     statement for ``show``, a ``SchemaAndSelect`` for ``query``, which combines ``schema`` and ``select``, and PromQL's
     ``Selection`` and ``ListRequest`` for ``samples`` and ``labels``. A result with more than ``most_rows`` rows is
-    replaced by an empty response; 0 allows any number. ``names`` and ``patterns`` limit a schema or a read repair to
+    replaced by ``NoResult``; 0 allows any number. ``names`` and ``patterns`` limit a schema or a read repair to
     some measurements. ``metadata_index`` is the version of the coordinator's metadata.
     """
 
@@ -87,12 +87,6 @@ class WhenBehind(enum.StrEnum):
     """Repair the replica and then serve the read, as coordinators running version 0.1.0 or 0.2.0 expect."""
 
 
-_UNKNOWN_KIND = "unknown kind of read request"
-"""The error that older nodes return for an unsupported kind of read request.
-
-Version 0.1.0 does not support ``rows``, and neither 0.1.0 nor 0.2.0 supports ``aggregates``, ``query``, ``samples`` or
-``labels``.
-"""
 _REFRESH_TIMEOUT_S = 2.0
 """How long to wait for newer metadata after a node responds that it no longer owns a shard."""
 _REPAIR_TIMEOUT_S = 2.0
@@ -301,6 +295,8 @@ class ScatterGather:
             if cancelled is None or not cancelled.options.may_omit(place.shard.id):
                 kind = failures.kinds.get(place.shard.id, ShardUnavailable)
                 raise kind(f"shard {place.shard.id} of {place.database.name} cannot be read: {reason}")
+            if not cancelled.options.missing:
+                cancelled.options.omits_stale = failures.kinds.get(place.shard.id) is StaleRead
             cancelled.options.missing[place.shard.id] = reason
         chosen = fewest_owners([(place.shard.id, owners) for place, owners in candidates])
         by_owner: dict[int, list[ShardPlace]] = {}
@@ -370,7 +366,7 @@ class ScatterGather:
         request = msgspec.structs.replace(part.request, shards=shards, argument=argument)
         return await self.call(owner, request, when_behind)
 
-    async def call(self, owner: int, request: ReadRequest, when_behind: WhenBehind) -> bytes:
+    async def call(self, owner: int, request: ReadRequest, when_behind: WhenBehind) -> bytes | NoResult:
         """Send a read request to another node and return the response. Raises Unavailable or the node's error."""
         node = self._node
         peer = lookups.data_node(node.metadata.state, owner)
@@ -380,12 +376,10 @@ class ScatterGather:
         timeout_s = node.config.cluster.shard_mapper_timeout_s
         path = f"/internal/read?{when_behind}"
         try:
-            return await node.peers.call(peer.tcp_addr, "POST", path, body, timeout_s=timeout_s)
-        except RequestError as error:
-            if not error.message.startswith(_UNKNOWN_KIND):
-                raise
+            response = await node.peers.call(peer.tcp_addr, "POST", path, body, timeout_s=timeout_s)
+        except UnknownReadKind as error:
             if request.kind in ("aggregates", "query"):
-                return b""  # The coordinator falls back to requests that every version supports.
+                return NoResult.UNSUPPORTED  # The coordinator falls back to requests that every version supports.
             if request.kind in ("samples", "labels"):
                 raise ShardUnavailable(
                     f"{peer.tcp_addr} runs a release before DSDB 0.3.0, which cannot serve PromQL; upgrade it first"
@@ -393,6 +387,7 @@ class ScatterGather:
             raise ShardUnavailable(
                 f"{peer.tcp_addr} runs DSDB 0.1.0, which cannot serve SQL or deletes by value; upgrade it first"
             ) from error
+        return response if request.kind in ("schema", "show", "labels") else read_result(response)
 
     async def repair_local_replicas(self, part: ShardsRequest, options: ReadOptions) -> None:
         """Try to repair possibly stale local replicas before serving a read from another node."""

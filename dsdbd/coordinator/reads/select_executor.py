@@ -19,7 +19,7 @@ from dsdbd.coordinator.reads import prefetch, subqueries
 from dsdbd.coordinator.reads.cluster_reader import ClusterReader
 from dsdbd.coordinator.reads.downsampled_ranges import downsampled_ranges, is_downsampling
 from dsdbd.coordinator.reads.interleaving import interleave
-from dsdbd.coordinator.reads.owner_response import MAX_INLINE_BYTES, size_bytes
+from dsdbd.coordinator.reads.owner_response import MAX_INLINE_BYTES, lacks_result, size_bytes
 from dsdbd.coordinator.reads.promql_executor import PromqlExecutor
 from dsdbd.coordinator.reads.queried_shards import schema_requests, shards_between, time_range
 from dsdbd.coordinator.reads.query_threads import QueryThreads
@@ -209,7 +209,7 @@ class SelectExecutor:
     ) -> PartialResult | None:
         if len(answers) == 1 and isinstance(answers[0], query.PartialResult):
             return answers[0]
-        if b"" in [raw for raw in answers if isinstance(raw, bytes)]:
+        if lacks_result(answers):
             return None
         is_small = sum(map(size_bytes, answers)) <= MAX_INLINE_BYTES
         return await self._threads.step(partial(merged, plan, answers), cancelled, may_be_small=is_small)

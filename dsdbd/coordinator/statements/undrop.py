@@ -17,6 +17,7 @@ from dsdbd.errors import DSDBError, MetaRejected, NotFound, RequestError
 from dsdbd.influxql import ast
 from dsdbd.influxql.format.expressions import to_text
 from dsdbd.meta import commands, show_tables
+from dsdbd.meta.refusals import NO_DATABASE_CODE
 from dsdbd.meta.results import Undropped
 from dsdbd.meta.state import DroppedKind, lookups
 from dsdbd.model.field_type import FieldType, key_for
@@ -116,7 +117,7 @@ async def undrop(statement: ast.Statement, context: StatementContext) -> list[Se
     try:
         result = await node.metadata.propose(commands.Undrop(entry.id, statement.target or "", beside))
     except MetaRejected as error:
-        if error.message.startswith("database not found"):
+        if error.refusal == NO_DATABASE_CODE:
             raise MetaRejected(f"{error.message}; restore or create a database with that name first") from error
         raise
     back = result.value

@@ -10,6 +10,7 @@ are stored and returned.
 from __future__ import annotations
 
 import asyncio
+import enum
 import time
 from itertools import takewhile
 from typing import TYPE_CHECKING
@@ -51,6 +52,14 @@ _ReadTypes = dict[_TypesKey, dict[str, FieldType]]
 """The field types that one write has read from the shards, together with the types that the write adds."""
 
 
+class DropCause(enum.Enum):
+    """The causes of dropped points that callers handle differently."""
+
+    EXPIRED = enum.auto()
+    DOWNSAMPLED = enum.auto()
+    OTHER = enum.auto()
+
+
 class DroppedPoints(msgspec.Struct, frozen=True):
     """The number of points that a write dropped, and the reason."""
 
@@ -58,6 +67,7 @@ class DroppedPoints(msgspec.Struct, frozen=True):
     count: int
     limit: str = ""
     """The series limit or memory limit that caused the points to be dropped; empty for any other cause."""
+    cause: DropCause = DropCause.OTHER
 
 
 class FieldTypes:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from dsdbd.coordinator.writes.field_types import DroppedPoints
+from dsdbd.coordinator.writes.field_types import DropCause, DroppedPoints
 from dsdbd.coordinator.writes.offload import run_or_offload
 from dsdbd.coordinator.writes.shard_mapper import group_positions
 from dsdbd.model.point_sets import count_rows, drop_by_time, times_of
@@ -30,4 +30,4 @@ async def drop_late_points(
     remaining, count = await run_or_offload(
         count_rows(points), drop_by_time, points, lambda time_ns: group_positions(time_ns, groups) >= 0
     )
-    return remaining, [DroppedPoints(DOWNSAMPLED_REASON, count)] if count else []
+    return remaining, [DroppedPoints(DOWNSAMPLED_REASON, count, cause=DropCause.DOWNSAMPLED)] if count else []

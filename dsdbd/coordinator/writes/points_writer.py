@@ -22,7 +22,7 @@ from dsdbd.cluster.shard_map import key_of, shard_key
 from dsdbd.coordinator.clock_agreement import clock_problem
 from dsdbd.coordinator.metadata_propagation import PropagatedShards
 from dsdbd.coordinator.writes.consistency import Consistency
-from dsdbd.coordinator.writes.field_types import DroppedPoints, has_mixed_types
+from dsdbd.coordinator.writes.field_types import DropCause, DroppedPoints, has_mixed_types
 from dsdbd.coordinator.writes.late_points import drop_late_points
 from dsdbd.coordinator.writes.local_writer import LocalBatch
 from dsdbd.coordinator.writes.offload import run_or_offload
@@ -328,7 +328,7 @@ class PointsWriter:
             # The clock may be wrong, and clients discard points that are rejected as too old. Store the points;
             # retention removes them later if they have really expired.
             return points, []
-        return remaining, [DroppedPoints(EXPIRED_REASON, count)] if count else []
+        return remaining, [DroppedPoints(EXPIRED_REASON, count, cause=DropCause.EXPIRED)] if count else []
 
     async def _ensure_shard_groups(
         self, database: str, policy: RetentionPolicy, points: Sequence[Points]

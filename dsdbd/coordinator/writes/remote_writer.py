@@ -11,7 +11,7 @@ from dsdbd import limits
 from dsdbd.cluster.load.byte_budget import ByteBudget
 from dsdbd.cluster.rpc import signing
 from dsdbd.cluster.rpc.client import error_from_body
-from dsdbd.decoding import decode_msgpack
+from dsdbd.cluster.rpc.outcomes import batch_errors
 from dsdbd.errors import DSDBError, OutcomeUnknown, Unavailable
 from dsdbd.meta.state import lookups
 from dsdbd.system.memory.memory_budget import Share
@@ -156,7 +156,7 @@ class RemoteWriter:
         timeout_s = node.config.cluster.shard_writer_timeout_s
         try:
             response = await node.peers.call(peer.tcp_addr, "POST", path, body, timeout_s=timeout_s, digest=digest)
-            return _results_of(response, len(batches), peer.tcp_addr) if response else [None] * len(batches)
+            return _results_of(response, len(batches), peer.tcp_addr)
         except DSDBError as error:
             # The traceback refers to the batches, and would keep them in memory with the error.
             return [error.with_traceback(None)] * len(batches)
@@ -178,7 +178,7 @@ def _limited(batches: list[ShardBatch]) -> list[list[ShardBatch]]:
 
 
 def _results_of(response: bytes, count: int, address: str) -> Results:
-    errors = decode_msgpack(response, list[bytes])
+    errors = batch_errors(response, count)
     if len(errors) != count:
         raise OutcomeUnknown(f"{address} returned {len(errors)} results for {count} batches")
-    return [error_from_body(500, error, address) if error else None for error in errors]
+    return [None if error is None else error_from_body(500, error, address) for error in errors]

@@ -6,7 +6,8 @@ from typing import TYPE_CHECKING
 
 from aiohttp import web
 
-from dsdbd.cluster.metadata_follower import LONG_POLL_S, NO_VOTE
+from dsdbd.cluster.metadata_follower import LONG_POLL_S
+from dsdbd.cluster.rpc.outcomes import NO_VOTE, NotAVoter
 from dsdbd.errors import RequestError, Unavailable
 from dsdbd.limits import MAX_COMMAND_BYTES
 from dsdbd.meta.state import encode_state
@@ -73,6 +74,6 @@ class MetadataHandlers:
         return metadata.leader() if metadata.has_leader() else ""
 
     def _require_vote(self) -> None:
-        """Raise Unavailable on a non-voter, because non-voters that forward requests to each other could loop."""
+        """Raise NotAVoter on a non-voter, because non-voters that forward requests to each other could loop."""
         if self._node.metadata.raft is None:
-            raise Unavailable(f"{self._node.addresses.tcp} {NO_VOTE}")
+            raise NotAVoter(f"{self._node.addresses.tcp} {NO_VOTE}")

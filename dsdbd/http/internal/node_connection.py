@@ -16,7 +16,7 @@ from dsdbd import limits
 from dsdbd.cluster.rpc import signing
 from dsdbd.cluster.rpc.client import KEPT_ALIVE, TAG_ALIVE, TAG_ANSWER, TAG_ERROR
 from dsdbd.cluster.rpc.response_reader import NO_CONTENT
-from dsdbd.errors import TOO_LARGE, BodyTooLarge, DSDBError
+from dsdbd.errors import TOO_LARGE, DSDBError, MaxBodySizeExceeded
 from dsdbd.http.auth.node_signature import is_between_loopback
 from dsdbd.http.internal.keepalive import KEEPALIVE_S
 from dsdbd.http.server.incoming_body import IncomingBody
@@ -161,7 +161,7 @@ class NodeConnection(asyncio.Protocol):
         refusal = None
         try:
             if head.body_bytes > limits.MAX_INTERNAL_BODY_BYTES:
-                raise BodyTooLarge(TOO_LARGE)
+                raise MaxBodySizeExceeded(TOO_LARGE)
             self._handle_body = self._route.begin(path, head.headers)
         except DSDBError as error:
             refusal = error

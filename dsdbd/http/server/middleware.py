@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 import structlog
 from aiohttp import web
 
-from dsdbd.errors import TOO_LARGE, BodyTooLarge, DSDBError, RequestError
+from dsdbd.errors import TOO_LARGE, DSDBError, MaxBodySizeExceeded, RequestError
 from dsdbd.http.server.request_metrics import REQUESTS
 from dsdbd.http.server.request_stats import PROMQL_PREFIX, QUERY_PATHS, WRITE_PATHS
 from dsdbd.http.server.responses import FROM_NODE, USER_NAME, error_response, request_id
@@ -45,7 +45,7 @@ async def handle_errors(request: web.Request, handler: Handler) -> web.StreamRes
             return _abort(request)
         return error_response(error, request)
     except web.HTTPRequestEntityTooLarge:
-        return error_response(BodyTooLarge(TOO_LARGE), request)
+        return error_response(MaxBodySizeExceeded(TOO_LARGE), request)
     except web.HTTPException as error:
         if error.status not in (404, 405):
             raise

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 import pyarrow as pa
 from aiohttp import web
 
-from dsdbd.errors import TOO_LARGE, BodyTooLarge, RequestError
+from dsdbd.errors import TOO_LARGE, BodyTooLarge, MaxBodySizeExceeded, RequestError
 
 if TYPE_CHECKING:
     from dsdbd.cluster.load.byte_budget import Hold
@@ -119,4 +119,4 @@ _DECOMPRESSORS = {"gzip": decompress_gzip, "snappy": decompress_snappy}
 
 
 def _too_large() -> BodyTooLarge:
-    return BodyTooLarge(TOO_LARGE)
+    return MaxBodySizeExceeded(TOO_LARGE)

@@ -108,7 +108,9 @@ def error_body(error: DSDBError, *, with_code: bool = True) -> bytes:
     seen = error.seen if isinstance(error, VersionBehind) else 0
     file = error.file if isinstance(error, SecretRejected) else ""
     text = msgspec.json.encode(
-        ErrorBody(visible_in_json(error.message), error.code if with_code else "", seen=seen, file=file)
+        ErrorBody(
+            visible_in_json(error.message), error.code if with_code else "", seen=seen, file=file, subcode=error.subcode
+        )
     )
     # Escape these characters as Go does. In JSON they can occur only inside strings.
     return text.replace(b"<", b"\\u003c").replace(b">", b"\\u003e").replace(b"&", b"\\u0026") + b"\n"

@@ -10,6 +10,7 @@ import numpy as np
 
 from dsdbd.model.columns import Bools, Int64s
 from dsdbd.model.metric_storage import NAME_LABEL
+from dsdbd.promql.errors import Info
 from dsdbd.promql.evaluation.reducers import outside_quantiles
 from dsdbd.promql.evaluation.vector import Vector
 from dsdbd.promql.labels import BOUND_LABEL, Labels, label_value, without_label
@@ -18,7 +19,7 @@ from dsdbd.promql.reading.sparse_buckets import bound_of
 
 _TOLERANCE = 1e-12
 """The relative difference between the counts of adjacent buckets that is treated as a rounding error."""
-_NOT_MONOTONIC = (
+_NOT_MONOTONIC = Info(
     "PromQL info: input to histogram_quantile needed to be fixed for monotonicity (a bucket has a lower count than the "
     "bucket below it)"
 )

@@ -18,6 +18,7 @@ import numpy as np
 
 from dsdbd.model.columns import Bools, Int64s
 from dsdbd.model.metric_storage import FIXED_BOUNDS, NAME_LABEL, STALE_NAN_BITS
+from dsdbd.promql.errors import Info
 from dsdbd.promql.labels import BOUND_LABEL, Labels, label_value, with_labels, without_label, without_name
 from dsdbd.promql.reading.runs import Floats, FoundSamples, Runs
 from dsdbd.promql.reading.samples import Samples, SeriesRuns, is_stale
@@ -258,7 +259,9 @@ def _common_counts(group: Sequence[_Histogram], texts: Sequence[str], notes: set
             "count is unknown; use histogram_fraction() to estimate it"
         )
     elif not is_known.all():
-        notes.add("PromQL info: native histograms with different bucket layouts were reduced to their common bounds")
+        notes.add(
+            Info("PromQL info: native histograms with different bucket layouts were reduced to their common bounds")
+        )
     rows = np.flatnonzero(is_known).tolist()
     return [{texts[row]: one[0][row] for row in rows} if one else {} for one in found]
 

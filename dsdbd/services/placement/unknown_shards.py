@@ -16,7 +16,7 @@ import structlog
 
 from dsdbd.cluster.disks.lost import shards_lost_in_recovery
 from dsdbd.coordinator.writes.consistency import Consistency
-from dsdbd.coordinator.writes.points_writer import EXPIRED_REASON
+from dsdbd.coordinator.writes.field_types import DropCause
 from dsdbd.errors import DSDBError
 from dsdbd.influxql.format.expressions import quote_identifier
 from dsdbd.meta.refusals import shard_list
@@ -112,27 +112,27 @@ class UnknownShards:
         # Another previous owner may have missed a delete, and could rewrite the deleted rows.
         tombstones = await asyncio.to_thread(replica.tombstones)
         await self._deleter.restore(policy, tombstones)
-        reasons: list[str] = []
+        reason, is_expired = "", False
         for measurement in await asyncio.to_thread(replica.measurements):
             if may_have_summaries((await asyncio.to_thread(shard.schema.summary, measurement)).fields):
-                reasons = ["they are downsampled, and the recovered metadata may still list their raw points"]
+                reason = "they are downsampled, and the recovered metadata may still list their raw points"
+                is_expired = False
                 continue
             pieces = replica.export(measurement)
             while (points := await asyncio.to_thread(next, pieces, None)) is not None:
                 dropped = await self._writer.restore(
                     database=database, policy=policy.name, points=[points], consistency=Consistency.QUORUM
                 )
-                reasons = reasons or [one.reason for one in dropped]
+                if dropped and not reason:
+                    reason, is_expired = dropped[0].reason, dropped[0].cause is DropCause.EXPIRED
                 rows += len(points)
         # The rows may have created shard groups, which also need the tombstones.
         _, policy = _target_of(self._node.metadata.state, shard.key) or target
         await self._deleter.restore(policy, tombstones)
         self._failures.pop(shard.shard_id, None)
-        if reasons:
-            self._rejections[shard.shard_id] = _Rejection(reasons[0], reasons[0] == EXPIRED_REASON, policy)
-            log.warning(
-                "points of a former shard stay where they are", directory=str(shard.directory), reason=reasons[0]
-            )
+        if reason:
+            self._rejections[shard.shard_id] = _Rejection(reason, is_expired, policy)
+            log.warning("points of a former shard stay where they are", directory=str(shard.directory), reason=reason)
             return
         if await asyncio.to_thread(shard.has_quarantined_files):
             directory = await asyncio.to_thread(store.set_aside, [shard])

@@ -48,6 +48,10 @@ A larger allocation indicates a corrupt length field.
 _T = TypeVar("_T")
 
 
+class _CorruptSegment(CorruptData):
+    """Corruption whose message already names the segment."""
+
+
 class HasFields(Protocol):
     """Protocol for a collection of rows whose field types are known."""
 
@@ -105,18 +109,18 @@ class Segment:
             if not self._opened or (
                 wanted and int(wanted[1]) > _MAX_PLAUSIBLE_ALLOCATION_BYTES + 4 * self.memory_bytes
             ):
-                raise CorruptData(f"segment {self.path} cannot be read: {error}") from error
+                raise _CorruptSegment(f"segment {self.path} cannot be read: {error}") from error
             raise OSError(errno.ENOMEM, "not enough memory to read the segment", str(self.path)) from error
+        except _CorruptSegment:
+            raise
         except CorruptData as error:
-            if str(self.path) in error.message:
-                raise
-            raise CorruptData(f"segment {self.path} cannot be read: {error.message}") from error
+            raise _CorruptSegment(f"segment {self.path} cannot be read: {error.message}") from error
         except (pa.ArrowException, LookupError, ValueError, TypeError, AttributeError) as error:
-            raise CorruptData(f"segment {self.path} cannot be read: {error}") from error
+            raise _CorruptSegment(f"segment {self.path} cannot be read: {error}") from error
         except OSError as error:
             if error.errno is not None and not is_unreadable(error):
                 raise
-            raise CorruptData(f"segment {self.path} cannot be read: {error}") from error
+            raise _CorruptSegment(f"segment {self.path} cannot be read: {error}") from error
 
     def _open(self) -> None:
         reader = open_reader(self.path, self._cache, self._id)

@@ -13,6 +13,7 @@ import msgspec
 from dsdbd.cluster.disks.identity import DETACH_ADVICE
 from dsdbd.cluster.membership.bootstrap import hello
 from dsdbd.cluster.membership.messages import AddressChange, AddressChangeResponse, encode
+from dsdbd.cluster.rpc.outcomes import NodeIsCopy
 from dsdbd.decoding import decode_json
 from dsdbd.errors import DSDBError, ForeignCluster, IdentityError, MembershipRejected
 
@@ -83,7 +84,7 @@ def _check_generation(node: LocalNode, marks: DiskMarks, change: AddressChange) 
             marks.generations[change.uuid] = change.generation
             marks.witnessed.add(change.uuid)
     elif change.generation < max((known.number, 0), marks.generations.get(change.uuid, (0, 0))):
-        raise MembershipRejected(
+        raise NodeIsCopy(
             f"the directories of {change.address} are an outdated copy of node {known.address}. {DETACH_ADVICE}"
         )
 
@@ -126,7 +127,7 @@ async def reject_duplicate(peers: PeerClient, change: AddressChange, former: str
     except DSDBError:
         return
     if answer.uuid == change.uuid and answer.tcp_addr == former:
-        raise MembershipRejected(
+        raise NodeIsCopy(
             f"node {former} (uuid {change.uuid}) is running, and a second node with the same identity is "
             f"configured as {change.address}: if the second node uses a copy of the first node's directories, "
             "give it separate directories; to move the first node to the new address, stop it first. "

@@ -8,11 +8,11 @@ from typing import TYPE_CHECKING
 import structlog
 from msgspec.structs import replace
 
-from dsdbd.cluster.disks.identity import DETACH_ADVICE
 from dsdbd.cluster.membership.messages import PROTOCOL, AddressChange, JoinRequest, PrepareResponse, encode
 from dsdbd.cluster.membership.renaming import announcement
 from dsdbd.cluster.membership.renaming.announcement import addresses_by_uuid, addresses_of_others
 from dsdbd.cluster.membership.renaming.registration import register_changes
+from dsdbd.cluster.rpc.outcomes import NodeIsCopy
 from dsdbd.decoding import decode_json
 from dsdbd.errors import DSDBError, IdentityError, MembershipRejected, NoLeader, Unavailable
 from dsdbd.meta.raft import NotCommitted
@@ -70,8 +70,7 @@ class Renaming:
             try:
                 answers = await announcement.announce(node.peers, change, others - knowing)
             except MembershipRejected as error:
-                # A copy has no error code of its own, because an older node would ignore an unknown code and join.
-                if DETACH_ADVICE in error.message:
+                if isinstance(error, NodeIsCopy):
                     await asyncio.to_thread(self._marks.mark_superseded, 0)
                 node.fail(IdentityError(error.message))
                 return

@@ -12,10 +12,11 @@ import structlog
 
 from dsdbd import query
 from dsdbd.cluster.rpc.message_codec import decode_request, encode
+from dsdbd.cluster.rpc.outcomes import ENCODED_NO_RESULT, UNKNOWN_READ_KIND, NoResult, UnknownReadKind
 from dsdbd.coordinator.reads.local.shards import FoundShards, shard_sets
 from dsdbd.coordinator.reads.queried_shards import WITH_MIXED_FIELDS, SchemaAndResult, SchemaAndSelect
 from dsdbd.coordinator.reads.scatter_gather import ShardsRequest
-from dsdbd.errors import NeedsRawPoints, ReplicaCorrupt, RequestError, ShardUnavailable
+from dsdbd.errors import NeedsRawPoints, ReplicaCorrupt, ShardUnavailable
 from dsdbd.influxql import parse
 from dsdbd.meta.state import lookups
 from dsdbd.promql.reading.listing import ListRequest, list_labels
@@ -70,7 +71,7 @@ class LocalExecutor:
         *,
         salvages: bool = False,
     ) -> OwnerResponse:
-        """Return the response to a read request. The response is empty if it would exceed the request's row limit.
+        """Return the response to a read request, or ``NoResult`` if it would exceed the request's row limit.
 
         ``plan`` is the request's plan, if it is already decoded. If ``salvages`` is true, corrupt files are skipped.
         Raises NotOwner, ShardUnavailable, RequestError or QueryCancelled.
@@ -101,7 +102,7 @@ class LocalExecutor:
             try:
                 result = self._run_plan(request, plan, _between(readers, *query.read_range(plan)), cancelled)
             except NeedsRawPoints:
-                result = b""  # The plan is a guess, and the plan for the actual field types may succeed.
+                result = NoResult.DECLINED  # The plan is a guess; the plan for the actual field types may succeed.
             return query.SchemaAndPartial(schema, result if isinstance(result, query.PartialResult) else None)
         if request.kind in ("select", "groups", "rows", "aggregates"):
             return self._run_plan(request, plan or requested_plan(request), readers, cancelled)
@@ -118,7 +119,7 @@ class LocalExecutor:
             with catalogs.in_use():
                 listed = [CatalogReader(reader, catalogs) for reader in readers]
                 return list_labels(listed, decode_request(request.argument, ListRequest), cancelled)
-        raise RequestError(f"unknown kind of read request {request.kind!r}; run the same version on all nodes")
+        raise UnknownReadKind(f"{UNKNOWN_READ_KIND} {request.kind!r}; run the same version on all nodes")
 
     def _samples(self, request: ReadRequest, readers: Sequence[ShardSet], cancelled: Cancellation) -> OwnerResponse:
         settings, selection = self._node.config.cluster, decode_request(request.argument, Selection)
@@ -128,7 +129,7 @@ class LocalExecutor:
                 most = settings.max_select_point
                 scan.read(CountingReader(reader, cancelled.points, most) if most else reader)
         except TooManySamples:
-            return b""
+            return NoResult.DECLINED
         return scan.found
 
     def _run_plan(
@@ -145,7 +146,7 @@ class LocalExecutor:
             with_summaries = any(map(ShardSet.may_have_summaries, readers))
             return run(plan, source, limited, cancelled, request.most_rows, with_summaries=with_summaries)
         except query.TooManyRows:
-            return b""
+            return NoResult.DECLINED
 
     def _with_limits(
         self, plan: SelectPlan, source: tuple[str, str], readers: Sequence[ShardSet], cancelled: Cancellation
@@ -263,5 +264,5 @@ def encode_response(
         return query.encode_batches(answer)
     if isinstance(answer, query.PartialResult):
         return query.encode_partial(answer)
-    partial = b"" if answer.partial is None else query.encode_partial(answer.partial, compact=True)
+    partial = ENCODED_NO_RESULT if answer.partial is None else query.encode_partial(answer.partial, compact=True)
     return encode(SchemaAndResult(query.encode_schema(answer.schema), partial))

@@ -16,7 +16,7 @@ from dsdbd.decoding import json_decoder
 from dsdbd.errors import DSDBError, Overloaded, ReadOnly, RequestError
 from dsdbd.http.api.influxql.max_points import parse_max_points, thin_series
 from dsdbd.http.api.influxql.response_stream import DOCUMENTS, ResponseStream, is_chunked
-from dsdbd.http.api.influxql.result_events import NOT_EXECUTED, ResultBegin, ResultEnd, ResultEvent
+from dsdbd.http.api.influxql.result_events import ResultBegin, ResultEnd, ResultEvent
 from dsdbd.http.api.influxql.row_limit import limit_rows
 from dsdbd.http.api.influxql.statement_audit import audit_statement
 from dsdbd.http.api.influxql.statement_runner import StatementRunner
@@ -190,7 +190,7 @@ class QueryHandler:
             try:
                 with self._track(client, query.statements, query.text, context.database, context.cancelled):
                     async for event in self._runner.run(query.statements, context, client.method, audit):
-                        if isinstance(event, ResultEnd) and event.error not in (None, NOT_EXECUTED):
+                        if isinstance(event, ResultEnd) and event.error is not None and not event.is_skipped:
                             log.warning("async query failed", text=redact(query.text), error=event.error)
             except DSDBError as error:
                 log.warning("async query failed", text=redact(query.text), error=error.message)

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Generic, TypeVar
 import msgspec
 import structlog
 
-from dsdbd.errors import STALE_RESULT, DSDBError, ShardUnavailable
+from dsdbd.errors import DSDBError, ShardUnavailable
 from dsdbd.http.api.block_response import BlockResponse, next_block
 from dsdbd.http.api.influxql.result_events import NOT_EXECUTED, Chunking, ResultBegin, ResultEnd, ResultEvent
 from dsdbd.http.server.request_params import epoch_problem, escapes_formulas
@@ -119,6 +119,7 @@ class ResponseStream(Generic[_Response]):
         self._escaped = self._content_type == CSV and escapes_formulas(form)
         self._csv = CsvWriter(self._epoch, escape_formulas=self._escaped) if self._content_type == CSV else None
         self._warning = ""
+        self._has_stale_header = False
         if problem := epoch_problem(form):
             self._warning = self._body.headers[WARNING_HEADER] = header_text(f"{problem}: using nanoseconds")
 
@@ -159,7 +160,7 @@ class ResponseStream(Generic[_Response]):
                 else:
                     if event.error is not None:
                         self._drop_rows(document, indenter, mark, event.error)
-                        self._add_error_header(event.error)
+                        self._add_error_header(event.error, is_skipped=event.is_skipped)
                     await self._body.add(_indented(indenter, document.end(event.error, partial=partial)))
         except DSDBError as error:
             if not self._body.is_begun or not document.can_tell_errors:
@@ -184,20 +185,21 @@ class ResponseStream(Generic[_Response]):
         if not begin.warning or self._content_type not in (CSV, ARROW):
             return
         earlier = headers.get(WARNING_HEADER, "")
-        if STALE_RESULT in earlier or begin.warning in earlier:
+        if self._has_stale_header or begin.warning in earlier:
             return
         if not self._body.is_begun:
             # The header has a size limit, so the warning about a stale result has to be first.
             headers[WARNING_HEADER] = header_text("; ".join(filter(None, (begin.warning, earlier))))
-        elif STALE_RESULT in begin.warning:
+            self._has_stale_header = begin.is_stale
+        elif begin.is_stale:
             raise ShardUnavailable(begin.warning)
 
-    def _add_error_header(self, error: str) -> None:
+    def _add_error_header(self, error: str, *, is_skipped: bool) -> None:
         """Report a rejected statement in a header, because its CSV result is empty, as in InfluxDB 1.x.
 
         Raises DSDBError if the headers have already been sent.
         """
-        if self._content_type == CSV and error != NOT_EXECUTED:
+        if self._content_type == CSV and not is_skipped:
             if self._body.is_begun:
                 raise DSDBError(error)
             headers = self._body.headers
@@ -240,7 +242,7 @@ class ResponseStream(Generic[_Response]):
 
     def _late_error(self, error: DSDBError) -> str:
         """Log an error that occurred after the HTTP status was sent, and return its message."""
-        reason = self._cancelled.reason if isinstance(error, QueryCancelled) else error.message
+        reason = str(self._cancelled.reason) if isinstance(error, QueryCancelled) else error.message
         log.warning("query failed while its answer was being sent", error=reason)
         return reason
 
@@ -271,7 +273,7 @@ class ResponseStream(Generic[_Response]):
                     case ResultEnd(error=None):
                         await self._add_chunks(chunker.end(), ())
                     case ResultEnd(error=str(error)):
-                        self._add_error_header(error)
+                        self._add_error_header(error, is_skipped=event.is_skipped)
                         await self._add_chunk(StatementResult(statement_id, error=error))
         except DSDBError as error:
             if not self._body.is_begun:

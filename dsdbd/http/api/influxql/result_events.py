@@ -31,6 +31,8 @@ class ResultBegin(msgspec.Struct, frozen=True):
     partial: bool = False
     warning: str = ""
     """The warning about missing or stale data, repeated from ``messages`` for formats that cannot carry messages."""
+    is_stale: bool = False
+    """Whether ``warning`` says that the result may be out of date."""
 
 
 class ResultEnd(msgspec.Struct, frozen=True):
@@ -38,6 +40,8 @@ class ResultEnd(msgspec.Struct, frozen=True):
 
     statement_id: int
     error: str | None = None
+    is_skipped: bool = False
+    """Whether the statement was not executed, because an earlier statement failed."""
 
 
 ResultEvent = ResultBegin | ResultPart | ResultEnd

@@ -62,7 +62,7 @@ class StatementRunner:
         for number, statement in enumerate(statements):
             if failed:
                 yield ResultBegin(number)
-                yield ResultEnd(number, NOT_EXECUTED)
+                yield ResultEnd(number, NOT_EXECUTED, is_skipped=True)
                 continue
             begun, reason = False, None
             options.begin_statement(stores_result=isinstance(statement, ast.Select) and statement.target is not None)
@@ -77,7 +77,8 @@ class StatementRunner:
                 if deprecated is not None:
                     messages += (("warning", _deprecation(deprecated)),)
                 begun = options.answer_begun = True
-                yield ResultBegin(number, messages, _chunking(statement), bool(options.missing), warning)
+                is_stale = bool(options.unverified) or options.omits_stale
+                yield ResultBegin(number, messages, _chunking(statement), bool(options.missing), warning, is_stale)
                 if isinstance(series, Iterator):
                     yield ResultPart(await _collect(series, self._services.reader, context.cancelled))
                 else:
@@ -92,7 +93,9 @@ class StatementRunner:
                     raise
                 failed = True
                 reason = (
-                    context.cancelled.reason if isinstance(error, QueryCancelled) else visible_in_json(error.message)
+                    str(context.cancelled.reason)
+                    if isinstance(error, QueryCancelled)
+                    else visible_in_json(error.message)
                 )
             if not begun:
                 yield ResultBegin(number)

@@ -28,8 +28,8 @@ from dsdbd.promql.reading.runs import SERIES_COST
 from dsdbd.promql.reading.samples import Samples
 from dsdbd.promql.reading.selection import NS_PER_MS
 from dsdbd.query import QueryCancelled
+from dsdbd.query.cancel import StopReason
 from dsdbd.query_tracking.registration import log_statement, track_text
-from dsdbd.query_tracking.running_queries import INTERRUPTED, TIMED_OUT
 from dsdbd.version import VERSION
 
 if TYPE_CHECKING:
@@ -158,7 +158,7 @@ class QueryApi:
                     data = await (self._query if is_query else self._list)(request, cancelled)
                     return await self._send(data, BlockResponse(client, JSON), cancelled)
             except QueryCancelled:
-                raise QueryCancelled(cancelled.reason) from None  # The threads do not know the reason.
+                raise cancelled.error() from None  # The threads do not know the reason.
 
     async def _send(self, data: _Data, body: BlockResponse[_Response], cancelled: Cancellation) -> _Response:
         if warning := cancelled.options.message():
@@ -217,11 +217,11 @@ def _first_series(value: Samples | Vector, limit: int, notes: set[str]) -> Sampl
 
 def api_error(error: DSDBError, name_realm: Callable[[], str] | None = None) -> web.Response:
     """Return the response for an error, with the status and error type that Prometheus uses."""
-    if isinstance(error, QueryCancelled) and error.message not in (INTERRUPTED, TIMED_OUT):
+    if isinstance(error, QueryCancelled) and error.stopped_by is None:
         error = Overloaded(error.message)  # max-concurrent-queries
     answer = formatted_error(error, name_realm=name_realm)
     if isinstance(error, QueryCancelled):
-        kind = "timeout" if error.message == TIMED_OUT else "canceled"
+        kind = "timeout" if error.stopped_by is StopReason.TIMED_OUT else "canceled"
         answer.set_status(503 if kind == "timeout" else 499)
     elif isinstance(error, EvaluationError):
         kind = "execution"
@@ -237,7 +237,7 @@ def api_error(error: DSDBError, name_realm: Callable[[], str] | None = None) -> 
 
 def _advice(error: DSDBError) -> str:
     """Return the remedy that this API offers for an error that all query languages share, or an empty string."""
-    if error.message == TIMED_OUT:
+    if isinstance(error, QueryCancelled) and error.stopped_by is StopReason.TIMED_OUT:
         return "; select less data, or raise the timeout parameter or [cluster] query-timeout, whichever was reached"
     if type(error) is ShardUnavailable:
         return "; to accept a result that may be incomplete, add the parameter partial=true"

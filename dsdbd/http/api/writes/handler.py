@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from dsdbd.cluster.load.byte_budget import ByteBudget
 from dsdbd.coordinator.writes.consistency import client_error
-from dsdbd.errors import TOO_LARGE, BodyTooLarge, DSDBError, NotFound, RequestError
+from dsdbd.errors import TOO_LARGE, BodyTooLarge, DSDBError, MaxBodySizeExceeded, NotFound, RequestError
 from dsdbd.http.api.writes.coalescer import WriteCoalescer
 from dsdbd.http.api.writes.formats import BodyFormat
 from dsdbd.http.server.request_body import GZIP_MAGIC, decompress_gzip, read_body
@@ -65,7 +65,7 @@ class WriteHandler:
     def explain(self, error: DSDBError) -> DSDBError:
         """Return a write error, adding an explanation if the memory budget has lowered the body size limit."""
         memory, is_reduced = self._node.memory, self.max_body_bytes() < self._node.config.http.max_body_size_bytes
-        if not (is_reduced and isinstance(error, BodyTooLarge) and error.message == TOO_LARGE):
+        if not (is_reduced and isinstance(error, MaxBodySizeExceeded)):
             return error
         return BodyTooLarge(
             f"{TOO_LARGE}: with a {memory}, this node accepts at most {self.max_body_bytes()} bytes per request; "
