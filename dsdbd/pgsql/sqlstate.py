@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from enum import StrEnum
 
 from dsdbd.errors import (
@@ -103,30 +102,21 @@ _KINDS = {
     "Not implemented": SqlState.NOT_SUPPORTED,
     "Permission": SqlState.FORBIDDEN,
     "Out of Memory": SqlState.OUT_OF_MEMORY,
+    "Unknown Function": SqlState.UNKNOWN_FUNCTION,
+    "Unknown Schema": SqlState.UNKNOWN_SCHEMA,
+    "Unknown Object": SqlState.UNKNOWN_SETTING,
+    "Ambiguous Column": SqlState.AMBIGUOUS_COLUMN,
+    "Unknown Column": SqlState.UNKNOWN_COLUMN,
+    "Grouping": SqlState.WRONG_GROUPING,
+    "Read Only": SqlState.READ_ONLY,
+    "Cardinality": SqlState.TOO_MANY_ROWS,
     "Too Large": SqlState.TOO_LARGE,
     "Too Deep": SqlState.TOO_COMPLEX,
     "Crash": SqlState.UNAVAILABLE,
     "INTERRUPT": SqlState.CANCELLED,
     "INTERNAL": SqlState.INTERNAL,
 }
-"""The SQLSTATE for each DuckDB error type."""
-_TEXTS = (
-    (r"Function with name .* does not exist|No function matches", SqlState.UNKNOWN_FUNCTION),
-    (r"Schema with name .* does not exist", SqlState.UNKNOWN_SCHEMA),
-    (r"Type with name .* does not exist", SqlState.UNKNOWN_SETTING),
-    (r"Ambiguous reference to column", SqlState.AMBIGUOUS_COLUMN),
-    (r"Referenced table .* not found|Table with name .* does not exist", SqlState.UNKNOWN_TABLE),
-    (r"column .* not found|not have a column named", SqlState.UNKNOWN_COLUMN),
-    (r"must appear in the GROUP BY clause|cannot contain aggregates", SqlState.WRONG_GROUPING),
-    (r"out of range", SqlState.OUT_OF_RANGE),
-    (r"Cannot (compare|mix|combine) ", SqlState.WRONG_TYPES),
-)
-"""Message patterns for errors that share a DuckDB error type but have different SQLSTATE codes."""
-_MAX_SEARCHED_CHARS = 2_000
-"""The number of leading characters of a DuckDB error message that are searched to choose a SQLSTATE code.
-
-Messages can quote a long statement, and the search patterns take quadratic time.
-"""
+"""The SQLSTATE for each ``SqlError.kind``."""
 _CLASSES: tuple[tuple[type[DSDBError], SqlState], ...] = (
     (ReadOnly, SqlState.READ_ONLY),
     (Forbidden, SqlState.FORBIDDEN),
@@ -146,22 +136,8 @@ def pgsql_error(error: DSDBError, offset: int = 0) -> PgsqlError:
     if isinstance(error, SqlError):
         position = error.position + offset if error.position else 0
         message, _, hint = error.message.partition("\n")
-        state = _state_of(error)
+        state = _KINDS.get(error.kind, SqlState.REFUSED)
     else:
         position, message, hint = 0, error.message, ""
         state = next((state for kind, state in _CLASSES if isinstance(error, kind)), SqlState.INTERNAL)
     return PgsqlError(state, message, READ_ONLY_HINT if state is SqlState.READ_ONLY else hint.strip(), position)
-
-
-def _state_of(error: SqlError) -> SqlState:
-    if error.kind == "Permission" and "SQL is read-only" in error.message:
-        return SqlState.READ_ONLY
-    if error.message.startswith("unrecognized configuration parameter"):
-        return SqlState.UNKNOWN_SETTING
-    if error.message.startswith("More than one row returned by a subquery"):
-        return SqlState.TOO_MANY_ROWS
-    if error.kind in ("Binder", "Catalog", "Conversion"):
-        for pattern, state in _TEXTS:
-            if re.search(pattern, error.message[:_MAX_SEARCHED_CHARS], re.IGNORECASE):
-                return state
-    return _KINDS.get(error.kind, SqlState.REFUSED)

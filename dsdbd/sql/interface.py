@@ -16,8 +16,9 @@ Dialect: TypeAlias = Literal["duckdb", "postgresql"]
 class SqlError(RequestError):
     """Raised if DuckDB rejects a statement or the statement fails during execution.
 
-    ``kind`` is DuckDB's error type, such as ``Parser``, ``Binder``, ``Catalog`` or ``Conversion``, or one of ``Crash``,
-    ``Too Large`` and ``Too Deep``. ``position`` is the 1-based character position of the error, or 0 if it is unknown.
+    ``kind`` is DuckDB's error type, such as ``Parser``, ``Binder``, ``Catalog`` or ``Conversion``, or a more specific
+    type such as ``Unknown Column`` or ``Crash``; ``pgsql.sqlstate`` lists them. ``position`` is the 1-based character
+    position of the error, or 0 if it is unknown.
     """
 
     code = "sql_error"

@@ -181,8 +181,11 @@ class ReadAggregates(_Message, frozen=True):
 class Aggregates(_Message, frozen=True):
     """The daemon's response to a SQL worker's request for partial aggregates (``ReadAggregates``).
 
-    The payload holds the encoded partial aggregates, or is empty if the worker has to scan the rows instead.
+    The payload holds the encoded partial aggregates if ``has_result`` is true. Otherwise, the worker has to scan the
+    rows instead.
     """
+
+    has_result: bool
 
 
 class RequestFailed(_Message, frozen=True):

@@ -51,7 +51,7 @@ def session_call(name: str, arguments: list[str], database: str, view: SessionVi
                 "Run SELECT set_config(name, value, is_local) as a separate statement, or use SET.",
                 "Not implemented",
             )
-    raise SqlError(f"No function matches {name} with {len(arguments)} arguments", "Binder")
+    raise SqlError(f"No function matches {name} with {len(arguments)} arguments", "Unknown Function")
 
 
 def _list(names: Sequence[str]) -> str:

@@ -84,7 +84,7 @@ class Conversation:
                 return self._next_chunk(scan, self._scans.pop(scan))
             case protocol.ReadAggregates(plan, bucket_ns, zones):
                 partial = self.reads.aggregate(decode_plan(plan), bucket_ns, zones)
-                return protocol.Aggregates(), b"" if partial is None else encode_partial(partial)
+                return protocol.Aggregates(partial is not None), b"" if partial is None else encode_partial(partial)
         raise ValueError(f"unexpected {type(request).__name__} message from an SQL worker")
 
     def _open_scan(self, plan: SelectPlan, needs_every_point: bool) -> Generator[protocol.Frame, None, None]:

@@ -161,11 +161,14 @@ def _interval_arguments(nodes: Sequence[Node]) -> list[Node]:
 
 def _user_function(name: str, arguments: Sequence[Expr], parameters: Sequence[str], result: str) -> Expr:
     if len(arguments) != len(parameters):
-        raise invalid(f"No function matches the call: {name}() takes {len(parameters)} arguments")
+        raise invalid(f"No function matches the call: {name}() takes {len(parameters)} arguments", "Unknown Function")
     converted = []
     for argument, kind in zip(arguments, map(from_duckdb, parameters), strict=True):
         if kind.name != "other" and not casts.is_implicit(argument.type.name, kind.name):
-            raise invalid(f"No function matches the call: {name}() takes {kind.name}, not {argument.type.name}")
+            raise invalid(
+                f"No function matches the call: {name}() takes {kind.name}, not {argument.type.name}",
+                "Unknown Function",
+            )
         converted.append(casts.resolved(argument) if kind.name == "other" else casts.cast(argument, kind))
     return Expr(f"{identifier(name)}({', '.join(one.sql for one in converted)})", from_duckdb(result))
 

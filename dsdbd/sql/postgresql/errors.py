@@ -16,9 +16,9 @@ def unsupported(construct: str, advice: str = "") -> SqlError:
     return SqlError(message, "Not implemented")
 
 
-def invalid(message: str) -> SqlError:
+def invalid(message: str, kind: str = "Binder") -> SqlError:
     """Return the error for a statement that PostgreSQL also rejects."""
-    return SqlError(message, "Binder")
+    return SqlError(message, kind)
 
 
 def out_of_range(message: str) -> SqlError:

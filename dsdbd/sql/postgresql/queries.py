@@ -215,7 +215,7 @@ class _Select:
         first, *others = self._positions[path[0]]
         self._environment.charge(len(others))
         if any(self._value(other) != self._value(first) for other in others):
-            raise invalid(f'Ambiguous reference to column "{path[0]}"')
+            raise invalid(f'Ambiguous reference to column "{path[0]}"', "Ambiguous Column")
         return first
 
     def _group(self, node: Node, *, is_nested: bool) -> str:

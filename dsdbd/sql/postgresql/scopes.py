@@ -51,7 +51,7 @@ class Namespace:
         """Return the column whose name matches exactly. Raises SqlError if the name is ambiguous."""
         found = self._by_name.get(truncated(name), ())
         if len(found) > 1:
-            raise invalid(f'Ambiguous reference to column "{name}"')
+            raise invalid(f'Ambiguous reference to column "{name}"', "Ambiguous Column")
         return found[0] if found else None
 
 
@@ -98,7 +98,7 @@ class Scope:
         key = tuple(qualifier)
         scope = next((scope for scope in self.levels() if key in scope.relations), None)
         if scope is None:
-            raise invalid(f'Referenced table "{".".join(qualifier)}" not found in FROM clause')
+            raise invalid(f'Referenced table "{".".join(qualifier)}" not found in FROM clause', "Catalog")
         found = scope.relations[key]
         if found is None:
             raise invalid(f'table reference "{".".join(qualifier)}" is ambiguous')
@@ -117,7 +117,7 @@ class Scope:
             one.name for namespace in namespaces for one in namespace.columns if one.name.lower() == name.lower()
         ]
         hint = f'\nNames without double quotes are folded to lowercase; use "{similar[0]}".' if similar else ""
-        raise invalid(f'column "{".".join(path)}" not found{hint}')
+        raise invalid(f'column "{".".join(path)}" not found{hint}', "Unknown Column")
 
 
 def column_name(node: Node, subquery_names: dict[int, str]) -> str:

@@ -183,7 +183,7 @@ def _using(kind: str, shared: Sequence[str], left: Namespace, right: Namespace) 
     for name in shared:
         first, second = left.find(name), right.find(name)
         if first is None or second is None:
-            raise invalid(f'column "{name}" of the USING clause not found in both tables')
+            raise invalid(f'column "{name}" of the USING clause not found in both tables', "Unknown Column")
         conditions.append(comparisons.compare("=", first.expr, second.expr))
         one, other = casts.unify([first.expr, second.expr])
         if kind == "INNER" and first.expr.type.name != one.type.name:  # PostgreSQL prefers the column without a cast

@@ -91,10 +91,10 @@ class DaemonLink:
 
     def read_aggregates(self, plan: SelectPlan, bucket_ns: int, zones: Sequence[str]) -> PartialResult | None:
         """Return the partial aggregates for a query plan, or None if the shard owners cannot compute them."""
-        payload = self._request(
+        response, payload = self._request(
             protocol.ReadAggregates(encode_plan(plan), bucket_ns, tuple(zones)), protocol.Aggregates
-        )[1]
-        return decode_partial(plan, bytes(payload)) if len(payload) else None
+        )
+        return decode_partial(plan, bytes(payload)) if response.has_result else None
 
     def note_failure(self, error: Exception) -> None:
         """Record why a scan failed."""

@@ -13,8 +13,10 @@ import pyarrow as pa
 from dsdbd.sql.catalog.types import postgres_type
 from dsdbd.sql.interface import Description
 from dsdbd.sql.statements.parameters import parameter_names
+from dsdbd.sql.worker.duckdb_errors import (
+    is_empty_unit,
+)
 from dsdbd.sql.worker.parameter_types import (
-    EMPTY_UNIT,
     FATAL_ERRORS,
     SAMPLE_UNIT,
     TEXT,
@@ -108,7 +110,7 @@ def _columns(bound: BoundStatement, instance: Instance, types: dict[str, _Type])
     except FATAL_ERRORS:
         raise
     except duckdb.Error as error:
-        if EMPTY_UNIT in str(error):
+        if is_empty_unit(error):
             units = {name: SAMPLE_UNIT for name, kind in types.items() if kind == _TYPES[TEXT]}
             return instance.describe(bound.text, samples | units)
         if not large:

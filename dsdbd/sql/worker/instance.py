@@ -228,4 +228,4 @@ class Instance:
         match self._connection.extract_statements(text):
             case [statement] if statement.type in (duckdb.StatementType.SELECT, duckdb.StatementType.EXPLAIN):
                 return statement
-        raise SqlError("the statement is not allowed: SQL is read-only", "Permission")
+        raise SqlError("the statement is not allowed: SQL is read-only", "Read Only")

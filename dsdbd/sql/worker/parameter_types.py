@@ -8,6 +8,10 @@ from typing import TYPE_CHECKING, Any
 import duckdb
 
 from dsdbd.sql.statements.parameters import FRACTION, FRACTIONAL_IN_POSTGRESQL, Probe, Use, parameter_names, substitute
+from dsdbd.sql.worker.duckdb_errors import (
+    is_empty_unit,
+    is_type_error,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
@@ -34,17 +38,9 @@ _CANDIDATES = (
     "BOOLEAN",
 )
 """The types to try for an argument of an overloaded function. Like PostgreSQL, prefer text and then double."""
-_TYPE_ERRORS = (
-    "No function matches",
-    "Could not choose",
-    "Cannot compare",
-    "Cannot mix",
-    "Cannot combine",
-    "Cannot deduce",
-)
 FATAL_ERRORS = (duckdb.FatalException, duckdb.InternalException, duckdb.OutOfMemoryException)
-EMPTY_UNIT, SAMPLE_UNIT = 'extract specifier "" not recognized', "epoch"
-"""The error that ``date_part`` raises if type inference tries an empty string as its unit, and a unit to use instead.
+SAMPLE_UNIT = "epoch"
+"""The unit that type inference passes to ``date_part``, which rejects an empty string.
 
 ``epoch`` is used because it has the widest result type.
 """
@@ -140,7 +136,7 @@ class _Search:
         try:
             return self._instance.parameter_types(text)
         except duckdb.ConversionException as error:
-            if EMPTY_UNIT not in str(error):
+            if not is_empty_unit(error):
                 raise
             return self._instance.parameter_types(text.replace(_sample(TEXT), f"CAST('{SAMPLE_UNIT}' AS {TEXT})"))
 
@@ -187,7 +183,7 @@ class _Search:
             except FATAL_ERRORS:
                 raise
             except duckdb.Error as error:
-                plausible += [] if any(words in str(error) for words in _TYPE_ERRORS) else [kind]
+                plausible += [] if is_type_error(error) else [kind]
             else:
                 self._resolved |= resolved
                 self._chosen |= dict.fromkeys(markers, kind)

@@ -9,7 +9,10 @@ import msgspec
 
 from dsdbd.sql.interface import SqlError
 from dsdbd.sql.statements.statement import Statement, read_statement
-from dsdbd.sql.worker.duckdb_errors import sql_error
+from dsdbd.sql.worker.duckdb_errors import (
+    refined_kind,
+    sql_error,
+)
 
 _QUERY_NODES = frozenset(("SELECT_NODE", "SET_OPERATION_NODE", "RECURSIVE_CTE_NODE", "CTE_NODE"))
 _TABLE_FUNCTIONS = frozenset(
@@ -52,7 +55,7 @@ def _reject(parser: duckdb.DuckDBPyConnection, text: str, tree: dict[str, Any]) 
             raise _read_only_error(statement.type.name)
     if len(statements) > 1:
         raise SqlError("only one statement can be run at a time", "Parser")
-    raise SqlError(tree["error_message"], tree["error_type"].capitalize())
+    raise SqlError(tree["error_message"], refined_kind(tree["error_type"].capitalize(), tree["error_message"]))
 
 
 def _check(node: dict[str, Any]) -> None:
@@ -76,4 +79,4 @@ def _check(node: dict[str, Any]) -> None:
 
 
 def _read_only_error(name: str) -> SqlError:
-    return SqlError(f"{name} is not allowed: SQL is read-only; write points through the API", "Permission")
+    return SqlError(f"{name} is not allowed: SQL is read-only; write points through the API", "Read Only")

@@ -21,7 +21,11 @@ from dsdbd.sql.statements.statement import Statement, edited, nodes, original_po
 from dsdbd.sql.worker.binding import Binder
 from dsdbd.sql.worker.corrections import Corrections
 from dsdbd.sql.worker.description import describe
-from dsdbd.sql.worker.duckdb_errors import to_sql_error
+from dsdbd.sql.worker.duckdb_errors import (
+    is_unknown_function,
+    lacks_time_column,
+    to_sql_error,
+)
 from dsdbd.sql.worker.parameter_values import duckdb_values
 
 if TYPE_CHECKING:
@@ -194,9 +198,9 @@ class StatementRun:
         if bound is None:
             return found
         message, position = bound.shown(found.message), found.position - len(bound.explain)
-        if (problem := self._instance.functions.problem) and "Function with name" in message:
+        if (problem := self._instance.functions.problem) and is_unknown_function(found):
             message += f"\nThere is an error in [sql] functions-file = {problem}"
-        if bound.order_edits and 'not have a column named "time"' in message:
+        if bound.order_edits and lacks_time_column(found):
             message += "\nfirst(value) and last(value) are ordered by time. Select that column, or use last(value, t)."
         is_known = position > 0 and not bound.is_translated
         return SqlError(
