@@ -12,6 +12,7 @@ from dsdb_cli.exporting.ranges import TimeRange, periods_of
 from dsdb_cli.exporting.stale_results import StaleResults
 from dsdb_cli.importing.exports.manifest import Period, create_statement
 from dsdb_cli.output.results import Response, Series
+from dsdb_cli.server.causes import Cause, has_cause
 from dsdb_cli.server.client import Client
 from dsdb_cli.server.retry import retry
 from dsdb_cli.shell.command_parser import quote_identifier
@@ -19,7 +20,6 @@ from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS, PRECISION_NS, parse
 
 _INTERNAL = "_internal"
 _SHOW_GROUPS = "SHOW SHARD GROUPS"
-_ADMIN_REQUIRED_ERROR = "requires admin privilege"
 _ALL_TIME = TimeRange(MIN_TIME_NS, MAX_TIME_NS + 1)
 
 
@@ -152,7 +152,7 @@ def _with_contents(
 def _shard_groups(client: Client) -> dict[tuple[str, str], list[TimeRange]] | None:
     """Return the shard group time ranges by database and retention policy, or None if the user cannot list them."""
     response = retry(lambda: client.query(_SHOW_GROUPS))
-    if _ADMIN_REQUIRED_ERROR in (response.first_error() or ""):
+    if has_cause(response.first_error() or "", Cause.NEEDS_ADMIN):
         return None
     groups: dict[tuple[str, str], list[TimeRange]] = {}
     for _, owner, name, start, stop, *_ in _rows(client, _SHOW_GROUPS):

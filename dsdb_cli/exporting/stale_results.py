@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from dsdb_cli.errors import StaleResult
-from dsdbd.errors import STALE_RESULT
+from dsdb_cli.server.causes import Cause, has_cause
 
 
 @dataclass(slots=True)
@@ -22,7 +22,7 @@ class StaleResults:
 
     def check(self, warning: str) -> None:
         """Raise StaleResult if the server warned that a result may be out of date, unless the export allows that."""
-        if STALE_RESULT not in warning:
+        if not has_cause(warning, Cause.STALE):
             return
         if not self.are_allowed:
             raise StaleResult(

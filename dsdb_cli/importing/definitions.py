@@ -8,6 +8,7 @@ from typing import Any
 
 from dsdb_cli.errors import ShellError
 from dsdb_cli.importing.source import InputProblem, Note
+from dsdb_cli.server.causes import Cause, has_cause
 from dsdb_cli.server.client import Client
 from dsdb_cli.server.retry import retry
 from dsdb_cli.shell.command_parser import quote_identifier
@@ -23,9 +24,6 @@ _WITH_POLICY = re.compile(
 _POLICY = re.compile(rf"(CREATE RETENTION POLICY {_NAME} ON {_NAME} DURATION \w+)( SHARD DURATION \w+)?")
 _ANY_POLICY = re.compile(rf"\s*CREATE\s+RETENTION\s+POLICY\s+{_NAME}\s+ON\s+{_NAME}", re.IGNORECASE)
 _USER = re.compile(rf"\s*CREATE\s+USER\s+{_NAME}(?=\s+WITH\s+PASSWORD\s)", re.IGNORECASE)
-_NO_DATABASE = "database not found"
-_NOT_AN_ADMINISTRATOR = "requires admin privilege"
-_CONFLICT = "retention policy conflicts with an existing policy"
 
 
 def define(client: Client, statement: str) -> Note | InputProblem | None:
@@ -36,9 +34,9 @@ def define(client: Client, statement: str) -> Note | InputProblem | None:
     retention policy without a REPLICATION clause inherits the replication factor of the default retention policy.
     """
     error = run(client, _with_replication(client, statement))
-    if error.startswith(_NO_DATABASE) and (parts := _ANY_POLICY.match(statement)):
+    if has_cause(error, Cause.NO_DATABASE) and (parts := _ANY_POLICY.match(statement)):
         error = run(client, f"CREATE DATABASE {parts[2]}") or run(client, _with_replication(client, statement))
-    if error == _CONFLICT and (parts := _WITH_POLICY.fullmatch(statement)):
+    if has_cause(error, Cause.POLICY_CONFLICT) and (parts := _WITH_POLICY.fullmatch(statement)):
         database, duration, replicas, shards, consistency, policy = parts.groups()
         added = f"CREATE RETENTION POLICY {policy} ON {database} DURATION {duration or 'INF'}"
         added += (f" REPLICATION {replicas}" if replicas else "") + (f" SHARD DURATION {shards}" if shards else "")
@@ -46,9 +44,9 @@ def define(client: Client, statement: str) -> Note | InputProblem | None:
     if not error:
         return None
     shown = without_password(statement)
-    if error.endswith("already exists"):
+    if has_cause(error, Cause.ALREADY_EXISTS):
         return Note(f"{error} and was left unchanged: {shown}")
-    if _NOT_AN_ADMINISTRATOR in error and (_WITH_POLICY.fullmatch(statement) or _ANY_POLICY.match(statement)):
+    if has_cause(error, Cause.NEEDS_ADMIN) and (_WITH_POLICY.fullmatch(statement) or _ANY_POLICY.match(statement)):
         # A user with only the WRITE privilege can import into existing retention policies. Writes to a missing policy
         # fail.
         return Note(f"Skipped because it requires admin privileges: {shown}")

@@ -8,6 +8,7 @@ from collections import Counter
 from typing import TextIO
 
 from dsdb_cli.output.table import counted, duration_text
+from dsdb_cli.server.causes import Cause, has_cause
 from dsdb_cli.terminal import shown_lines
 
 MAX_PRINTED_ERRORS = 50
@@ -37,7 +38,7 @@ class Report:
 
     def print_error(self, place: str, cause: str, text: str = "", count: int = 1) -> None:
         """Print an error about rejected input, or only count it after the first ``MAX_PRINTED_ERRORS`` errors."""
-        self._has_type_conflict |= cause.startswith("field type conflict")
+        self._has_type_conflict |= has_cause(cause, Cause.TYPE_CONFLICT)
         if self._named < MAX_PRINTED_ERRORS:
             self._named += 1
             detail = f": {_shortened(text)}" if text else f" ({count:,} rows)" if count > 1 else ""

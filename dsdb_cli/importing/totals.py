@@ -14,13 +14,13 @@ from dsdb_cli.importing.running_server.counts import Counted, Sums, count_values
 from dsdb_cli.importing.running_server.plan import Measurement, Span
 from dsdb_cli.importing.source import Countable, Total
 from dsdb_cli.output.table import join_cells, padded_rows
+from dsdb_cli.server.causes import Cause, has_cause
 from dsdb_cli.server.client import Client
 from dsdb_cli.terminal import shown
 
 RETRY_WAITS_S = (0.25, 0.5, 1.0, 2.0)
 """The delays before a measurement with too few values is counted again. Writes may still be queued as hints."""
 _MAX_NAMED_FIELDS = 5
-_ABSENT = ("database not found", "retention policy not found")
 
 
 @dataclass(frozen=True, slots=True)
@@ -142,7 +142,10 @@ def _count_policy(cluster: Server, target: tuple[str, str], totals: Sequence[Tot
         ]
         counts = count_values(cluster, target, wanted, sums=sums)
     except QueryFailed as error:
-        return [Counted(error="" if error.cause.startswith(_ABSENT) else error.cause) for _ in totals]
+        return [
+            Counted(error="" if has_cause(error.cause, Cause.NO_DATABASE, Cause.NO_POLICY) else error.cause)
+            for _ in totals
+        ]
     return [
         replace(counted, types={(name, kind) for name, types in measurement.types.items() for kind in types})
         for (measurement, _), counted in zip(wanted, counts, strict=True)

@@ -3,20 +3,18 @@
 from __future__ import annotations
 
 import json
-import re
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
 from dsdb_cli.errors import RequestRejected, ShellError
 from dsdb_cli.importing.lines import Line, each_line
 from dsdb_cli.importing.source import Points
+from dsdb_cli.server.causes import Cause, has_cause, line_reason, rejected_count
 from dsdb_cli.server.client import Client
 from dsdb_cli.server.retry import retry
 
 MAX_LOCATED_LINES = 20
 """The maximum number of rejected lines per batch to identify individually. The server's count covers the rest."""
-_DROPPED = re.compile(r"dropped=(\d+)\s*\Z")
-_MORE = re.compile(r"^(\d+) more lines like these", re.MULTILINE)
 _TOO_LARGE = 413
 
 
@@ -78,10 +76,12 @@ class BatchWriter:
         if len(lines) == 1:
             number, index, line = lines[0]
             written.refused += 1
-            written.lines.append(RefusedLine(number, points.place(number, index), line.text, cause_of(rejection)))
+            written.lines.append(
+                RefusedLine(number, points.place(number, index), line.text, line_reason(error_text(rejection)))
+            )
             return
         if len(written.lines) >= MAX_LOCATED_LINES and rejection.status != _TOO_LARGE:
-            refused = min(len(lines), _rejected_count(error_text(rejection)))
+            refused = min(len(lines), rejected_count(error_text(rejection)))
             written.refused += refused
             written.stored += len(lines) - refused
             return
@@ -123,28 +123,15 @@ def with_remedy(rejection: RequestRejected, points: Points) -> RequestRejected:
         remedy = "Log in with -username and -password."
     elif rejection.status == 403:
         remedy = "Log in as a user with the WRITE privilege on this database."
-    elif text.startswith("database not found"):
+    elif has_cause(text, Cause.NO_DATABASE):
         remedy = "Only an administrator can create it, with CREATE DATABASE."
-    elif text.startswith("retention policy not found"):
+    elif has_cause(text, Cause.NO_POLICY):
         remedy = "Create it with CREATE RETENTION POLICY, or correct -policy."
     else:
         remedy = "Check the cluster with 'dsdb status'."
     return RequestRejected(rejection.status, f"Cannot write to the database {points.database}: {text}. {remedy}")
 
 
-def cause_of(rejection: RequestRejected) -> str:
-    """Return the reason why a single line was rejected, without the line text and the server's prefix and suffix."""
-    text = _DROPPED.sub("", error_text(rejection).removeprefix("partial write: ")).strip()
-    return text.rpartition("': ")[2] if text.startswith("unable to parse '") else text
-
-
 def _is_about_lines(rejection: RequestRejected) -> bool:
     text = error_text(rejection)
-    return rejection.status == _TOO_LARGE or (
-        rejection.status == 400 and text.startswith(("partial write", "unable to parse"))
-    )
-
-
-def _rejected_count(text: str) -> int:
-    dropped, more = _DROPPED.search(text), _MORE.search(text)
-    return text.count("unable to parse '") + int(dropped[1] if dropped else 0) + int(more[1] if more else 0)
+    return rejection.status == _TOO_LARGE or (rejection.status == 400 and has_cause(text, Cause.REJECTED_LINES))

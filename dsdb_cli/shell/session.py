@@ -12,6 +12,7 @@ from dsdb_cli.errors import RequestRejected, ShellError
 from dsdb_cli.output.formats import FORMATS, render
 from dsdb_cli.output.results import Response
 from dsdb_cli.output.tabwriter import align
+from dsdb_cli.server.causes import Cause, has_cause
 from dsdb_cli.server.client import Client, Credentials
 from dsdb_cli.server.connect import connect
 from dsdb_cli.server.endpoint import split_hosts
@@ -193,7 +194,7 @@ class Session:
         database = command.database or settings.database
         policy = command.retention_policy or settings.retention_policy
         refused = self._write(command, database, policy)
-        if refused is not None and "unable to parse" in refused.message:
+        if refused is not None and has_cause(refused.message, Cause.UNPARSABLE):
             meant = command.normalized()
             if meant != command and self._write(meant, database, policy) is None:
                 refused = None

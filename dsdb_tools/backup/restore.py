@@ -9,12 +9,13 @@ from typing import TYPE_CHECKING, NamedTuple
 import msgspec
 
 from dsdb_cli.errors import ShellError
+from dsdb_cli.server.causes import Cause, has_cause
 from dsdb_tools.backup.gaps import Gaps, gap_warning, replica_warnings, salvaged
 from dsdb_tools.backup.point_in_time import databases_at, parts_at
 from dsdb_tools.backup.shard import open_stored, paths_of
 from dsdb_tools.backup.verify import checked_digests, open_backup, open_directory
 from dsdbd.coordinator.backup.manifest import DatabaseEntry, add_digests, differing
-from dsdbd.coordinator.backup.restore_plan import OTHER_RESOLUTION, Compared, Preparation, Prepared
+from dsdbd.coordinator.backup.restore_plan import Compared, Preparation, Prepared
 from dsdbd.errors import CorruptData
 from dsdbd.influxql import ast
 from dsdbd.influxql.format.expressions import to_text
@@ -112,7 +113,7 @@ class Restore:
         dropped = sum(self._dropped.values())
         if dropped == self._rows:
             raise ShellError("no rows were stored")
-        if OTHER_RESOLUTION in self._dropped:
+        if any(has_cause(reason, Cause.OTHER_RESOLUTION) for reason in self._dropped):
             raise ShellError("the restore is incomplete, because raw and downsampled points cannot be combined")
         missing = sum(policy.missing for policy in compared) - dropped
         deleted = sum(policy.deleted for policy in compared)

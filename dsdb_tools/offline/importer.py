@@ -11,6 +11,7 @@ import msgspec
 import numpy as np
 
 from dsdb_cli.output.table import counted
+from dsdb_cli.server.causes import Cause, has_cause
 from dsdb_tools.offline.target import find_policy, plan_database, with_keys
 from dsdbd import limits
 from dsdbd.coordinator.backup.manifest import Contents
@@ -204,7 +205,7 @@ class Importer:
         for reason, count in dropped.items():
             advice = (
                 ". Extend the retention policy with ALTER RETENTION POLICY and run the import again"
-                if "retention" in reason
+                if has_cause(reason, Cause.EXPIRED)
                 else ""
             )
             self._findings.problem(

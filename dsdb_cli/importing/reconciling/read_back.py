@@ -13,9 +13,9 @@ from dsdb_cli.errors import RequestRejected
 from dsdb_cli.importing.reconciling.point_keys import Keys, point_keys
 from dsdb_cli.output.table_points import series_of
 from dsdb_cli.server.arrow_query import query_batches
+from dsdb_cli.server.causes import Cause, has_cause
 from dsdb_cli.server.client import Client
 from dsdb_cli.shell.command_parser import quote_identifier
-from dsdbd.errors import STALE_RESULT
 from dsdbd.model.columns import Int64s
 from dsdbd.model.field_type import FieldType
 from dsdbd.model.series import parse_key
@@ -27,7 +27,6 @@ _MAX_FILTER_VALUES = 50
 _MAX_FIELDS_PER_STATEMENT = 200
 _MAX_MEASUREMENTS_PER_STATEMENT = 50
 _SLICE_ROWS = 1 << 15
-_NOT_FOUND = ("database not found", "retention policy not found")
 
 
 @dataclass(slots=True)
@@ -71,10 +70,10 @@ def read_keys(client: Client, extent: Extent, receive: Callable[[Keys], None]) -
         try:
             warning, batches = query_batches(client, statement)
         except RequestRejected as error:
-            if error.message.startswith(_NOT_FOUND):
+            if has_cause(error.message, Cause.NO_DATABASE, Cause.NO_POLICY):
                 break
             raise
-        stale = warning if STALE_RESULT in warning else stale
+        stale = warning if has_cause(warning, Cause.STALE) else stale
         for batch in batches:
             for start in range(0, len(batch), _SLICE_ROWS):
                 receive(_keys(extent, batch.slice(start, _SLICE_ROWS)))

@@ -10,15 +10,14 @@ from urllib.parse import urlencode
 from dsdb_cli.errors import BadResponse
 from dsdb_cli.importing.running_server.responses import MSGPACK, documents
 from dsdb_cli.importing.source import SourceError
+from dsdb_cli.server.causes import Cause, has_cause
 from dsdb_cli.server.client import Client
 from dsdb_cli.server.pool import ClientPool
 from dsdb_cli.server.retry import retry, retry_wait_s
-from dsdbd.errors import STALE_RESULT
 
 MAX_CONCURRENT_REQUESTS = 3
 """The number of concurrent requests to the source. More would gain little and would starve its other clients."""
 _ROWS_PER_CHUNK = 10_000
-_BUSY = "max-concurrent-queries limit exceeded"
 
 
 class QueryFailed(SourceError):
@@ -68,7 +67,10 @@ class Server:
             chunks = self._chunks(statements, database, policy)
             first = next(chunks)
             tries += 1
-            if _BUSY not in first.get("error", "") or (wait_s := retry_wait_s(tries, None)) is None:
+            if (
+                not has_cause(first.get("error", ""), Cause.TOO_MANY_QUERIES)
+                or (wait_s := retry_wait_s(tries, None)) is None
+            ):
                 yield first
                 yield from chunks
                 return
@@ -81,7 +83,7 @@ class Server:
                 failure = failure or result
                 continue
             for message in result.get("messages") or ():
-                if STALE_RESULT in (warning := message["text"]):
+                if has_cause(warning := message["text"], Cause.STALE):
                     raise QueryFailed(
                         f"{self.url} cannot be copied completely: {warning}. If its other nodes cannot be "
                         "started, export the available data with `dsdb export -allow-stale`.",
@@ -133,7 +135,7 @@ class Server:
 
 
 def _advice(error: str) -> str:
-    if "authoriz" in error or "authentic" in error:
+    if has_cause(error, Cause.ACCESS_DENIED):
         return (
             "Set DSDB_SOURCE_USERNAME and DSDB_SOURCE_PASSWORD to the credentials of an administrator of that server."
         )

@@ -16,12 +16,11 @@ from typing import Any, NamedTuple
 from dsdb_cli.importing.names import Recoded
 from dsdb_cli.importing.running_server.connection import Server
 from dsdb_cli.importing.running_server.plan import Span
+from dsdb_cli.server.causes import Cause, has_cause
 from dsdb_cli.shell.command_parser import quote_identifier
 
 _REPLACED = "\ufffd"
 _ASCII_SYMBOL = re.compile(r"[^\w\x80-\U0010ffff]")
-_SERIES_LIMIT = "max-select-series limit"
-_SIZE_LIMITS = ("max-select-point limit", "query-timeout limit")
 _MIN_SPLIT_NS = 1_000_000_000
 """A failed statement whose time range is shorter than this is split by series rather than by time, if possible."""
 
@@ -138,7 +137,7 @@ def run_selects(server: Server, selects: Sequence[Select], cuts_ns: Sequence[int
 
 def _halves(server: Server, select: Select, error: str, cuts_ns: Sequence[int]) -> list[Select]:
     """Split a failed statement into two smaller ones, or return an empty list if splitting cannot help."""
-    is_too_large = any(limit in error for limit in _SIZE_LIMITS)
+    is_too_large = has_cause(error, Cause.QUERY_TOO_LARGE)
     if len(select.measurements) > 1:
         middle = len(select.measurements) // 2
         parts = (select.measurements[:middle], select.measurements[middle:])
@@ -147,7 +146,7 @@ def _halves(server: Server, select: Select, error: str, cuts_ns: Sequence[int]) 
         return _by_time(select, cuts_ns)
     if is_too_large:
         return _by_series(server, select) or _by_time(select, cuts_ns)
-    return _by_series(server, select) if _SERIES_LIMIT in error else []
+    return _by_series(server, select) if has_cause(error, Cause.TOO_MANY_SERIES) else []
 
 
 def _by_time(select: Select, cuts_ns: Sequence[int]) -> list[Select]:
