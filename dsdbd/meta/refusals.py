@@ -13,9 +13,6 @@ if TYPE_CHECKING:
 
 LISTED_SHARDS = 10
 """The maximum number of shards listed in an error message."""
-NOT_REPLICATED = "shard not replicated"
-"""The prefix of the error for a command that would remove the last replica of a shard."""
-
 NO_DATABASE_CODE = "database_not_found"
 NOT_REPLICATED_CODE = "shard_not_replicated"
 
@@ -109,7 +106,7 @@ def shard_not_found(shard_id: int) -> Refusal:
 
 def shards_not_replicated(shard_ids: Sequence[int]) -> Refusal:
     """Return the error for a command that would remove the last replica of the given shards."""
-    return Refusal(NOT_REPLICATED_CODE, f"{NOT_REPLICATED}: {shard_list(shard_ids)}")
+    return Refusal(NOT_REPLICATED_CODE, f"shard not replicated: {shard_list(shard_ids)}")
 
 
 def too_many_groups(allowed: int) -> Refusal:

@@ -8,6 +8,7 @@ import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 
+from tests.tidy.outcomes import TEXT_EDGES, untyped_outcomes
 from tests.tidy.regexes import possessive_groups
 
 PRODUCT_MODULES = ("dsdbd/**/*.py", "dsdb_cli/**/*.py", "dsdb_tools/**/*.py", "client/**/*.py")
@@ -173,6 +174,7 @@ def violations(root: Path) -> Iterator[str]:
     rules = [
         (modules - matching("tests/tidy/test_*.py"), possessive_groups, "possessive group must be atomic, (?>...)"),
         (product, long_functions, f"function is longer than {MAX_FUNCTION_LINES} lines"),
+        (product - matching(*TEXT_EDGES), untyped_outcomes, "outcome must have a type or a code"),
         (product, dangers, "unpickling or evaluation"),
         (product, aiohttp_internals, "private attribute that may belong to aiohttp"),
         (decoder_users, unguarded_decoders, "typed decoder outside dsdbd/decoding.py"),

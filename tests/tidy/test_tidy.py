@@ -35,6 +35,10 @@ def write(root: Path, name: str, source: str) -> None:
         ("dsdbd/a.py", "P = GROUP + '?+'", "must be atomic"),
         ("dsdbd/a.py", "P = '(?:' + BODY + ')*+'", "must be atomic"),
         ("dsdbd/a.py", "P = 'x{0}++'.format(GROUP)", "must be atomic"),
+        ("dsdbd/a.py", "error.message.endswith(NO_VOTE)", "outcome must have a type"),
+        ("dsdb_cli/a.py", "'full' in str(error).lower()", "outcome must have a type"),
+        ("dsdb_tools/a.py", "re.search('not found', one.reason)", "outcome must have a type"),
+        ("client/a.py", "response == b''", "outcome must have a type"),
         ("tests/test_a.py", "def test_x():\n    f()", "no assertion"),
         ("docs/a.md", "TO" + "DO: later", "unfinished work"),
     ],
@@ -54,6 +58,8 @@ def test_permitted_code_passes(tmp_path: Path) -> None:
     write(tmp_path, "dsdbd/a.py", "def f():\n" + "    pass\n" * 59)
     write(tmp_path, "dsdbd/b.py", "import os\nconnection.exec('x')\nmsgspec.json.decode(data)\ndecode_json(data, X)")
     write(tmp_path, "dsdbd/c.py", r"P = rf'(?>a|(b){C})*+[)*+]++\)?+\d{{1,2}}+'")
+    write(tmp_path, "dsdbd/d.py", "'type' in message or error.message != logged or error.code == 'not_found'")
+    write(tmp_path, "dsdbd/cluster/rpc/outcomes.py", "message.endswith(NO_VOTE)")
     write(tmp_path, "dsdbd/decoding.py", "msgspec.msgpack.Decoder(X)")
     write(tmp_path, "dsdbd/model/a.py", "from dsdbd.model import time")
     write(tmp_path, "tests/test_a.py", "def test_x():\n    with pytest.raises(ValueError):\n        f()")
