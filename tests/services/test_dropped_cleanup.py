@@ -25,13 +25,13 @@ def test_entry_is_due_when_it_expires() -> None:
     ages, one = DroppedAges(), entry(1, NOW_S - DAY_S / 2)
     assert due(ages, 0, one) == []
     assert due(ages, DAY_S / 2 - 1, one) == []
-    assert due(ages, DAY_S / 2 + 1, one) == [1]
+    assert due(ages, DAY_S / 2, one) == [1]
 
 
 def test_entries_expired_at_startup_are_kept_another_hour() -> None:
     ages, one, long_ago = DroppedAges(), entry(1, NOW_S - 1.5 * DAY_S), entry(2, NOW_S - YEAR_S)
     assert due(ages, 0, one, long_ago) == []
-    assert due(ages, 3601, one, long_ago) == [1], "the other one may bear the stamp of a wrong clock, or this one be it"
+    assert due(ages, 3600, one, long_ago) == [1], "the other one may bear the stamp of a wrong clock, or this one be it"
     assert due(ages, DAY_S, long_ago) == [2]
 
 
@@ -58,3 +58,13 @@ def test_only_recently_expired_groups_with_short_retention_are_short_lived() -> 
     assert not is_short_lived(expired(1, 400 * 24)), "the clock may be wrong"
     assert not is_short_lived(expired(1, 3, ShortenedDuration(now_ns, 0)))
     assert not is_short_lived(entry(1, NOW_S))
+    assert not is_short_lived(expired(24, 3)) and not is_short_lived(expired(1, 24))
+    assert is_short_lived(expired(23, 23))
+    assert is_short_lived(expired(1, 3, ShortenedDuration(now_ns - 3 * hour_ns - 1, 0)))
+    assert not is_short_lived(expired(1, 3, ShortenedDuration(now_ns - 3 * hour_ns, 0)))
+
+
+def test_a_drop_that_the_node_has_seen_is_kept_in_full_despite_a_slightly_wrong_clock() -> None:
+    ages, one = DroppedAges(), entry(1, NOW_S - DAY_S / 2)
+    assert due(ages, 0) == due(ages, 0, one) == due(ages, DAY_S - 1, one) == []
+    assert due(ages, DAY_S, one) == [1]

@@ -56,3 +56,16 @@ def test_stable_duration_resets_when_clock_jumps() -> None:
     standing = StableClock()
     shown = [(0, 10.0), (5, 15.0), (5 + DAY_NS, 20.0), (DAY_NS + 7 * 10**9, 22.0), (27 * 10**9, 37.0)]
     assert [standing.look(now_ns, now_s) for now_ns, now_s in shown] == [0.0, 5.0, 0.0, 2.0, 0.0]
+
+
+def test_a_clock_that_keeps_time_stays_stable_between_rare_readings() -> None:
+    clock = StableClock()
+    assert [clock.look(day * DAY_NS, 7.0 + day * 86_400) for day in range(3)] == [0, 86_400, 172_800]
+
+
+def test_thresholds_are_inclusive() -> None:
+    clock = StableClock()
+    assert [clock.look(0, 0), clock.look(10**9 + TOLERANCE_NS, 1), clock.look(2 * 10**9 - 1, 2)] == [0, 1, 0]
+    assert agreed_time([0, TOLERANCE_NS], 2) == AgreedTime(0, is_certain=True)
+    assert agreed_time([0, TOLERANCE_NS + 1], 2) == AgreedTime(0, is_certain=False)
+    assert correction_ns(10**9, 0) == 0
