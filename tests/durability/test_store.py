@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 import random
 from collections.abc import Callable, Iterator
 from contextlib import closing
@@ -115,6 +116,27 @@ def test_a_crash_during_a_shutdown_flush_of_several_wal_files_loses_nothing(disk
         put(store, turn + 1, rows_of(turn), ShardKey("db", "autogen", 1 + turn % 2))
     disk.check(lambda: store.close(flush_s=60.0), reader(rows), rows(store))
     assert [path.name for path in disk.root.rglob("*.wal")] == ["00000005.wal"]
+
+
+@pytest.mark.slow
+def test_a_recovered_store_keeps_old_and_new_writes_through_another_restart(disk: Disk) -> None:
+    """One shard is flushed more often than the other, so WAL files hold both flushed and unflushed rows."""
+
+    def write(store: Store, number: int) -> None:
+        put(store, number, [("a", number, {"i": number})], ShardKey("db", "autogen", 1 + number % 2))
+
+    def recover(root: Path) -> object:
+        reader(lambda store: write(store, 99))(root)
+        return reader(lambda store: sorted(row[2]["i"] for shard in store.shards() for row in scan(shard)))(root)
+
+    disk.check(lambda: open_store(disk.root).close(), recover, [99])
+    with closing(open_store(disk.root, merge_files=2, wal_segment_bytes=500)) as store:
+        for number in range(6):
+            stored = [*range(number + 1), 99]
+            disk.check(functools.partial(write, store, number), recover, [*range(number), 99], stored)
+            if number % 2:
+                disk.check(functools.partial(store.flush, None if number == 5 else 1), recover, stored)
+                disk.check(store.shard(1).merge, recover, stored)
 
 
 def test_a_dropped_shard_does_not_return(disk: Disk) -> None:

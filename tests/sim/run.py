@@ -45,6 +45,8 @@ def main() -> int:
     bad: dict[int, list[str]] = {}
     seeds = arguments.only or range(arguments.start, arguments.start + arguments.seeds)
     started_s = time.process_time()
+    gc.freeze()
+    gc.disable()  # garbage is collected after each seed
     try:
         for seed in seeds:
             cluster = (MembershipCluster if arguments.membership else SimCluster)(

@@ -21,9 +21,6 @@ def ignore(_answer: object, _reason: int) -> None:
     pass
 
 
-pytestmark = pytest.mark.slow
-
-
 @pytest.fixture
 def cluster(tmp_path: Path, restored_clock_and_seed: None) -> Iterator[SimCluster]:
     cluster = SimCluster(11, tmp_path / "cluster", node_count=4, duration_s=600.0)

@@ -370,7 +370,7 @@ def test_corrupt_wal_is_quarantined_and_the_rest_served(tmp_path: Path) -> None:
 def test_torn_last_wal_record_is_discarded(tmp_path: Path) -> None:
     store = open_store(tmp_path)
     put(store, 1, [("a", 1, {"i": 1})])
-    before = next((tmp_path / "wal").iterdir()).stat().st_size
+    before = next((tmp_path / "wal").glob("*.wal")).stat().st_size
     put(store, 2, [("a", 2, {"i": 2})])
     store.close()
     (path,) = (tmp_path / "wal").glob("*.wal")

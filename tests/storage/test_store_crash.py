@@ -3,23 +3,15 @@
 from __future__ import annotations
 
 import random
-import signal
 from pathlib import Path
 
 import pytest
 
 from tests.helpers.examples import by_profile
-from tests.storage.crash_child import BATCHES, OWNERS, ROWS, crash_child, rows_of
+from tests.storage.crash_child import BATCHES, ROWS, crash_child, rows_of
 from tests.storage.storage_model import open_store, scan, series_of
 
 pytestmark = pytest.mark.slow
-
-POINTS = [
-    f"{name}:{when}:{count}"
-    for name in OWNERS
-    for when in ("before", "after")
-    for count in (2, 6 if name == "mkdir" else 9)  # The store creates fewer than nine directories.
-]
 
 
 def check(home: Path, acknowledged: set[int], tried: int) -> None:
@@ -39,26 +31,12 @@ def check(home: Path, acknowledged: set[int], tried: int) -> None:
         store.close()
 
 
-@pytest.mark.parametrize("point", [*POINTS, "none"])
-def test_acknowledged_writes_survive_kill_at_crash_point(tmp_path: Path, point: str) -> None:
-    with crash_child(tmp_path, 0, point) as (process, printed):
-        output = printed.read()
-        assert process.wait(60) == (0 if point == "none" else -signal.SIGKILL)
-    acknowledged = {int(line) for line in output.split()}
-    check(tmp_path, acknowledged, BATCHES)
-    # A second process continues from the recovered state.
-    with crash_child(tmp_path, BATCHES, "fdatasync:after:10") as (process, printed):
-        output = printed.read()
-        assert process.wait(60) == -signal.SIGKILL
-    check(tmp_path, acknowledged | {int(line) for line in output.split()}, 2 * BATCHES)
-
-
 def test_acknowledged_writes_survive_repeated_random_kills(tmp_path: Path) -> None:
     chance = random.Random(5)
     acknowledged: set[int] = set()
     lives = by_profile(quick=4, full=8)
     for life in range(lives):
-        with crash_child(tmp_path, life * BATCHES, "none") as (process, printed):
+        with crash_child(tmp_path, life * BATCHES) as (process, printed):
             for _ in range(chance.randrange(3, 60)):
                 line = printed.readline()
                 assert line, "the process ended before it was killed"

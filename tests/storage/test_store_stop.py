@@ -1,18 +1,15 @@
-"""A clean shutdown leaves nothing to replay, and a crash during shutdown loses nothing."""
+"""A clean shutdown leaves nothing to replay."""
 
 from __future__ import annotations
 
-import signal
 from pathlib import Path
 
 import pytest
 
 from dsdbd.storage import Store
 from dsdbd.storage.background.flusher import FlushDeadline
-from tests.storage.crash_child import KEYS, OWNERS, ROWS, crash_child
+from tests.storage.crash_child import KEYS
 from tests.storage.storage_model import eventually, open_store, put, scan
-
-STOP_ROWS = 60 * ROWS
 
 
 def open_and_count(home: Path) -> int:
@@ -80,19 +77,3 @@ def test_idle_store_has_no_wal_to_replay(tmp_path: Path) -> None:
     put(store, 2, [("a", 2, {"f": 1.0})])
     store.close()
     assert open_and_count(tmp_path) == 2
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize("when", ["before", "after"])
-@pytest.mark.parametrize("name", sorted({*OWNERS} - {"fdatasync"}))
-def test_kill_during_shutdown_flush_loses_nothing(tmp_path: Path, name: str, when: str) -> None:
-    reached = 0
-    for count in (1, 2, 3):
-        home = tmp_path / str(count)
-        with crash_child(home, 0, f"{name}:{when}:{count}", "stop") as (process, printed):
-            assert len(printed.read().split()) * ROWS == STOP_ROWS
-            code = process.wait(60)
-        assert code in (0, -signal.SIGKILL)
-        reached += code == -signal.SIGKILL
-        assert open_and_count(home) == STOP_ROWS
-    assert reached, f"no {name} was met"

@@ -47,7 +47,8 @@ def stored_bytes(source: Any, name: str) -> int:
 
 def assert_nearly_smallest(path: Path, name: str) -> None:
     """Compare a column's size with the result of writing the whole column in every encoding."""
-    table, sizes = pq.read_table(path, columns=[name]), []
+    with pq.ParquetFile(path) as file:
+        table, sizes = file.read([name], use_threads=False), []
     for encoding in (SPLIT if table[name].type == pa.float64() else DELTA, PLAIN, DICTIONARY):
         options = {} if encoding == DICTIONARY else {"use_dictionary": False, "column_encoding": encoding}
         sink = pa.BufferOutputStream()
@@ -56,7 +57,7 @@ def assert_nearly_smallest(path: Path, name: str) -> None:
     assert stored_bytes(path, name) <= 1.15 * min(sizes) + 0.1 * len(table), (name, sizes)
 
 
-@pytest.mark.parametrize("count", [1_000, 5_000, 20_000, 100_000])
+@pytest.mark.parametrize("count", [1_000, 5_000, 20_000, pytest.param(100_000, marks=pytest.mark.slow)])
 def test_flush_chooses_nearly_the_smallest_encoding(tmp_path: Path, count: int) -> None:
     fields = {key: Column.from_arrow(pa.array(values)) for key, values in typical_columns(count).items()}
     versions = np.resize(10**18 + np.random.default_rng(1).integers(10**7, 10**9, 97).cumsum(), count)

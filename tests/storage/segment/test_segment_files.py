@@ -126,7 +126,7 @@ def ranges(*pairs: tuple[int, int]) -> tuple[Int64s, Int64s]:
 
 def assert_equal_columns(one: Column, other: Column) -> None:
     assert one.type is other.type
-    assert one.to_arrow().to_pylist() == other.to_arrow().to_pylist()
+    assert one.to_arrow().equals(other.to_arrow())
 
 
 def test_a_segment_is_plain_parquet(tmp_path: Path) -> None:
@@ -209,8 +209,8 @@ def test_ranges_of_rows_read_back(tmp_path: Path, monkeypatch: pytest.MonkeyPatc
             wanted = np.concatenate([np.arange(a, b) for a, b in shape] or [np.empty(0, dtype=np.int64)])
             expected = rows.take(wanted)
             segment.prepare(starts, stops, ["hits", "host"])
-            assert segment.times(starts, stops).tolist() == expected.time_ns.tolist()
-            assert segment.versions(starts, stops).tolist() == expected.version.tolist()
+            assert np.array_equal(segment.times(starts, stops), expected.time_ns)
+            assert np.array_equal(segment.versions(starts, stops), expected.version)
             for row in wanted[:: max(len(wanted) // 5, 1)].tolist():
                 if (decoded := segment.decoded(None, row)) is not None:
                     assert decoded[1][row - decoded[0]] == rows.time_ns[row]

@@ -257,8 +257,9 @@ def test_corrupt_shared_segment_is_rejected_or_quarantined(tmp_path: Path) -> No
     source, target = open_store(tmp_path / "a"), open_store(tmp_path / "b")
     for number in range(10):
         put(source, 5, rows_of(number), measurement=f"m{number}")
-    ((measurement, path),) = copies_of(source, replica_of(target).shard.directory)
+    ((measurement, path),) = copies_of(source, tmp_path / "received")
     whole_file = path.read_bytes()
+    expected = [scan(source.shard(1), f"m{number}") for number in range(10)]
     for at in range(0, len(whole_file), 97):
         path.write_bytes(whole_file[:at] + bytes([whole_file[at] ^ 0x55]) + whole_file[at + 1 :])
         try:
@@ -266,8 +267,8 @@ def test_corrupt_shared_segment_is_rejected_or_quarantined(tmp_path: Path) -> No
         except CorruptData:
             continue
         # The corrupt byte is not used by the reader, so all rows must be intact.
-        assert all(scan(target.shard(1), f"m{number}") == scan(source.shard(1), f"m{number}") for number in range(10))
-        path.write_bytes(whole_file)
+        assert [scan(target.shard(1), f"m{number}") for number in range(10)] == expected
+        target.retain(lambda key: False)  # This file must not make up for rows that the next one lacks.
     stored = scan(source.shard(1), "m1")
     source.close()
     (path,) = (tmp_path / "a").rglob("*.parquet")

@@ -262,7 +262,6 @@ async def body_replay(tmp_path: Path) -> None:
         await founder.stop()
 
 
-@pytest.mark.slow
 def test_a_recorded_session_cannot_be_replayed(tmp_path):
     asyncio.run(body_replay(tmp_path))
 
