@@ -5,7 +5,7 @@ BIN := $(VENV)/bin
 STAMP := $(VENV)/.stamp
 TOOLS := build/tools
 
-.PHONY: help setup run test test-system check lint types layers reference soak fault containers bench docs format dependencies deb dist distcheck clean
+.PHONY: help setup run test test-system check lint types layers reference mutation soak fault containers bench docs format dependencies deb dist distcheck clean
 
 help:            ## list the targets
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 16
@@ -69,6 +69,9 @@ test-system: setup ## run the remaining tests: real processes, clients, packages
 # SEED and N select the random statements.
 reference: setup ## compare InfluxQL results with a real InfluxDB: make reference SEED=7 N=5000
 	$(BIN)/python -m tests.reference --seed $(or $(SEED),1) --count $(or $(N),2000)
+
+mutation: setup  ## measure how many small bugs the fast tests catch: make mutation SEED=7 N=100
+	$(BIN)/python -m tests.mutation --count $(or $(N),100) $(if $(SEED),--seed $(SEED))
 
 # Without SEED, every run uses new seeds.
 soak: setup      ## run the long tests, then search for bugs with new seeds: make soak MINUTES=30

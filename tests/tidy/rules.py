@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import ast
+import functools
 import re
+import shutil
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path
@@ -74,7 +76,7 @@ UNFINISHED_WORK = re.compile(r"\b([T]ODO|[F]IXME|[X]XX)\b")
 
 def tracked_files(root: Path) -> list[Path]:
     """Return all files under version control, or all files in the project's directories outside a checkout."""
-    if (root / ".git").exists():
+    if (root / ".git").exists() and shutil.which("git"):
         listed = subprocess.run(["git", "ls-files", "-z"], cwd=root, capture_output=True, check=True).stdout
         paths = [root / name for name in listed.decode().split("\0") if name]
     else:
@@ -84,8 +86,14 @@ def tracked_files(root: Path) -> list[Path]:
     return [path for path in paths if path.is_file()]
 
 
+@functools.lru_cache(maxsize=1)
+def _nodes(tree: ast.AST) -> list[ast.AST]:
+    """Return all nodes of a module. Walking the tree costs more than the rules, so they share one walk."""
+    return list(ast.walk(tree))
+
+
 def functions(tree: ast.AST) -> Iterator[ast.FunctionDef | ast.AsyncFunctionDef]:
-    for node in ast.walk(tree):
+    for node in _nodes(tree):
         if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef):
             yield node
 
@@ -93,7 +101,7 @@ def functions(tree: ast.AST) -> Iterator[ast.FunctionDef | ast.AsyncFunctionDef]
 def imported_modules(tree: ast.AST) -> set[str]:
     """Return the top-level names of all absolute imports, including imports inside functions."""
     names: set[str] = set()
-    for node in ast.walk(tree):
+    for node in _nodes(tree):
         if isinstance(node, ast.Import):
             names.update(alias.name for alias in node.names)
         elif isinstance(node, ast.ImportFrom) and node.level == 0 and node.module:
@@ -109,7 +117,7 @@ def long_functions(tree: ast.AST) -> list[str]:
 def dangers(tree: ast.AST) -> list[str]:
     calls = [
         f"{node.func.id}() in line {node.lineno}"
-        for node in ast.walk(tree)
+        for node in _nodes(tree)
         if isinstance(node, ast.Call) and isinstance(node.func, ast.Name) and node.func.id in DANGEROUS_CALLS
     ]
     return calls + sorted(imported_modules(tree) & DANGEROUS_MODULES)
@@ -118,8 +126,8 @@ def dangers(tree: ast.AST) -> list[str]:
 def unguarded_decoders(tree: ast.AST) -> list[str]:
     """Return the msgspec calls that create a typed decoder, which only dsdbd/decoding.py may do."""
     found = []
-    for node in ast.walk(tree):
-        if not isinstance(node, ast.Call):
+    for node in _nodes(tree):
+        if not isinstance(node, ast.Call) or getattr(node.func, "attr", "") not in ("Decoder", "decode", "convert"):
             continue
         called = ast.unparse(node.func)
         typed = any(keyword.arg == "type" for keyword in node.keywords) or bool(node.args)
@@ -137,7 +145,7 @@ def aiohttp_internals(tree: ast.AST) -> list[str]:
     """
     if "aiohttp" not in imported_modules(tree):
         return []
-    private = [node for node in ast.walk(tree) if isinstance(node, ast.Attribute) and re.match(r"_[^_]", node.attr)]
+    private = [node for node in _nodes(tree) if isinstance(node, ast.Attribute) and re.match(r"_[^_]", node.attr)]
     own = {node.attr for node in private if isinstance(node.ctx, ast.Store) and ast.unparse(node.value) == "self"}
     own |= {node.name for node in functions(tree)} | NAMED_TUPLE_ATTRIBUTES
     return [f"{node.attr} in line {node.lineno}" for node in private if node.attr not in own]

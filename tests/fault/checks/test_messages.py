@@ -22,9 +22,9 @@ _VALUE = "\0"
 
 
 @cache
-def templates() -> tuple[str, ...]:
+def templates() -> frozenset[str]:
     """Return every string in the product's source, with ``_VALUE`` for each interpolated value."""
-    return tuple(text for path in (ROOT / "dsdbd").rglob("*.py") for text in _texts(ast.parse(path.read_text())))
+    return frozenset(text for path in (ROOT / "dsdbd").rglob("*.py") for text in _texts(ast.parse(path.read_text())))
 
 
 def _texts(tree: ast.Module) -> Iterator[str]:
