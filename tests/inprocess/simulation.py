@@ -24,7 +24,7 @@ from dsdbd.limits import MAX_RECENT_LOG_CHARS
 from dsdbd.model.memo import SERIES_MEMOS
 from dsdbd.system.log.logs import RECENT, set_up_logging
 from dsdbd.system.log.recent_log import RecentLog
-from tests.inprocess import clock, event_loop, sockets, system_calls, threads
+from tests.inprocess import clock, event_loop, sockets, sql_workers, system_calls, threads
 from tests.inprocess.scheduler import Process, Scheduler, current
 from tests.live import daemons
 
@@ -48,7 +48,7 @@ class Simulation(daemons.Timekeeper):
         self._undo.callback(self.scheduler.stop)
         self.wall = clock.WallClock(self.scheduler)
         clock.install(patch, self.wall)
-        for edge in (threads, event_loop, sockets, system_calls):
+        for edge in (threads, event_loop, sockets, sql_workers, system_calls):
             edge.install(patch)
         patch.setattr(daemons, "timekeeper", self)
         # Nodes change these, and the patches restore them.

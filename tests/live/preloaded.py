@@ -169,6 +169,13 @@ def start_module(
     return _fork(_preloaded_with(module), [module, *arguments], os.environ, output.fileno(), error_output)
 
 
+def start_sql_worker(command: Sequence[str], environ: Mapping[str, str], link: int) -> ForkedProcess:
+    """Start a SQL worker that is connected to its node by the socket ``link``."""
+    # Libraries read their settings on import.
+    added = {name: environ[name] for name in sorted(environ.keys() - os.environ.keys() - {"TMPDIR", "PYTHONPATH"})}
+    return _fork(_preloaded_with("tests.live.sql.preloaded_worker", **added), command, environ, 1, 2, source=link)
+
+
 def run_cli(
     *words: object,
     stdin: str = "",

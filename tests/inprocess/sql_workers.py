@@ -1,0 +1,33 @@
+"""Forks the SQL workers of in-process nodes from a preloaded process, because imports dominate their startup.
+
+The workers are still real, sandboxed processes. ``tests/live/sql/test_isolation.py`` tests how a daemon starts them.
+"""
+
+from __future__ import annotations
+
+import subprocess
+from types import SimpleNamespace
+from typing import TYPE_CHECKING, Any
+
+from greenlet import greenlet
+
+from dsdbd.sql.execution import worker_process
+from tests.inprocess.scheduler import current
+from tests.inprocess.threads import replace_in_fibers
+from tests.live.preloaded import ForkedProcess, start_sql_worker
+
+if TYPE_CHECKING:
+    import pytest
+
+
+def _start(command: list[str], *, pass_fds: list[int], env: dict[str, str], **_: Any) -> ForkedProcess:
+    (link,) = pass_fds
+    # A plain greenlet is not a fiber, so the preloaded process and its sockets do not belong to the node.
+    child = greenlet(start_sql_worker).switch(command[command.index("-m") + 1 :], env, link)
+    current().process.on_exit[child] = lambda: (child.kill(), child.wait())
+    return child
+
+
+def install(patch: pytest.MonkeyPatch) -> None:
+    patch.setattr(worker_process, "subprocess", SimpleNamespace(**vars(subprocess)))
+    replace_in_fibers(patch, worker_process.subprocess, "Popen", _start)
