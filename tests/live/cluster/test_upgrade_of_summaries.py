@@ -11,12 +11,12 @@ from tests.inputs.prometheus.requests import series
 from tests.live.backup.programs import must_run
 from tests.live.daemons import wait_until
 from tests.live.preloaded import DSDBD
-from tests.live.promql.test_metrics import write_exponential, write_native
 from tests.live.released import RELEASES, released_environ
 from tests.reference.promql.api import STALE
 from tests.reference.promql.servers import database_api
 from tests.rules.downsampling import history
 from tests.rules.downsampling.history import DAY, END, HOUR, RAW_FROM, START
+from tests.rules.promql.test_metrics import write_exponential, write_native
 
 pytestmark = pytest.mark.slow
 TIMES_MS = range((RAW_FROM - HOUR) * 1000, (RAW_FROM + HOUR) * 1000, 600_000)

@@ -33,12 +33,6 @@ FUNCTIONS = """
 import os
 import pyarrow as pa
 
-remembered = []
-
-def remember(value: str) -> str:
-    remembered.extend(value.to_pylist())
-    return pa.array([",".join(sorted(set(remembered)))] * len(value))
-
 def variable(name: str) -> str:
     return pa.array([os.environ.get(one, "unset") for one in name.to_pylist()])
 
@@ -87,44 +81,6 @@ def test_idle_worker_that_died_is_replaced(node):
         lambda: len(list(Path(f"/proc/{pid}/task").iterdir())) == 1 and not process_fields(pid), "the worker is dead"
     )
     assert ask(node, "SELECT 1", **ADMIN).json["rows"] == [[1]]
-
-
-def test_no_state_passes_between_users(node):
-    def remembered(value, user):
-        return ask(node, f"SELECT remember('{value}')", **user).json["rows"][0][0]
-
-    assert [remembered("a", GUEST), remembered("b", GUEST), remembered("c", ADMIN)] == ["a", "a,b", "c"]
-    draws = set()
-    for _ in range(2):
-        assert ask(node, "SELECT setseed(0.5)", **GUEST).status == 200
-        draws.add(ask(node, "SELECT random()", **GUEST).json["rows"][0][0])
-    assert len(draws) == 2
-
-
-@pytest.mark.parametrize(
-    ("text", "reason"),
-    [
-        ("EXPLAIN ANALYZE CREATE MACRO round(x) AS 1", "SQL is read-only"),
-        ("/* /* */ EXPLAIN SELECT 1 */ EXPLAIN (ANALYZE) SET TimeZone = 'Asia/Tokyo'", "SQL is read-only"),
-        ("EXPLAIN EXPLAIN ANALYZE CREATE TABLE t (a INT)", "Only SELECT"),
-        ("EXPLAIN SELECT 1; CREATE TABLE t (a INT)", "SQL is read-only"),
-        ("WITH w AS (INSERT INTO t VALUES (1) RETURNING *) SELECT * FROM w", "SQL is read-only"),
-        ("CALL enable_logging()", "SQL is read-only"),
-        ("SELECT (SELECT 1 FROM system.main.GLOB('*'))", "glob is not available"),
-        ("DESCRIBE FROM query('SELECT 1')", "query is not available"),
-        ("FROM duckdb_settings()", "not available"),
-        ("FROM duckdb_views", "does not exist"),
-        ("WITH a AS (FROM sqlite_master), sqlite_master AS (SELECT 1) FROM a", "does not exist"),
-        ("SHOW TABLES FROM temp.main", "not supported"),
-        ("SELECT 1" + " + 1" * 3000, "limit of 1000 levels"),
-        ("SELECT " + "(SELECT " * 400 + "1" + ")" * 400, "nested"),
-    ],
-    ids=lambda value: value[:40],
-)
-def test_rejected_statements(node, text, reason):
-    response = ask(node, text, **GUEST)
-    assert response.status == 400
-    assert reason in response.json["error"]
 
 
 def test_worker_has_no_access_to_the_files_and_secrets_of_the_daemon(node):

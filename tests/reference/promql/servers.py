@@ -42,7 +42,7 @@ def new_database(url: str) -> Iterator[Api]:
         answer = request("POST", f"{url}/query", urllib.parse.urlencode({"q": statement}).encode())
         assert answer.status == 200 and b'"error"' not in answer.body, f"{statement}: {answer.body!r}"
 
-    run(f"CREATE DATABASE {name}")
+    run(f"CREATE DATABASE {name} WITH REPLICATION 1")
     try:
         yield database_api(url, name)
     finally:

@@ -6,11 +6,11 @@ import random
 import pytest
 
 from tests.inputs.prometheus.requests import series
-from tests.live.promql.test_metrics import write_exponential, write_native
 from tests.reference.promql.api import STALE
 from tests.reference.promql.servers import database_api
 from tests.rules.downsampling import history
 from tests.rules.downsampling.history import HOUR, START
+from tests.rules.promql.test_metrics import write_exponential, write_native
 
 pytestmark = pytest.mark.slow
 

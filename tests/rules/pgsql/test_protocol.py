@@ -3,52 +3,41 @@
 from __future__ import annotations
 
 import contextlib
-import ssl
 import struct
-import urllib.parse
-import urllib.request
 from typing import TYPE_CHECKING
 
-import psycopg
 import pytest
-from psycopg.pq import TransactionStatus
 
-from tests.helpers.certificates import make_certificate
 from tests.helpers.examples import by_profile
+from tests.inprocess.cluster import InProcessCluster
 from tests.live.daemons import Daemon, free_port, wait_until
 from tests.live.pgsql.wire import CANCEL, ENCRYPTION, VERSION, Wire, fields, letters
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
-    from pathlib import Path
 
-pytestmark = pytest.mark.slow
 ENDLESS = "SELECT sum(a.range * b.range) FROM range(300000) a, range(1000000) b"
 
 
 @pytest.fixture(scope="module")
 def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Daemon]:
-    daemon = Daemon(tmp_path_factory.mktemp("pgsql"), pgsql_port=free_port()).start()
-    try:
+    with InProcessCluster(tmp_path_factory.mktemp("pgsql")) as cluster:
+        daemon = cluster.add(pgsql_port=free_port()).start()
         daemon.query("CREATE DATABASE d")
         daemon.write("m v=1,w=2 1", db="d")
         yield daemon
         assert "Traceback" not in daemon.log
-    finally:
-        daemon.kill()
 
 
 @pytest.fixture(scope="module")
 def one_slot(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Daemon]:
     """A node that runs one statement at a time, so that a single occupied slot blocks all other clients."""
     settings = {"sql": ["max-concurrent-queries = 1"]}
-    daemon = Daemon(tmp_path_factory.mktemp("one_slot"), pgsql_port=free_port(), settings=settings).start()
-    try:
+    with InProcessCluster(tmp_path_factory.mktemp("one_slot")) as cluster:
+        daemon = cluster.add(pgsql_port=free_port(), settings=settings).start()
         daemon.query("CREATE DATABASE d")
         yield daemon
         assert "Traceback" not in daemon.log
-    finally:
-        daemon.kill()
 
 
 @pytest.fixture
@@ -185,44 +174,3 @@ def test_statement_is_cancelled_by_key_or_disconnect(node: Daemon, wire: Wire) -
     wait_until(lambda: running(node) == 1, "the statement runs")
     wire.socket.close()
     wait_until(lambda: running(node) == 0, "the statement has ended")
-
-
-def test_users_and_tls(tmp_path: Path) -> None:
-    pem = tmp_path / "pem"
-    make_certificate(pem)
-    settings = {"http": ["https-enabled = true", f'https-certificate = "{pem}"', "auth-enabled = true"]}
-    node = Daemon(tmp_path, pgsql_port=free_port(), settings=settings)
-    address = f"host={node.host} port={node.pgsql_port} dbname=d"
-    try:
-        node.start(wait=False)
-        # The node rejects logins until it is a member and has its first administrator.
-        wait_until(lambda: "create admin user first" in refusal(f"{address} user=ann password=x"), "the node answers")
-        ask_over_tls(node, pem, "CREATE USER ann WITH PASSWORD 'her password' WITH ALL PRIVILEGES")
-        users = "CREATE USER bob WITH PASSWORD 'b'; GRANT READ ON d TO bob"
-        ask_over_tls(node, pem, f"CREATE DATABASE d; CREATE DATABASE e; {users}", u="ann", p="her password")
-        assert "password authentication failed" in refusal(f"{address} user=ann password=wrong")
-        assert 'permission denied for database "e"' in refusal(f"{address} user=bob password=b dbname=e")
-        verified = f"{address} user=bob password=b sslmode=verify-full sslrootcert={pem}"
-        with psycopg.connect(verified, autocommit=True) as connection:
-            assert connection.pgconn.ssl_in_use
-            with pytest.raises(psycopg.errors.InsufficientPrivilege):
-                connection.execute("SELECT * FROM e.public.m")
-            assert connection.info.transaction_status == TransactionStatus.IDLE
-            node.stop()
-            with pytest.raises(psycopg.errors.AdminShutdown):
-                connection.execute("SELECT 1")
-    finally:
-        node.kill()
-
-
-def ask_over_tls(node: Daemon, pem: Path, statement: str, **params: str) -> None:
-    body = urllib.parse.urlencode({"q": statement, **params}).encode()
-    context = ssl.create_default_context(cafile=str(pem))
-    with urllib.request.urlopen(f"https://{node.address}/query", body, timeout=20, context=context) as answer:
-        assert b"error" not in answer.read()
-
-
-def refusal(conninfo: str) -> str:
-    with pytest.raises(psycopg.OperationalError) as caught:
-        psycopg.connect(conninfo)
-    return str(caught.value)

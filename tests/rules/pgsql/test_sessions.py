@@ -6,14 +6,14 @@ from typing import TYPE_CHECKING, Any
 
 import psycopg
 import pytest
-from psycopg import errors
+from psycopg import errors, generators
 
+from tests.inprocess.cluster import InProcessCluster
 from tests.live.daemons import Daemon, free_port
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-pytestmark = pytest.mark.slow
 ADMIN = {"u": "admin", "p": "secret"}
 ZONE_SCRIPTS = [
     (["BEGIN", "SET LOCAL TimeZone = 'CET'"], "CET"),
@@ -43,21 +43,25 @@ ZONE_SCRIPTS = [
 @pytest.fixture(scope="module")
 def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Daemon]:
     settings = {"http": ["auth-enabled = true"]}
-    daemon = Daemon(tmp_path_factory.mktemp("sessions"), pgsql_port=free_port(), settings=settings).start()
-    try:
+    with InProcessCluster(tmp_path_factory.mktemp("sessions")) as cluster:
+        daemon = cluster.add(pgsql_port=free_port(), settings=settings).start()
         daemon.query("CREATE USER admin WITH PASSWORD 'secret' WITH ALL PRIVILEGES")
         daemon.query("CREATE DATABASE d; CREATE RETENTION POLICY daily ON d DURATION INF REPLICATION 1", **ADMIN)
         daemon.write("cpu v=1 1\ncpu v=1 2\npg_locks v=3 1", db="d", **ADMIN)
         daemon.write("cpu v=2 1", db="d", rp="daily", **ADMIN)
         yield daemon
         assert "Traceback" not in daemon.log
-    finally:
-        daemon.kill()
 
 
 def connect(node: Daemon, user: str = "admin") -> psycopg.Connection[Any]:
     address = f"host={node.host} port={node.pgsql_port} dbname=d user={user} password=secret"
     return psycopg.connect(address, autocommit=True, prepare_threshold=None)
+
+
+def describe(session: psycopg.Connection[Any], name: bytes) -> Any:
+    """Describe a prepared statement. ``describe_prepared`` would keep the GIL while it waits, and block the node."""
+    session.pgconn.send_describe_prepared(name)
+    return session.wait(generators.execute(session.pgconn))[0]
 
 
 @pytest.fixture
@@ -103,7 +107,7 @@ def test_execute_in_the_extended_protocol(session: psycopg.Connection[Any]) -> N
     session.execute("PREPARE later AS SELECT count(*) FROM cpu WHERE v > $1", binary=True)
     assert session.execute("EXECUTE later (0.5)", binary=True).fetchall() == [(2,)]
     session.pgconn.prepare(b"outer", b"EXECUTE later (1)")
-    assert session.pgconn.describe_prepared(b"outer").ftype(0) == 20
+    assert describe(session, b"outer").ftype(0) == 20
     assert session.pgconn.exec_prepared(b"outer", []).get_value(0, 0) == b"0"
     with pytest.raises(errors.ReadOnlySqlTransaction):
         session.execute("PREPARE writes AS DELETE FROM cpu")
@@ -111,7 +115,7 @@ def test_execute_in_the_extended_protocol(session: psycopg.Connection[Any]) -> N
 
 def test_unit_of_date_part_is_a_parameter(session: psycopg.Connection[Any]) -> None:
     session.pgconn.prepare(b"part", b"SELECT date_part($1, TIMESTAMP '1970-01-01 02:00:00.5')")
-    described = session.pgconn.describe_prepared(b"part")
+    described = describe(session, b"part")
     assert (described.error_message, described.ftype(0)) == (b"", 701)
     found = [session.pgconn.exec_prepared(b"part", [unit]).get_value(0, 0) for unit in (b"hour", b"epoch")]
     assert found == [b"2", b"7200.5"]
@@ -188,3 +192,15 @@ def test_privileges_are_checked_for_every_statement(node: Daemon) -> None:
         with pytest.raises(errors.InvalidAuthorizationSpecification, match="re-created"):
             session.execute("SELECT 1")
         assert session.closed
+
+
+def test_login_and_other_databases_require_the_read_privilege(node: Daemon) -> None:
+    node.rows("CREATE DATABASE e; CREATE USER bob WITH PASSWORD 'secret'; GRANT WRITE ON d TO bob", **ADMIN)
+    with pytest.raises(psycopg.OperationalError, match='permission denied for database "d"'):
+        connect(node, "bob")
+    node.rows("GRANT READ ON d TO bob", **ADMIN)
+    with connect(node, "bob") as session, pytest.raises(errors.InsufficientPrivilege):
+        session.execute("SELECT * FROM e.public.m")
+    node.rows("SET PASSWORD FOR bob = 'changed'", **ADMIN)
+    with pytest.raises(psycopg.OperationalError, match="password authentication failed"):
+        connect(node, "bob")

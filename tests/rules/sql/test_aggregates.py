@@ -12,10 +12,8 @@ import pyarrow as pa
 import pytest
 
 from tests.helpers.examples import by_profile
-from tests.live.daemons import Cluster, Daemon
-from tests.live.released import released_environ
-
-pytestmark = pytest.mark.slow
+from tests.inprocess.cluster import InProcessCluster
+from tests.live.daemons import Daemon
 
 HOUR_NS = 3_600 * 10**9
 START_NS = 1_577_836_800 * 10**9
@@ -41,8 +39,7 @@ GROUPS: dict[str, tuple[str, ...]] = {"": (), "host": ("host",), "time(1h)": ("t
 @pytest.fixture(scope="module")
 def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Daemon, Daemon]]:
     """A node that owns shards in half of the shard groups, and a node that owns no shards."""
-    cluster = Cluster(tmp_path_factory.mktemp("sql"))
-    try:
+    with InProcessCluster(tmp_path_factory.mktemp("sql")) as cluster:
         first, _, third = cluster.grow(3)
         first.query("CREATE DATABASE db WITH DURATION INF REPLICATION 1")
         chance = random.Random(7)
@@ -54,9 +51,8 @@ def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Daemon, Da
             fields += [f"n={chance.randrange(100)}i"] if chance.random() < 0.7 or not fields else []
             lines.append(f"cpu{tags} {','.join(fields)} {time_ns}")
         first.write("\n".join(lines), db="db")
+        cluster.barrier()
         yield first, third
-    finally:
-        cluster.close()
 
 
 def sql_rows(node: Daemon, text: str, shards: str = "") -> list[dict[str, Any]]:
@@ -116,18 +112,3 @@ def test_inequality_joins_avoid_nested_loops(nodes: tuple[Daemon, Daemon]) -> No
     for join in ("ASOF JOIN cpu b ON a.host = b.host AND a.time >= b.time", "JOIN cpu b ON a.time >= b.time"):
         (row,) = sql_rows(nodes[0], f"EXPLAIN SELECT count(*) FROM cpu a {join}")
         assert "Join" in row["explain_value"] and "Nested" not in row["explain_value"]
-
-
-def test_pushdown_falls_back_to_scan_for_owner_on_previous_release(cluster: Cluster) -> None:
-    old = cluster.add(environ=released_environ("0.2.0")).start()
-    new = cluster.add(join=[old.meta_address]).start()
-    cluster.wait_servers(2)
-    new.query("CREATE DATABASE db WITH REPLICATION 1")
-    hosts = [f"h{number}" for number in range(8)]  # enough hosts that each node's shard gets some
-    lines = [f"cpu,host={host} other=1 1\ncpu,host={host}x v=2 1\ncpu,host={host}x other=1 2" for host in hosts]
-    assert new.write("\n".join(lines), db="db").status == 204
-    text = "SELECT host, count(*) AS rows, max(v) AS v FROM cpu GROUP BY host ORDER BY host"
-    expected = [row for host in hosts for row in ((host, 1, None), (host + "x", 2, 2))]
-    assert [tuple(row.values()) for row in sql_rows(new, text)] == expected
-    assert new.rows("SHOW STATS FOR 'rowReads'") == [[0, 0, 1]]  # aggregates, limited scans, scans
-    assert sql_rows(old, "SELECT sum(v) AS v FROM cpu") == [{"v": 16}]

@@ -1,13 +1,9 @@
-"""A result is complete or an error, while nodes fail or are upgraded."""
+"""A result is complete or an error while nodes fail, and when a read is split."""
 
-import pytest
-
-from tests.live.daemons import wait_until
-from tests.live.released import released_environ
+from dsdbd.coordinator.reads import promql_executor
 from tests.reference.promql.api import labels_of, parse_result
 from tests.reference.promql.servers import database_api
 
-pytestmark = pytest.mark.slow
 WEEK_MS = 7 * 86_400_000
 DATA = [(labels_of({"__name__": "m", "n": str(n)}), [(week * WEEK_MS, n) for week in range(3)]) for n in range(30)]
 TOTAL, EXPECTED = "sum(sum_over_time(m[4w]))", [((), [(3 * WEEK_MS, 3 * sum(range(30)))])]
@@ -53,28 +49,18 @@ def test_restart_while_a_peer_is_down(cluster):
     assert "out of date" in response.json["warnings"][0]
 
 
-def test_rolling_upgrade(cluster):
-    first, second = cluster.grow(2, environ=released_environ("0.2.0"))
+def test_split_read_returns_every_millisecond_once(cluster, monkeypatch):
+    first, second = cluster.grow(2)
     first.rows("CREATE DATABASE d WITH REPLICATION 1")
-    database_api(first.url(""), "d").write(DATA)
+    data = [(labels_of({"__name__": "m", "n": str(n)}), [(ms, ms + n) for ms in range(1, 1001)]) for n in range(8)]
+    api = database_api(first.url(""), "d")
+    api.write(data)
 
-    def upgrade(node):
-        node.stop()
-        node.environ = {}
-        node.start()
+    def remote_reads():
+        cluster.network.requests.clear()
+        assert api.instant("m[1s]", 1000).series == data
+        return cluster.network.count("read", source=first, target=second)
 
-    upgrade(first)
-    assert "upgrade it first" in total(first, "d").text
-    upgrade(second)
-    wait_until(lambda: total(first, "d").status == 200, "the second node is reachable")
-    assert total(first, "d").series == total(second, "d").series == EXPECTED
-
-
-def test_points_of_the_first_release_are_metrics(cluster):
-    (node,) = cluster.grow(1, environ=released_environ("0.1.0"))
-    node.rows("CREATE DATABASE d")
-    lines = [f"m,n={n} value={n} {week * WEEK_MS}" for n in range(30) for week in range(3)]
-    assert node.write("\n".join(lines), db="d", precision="ms").status == 204
-    node.stop()
-    node.environ = {}
-    assert total(node.start(), "d").series == EXPECTED
+    assert remote_reads() == 1
+    monkeypatch.setattr(promql_executor, "_MAX_RESPONSE_SAMPLES", 1000)
+    assert remote_reads() > 3

@@ -14,8 +14,6 @@ from tests.inputs.prometheus.requests import series
 from tests.live.daemons import request
 from tests.reference.promql.api import STALE, labels_of
 
-pytestmark = pytest.mark.slow
-
 
 def values_by(label, result):
     assert result.kind == "vector", result.text
@@ -67,6 +65,7 @@ def test_renamed_metric_keeps_its_history_and_markers(node, api):
     assert api.range('{__name__=~".+"}', 1, 4, 1).series == [(new, [(1, 1), (2, math.inf), (4, 4)])]
 
 
+@pytest.mark.slow
 def test_matchers_see_exact_labels(api):
     choose, all_labels = random.Random(1), label_sets(seed=2, count=300, metrics=6)
     api.write((labels_of(labels), [(1, 1)]) for labels in all_labels)
@@ -112,7 +111,7 @@ def write_exponential(node, api, pod, time_ms, observed, scale):
 
 
 @pytest.mark.parametrize("write", [write_native, write_exponential])
-@pytest.mark.parametrize("seed", range(4))
+@pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.slow) for seed in (1, 2, 3))])
 def test_sums_of_sparse_buckets_count_the_observations(node, api, write, seed):
     """Series have different resolutions and ranges, gain buckets, end with a stale marker and start again."""
     choose, everything = random.Random(seed), {time_ms: [] for time_ms in range(1, 9)}

@@ -7,8 +7,6 @@ import pytest
 
 from tests.live.daemons import free_port
 
-pytestmark = pytest.mark.slow
-
 
 def test_unknown_database_is_reported_only_with_a_leader(cluster):
     voter = cluster.add().start()

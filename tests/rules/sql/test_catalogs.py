@@ -7,11 +7,10 @@ from collections.abc import Iterator, Sequence
 
 import pytest
 
-from tests.live.daemons import Daemon, request
+from tests.inprocess.cluster import InProcessCluster
+from tests.live.daemons import request
 from tests.sql.catalog.asking import DATABASE, Asker, Rows, read_questions
 from tests.sql.catalog.record import QUESTIONS
-
-pytestmark = pytest.mark.slow
 
 LINES = {
     "autogen": 'cpu,host=a n=1i,ok=true,v=0.5 1\nOdd\\ "name".x\\ é,Tag\\ one=a v=1 1',
@@ -22,7 +21,6 @@ LINES = {
 @pytest.fixture(scope="module")
 def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Asker]:
     """A node with the tables of ``asking.TABLES``."""
-    daemon = Daemon(tmp_path_factory.mktemp("catalogs")).start()
 
     def ask(text: str, parameters: Sequence[object]) -> Rows:
         body = json.dumps({"db": DATABASE, "q": text, "params": list(parameters)}).encode()
@@ -30,14 +28,13 @@ def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Asker]:
         assert answer.status == 200, (text, answer.body)
         return [column["name"] for column in answer.json["columns"]], answer.json["rows"]
 
-    try:
+    with InProcessCluster(tmp_path_factory.mktemp("catalogs")) as cluster:
+        daemon = cluster.add().start()
         daemon.query(f"CREATE DATABASE {DATABASE}")
         daemon.query(f"CREATE RETENTION POLICY one_week ON {DATABASE} DURATION INF REPLICATION 1")
         for policy, lines in LINES.items():
             assert daemon.write(lines, db=DATABASE, rp=policy).status == 204
         yield Asker(ask)
-    finally:
-        daemon.kill()
 
 
 def test_catalog_results_match_postgresql(server: Asker) -> None:

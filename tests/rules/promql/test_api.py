@@ -3,20 +3,16 @@
 import gzip
 import json
 import subprocess
-from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 
 import pytest
 
-from tests.live.daemons import request, wait_until
+from tests.live.daemons import request
 from tests.reference.promql.api import labels_of
 from tests.reference.promql.servers import database_api, needs_prometheus
 
-pytestmark = pytest.mark.slow
 A, B = {"__name__": "up", "job": "a"}, {"__name__": "up", "job": "b", "service.name": "shop"}
 DATA = [(labels_of(A), [(1500, 1.0), (3000, 0.5)]), (labels_of(B), [(900_000, 2.0)])]
-ENDLESS = "max_over_time(quantile_over_time(0.5, vector(time())[5d:1s])[5d:1s])"
-"""A query that computes for hours with little memory."""
 
 
 def send_every_way(api, route, params):
@@ -67,7 +63,6 @@ def test_errors(api):
         ("query", {"query": "(" * 1000}, 400, "bad_data", "MAX_PROMQL_DEPTH"),
         ("query", {"query": "up", "time": "NaN"}, 400, "bad_data", '"time"'),
         ("query", {"query": "vector(1)[1y:1ms]"}, 422, "execution", "MAX_PROMQL_CELLS"),
-        ("query", {"query": ENDLESS, "timeout": "10ms"}, 503, "timeout", "timeout parameter"),
         ("query_range", {"query": "up", "start": 0, "end": 1e6, "step": 1}, 400, "bad_data", "MAX_PROMQL_STEPS"),
         ("query_range", {"query": "up", "start": 0, "end": 1, "step": 0}, 400, "bad_data", '"step"'),
         ("query_range", {"query": "up[1m]", "start": 0, "end": 1, "step": 1}, 400, "bad_data", "range vector"),
@@ -96,16 +91,6 @@ def test_large_response_is_compressed(api):
     assert [len(one["values"]) for one in plain.json["data"]["result"]] == [10_001] * 30
 
 
-def test_query_is_listed_logged_and_killed(node, api):
-    with ThreadPoolExecutor() as threads:
-        running = threads.submit(api.post, "query", query=ENDLESS)
-        (row,) = wait_until(lambda: [one for one in node.rows("SHOW QUERIES") if one[1] == ENDLESS], "it is listed")
-        assert row[2] == api.database
-        wait_until(lambda: any("slow query" in one and row[2] in one for one in node.log.split("\n")), "it is logged")
-        node.rows(f"KILL QUERY {row[0]}")
-        assert (running.result().status, running.result().json["errorType"]) == (499, "canceled")
-
-
 def test_every_route_requires_the_read_privilege(cluster):
     node = cluster.add(settings={"http": ["auth-enabled = true"]}).start()
     node.rows("CREATE USER root WITH PASSWORD 'secret' WITH ALL PRIVILEGES")
@@ -123,7 +108,7 @@ def test_every_route_requires_the_read_privilege(cluster):
 
 
 def test_configured_limits_apply(cluster):
-    limits = ["max-select-series = 5", "max-select-point = 100", 'query-timeout = "3s"']
+    limits = ["max-select-series = 5", "max-select-point = 100"]
     node = cluster.add(settings={"cluster": limits, "data": ['max-memory = "512m"']}).start()
     node.rows("CREATE DATABASE d")
     lines = [f"wide,n={number} v=1 1" for number in range(6)] + [f"long v=1 {time}" for time in range(200)]
@@ -134,11 +119,11 @@ def test_configured_limits_apply(cluster):
         ("wide_v", "max-select-series"),
         ("long_v[1m]", "max-select-point"),
         ("vector(1)[200d:1s]", "memory budget"),
-        (ENDLESS, "query-timeout"),
     ]:
         assert message in api.instant(query, 1000).text
 
 
+@pytest.mark.slow
 @pytest.mark.debian
 @needs_prometheus
 def test_promtool(api):

@@ -3,11 +3,9 @@
 import dsdb
 import pytest
 
-from tests.live.daemons import Daemon
-from tests.live.preloaded import run_cli
+from tests.inprocess.cluster import InProcessCluster
+from tests.inprocess.programs import run_cli
 from tests.live.sql.workers import ask
-
-pytestmark = pytest.mark.slow
 
 DATABASES = ("main", "memory", "system", "temp", "plant", "Plant", "a.b c")
 MEASUREMENTS = ("t0", "t1", "dsdb_table_0", "duckdb_tables", "sqlite_master", "M", "m", "é", "É", 'q"q', "range")
@@ -39,8 +37,8 @@ def quoted(name):
 
 @pytest.fixture(scope="module")
 def node(tmp_path_factory):
-    daemon = Daemon(tmp_path_factory.mktemp("names")).start()
-    try:
+    with InProcessCluster(tmp_path_factory.mktemp("names")) as cluster:
+        daemon = cluster.add().start()
         for number, database in enumerate(DATABASES):
             daemon.query(f'CREATE DATABASE "{database}"')
             lines = [f"{name} v={number * 100 + place}i 1" for place, name in enumerate(MEASUREMENTS)]
@@ -50,8 +48,6 @@ def node(tmp_path_factory):
         assert daemon.write("floor temp=7 1", db="d", rp="week").status == 204
         yield daemon
         assert "Traceback" not in daemon.log
-    finally:
-        daemon.kill()
 
 
 def result(node, text, db="d"):

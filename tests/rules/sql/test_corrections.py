@@ -1,5 +1,6 @@
 """SQL follows the order of a subquery, and keeps intervals of the same nominal length apart."""
 
+import functools
 import itertools
 import random
 from datetime import timedelta
@@ -7,9 +8,8 @@ from datetime import timedelta
 import psycopg
 import pytest
 
-from tests.live.daemons import Daemon, free_port
-
-pytestmark = pytest.mark.slow
+from tests.inprocess.cluster import InProcessCluster
+from tests.live.daemons import free_port
 
 ROWS = [
     (1767268800 + 43_200 * at, f"h{at % 700}", v) for at, v in enumerate(random.Random(5).sample(range(9000), 3000))
@@ -19,16 +19,14 @@ SORTED = "SELECT * FROM m ORDER BY v DESC"
 
 @pytest.fixture(scope="module")
 def node(tmp_path_factory):
-    daemon = Daemon(tmp_path_factory.mktemp("corrections"), pgsql_port=free_port()).start()
-    try:
+    with InProcessCluster(tmp_path_factory.mktemp("corrections")) as cluster:
+        daemon = cluster.add(pgsql_port=free_port()).start()
         daemon.rows("CREATE DATABASE d WITH SHARD DURATION 1000d")
         lines = [f"m,host={host} v={v}i {time}" for time, host, v in ROWS]
         lines += ["s,host=a,g=x v=3 1", "s,host=b,g=x v=9 2", "s,host=a,g=x v=1 3", "s,host=a,g=x w=1 4"]
         assert daemon.write("\n".join(lines), db="d", precision="s").status == 204
         yield daemon
         assert "Traceback" not in daemon.log
-    finally:
-        daemon.kill()
 
 
 @pytest.fixture
@@ -140,10 +138,11 @@ ITEMS = [
 
 
 @pytest.mark.parametrize("dialect", ["duckdb", "postgresql"])
-@pytest.mark.parametrize("item", ITEMS)
+@pytest.mark.parametrize("item", [ITEMS[0], *(pytest.param(one, marks=pytest.mark.slow) for one in ITEMS[1:])])
 def test_equal_intervals_give_the_same_results_together_as_alone(session, dialect, item):
     session.execute(f"SET dsdb.dialect = {dialect}")
 
+    @functools.cache
     def columns(*intervals, values=None):
         cursor = session.execute(f"SELECT {', '.join(map(item.format, intervals))} FROM m", values)
         return [sorted(column) for column in zip(*cursor.fetchall(), strict=True)]
@@ -152,7 +151,7 @@ def test_equal_intervals_give_the_same_results_together_as_alone(session, dialec
         assert columns(one, other) == columns(one) + columns(other), (one, other)
     month, days = columns(*PAIRS[0])
     assert month != days
-    assert columns("$1::interval", "$2", values=["1 month", timedelta(days=30)]) == [month, days]
+    assert columns("$1::interval", "$2", values=("1 month", timedelta(days=30))) == [month, days]
 
 
 @pytest.mark.parametrize(

@@ -2,15 +2,14 @@
 
 import pytest
 
-from tests.live.daemons import Daemon
+from tests.inprocess.cluster import InProcessCluster
 from tests.reference.promql.servers import new_database
 
 
 @pytest.fixture(scope="module")
 def node(tmp_path_factory):
-    daemon = Daemon(tmp_path_factory.mktemp("promql"), settings={"cluster": ['log-queries-after = "100ms"']})
-    yield daemon.start()
-    daemon.kill()
+    with InProcessCluster(tmp_path_factory.mktemp("promql")) as cluster:
+        yield cluster.add().start()
 
 
 @pytest.fixture

@@ -1,0 +1,37 @@
+"""PromQL during an upgrade, and on the data of earlier releases."""
+
+import pytest
+
+from tests.live.daemons import wait_until
+from tests.live.released import released_environ
+from tests.reference.promql.servers import database_api
+from tests.rules.promql.test_cluster import DATA, EXPECTED, WEEK_MS, total
+
+pytestmark = pytest.mark.slow
+
+
+def test_rolling_upgrade(cluster):
+    first, second = cluster.grow(2, environ=released_environ("0.2.0"))
+    first.rows("CREATE DATABASE d WITH REPLICATION 1")
+    database_api(first.url(""), "d").write(DATA)
+
+    def upgrade(node):
+        node.stop()
+        node.environ = {}
+        node.start()
+
+    upgrade(first)
+    assert "upgrade it first" in total(first, "d").text
+    upgrade(second)
+    wait_until(lambda: total(first, "d").status == 200, "the second node is reachable")
+    assert total(first, "d").series == total(second, "d").series == EXPECTED
+
+
+def test_points_of_the_first_release_are_metrics(cluster):
+    (node,) = cluster.grow(1, environ=released_environ("0.1.0"))
+    node.rows("CREATE DATABASE d")
+    lines = [f"m,n={n} value={n} {week * WEEK_MS}" for n in range(30) for week in range(3)]
+    assert node.write("\n".join(lines), db="d", precision="ms").status == 204
+    node.stop()
+    node.environ = {}
+    assert total(node.start(), "d").series == EXPECTED
