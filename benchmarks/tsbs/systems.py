@@ -6,21 +6,23 @@ import compileall
 import dataclasses
 import functools
 import json
+import os
 import re
 import shutil
+import signal
 import subprocess
 import time
 import urllib.parse
 from abc import ABC, abstractmethod
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, BinaryIO
 
 import dsdbd
 from benchmarks.tsbs.client import Connection, HttpResponse
 from benchmarks.tsbs.loader import Target
 from benchmarks.tsbs.processes import Usage, disk_bytes, files, usage
 from tests.live.daemons import Daemon, free_port
-from tests.live.preloaded import DSDBD
+from tests.live.preloaded import DSDBD, ForkedProcess, start_dsdbd
 
 if TYPE_CHECKING:
     from benchmarks.tsbs.queries import Query
@@ -62,7 +64,7 @@ class System(ABC):
         self.host = host
         self.port = free_port(host)
         self._launched_s = 0.0
-        self.process: subprocess.Popen[bytes] | None = None
+        self.process: subprocess.Popen[bytes] | ForkedProcess | None = None
         root.mkdir(parents=True, exist_ok=True)
 
     @classmethod
@@ -100,7 +102,10 @@ class System(ABC):
         command = self._command()
         self._launched_s = time.monotonic()
         with self.log_path.open("ab") as log:
-            self.process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+            self.process = self._spawn(command, log)
+
+    def _spawn(self, command: list[str], log: BinaryIO) -> subprocess.Popen[bytes] | ForkedProcess:
+        return subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
 
     def wait_ready(self) -> float:
         """Wait until the launched server accepts requests, and return the seconds since the launch."""
@@ -125,7 +130,7 @@ class System(ABC):
         """
         assert self.process is not None
         began_s = time.monotonic()
-        self.process.terminate()
+        self.process.send_signal(signal.SIGTERM)
         try:
             self.process.wait(limit_s)
         except subprocess.TimeoutExpired:
@@ -287,6 +292,9 @@ class Dsdb(InfluxApi):
         config = dataclasses.replace(self.daemon, settings=settings).write_config()
         join = ["-join", ",".join(self.daemon.join)] if self.daemon.join else []
         return [str(DSDBD), "-config", str(config), *join]
+
+    def _spawn(self, command: list[str], log: BinaryIO) -> subprocess.Popen[bytes] | ForkedProcess:
+        return start_dsdbd(command[1:], os.environ, log, installed=self.daemon.installed)
 
     def _ready(self) -> bool:
         return self.get("/ready").status == 200

@@ -5,22 +5,25 @@ from __future__ import annotations
 import json
 import subprocess
 import sys
+from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
 import pytest
 
+from benchmarks import cardinality
+from benchmarks.household import __main__ as household
+from benchmarks.tsbs import __main__ as tsbs
 from benchmarks.tsbs.queries import KINDS
+from tests.benchmarks.programs import run_main
 from tests.helpers.tools import needs
 
-REPOSITORY = Path(__file__).resolve().parents[2]
 # All tests run on one worker, so that the shared benchmark runs only once.
 pytestmark = [pytest.mark.slow]
 
 
-def run(module: str, directory: Path, *arguments: str) -> subprocess.CompletedProcess[str]:
-    command = [sys.executable, "-m", module, "--out", str(directory), "--work", str(directory), "--quiet-s", "0.5"]
-    return subprocess.run([*command, *arguments], cwd=REPOSITORY, capture_output=True, text=True, timeout=250)
+def run(main: Callable[[], None], directory: Path, *arguments: str) -> subprocess.CompletedProcess[str]:
+    return run_main(main, "--out", directory, "--work", directory, "--quiet-s", "0.5", *arguments)
 
 
 @pytest.fixture(scope="module")
@@ -28,7 +31,7 @@ def document(tmp_path_factory: pytest.TempPathFactory) -> Any:
     """Return the JSON report of a run against all installed systems."""
     directory = tmp_path_factory.mktemp("tsbs")
     done = run(
-        "benchmarks.tsbs",
+        tsbs.main,
         directory,
         *("--scale", "4", "--hours", "2", "--seed", "5", "--runs", "2", "--budget-s", "0.3", "--requests", "200"),
         *("--ingest", "--queries", "--restart", "--under-load", "--mixed", "--one-point"),
@@ -67,7 +70,7 @@ def test_all_fifteen_queries_have_equal_results(document: Any, pair: str) -> Non
 @pytest.mark.debian
 @needs("influxd")
 def test_cardinality_benchmark_has_equal_results(tmp_path: Path) -> None:
-    done = run("benchmarks.cardinality", tmp_path, "--systems", "dsdb,influxdb", "--series", "2000")
+    done = run(cardinality.main, tmp_path, "--systems", "dsdb,influxdb", "--series", "2000")
     assert done.returncode == 0, done.stdout + done.stderr
     found = json.loads((tmp_path / "cardinality-2000.json").read_text())
     assert found["failures"] == []
@@ -79,7 +82,7 @@ def test_cardinality_benchmark_has_equal_results(tmp_path: Path) -> None:
 @needs("influxd")
 def test_household_benchmark_has_equal_results(tmp_path: Path) -> None:
     sizes = ("--items", "20", "--weeks", "3", "--measurements", "30", "--fields", "50", "--agent-rows", "900")
-    done = run("benchmarks.household", tmp_path, *sizes, "--requests", "100", "--budget-s", "0.02")
+    done = run(household.main, tmp_path, *sizes, "--requests", "100", "--budget-s", "0.02")
     assert done.returncode == 0, done.stdout + done.stderr
     found = json.loads((tmp_path / "household.json").read_text())
     assert found["failures"] == []
@@ -90,19 +93,20 @@ def test_household_benchmark_has_equal_results(tmp_path: Path) -> None:
 
 def test_slow_query_is_aborted_and_reported(tmp_path: Path) -> None:
     sizes = ("--items", "20", "--weeks", "1", "--limit-s", "0.0001", "--only", "questions")
-    done = run("benchmarks.household", tmp_path, "--systems", "dsdb", *sizes)
+    done = run(household.main, tmp_path, "--systems", "dsdb", *sizes)
     assert done.returncode == 1
     assert "dsdb: household, by time: latest value of all items, ms: timed out after 0.0001 s" in done.stdout
 
 
 def test_inputs_store_every_line_of_a_slow_sender() -> None:
     options = ("--systems", "dsdb", "--rates", "2000", "--seconds", "0.5", "--names", "100")
+    # This benchmark forks its senders, which is not safe in a test process with threads.
     command = [sys.executable, "-m", "benchmarks.inputs", *options]
-    done = subprocess.run(command, cwd=REPOSITORY, capture_output=True, text=True, timeout=250)
+    done = subprocess.run(command, cwd=Path(__file__).parents[2], capture_output=True, text=True, timeout=250)
     assert done.stdout.count("0 of 1,000 ") == 3, done.stdout + done.stderr
 
 
 def test_unknown_system_is_rejected(tmp_path: Path) -> None:
-    done = run("benchmarks.tsbs", tmp_path, "--systems", "dsdb,cassandra")
+    done = run(tsbs.main, tmp_path, "--systems", "dsdb,cassandra")
     assert done.returncode == 1
     assert "unknown system cassandra; choose from dsdb, influxdb, victoria-metrics" in done.stderr

@@ -29,8 +29,10 @@ def servers(root: Path, benchmark: int) -> set[int]:
 def test_signal_stops_all_servers(tmp_path: Path, program: str, number: signal.Signals) -> None:
     options = {"household": ["--only", "one-point", "--systems", "dsdb", "--work", str(tmp_path), "--items", "5"]}
     command = [sys.executable, "-m", f"benchmarks.{program}", *options.get(program, [])]
+    # Without this variable, a benchmark starts the installed daemon, as it does for a user.
+    environ = {name: value for name, value in os.environ.items() if name != "PYTEST_VERSION"}
     with subprocess.Popen(
-        command, env=os.environ | {"TMPDIR": str(tmp_path)}, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL
+        command, env=environ | {"TMPDIR": str(tmp_path)}, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL
     ) as process:
         wait_until(lambda: servers(tmp_path, process.pid), "a server runs", 120)
         process.send_signal(number)

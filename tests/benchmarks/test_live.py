@@ -6,20 +6,20 @@ import asyncio
 import gzip
 import json
 import subprocess
-import sys
 from pathlib import Path
 
 import pytest
 
+from benchmarks.live.__main__ import main
 from benchmarks.live.agents import Fleet
 from benchmarks.live.client import Client
 from benchmarks.live.deployments import LAYOUTS, Deployment
 from benchmarks.live.panels import DASHBOARD
 from benchmarks.live.traffic import Traffic
 from benchmarks.tsbs.systems import ServerFailed
+from tests.benchmarks.programs import run_main
 from tests.helpers.tools import needs
 
-REPOSITORY = Path(__file__).resolve().parents[2]
 BODY = b'{"results":[]}\r\n0\r\n\r\n' * 3
 COMPRESSED = gzip.compress(BODY)
 
@@ -28,8 +28,7 @@ needs_influxdb = needs("influxd")
 
 def run_benchmark(directory: Path, systems: str) -> subprocess.CompletedProcess[str]:
     size = ["--hosts", "4", "--days", "0.05", "--seconds", "0.3", "--warm-up-s", "0.2"]
-    command = [sys.executable, "-m", "benchmarks.live", "--keep", directory, "--out", directory, "--systems", systems]
-    return subprocess.run([*command, *size], cwd=REPOSITORY, capture_output=True, text=True, timeout=250)
+    return run_main(main, "--keep", directory, "--out", directory, "--systems", systems, *size)
 
 
 @pytest.mark.slow
